@@ -174,7 +174,7 @@
 
 #[doc(inline)]
 pub use gossip_gloomers_runtime::{
-    Handle, Json, application, engine, event_loop, gossip, kv, node, nodes, outbox, raft, requests, serve, storage,
+    Handle, Json, application, engine, event_loop, gossip, kv, node, nodes, outbox, raft, requests, serve, serve_with, storage,
     time, wheel, wire,
 };
 

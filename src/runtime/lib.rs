@@ -36,7 +36,7 @@ pub mod application;
 
 pub mod nodes;
 
-pub use serve::{Handle, serve};
+pub use serve::{Handle, serve, serve_with};
 #[doc(hidden)]
 pub use serve::{Handler, Served};
 pub use wire::Json;

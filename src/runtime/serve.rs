@@ -55,6 +55,37 @@ pub fn serve<R: Requests>(handler: impl FnMut(R::Of<'_>, &mut Handle<'_>)) -> Ex
     main_completed::<Served<R, _>>(arguments, |options| options.hold(handler))
 }
 
+/// As [`serve`], for a handler that is given its state, such as a method.
+///
+/// ```no_run
+/// use std::process::ExitCode;
+///
+/// use gossip_gloomers::{Handle, requests, serve_with};
+///
+/// requests! { enum Request { "generate" => Generate {} } }
+///
+/// #[derive(Default)]
+/// struct Ids {
+///     issued: u64,
+/// }
+///
+/// impl Ids {
+///     fn handle(&mut self, _: Request, node: &mut Handle) {
+///         self.issued += 1;
+///         let id = format!("{}-{}", node.id(), self.issued);
+///         node.reply("generate_ok").field("id", &id).end();
+///     }
+/// }
+///
+/// fn main() -> ExitCode {
+///     serve_with::<Request, _>(Ids::default(), Ids::handle)
+/// }
+/// ```
+#[must_use]
+pub fn serve_with<R: Requests, S>(mut state: S, mut handler: impl FnMut(&mut S, R::Of<'_>, &mut Handle<'_>)) -> ExitCode {
+    serve::<R>(|request, node| handler(&mut state, request, node))
+}
+
 /// A node while it handles a request: replies to that request, and sends to other nodes.
 #[derive(Debug)]
 pub struct Handle<'a> {
