@@ -76,15 +76,15 @@ pub const MAX_PAYLOAD: usize = 1 << 20;
 /// A node as the others know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 struct Node {
-    /// Since when it has kept what it knows; 0 if unknown.
-    memory: u64,
+    /// The first of its processes since which it has forgotten nothing; 0 if unknown.
+    epoch: u64,
     /// Whether it has lost what it knew before, and has not recovered.
     is_learning: bool,
 }
 
 #[derive(Debug, Clone, Hash)]
 enum Role {
-    /// It has lost its memory, or has never had one.
+    /// It has lost its state, or has never had any.
     Learner(Learner),
     Follower,
     Candidate(Votes),
@@ -131,8 +131,8 @@ pub struct Raft {
     /// For whom it has voted in this term.
     vote: Option<u32>,
     role: Role,
-    /// The term in which the cluster of this node was founded; 0 if that is not known.
-    founded: u64,
+    /// The term in which the cluster of this node was bootstrapped; 0 if that is not known.
+    first_term: u64,
     leader: Option<usize>,
     /// When it last heard of the leader.
     heard: Time,
@@ -159,7 +159,7 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// A replica that knows nothing, not even whether it has existed before: its disk may have been lost. Its memory
+    /// A replica that knows nothing, not even whether it has existed before: its disk may have been lost. Its epoch
     /// begins with this process, whose incarnation is greater than those of all earlier ones.
     fn new(me: usize, nodes: usize, process: u64, seed: u64, max_delay: Duration) -> Self {
         let mut raft = Self {
@@ -168,7 +168,7 @@ impl Raft {
             term: 0,
             vote: None,
             role: Role::Learner(Learner::new(nodes)),
-            founded: 0,
+            first_term: 0,
             leader: None,
             heard: Time::ZERO,
             log: Log::default(),
@@ -187,7 +187,7 @@ impl Raft {
             outgoing: Vec::new(),
             stored: stored::Latest::default(),
         };
-        raft.nodes[me] = Node { memory: process, is_learning: true };
+        raft.nodes[me] = Node { epoch: process, is_learning: true };
         raft
     }
 
@@ -220,8 +220,8 @@ impl Raft {
     }
 
     fn send_in(&mut self, term: u64, to: usize, body: Body) {
-        let memories = (self.nodes[self.me].memory, self.nodes[to].memory);
-        self.outgoing.push((to, Message { term, memories, is_learning: self.is_learning(), body }));
+        let epochs = (self.nodes[self.me].epoch, self.nodes[to].epoch);
+        self.outgoing.push((to, Message { term, memories: epochs, is_learning: self.is_learning(), body }));
     }
 
     /// The first deadline.
@@ -281,19 +281,19 @@ impl Raft {
         data: &str,
         now: Time,
     ) {
-        let (memory, mine) = message.memories;
-        // It is from, or for, a process whose memory is lost.
-        if memory < self.nodes[from].memory || ![0, self.nodes[self.me].memory].contains(&mine) {
+        let (epoch, mine) = message.memories;
+        // It is from, or for, a process of an earlier epoch.
+        if epoch < self.nodes[from].epoch || ![0, self.nodes[self.me].epoch].contains(&mine) {
             return;
         }
-        if memory > self.nodes[from].memory {
-            self.on_new_memory(from, memory);
+        if epoch > self.nodes[from].epoch {
+            self.on_new_epoch(from, epoch);
         }
         self.nodes[from].is_learning = message.is_learning;
         match &message.body {
             Body::Vote(ballot, last) => return self.on_vote(from, *ballot, message.term, *last, now),
-            Body::Voted { ballot, granted, memories } => {
-                return self.on_voted(from, *ballot, *granted, message.term, memories, now);
+            Body::Voted { ballot, granted, memories: epochs } => {
+                return self.on_voted(from, *ballot, *granted, message.term, epochs, now);
             }
             Body::Append(_) | Body::Report(_) | Body::Hello { .. } | Body::Snapshot { .. } => {}
         }
@@ -313,7 +313,7 @@ impl Raft {
                 self.on_snapshot(from, (*at, *sum), *offset, *is_last, data, now);
             }
             Body::Report(report) if is_current => self.on_report(from, report, entries, now),
-            Body::Hello { answers, founded } => self.on_hello(from, *answers, *founded, now),
+            Body::Hello { answers, founded: first_term } => self.on_hello(from, *answers, *first_term, now),
             // It has missed a term: with the answer it learns that there is another leader, or none.
             Body::Append(_) | Body::Snapshot { .. } | Body::Report(_) => {
                 self.say_hello(from, true);
@@ -322,9 +322,9 @@ impl Raft {
         }
     }
 
-    /// A node has lost its memory: nothing that it has said before counts.
-    fn on_new_memory(&mut self, node: usize, memory: u64) {
-        self.nodes[node] = Node { memory, is_learning: true };
+    /// A node has lost its state: nothing that it has said before counts.
+    fn on_new_epoch(&mut self, node: usize, epoch: u64) {
+        self.nodes[node] = Node { epoch, is_learning: true };
         match &mut self.role {
             Role::Leader(leader) => leader.forget(node),
             Role::Learner(learner) => learner.forget(node),

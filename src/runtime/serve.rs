@@ -82,7 +82,10 @@ pub fn serve<R: Requests>(handler: impl FnMut(R::Of<'_>, &mut Handle<'_>)) -> Ex
 /// }
 /// ```
 #[must_use]
-pub fn serve_with<R: Requests, S>(mut state: S, mut handler: impl FnMut(&mut S, R::Of<'_>, &mut Handle<'_>)) -> ExitCode {
+pub fn serve_with<R: Requests, S>(
+    mut state: S,
+    mut handler: impl FnMut(&mut S, R::Of<'_>, &mut Handle<'_>),
+) -> ExitCode {
     serve::<R>(|request, node| handler(&mut state, request, node))
 }
 

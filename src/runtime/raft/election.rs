@@ -1,17 +1,17 @@
-//! Elections, and the recovery of nodes that have lost their memory.
+//! Elections, and the recovery of nodes that have lost their state.
 //!
 //! A node that is restarted without a disk has forgotten for whom it voted and what it held for the leader. It must
 //! not take part until that does no harm:
 //!
-//! 1. It tells the others of its new memory. With their answers it enters the latest term that they know. So many
+//! 1. It tells the others of its new epoch. With their answers it enters the latest term that they know. So many
 //!    answer that each majority which the lost vote may complete has one of them; its own vote then shows the candidate
 //!    that the lost one does not count.
 //! 2. It asks the leader for a read. When that is answered, the node has everything that it may have held.
 //!
-//! At the very beginning there is nobody to answer. If all nodes are without memory at the same time, the first of them
-//! founds the cluster: it has heard of all others that they have none, and then all say so again when they vote for it.
-//! Who has voted takes part as soon as it hears of a node whose cluster began with that vote. Another node with a
-//! memory is no proof: it may be all that is left of a former cluster.
+//! At the very beginning there is nobody to answer. If all nodes are without state at the same time, the first of them
+//! bootstraps the cluster: all others have told it that they have none, and say so again when they vote for it. A voter
+//! takes part as soon as it hears of a node whose cluster began with that vote. Any other node with state is no proof:
+//! it may be all that is left of a former cluster.
 
 use smallvec::SmallVec;
 
@@ -22,13 +22,13 @@ use crate::time::{Duration, Time};
 /// The node that founds a cluster.
 const FOUNDER: usize = 0;
 
-/// How often a node without memory speaks to the others.
+/// How often a node without state speaks to the others.
 const HELLO: Duration = HEARTBEAT;
 
 /// How long a candidate does not vote for a lesser one: longer than a round trip, even a slow one.
 const MAX_INSISTENCE: Duration = ELECTION_TIMEOUT.saturating_mul(3);
 
-/// The state of a node that has no memory.
+/// How far a node without state has got with its recovery.
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Learner {
     /// Who has told it its term.
@@ -51,8 +51,8 @@ impl Learner {
         Self { founding, ..Self::new(nodes) }
     }
 
-    /// A node has lost its memory. Who has voted for this node as the founder may have got one since: all must vote
-    /// again, so that there is a moment at which none had a memory.
+    /// A node has lost its state. Those that voted for this node as the first leader may have state by now: all must
+    /// vote again, so that there is a moment at which none had any.
     pub(super) fn forget(&mut self, node: usize) {
         self.answers[node] = false;
         if self.votes.contains(&true) {
@@ -62,7 +62,7 @@ impl Learner {
     }
 }
 
-/// The votes for a candidate, by ballot: the memory of each voter at its vote, or 0.
+/// The votes for a candidate, by ballot: the epoch of each voter at its vote, or 0.
 ///
 /// While it already probes for the next term, votes of its last election may still arrive, and count.
 #[derive(Debug, Clone, Hash)]
@@ -78,15 +78,15 @@ impl Votes {
         Self { since: now, probe: vec![0; nodes], election: vec![0; nodes] }
     }
 
-    fn add(&mut self, ballot: Ballot, node: usize, memory: u64) {
+    fn add(&mut self, ballot: Ballot, node: usize, epoch: u64) {
         let votes = if ballot == Ballot::Probe { &mut self.probe } else { &mut self.election };
-        votes[node] = memory;
+        votes[node] = epoch;
     }
 }
 
 /// The number of votes that have not been forgotten.
 fn count(votes: &[u64], nodes: &[Node]) -> usize {
-    votes.iter().zip(nodes).filter(|(vote, node)| **vote > 0 && **vote == node.memory).count()
+    votes.iter().zip(nodes).filter(|(vote, node)| **vote > 0 && **vote == node.epoch).count()
 }
 
 impl Raft {
@@ -129,7 +129,7 @@ impl Raft {
             if ballot == Ballot::Probe && votes.probe[self.me] == 0 {
                 votes.since = now;
             }
-            votes.add(ballot, self.me, self.nodes[self.me].memory);
+            votes.add(ballot, self.me, self.nodes[self.me].epoch);
         }
         self.leader = None;
         // Probes do no harm, and so are sent more often. Who has lost an election must wait until it can have heard of
@@ -187,9 +187,9 @@ impl Raft {
                 granted
             }
         };
-        let memories: SmallVec<_> = self.nodes.iter().map(|node| node.memory).collect();
+        let epochs: SmallVec<_> = self.nodes.iter().map(|node| node.epoch).collect();
         let term = if granted { term } else { self.term };
-        self.send_in(term, from, Body::Voted { ballot, granted, memories });
+        self.send_in(term, from, Body::Voted { ballot, granted, memories: epochs });
     }
 
     pub(super) fn on_voted(
@@ -198,16 +198,16 @@ impl Raft {
         ballot: Ballot,
         granted: bool,
         term: u64,
-        memories: &[u64],
+        epochs: &[u64],
         now: Time,
     ) {
         let current = if ballot == Ballot::Probe { self.term + 1 } else { self.term };
         if term > self.term && !granted {
             return self.enter(term, now);
         }
-        for (node, memory) in memories.iter().enumerate().take(self.nodes.len()) {
-            if *memory > self.nodes[node].memory && node != self.me {
-                self.on_new_memory(node, *memory);
+        for (node, epoch) in epochs.iter().enumerate().take(self.nodes.len()) {
+            if *epoch > self.nodes[node].epoch && node != self.me {
+                self.on_new_epoch(node, *epoch);
             }
         }
         if !granted || term != current {
@@ -215,7 +215,7 @@ impl Raft {
         }
         match &mut self.role {
             Role::Candidate(votes) if ballot != Ballot::Founding => {
-                votes.add(ballot, from, self.nodes[from].memory);
+                votes.add(ballot, from, self.nodes[from].epoch);
                 self.count_votes(now);
             }
             Role::Learner(learner) if ballot == Ballot::Founding && self.vote == u32::try_from(self.me).ok() => {
@@ -238,10 +238,10 @@ impl Raft {
     }
 
     pub(super) fn say_hello(&mut self, to: usize, answers: bool) {
-        self.send(to, Body::Hello { answers, founded: self.founded });
+        self.send(to, Body::Hello { answers, founded: self.first_term });
     }
 
-    pub(super) fn on_hello(&mut self, from: usize, answers: bool, founded: u64, now: Time) {
+    pub(super) fn on_hello(&mut self, from: usize, answers: bool, first_term: u64, now: Time) {
         if !answers {
             self.say_hello(from, true);
             if self.leader == Some(self.me) {
@@ -250,7 +250,7 @@ impl Raft {
         }
         let is_learning = self.nodes[from].is_learning;
         if !is_learning {
-            self.founded = self.founded.max(founded);
+            self.first_term = self.first_term.max(first_term);
         }
         if let Role::Learner(learner) = &mut self.role {
             learner.answers[from] |= answers && !is_learning;
@@ -258,7 +258,7 @@ impl Raft {
         }
     }
 
-    /// Takes the next step to a memory.
+    /// Takes the next step of the recovery.
     pub(super) fn learn(&mut self, now: Time) {
         let (count, quorum, term) = (self.nodes.len(), self.quorum(), self.term);
         let Role::Learner(learner) = &mut self.role else { return };
@@ -266,10 +266,10 @@ impl Raft {
         // All have voted for the founder if it leads that term, or if a node belongs to the cluster that began with it.
         let founding = learner
             .founding
-            .filter(|founding| *founding == self.founded || (*founding == term && self.leader == Some(FOUNDER)));
+            .filter(|founding| *founding == self.first_term || (*founding == term && self.leader == Some(FOUNDER)));
         if self.requests.has_recovered() || founding.is_some() {
             log::info!("has learnt everything that it may have forgotten");
-            self.founded = founding.unwrap_or(self.founded);
+            self.first_term = founding.unwrap_or(self.first_term);
             self.role = Role::Follower;
             self.nodes[self.me].is_learning = false;
             let wait = self.jitter(ELECTION_TIMEOUT);
@@ -295,9 +295,9 @@ impl Raft {
         (self.snapshot, self.partial, self.report) = (Snapshot::default(), Snapshot::default(), None);
     }
 
-    /// Asks all others to begin with this node as the leader, if none of them has a memory.
+    /// Asks all others to begin with this node as the leader, if none of them has state.
     fn found(&mut self, now: Time) {
-        if self.me != FOUNDER || !self.nodes.iter().all(|node| node.memory > 0 && node.is_learning) {
+        if self.me != FOUNDER || !self.nodes.iter().all(|node| node.epoch > 0 && node.is_learning) {
             return;
         }
         let me = self.me;

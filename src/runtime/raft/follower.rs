@@ -14,7 +14,7 @@ impl Raft {
         if leader >= self.nodes.len() || leader == self.me || matches!(self.role, Role::Leader(_)) {
             return;
         }
-        if append.memory < self.nodes[leader].memory {
+        if append.memory < self.nodes[leader].epoch {
             return;
         }
         self.follow(leader, now);

@@ -11,7 +11,7 @@ use super::{Log, Position, Raft, Role, Source};
 #[derive(Debug, Clone, Hash, Default)]
 pub struct Invariants {
     replicas: Vec<Seen>,
-    /// The leader of each term, with its memory.
+    /// The leader of each term, with its epoch.
     leaders: BTreeMap<u64, (usize, u64)>,
     /// The term before each entry, and its source.
     entries: BTreeMap<Position, (u64, Source)>,
@@ -22,9 +22,9 @@ pub struct Invariants {
 /// A replica at its latest step.
 #[derive(Debug, Clone, Copy, Hash, Default)]
 struct Seen {
-    memory: u64,
+    epoch: u64,
     process: u64,
-    has_memory: bool,
+    has_state: bool,
     last: Position,
     removals: u64,
     commit: u64,
@@ -43,15 +43,15 @@ impl Invariants {
     /// A property does not hold; the text says which.
     pub fn check(&mut self, raft: &Raft) -> Result<(), String> {
         self.replicas.resize(raft.nodes.len(), Seen::default());
-        let (memory, process) = (raft.nodes[raft.me].memory, raft.requests.process);
+        let (epoch, process) = (raft.nodes[raft.me].epoch, raft.requests.process);
         let before = self.replicas[raft.me];
         if before.process != process {
-            let has_memory = before.has_memory && before.memory == memory;
-            self.replicas[raft.me] = Seen { memory, process, has_memory, ..Seen::default() };
+            let has_state = before.has_state && before.epoch == epoch;
+            self.replicas[raft.me] = Seen { epoch, process, has_state, ..Seen::default() };
         }
         if raft.is_learning() {
             // It has no say, and may have received entries of a cluster that has lost everything.
-            self.replicas[raft.me].has_memory = false;
+            self.replicas[raft.me].has_state = false;
             return Ok(());
         }
         let leads = matches!(raft.role, Role::Leader(_));
@@ -64,7 +64,7 @@ impl Invariants {
         self.check_commit(raft, seen.commit)?;
         let led = leads.then(|| (raft.term, raft.log.last().index));
         let (last, removals, commit) = (raft.log.last(), raft.log.removals, raft.commit);
-        self.replicas[raft.me] = Seen { memory, process, has_memory: !raft.is_learning(), last, removals, commit, led };
+        self.replicas[raft.me] = Seen { epoch, process, has_state: !raft.is_learning(), last, removals, commit, led };
         Ok(())
     }
 
@@ -75,14 +75,14 @@ impl Invariants {
         if let Some((_, end)) = seen.led.filter(|(led, _)| *led == term) {
             return demand(last >= end, || format!("n{me} removed entries of its log as the leader of term {term}"));
         }
-        if !seen.has_memory {
-            let other = self.replicas.iter().position(|replica| replica.has_memory);
-            demand(other.is_none(), || format!("n{me} founded a cluster although n{other:?} has a memory"))?;
+        if !seen.has_state {
+            let other = self.replicas.iter().position(|replica| replica.has_state);
+            demand(other.is_none(), || format!("n{me} bootstrapped a cluster although n{other:?} has state"))?;
             let replicas = std::mem::take(&mut self.replicas);
             *self = Self { replicas, ..Self::default() };
         }
-        let leader = *self.leaders.entry(term).or_insert((me, seen.memory));
-        demand(leader == (me, seen.memory), || format!("n{me} and n{} both lead term {term}", leader.0))?;
+        let leader = *self.leaders.entry(term).or_insert((me, seen.epoch));
+        demand(leader == (me, seen.epoch), || format!("n{me} and n{} both lead term {term}", leader.0))?;
         for (index, (committed, _, when)) in (1..).zip(&self.committed) {
             let holds = index <= raft.log.base().index || *when >= term || raft.log.term_at(index) == Some(*committed);
             demand(holds, || format!("n{me} leads term {term} without entry {index}, which is committed"))?;

@@ -138,7 +138,7 @@ impl Raft {
             }
         }
         if self.is_learning() {
-            self.founded = self.term;
+            self.first_term = self.term;
         }
         self.role = Role::Leader(Leader { round: 0, followers: vec![follower; self.nodes.len()], sessions });
         self.nodes[self.me].is_learning = false;
@@ -155,14 +155,14 @@ impl Raft {
     /// Steps down if no majority has been heard for long.
     pub(super) fn check_quorum(&mut self, now: Time) {
         let Role::Leader(leader) = &self.role else { return };
-        // Those without a memory cannot confirm anything.
+        // Those without state cannot confirm anything.
         let is_heard =
             |node: &usize| !self.nodes[*node].is_learning && now < leader.followers[*node].heard + 2 * ELECTION_TIMEOUT;
         if self.others().filter(is_heard).count() + 1 < self.quorum() {
             // Those that hear it although it does not hear them must look for another leader.
             self.enter(self.term + 1, now);
             for node in self.others() {
-                // It is no answer: this node may not know the memory of one that has restarted.
+                // It is no answer: this node may not know the epoch of one that has restarted.
                 self.say_hello(node, false);
             }
         } else {
@@ -425,7 +425,7 @@ impl Raft {
         let Extent { until, holders, read } = extent;
         let base = self.log.base();
         let (commit, me) = (self.commit, u32::try_from(self.me).unwrap_or_default());
-        let memory = self.nodes[self.me].memory;
+        let epoch = self.nodes[self.me].epoch;
         let Role::Leader(leader) = &mut self.role else { return false };
         let round = leader.round;
         let follower = &mut leader.followers[node];
@@ -460,7 +460,8 @@ impl Raft {
         let holders = u32::try_from(holders).unwrap_or_default();
         follower.has_more = !is_whole;
         let wants_report = wants_report || !is_whole;
-        let append = Append { leader: me, memory, after, end, commit, round, holders, read, wants_report, route };
+        let append =
+            Append { leader: me, memory: epoch, after, end, commit, round, holders, read, wants_report, route };
         self.send(node, Body::Append(append));
         is_whole
     }

@@ -6,9 +6,9 @@
 //!  "entries":[3,1,1763838000001000,8,["w",1,2]], "route":[0,0,2,40,5]}
 //! ```
 //!
-//! * `memory`: since when the sender, and the receiver as far as the sender knows, have kept what they know;
+//! * `memory`: the epoch of the sender, and that of the receiver as far as the sender knows;
 //!   `learning`: the sender has lost it, and does not vote yet.
-//! * `append`: the leader and its memory, the index and term before the first entry, the leader's commit index and
+//! * `append`: the leader and its epoch, the index and term before the first entry, the leader's commit index and
 //!   round, how many nodes hold all of it, up to which number it answers reads of the receiver, and whether the leader
 //!   wants a report.
 //! * `entries`: term, node, process, number and command of each.
@@ -19,7 +19,7 @@
 //!   whether it asks again. Its `entries` are commands of the sender's clients.
 //! * `vote`: a candidate's last index and term, and the kind of the vote; `voted`: the kind, whether it is granted, and
 //!   since when each node has kept what it knows.
-//! * `hello`: the sender is new, or answers one that is; and the term in which its cluster was founded.
+//! * `hello`: the sender is new, or answers one that is; and the term in which its cluster was bootstrapped.
 //! * `snapshot`: its index and term, the offset of this piece, whether it is the last, and the checksum of the whole;
 //!   `data`: the piece.
 
@@ -39,7 +39,7 @@ pub struct Message {
     /// The epochs of the sender and the receiver; 0 if not known. An epoch is the first process since which the node
     /// has forgotten nothing: one that has lost its disk begins a new epoch.
     pub memories: (u64, u64),
-    /// Whether the sender has lost its memory and has not recovered yet.
+    /// Whether the sender has lost its state and has not recovered yet.
     pub is_learning: bool,
     /// What it says.
     pub body: Body,
@@ -63,11 +63,11 @@ pub enum Body {
         /// The epoch of each node, as the sender knows it.
         memories: SmallVec<[u64; 5]>,
     },
-    /// A node that has lost its memory asks others for their term, or one of them answers.
+    /// A node that has lost its state asks others for their term, or one of them answers.
     Hello {
         /// Whether it is an answer.
         answers: bool,
-        /// The term in which the sender's cluster was founded, or 0.
+        /// The term in which the sender's cluster was bootstrapped, or 0.
         founded: u64,
     },
     /// A piece of a snapshot.
@@ -92,7 +92,7 @@ pub enum Ballot {
     Probe,
     /// The vote of a term.
     Election,
-    /// The first vote of nodes that all begin without memory.
+    /// The first vote of nodes that all begin without state.
     Founding,
 }
 

@@ -57,7 +57,7 @@ pub(super) struct Requests {
     /// The number of the latest reads, and of the latest that are confirmed.
     pub(super) asked: u64,
     confirmed: u64,
-    /// A read without a client: a node that has lost its memory knows with its answer that it has caught up.
+    /// A read without a client: a node that has lost its state knows with its answer that it has caught up.
     recovery: u64,
     /// What the round trip is measured with: a command, a read, and when they were sent.
     probe: Option<(u64, u64, Time)>,

@@ -23,9 +23,9 @@ pub(super) struct Latest {
     /// Memory, term, vote, the number of the process, which is greater than those before even if the clock was set
     /// back, and whether it is still learning what it has forgotten.
     ballot: Option<[u64; 5]>,
-    /// The memories of all nodes, for who forgets that another one has lost its memory might count a vote that is lost;
-    /// and the term in which the cluster was founded.
-    memories: Vec<u64>,
+    /// The epochs of all nodes: a node that forgot them might count a vote that its voter has forgotten;
+    /// and the term in which the cluster was bootstrapped.
+    epochs: Vec<u64>,
     snapshot: Position,
     /// The buffer for records.
     record: Vec<u8>,
@@ -102,7 +102,7 @@ fn read<const N: usize>(record: &[u8]) -> Option<([u64; N], &[u8])> {
 impl Raft {
     fn ballot(&self) -> [u64; 5] {
         let vote = self.vote.map_or(0, |vote| u64::from(vote) + 1);
-        [self.nodes[self.me].memory, self.term, vote, self.requests.process, self.is_learning().into()]
+        [self.nodes[self.me].epoch, self.term, vote, self.requests.process, self.is_learning().into()]
     }
 
     /// Continues from what was stored; returns the records that the node has stored itself.
@@ -120,9 +120,9 @@ impl Raft {
         let is_learning = rest.next() == Some(b"1");
         let mut next = || std::str::from_utf8(rest.next()?).ok()?.parse().ok();
         for node in &mut self.nodes {
-            node.memory = next().unwrap_or_default();
+            node.epoch = next().unwrap_or_default();
         }
-        self.founded = next().unwrap_or_default();
+        self.first_term = next().unwrap_or_default();
         let known = stored.snapshot.as_deref().and_then(|snapshot| {
             let ([index, term], rest) = read(snapshot)?;
             let text = std::str::from_utf8(rest.strip_prefix(b"\n")?).ok()?;
@@ -136,9 +136,9 @@ impl Raft {
             self.snapshot = snapshot;
         }
         for record in records {
-            if let Some(([memory, term, vote, process], _)) = read(record).filter(|_| record[0] == VOTE) {
+            if let Some(([epoch, term, vote, process], _)) = read(record).filter(|_| record[0] == VOTE) {
                 self.requests.follow(process);
-                self.nodes[self.me].memory = memory;
+                self.nodes[self.me].epoch = epoch;
                 self.term = term;
                 self.vote = vote.checked_sub(1).and_then(|vote| u32::try_from(vote).ok());
             } else if let Some(([index, term, node, process, number], text)) = read(record) {
@@ -173,14 +173,14 @@ impl Raft {
             self.log.stored = self.snapshot.at.index;
             self.stored.ballot = None;
         }
-        let memories = self.nodes.iter().map(|node| node.memory).chain([self.founded]);
-        if self.stored.ballot != Some(self.ballot()) || !memories.clone().eq(self.stored.memories.iter().copied()) {
-            self.stored.memories.clear();
-            self.stored.memories.extend(memories);
+        let epochs = self.nodes.iter().map(|node| node.epoch).chain([self.first_term]);
+        if self.stored.ballot != Some(self.ballot()) || !epochs.clone().eq(self.stored.epochs.iter().copied()) {
+            self.stored.epochs.clear();
+            self.stored.epochs.extend(epochs);
             self.stored.ballot = Some(self.ballot());
             begin(&mut record);
             write(&mut record, VOTE, &self.ballot());
-            write_numbers(&mut record, &self.stored.memories);
+            write_numbers(&mut record, &self.stored.epochs);
             batch.push(&record);
         }
         for index in self.log.stored + 1..=self.log.last().index {

@@ -1,6 +1,6 @@
 //! Orders of events in a small cluster: three nodes, and whatever may happen to their messages.
 //!
-//! Which faults at which time is tried by [`super::placements`], also while the cluster is founded.
+//! Which faults at which time is tried by [`super::placements`], also while the cluster is bootstrapped.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash, Hasher};

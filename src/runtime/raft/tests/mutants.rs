@@ -121,7 +121,7 @@ fn a_command_that_is_executed_at_each_arrival_is_found() {
 }
 
 #[test]
-fn a_node_that_takes_part_without_its_memory_is_found() {
+fn a_node_that_takes_part_without_its_state_is_found() {
     assert_found(Mutant { pretends: true, ..Mutant::NONE });
 }
 

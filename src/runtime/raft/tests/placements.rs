@@ -17,7 +17,7 @@ const INSTANTS: usize = 16;
 const CUT_FOR: Duration = Duration::from_secs(1);
 const DOWN_FOR: [Duration; 2] = [Duration::ZERO, Duration::from_secs(1)];
 
-/// When the first instant may be: while the cluster is founded, or has a leader.
+/// When the first instant may be: while the cluster is bootstrapped, or has a leader.
 const BEGIN: [Duration; 2] = [Duration::ZERO, Duration::from_secs(2)];
 
 /// A fault of a node at an instant.

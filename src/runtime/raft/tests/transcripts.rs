@@ -88,7 +88,7 @@ fn describe(cluster: &Cluster) -> String {
         None => format!("n{node} is dead\n"),
         Some(raft) => {
             let role = match raft.role {
-                Role::Learner(_) => "has no memory",
+                Role::Learner(_) => "has no state",
                 Role::Follower => "follows",
                 Role::Candidate(_) => "campaigns",
                 Role::Leader(_) => "leads",
