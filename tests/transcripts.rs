@@ -107,10 +107,11 @@ fn converse(program: &str, lines: &[&str], mut on_message: impl FnMut(&SentMessa
 fn each_recorded_request_gets_one_well_formed_reply() {
     // A node that needs a majority cannot reply alone.
     let needs_others = |run: &Run| ["lin-kv", "txn-list-append"].contains(&run.workload());
-    for run in runs().into_iter().filter(|run| !needs_others(run)) {
-        for me in run.nodes() {
-            eprintln!("{me} of {}", run.name());
-            replay(&run, &me);
+    // Nodes mostly wait, so all runs are replayed at once.
+    thread::scope(|scope| {
+        for run in runs().into_iter().filter(|run| !needs_others(run)) {
+            let named = thread::Builder::new().name(run.name().to_string());
+            named.spawn_scoped(scope, move || run.nodes().iter().for_each(|me| replay(&run, me))).expect("a thread");
         }
-    }
+    });
 }

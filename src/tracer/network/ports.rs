@@ -195,16 +195,15 @@ mod tests {
     #[test]
     fn ports_that_are_given_away_differ_and_return_when_their_sockets_are_closed() {
         let mut ports = Ports::of(2, SocketType::DGRAM);
-        let mut bind = |node| {
+        let bind = |ports: &mut Ports, node| {
             let socket = local_socket(SocketType::DGRAM, SocketFlags::CLOEXEC)?;
             Ok::<_, Errno>((ports.bind(1, &socket, node, address("127.0.0.1:0"), [false; 2])?.port(), socket))
         };
-        let (first, kept) = bind(0).expect("a port");
-        assert_eq!(bind(1).map(|(port, _)| port), Ok(first + 1), "another node gets another one");
-        for _ in first + 2..=LAST_FREE {
-            bind(0).expect("a port");
-        }
-        assert_eq!(bind(0).map(|(port, _)| port), Ok(first + 1), "the first is still open");
+        let (first, kept) = bind(&mut ports, 0).expect("a port");
+        assert_eq!(bind(&mut ports, 1).map(|(port, _)| port), Ok(first + 1), "another node gets another one");
+        ports.next = LAST_FREE;
+        bind(&mut ports, 0).expect("a port");
+        assert_eq!(bind(&mut ports, 0).map(|(port, _)| port), Ok(first + 1), "the first is still open");
         drop(kept);
     }
 
