@@ -171,8 +171,10 @@ impl Replica {
         self.slots = None;
         self.deadlines.by(Event::Audit, now + AUDIT);
         if let Some(parent) = parent {
+            log::info!("follows node {}", parent.index());
             self.ask(parent, now);
         } else {
+            log::info!("is a hub");
             // Others may have lost the same hub without knowing it.
             for peer in self.peers().filter(|peer| *peer > me) {
                 self.ask(peer, now);
@@ -202,6 +204,7 @@ impl Replica {
     pub(super) fn on_timeout(&mut self, peer: Peer, now: Time) {
         let is_first = self.links[peer].timeouts == 0;
         if self.links[peer].on_timeout(now) {
+            log::debug!("suspects node {}, which has acknowledged nothing", peer.index());
             if self.parent == Some(peer) {
                 self.on_lost_parent(peer, now);
             } else {
