@@ -56,10 +56,10 @@ use crate::time::{Duration, Time};
 pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log is replaced by a snapshot when it is larger than this, and larger than the latest snapshot.
-const MAX_LOG: usize = 32 << 10;
+const MAX_LOG: usize = if cfg!(feature = "small-snapshots") { 16 } else { 32 << 10 };
 
 /// A leader keeps up to this many bytes of it for followers that are behind.
-const MAX_KEPT_LOG: usize = 16 << 20;
+const MAX_KEPT_LOG: usize = if cfg!(feature = "small-snapshots") { 1 << 10 } else { 16 << 20 };
 
 /// How often an idle leader sends something to every follower, which replies.
 #[doc(hidden)]
@@ -448,6 +448,7 @@ impl Raft {
     /// entries since the one before are kept for followers that lack them, and more if those are there and need it.
     fn compact(&mut self, text: String, now: Time) {
         let at = Position { term: self.log.term_at(self.applied).unwrap_or_default(), index: self.applied };
+        ::log::debug!("makes a snapshot of {} bytes, up to entry {}", text.len(), at.index);
         let before = std::mem::replace(&mut self.snapshot, Snapshot::new(at, text));
         let needed = self.needed_after(now).filter(|index| self.log.bytes_after(*index) <= MAX_KEPT_LOG);
         self.log.compact(before.at.index.min(needed.unwrap_or(u64::MAX)));

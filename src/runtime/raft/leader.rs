@@ -18,7 +18,7 @@ const PIECE_TIMEOUT: Duration = HEARTBEAT;
 
 /// Maximum size of a piece of a snapshot, in bytes. In tests, whose snapshots are small, each has three.
 const fn piece_of(snapshot: &str) -> usize {
-    if cfg!(test) { snapshot.len() / 3 + 1 } else { MAX_PAYLOAD }
+    if cfg!(any(test, feature = "small-snapshots")) { snapshot.len() / 3 + 1 } else { MAX_PAYLOAD }
 }
 
 /// A leader's knowledge of the others.

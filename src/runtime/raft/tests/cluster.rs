@@ -68,7 +68,7 @@ pub(super) fn client(number: usize) -> ReplyTo {
 #[derive(Clone, Copy)]
 pub(super) struct Mutant {
     pub(super) after_step: fn(&mut Raft),
-    pub(super) on_message: fn(&Raft, &mut Letter),
+    pub(super) on_message: fn(&mut Raft, &mut Letter),
     /// Whether a restarted node without a disk pretends to know everything.
     pub(super) pretends: bool,
     /// What it forgets at a restart.

@@ -37,7 +37,7 @@ fn assert_found_in(conditions: fn(u64) -> Conditions, mutant: Mutant) {
     assert!(is_its_fault, "no seed finds it, or one fails without it: {found:?}");
 }
 
-const fn on_message(change: fn(&Raft, &mut Letter)) -> Mutant {
+const fn on_message(change: fn(&mut Raft, &mut Letter)) -> Mutant {
     Mutant { on_message: change, ..Mutant::NONE }
 }
 
@@ -130,6 +130,16 @@ fn a_founder_that_does_not_wait_for_all_votes_is_found() {
     assert_found(after_step(|raft| {
         if let Role::Learner(learner) = &mut raft.role {
             learner.votes[1..].fill(true);
+        }
+    }));
+}
+
+#[test]
+fn a_follower_that_joins_pieces_of_two_snapshots_is_found() {
+    assert_found(on_message(|raft, letter| {
+        if let Body::Snapshot { at, sum, .. } = &mut letter.message.body {
+            *sum = crc32fast::hash([&*raft.partial.text, &letter.data].concat().as_bytes());
+            (raft.partial.at, raft.partial.sum) = (*at, *sum);
         }
     }));
 }
