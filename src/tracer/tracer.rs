@@ -92,8 +92,6 @@ struct NodeState {
 /// The clocks of two machines are never the same to the nanosecond: programs that draw random numbers from the time of
 /// day, such as `etcd`, would all draw the same. Microseconds show nothing of it.
 const MAX_CLOCK_ERROR_NS: u64 = 1_000;
-/// The first of the seed's streams for that, one for each node.
-const CLOCKS: u64 = 1 << 32;
 
 /// Virtual process numbers start at or above this one, by the seed: some programs, such as Java, name files after their
 /// number, and these must not collide with those of other nodes and of concurrent runs.
@@ -104,7 +102,7 @@ const PIDS_OF_A_NODE: pid_t = 40;
 
 impl NodeState {
     fn new(seed: u64, node: usize, drawn: pid_t) -> Self {
-        let rng = stream(seed, 1 + node as u64);
+        let rng = stream(seed, Purpose::Bytes, node);
         let before = pid_t::try_from(node).unwrap_or_default().saturating_add(drawn);
         Self {
             paused: false,
@@ -155,10 +153,21 @@ pub struct Tracer {
     was_sigchld_blocked: bool,
 }
 
-/// A stream of random numbers of the seed; each user needs its own `number`.
-fn stream(seed: u64, number: u64) -> ChaCha8Rng {
-    let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    rng.set_stream(number);
+/// What random numbers are drawn for.
+#[derive(Debug, Clone, Copy)]
+enum Purpose {
+    Order,
+    Bytes,
+    Clocks,
+    Switches,
+}
+
+/// The random numbers for a purpose and a node. They have a key of their own, since the host draws from the same seed.
+fn stream(seed: u64, purpose: Purpose, node: usize) -> ChaCha8Rng {
+    let mut key = [purpose as u8; 32];
+    key[..8].copy_from_slice(&seed.to_le_bytes());
+    let mut rng = ChaCha8Rng::from_seed(key);
+    rng.set_stream(node as u64);
     rng
 }
 
@@ -166,7 +175,7 @@ fn stream(seed: u64, number: u64) -> ChaCha8Rng {
 fn clocks(nodes: usize, seed: u64) -> Clocks {
     let mut clocks = Clocks::new(nodes);
     for node in 0..nodes {
-        let error = stream(seed, CLOCKS | node as u64).random_range(0..MAX_CLOCK_ERROR_NS);
+        let error = stream(seed, Purpose::Clocks, node).random_range(0..MAX_CLOCK_ERROR_NS);
         clocks.skew(node, Time::ZERO, 0, Duration::from_nanos(error));
     }
     clocks
@@ -180,7 +189,7 @@ impl Tracer {
     ///
     /// When the system refuses a timer.
     pub fn new(names: Vec<String>, seed: u64) -> io::Result<Self> {
-        let mut rng = stream(seed, 0);
+        let mut rng = stream(seed, Purpose::Order, 0);
         let drawn = rng.random_range(0..DRAWN_PIDS);
         Ok(Self {
             now: Time::ZERO,
@@ -289,13 +298,13 @@ impl Tracer {
 
     /// Resumes a stopped thread. If it has been killed, its end will be reported later.
     fn resume(&self, thread: ThreadId, resume: Resume) -> io::Result<()> {
-        let Thread { tid, at_exit, .. } = self.threads[thread];
+        let Thread { tid, at_exit, entered, .. } = self.threads[thread];
         let until = if at_exit.is_some() { Until::CallEnd } else { Until::NextEvent };
         let resumed = match resume {
             Resume::On => system::resume(tid, until, 0),
             Resume::Signal(signal) => system::resume(tid, until, signal),
             Resume::Return(value) => {
-                Call::of(tid).and_then(|call| call.skip(tid, value)).and_then(|()| system::resume(tid, until, 0))
+                entered.map_or(Ok(()), |call| call.skip(tid, value)).and_then(|()| system::resume(tid, until, 0))
             }
         };
         resumed.or_else(ignore_no_such_thread)

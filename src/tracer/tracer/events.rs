@@ -55,6 +55,7 @@ impl Tracer {
             return Ok(Some(Resume::On));
         }
         self.threads[thread].last_call = call.number;
+        self.threads[thread].entered = Some(call);
         let (waiting, due, on_timeout, mask) = match self.decide(thread, &call) {
             // What it names cannot be read: the kernel will tell it so.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EIO | libc::EFAULT)) => {
@@ -113,6 +114,7 @@ impl Tracer {
             state: State::Running,
             interrupted: None,
             at_exit: None,
+            entered: None,
             replaced: None,
             idle_polls: 0,
             backoff: Duration::ZERO,

@@ -169,6 +169,8 @@ pub(super) struct Thread {
     pub(super) interrupted: Option<Parked>,
     /// What to do when its current system call returns.
     pub(super) at_exit: Option<(AtExit, ArgumentChange)>,
+    /// The call that it last stopped at the entry of.
+    pub(super) entered: Option<Call>,
     /// The call in whose place it makes another one.
     pub(super) replaced: Option<Call>,
     /// How many polls in a row found nothing, and the last delay that they were given.

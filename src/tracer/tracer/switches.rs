@@ -17,11 +17,9 @@ use rand::RngExt as _;
 use super::process::{OnTimeout, Parked, Process, ProcessId, Resume, State, Thread, ThreadId, Waiting};
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call, on_step};
 use super::system::{self, Until};
-use super::{Tracer, stream};
+use super::{Purpose, Tracer, stream};
 use gossip_gloomers_runtime::time::Duration;
 
-/// The stream of the seed for switches: those of nodes have small numbers.
-const STREAM: u64 = 1 << 61;
 /// One in this many times that a thread goes on, a breakpoint is set, and at most so many at a time: most functions of
 /// a program are never called.
 const ONE_IN: u32 = 16;
@@ -49,7 +47,12 @@ pub(super) struct Switches {
 
 impl Switches {
     pub(super) fn new(seed: u64) -> Self {
-        Self { processors: 1, left: STEPS_OF_A_RUN, rng: stream(seed, STREAM), functions: BTreeMap::new() }
+        Self {
+            processors: 1,
+            left: STEPS_OF_A_RUN,
+            rng: stream(seed, Purpose::Switches, 0),
+            functions: BTreeMap::new(),
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use std::io;
 use crate::cluster::program::Launch;
 use crate::cluster::program::executable::RunBy;
 use crate::cluster::program::log::{Log, incomplete_logs};
-use crate::cluster::program::output::{LONGEST_STDERR, Output, WHOLE_PIPE, flush};
+use crate::cluster::program::output::{LONGEST_STDERR, Output, flush};
 use crate::cluster::{Cluster, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::Delays;
 use crate::network::{Fate, Lines, Stderr, Transfer, Wires};
@@ -31,8 +31,6 @@ const MAX_UNREAD: usize = 64 << 10;
 /// The maximum of lines that nodes may write within a second of the run: ten times as many as those of a wasteful
 /// broadcast, and written in some ten seconds. More are taken for a flood without an end, in which time hardly passes.
 const MAX_LINES: u64 = 100_000;
-/// Bytes read from a pipe at a time.
-const CHUNK: usize = 64 << 10;
 
 /// Programs in virtual time. All are killed when it is dropped, and by the kernel if it never is.
 pub struct TracedCluster {
@@ -110,7 +108,7 @@ impl TracedCluster {
             names,
             dead: VecDeque::new(),
             lines: (Time::ZERO, 0),
-            chunk: vec![0; CHUNK],
+            chunk: vec![0; PIPE_CAPACITY],
         })
     }
 
@@ -174,9 +172,11 @@ impl TracedCluster {
     /// Reads what a node has written; returns how much.
     fn read(&mut self, node: usize, on_line: &mut dyn FnMut(&[u8])) -> usize {
         let Host { pipes: Some(pipes), log: Some(log), .. } = &mut self.hosts[node] else { return 0 };
+        // One read empties a pipe, and a second one finds its end.
+        let reads = if self.tracer.status(node) == tracer::Status::Alive { 1 } else { 2 };
         let mut bytes = 0;
-        pipes.stdout.read(WHOLE_PIPE, &mut self.chunk, |read| bytes += read.len(), on_line);
-        bytes + pipes.stderr.read_stderr(WHOLE_PIPE, &mut self.chunk, log, self.tracer.now())
+        pipes.stdout.read(reads, &mut self.chunk, |read| bytes += read.len(), on_line);
+        bytes + pipes.stderr.read_stderr(reads, &mut self.chunk, log, self.tracer.now())
     }
 
     /// When the next line is read by a node.

@@ -135,6 +135,9 @@ impl Recent {
 /// Escapes control characters, which could act on a terminal.
 pub(super) fn printable(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line);
+    if line.iter().all(|byte| (b' '..=b'~').contains(byte)) {
+        return text.into_owned();
+    }
     let mut printable = String::with_capacity(text.len());
     for c in text.chars() {
         if c.is_control() && c != '\t' { printable.extend(c.escape_default()) } else { printable.push(c) }
