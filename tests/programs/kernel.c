@@ -4,6 +4,7 @@
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <pthread.h>
 #include <sched.h>
 #include <signal.h>
@@ -17,6 +18,7 @@
 #include <sys/select.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/timerfd.h>
 #include <sys/timex.h>
@@ -155,6 +157,12 @@ static void numbers(void) {
     int own = open(path, O_RDONLY), stranger = open("/proc/999999999/stat", O_RDONLY);
     SAY("/proc: own %d, of nobody %d, path unchanged %d\n", own >= 0, stranger, strlen(path) < 20 && atoi(path + 6) == getpid());
     close(own);
+    struct stat file;
+    char target[256];
+    snprintf(path, sizeof path, "/proc/%d/exe", getpid());
+    SAY("/proc: stat %d, access %d, readlink %d\n", stat(path, &file), access(path, X_OK), readlink(path, target, sizeof target) > 0);
+    glob_t tasks;
+    SAY("/proc: a listed thread can be opened %d\n", !glob("/proc/self/task/*/stat", 0, 0, &tasks) && fopen(tasks.gl_pathv[0], "r"));
 
     int ends[2], lock = fileno(tmpfile());
     socketpair(AF_UNIX, SOCK_STREAM, 0, ends);

@@ -77,6 +77,11 @@ impl Tracer {
 }
 
 impl ClockTable {
+    /// The unused half of the page, for an argument that the tracer replaces.
+    pub(super) const fn scratch(self) -> Option<u64> {
+        if let Self::Counted(page) = self { Some(page + PAGE / 2) } else { None }
+    }
+
     /// The address of the table, and what is written before it.
     pub(super) fn place(self) -> Option<(u64, Option<i64>)> {
         match self {

@@ -44,7 +44,8 @@ const CLASSES: [(Class, &str); 8] = [
         rt_sigqueueinfo rt_tgsigqueueinfo pidfd_send_signal pidfd_open prlimit64 open openat openat2 fcntl \
         getpriority setpriority ioprio_get ioprio_set sched_getparam sched_setparam sched_getscheduler \
         sched_setscheduler sched_rr_get_interval sched_getattr sched_setattr process_vm_readv process_vm_writev \
-        get_robust_list move_pages migrate_pages"),
+        get_robust_list move_pages migrate_pages stat lstat newfstatat statx access faccessat faccessat2 readlink \
+        readlinkat"),
     (Class::Machine, "\
         getcpu sched_getaffinity sched_setaffinity ptrace io_uring_setup socket bind getsockname getpeername \
         getsockopt setsockopt sendmsg sendmmsg"),
@@ -56,28 +57,26 @@ const CLASSES: [(Class, &str); 8] = [
         rseq futex_waitv futex_wake futex_wait futex_requeue io_uring_enter io_uring_register perf_event_open \
         kcmp recvmmsg"),
     (Class::Harmless, "\
-        close stat fstat lstat lseek mmap mprotect munmap brk rt_sigaction rt_sigprocmask rt_sigreturn ioctl \
-        access pipe mremap mincore madvise shmget shmat shmctl dup dup2 shutdown \
-        socketpair clone fork vfork execve exit uname semget semctl shmdt \
-        msgget msgctl truncate ftruncate getdents getcwd chdir fchdir rename mkdir rmdir creat link unlink \
-        symlink readlink chmod fchmod chown fchown lchown umask getrlimit getuid syslog getgid setuid setgid \
-        geteuid getegid setreuid setregid getgroups setgroups setresuid getresuid setresgid getresgid setfsuid \
-        setfsgid capget capset rt_sigpending sigaltstack utime mknod uselib personality ustat statfs fstatfs \
-        sysfs sched_get_priority_max sched_get_priority_min mlock munlock mlockall munlockall vhangup modify_ldt \
-        pivot_root _sysctl prctl arch_prctl setrlimit chroot acct mount umount2 swapon swapoff reboot \
+        close fstat lseek mmap mprotect munmap brk rt_sigaction rt_sigprocmask rt_sigreturn ioctl pipe mremap \
+        mincore madvise shmget shmat shmctl dup dup2 shutdown socketpair clone fork vfork execve exit uname \
+        semget semctl shmdt msgget msgctl truncate ftruncate getdents getcwd chdir fchdir rename mkdir rmdir \
+        creat link unlink symlink chmod fchmod chown fchown lchown umask getrlimit getuid syslog getgid setuid \
+        setgid geteuid getegid setreuid setregid getgroups setgroups setresuid getresuid setresgid getresgid \
+        setfsuid setfsgid capget capset rt_sigpending sigaltstack utime mknod uselib personality ustat statfs \
+        fstatfs sysfs sched_get_priority_max sched_get_priority_min mlock munlock mlockall munlockall vhangup \
+        modify_ldt pivot_root _sysctl prctl arch_prctl setrlimit chroot acct mount umount2 swapon swapoff reboot \
         sethostname setdomainname iopl ioperm create_module init_module delete_module get_kernel_syms \
         query_module quotactl nfsservctl getpmsg putpmsg afs_syscall tuxcall security readahead setxattr \
-        lsetxattr fsetxattr getxattr lgetxattr fgetxattr listxattr llistxattr flistxattr removexattr \
-        lremovexattr fremovexattr set_thread_area io_setup io_destroy io_submit io_cancel get_thread_area \
-        lookup_dcookie epoll_create epoll_ctl_old epoll_wait_old remap_file_pages getdents64 fadvise64 \
-        clock_getres exit_group epoll_ctl utimes vserver mbind set_mempolicy get_mempolicy mq_open mq_unlink \
-        mq_notify mq_getsetattr kexec_load add_key request_key keyctl inotify_init inotify_add_watch \
-        inotify_rm_watch mkdirat mknodat fchownat futimesat newfstatat unlinkat renameat linkat symlinkat \
-        readlinkat fchmodat faccessat unshare set_robust_list utimensat timerfd_create eventfd fallocate \
-        eventfd2 epoll_create1 dup3 pipe2 inotify_init1 fanotify_init fanotify_mark name_to_handle_at \
-        open_by_handle_at setns finit_module renameat2 seccomp memfd_create kexec_file_load bpf execveat \
-        userfaultfd membarrier mlock2 pkey_mprotect pkey_alloc pkey_free statx open_tree move_mount fsopen \
-        fsconfig fsmount fspick clone3 close_range pidfd_getfd faccessat2 process_madvise mount_setattr \
+        lsetxattr fsetxattr getxattr lgetxattr fgetxattr listxattr llistxattr flistxattr removexattr lremovexattr \
+        fremovexattr set_thread_area io_setup io_destroy io_submit io_cancel get_thread_area lookup_dcookie \
+        epoll_create epoll_ctl_old epoll_wait_old remap_file_pages getdents64 fadvise64 clock_getres exit_group \
+        epoll_ctl utimes vserver mbind set_mempolicy get_mempolicy mq_open mq_unlink mq_notify mq_getsetattr \
+        kexec_load add_key request_key keyctl inotify_init inotify_add_watch inotify_rm_watch mkdirat mknodat \
+        fchownat futimesat unlinkat renameat linkat symlinkat fchmodat unshare set_robust_list utimensat \
+        timerfd_create eventfd fallocate eventfd2 epoll_create1 dup3 pipe2 inotify_init1 fanotify_init \
+        fanotify_mark name_to_handle_at open_by_handle_at setns finit_module renameat2 seccomp memfd_create \
+        kexec_file_load bpf execveat userfaultfd membarrier mlock2 pkey_mprotect pkey_alloc pkey_free open_tree \
+        move_mount fsopen fsconfig fsmount fspick clone3 close_range pidfd_getfd process_madvise mount_setattr \
         quotactl_fd landlock_create_ruleset landlock_add_rule landlock_restrict_self memfd_secret \
         process_mrelease set_mempolicy_home_node cachestat fchmodat2 map_shadow_stack statmount listmount \
         lsm_get_self_attr lsm_set_self_attr lsm_list_modules mseal setxattrat getxattrat listxattrat \

@@ -100,7 +100,16 @@ impl Tracer {
             | libc::SYS_rt_sigqueueinfo
             | libc::SYS_rt_tgsigqueueinfo
             | libc::SYS_pidfd_send_signal => return self.kill_call(thread, call),
-            calls::SYS_open | libc::SYS_openat | libc::SYS_openat2 => return self.open_call(thread, call),
+            calls::SYS_open | calls::SYS_stat | calls::SYS_lstat | calls::SYS_access | calls::SYS_readlink => {
+                return self.path_call(thread, call, 0);
+            }
+            libc::SYS_openat
+            | libc::SYS_openat2
+            | libc::SYS_newfstatat
+            | libc::SYS_statx
+            | libc::SYS_faccessat
+            | libc::SYS_faccessat2
+            | libc::SYS_readlinkat => return self.path_call(thread, call, 1),
             libc::SYS_fcntl => return self.fcntl_call(thread, call),
             calls::SYS_signalfd | libc::SYS_signalfd4 => {
                 self.nodes[node].reads_signals = true;

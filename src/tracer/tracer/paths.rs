@@ -3,55 +3,44 @@
 
 use std::io;
 
+use libc::pid_t;
+
 use super::Tracer;
 use super::process::{AtExit, Decision, Thread, ThreadId};
-use super::registers::{Call, calls};
+use super::registers::Call;
 
-const PROC: [u8; 6] = *b"/proc/";
-const HOSTS: [u8; 11] = *b"/etc/hosts\0";
-/// The longest path in which numbers are replaced: those of `/proc/1/task/1/` are far shorter.
-pub(super) const LONGEST: usize = 64;
+/// The longest path in which numbers are replaced.
+const LONGEST: usize = 512;
 
 impl Tracer {
-    /// `open` and its relatives: the real path is written in place of the virtual one until the call returns.
-    pub(super) fn open_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+    /// A call whose argument at this index is a path: the kernel gets the real one.
+    pub(super) fn path_call(&self, thread: ThreadId, call: &Call, index: usize) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let address = call.arguments[usize::from(call.number != calls::SYS_open)];
-        let memory = &self.processes[process].memory;
-        let start: [u8; 6] = memory.read(address)?;
-        if start[..] == HOSTS[..6] && memory.read(address)? == HOSTS {
-            return self.replace_path(thread, address, &self.network.hosts_file());
-        }
-        if start != PROC {
-            return Ok(Decision::Pass);
-        }
-        let former: [u8; LONGEST] = memory.read(address)?;
-        let path = former.split(|byte| *byte == 0).next().and_then(|path| std::str::from_utf8(path).ok());
-        let Some(path) = path.filter(|path| path.len() < LONGEST) else { return Ok(Decision::Pass) };
-        let mut parts: Vec<_> = path.split('/').map(str::to_owned).collect();
-        // Below /proc, and below /proc/1/task.
-        for at in [2, 4] {
-            let Some(number) = parts.get(at).and_then(|part| part.parse().ok()) else { continue };
-            if at == 4 && parts[3] != "task" {
-                continue;
-            }
-            match self.real_number(node, number) {
-                Some(real) => parts[at] = real.to_string(),
-                None => return Ok(Decision::Return(-i64::from(libc::ENOENT))),
-            }
-        }
-        let real = parts.join("/");
-        if real == path { Ok(Decision::Pass) } else { self.replace_path(thread, address, &real) }
+        let process = &self.processes[process];
+        let mut bytes = [0; LONGEST];
+        let real = match process.memory.read_string(call.arguments[index], &mut bytes)? {
+            Some("/etc/hosts") => Some(self.network.hosts_file()),
+            // A listing of a folder has real numbers.
+            Some(path) if path.starts_with("/proc/") => renumbered(path, |number| {
+                let is_own = self.by_tid.get(&number).is_some_and(|thread| self.threads[*thread].node == node);
+                self.real_number(node, number).or(is_own.then_some(number))
+            }),
+            _ => return Ok(Decision::Pass),
+        };
+        let Some(real) = real else { return Ok(Decision::Return(-i64::from(libc::ENOENT))) };
+        let Some(scratch) = process.clock_table.scratch() else { return Ok(Decision::Pass) };
+        process.memory.write(scratch, &[real.as_bytes(), &[0]].concat())?;
+        Ok(Decision::PassUntilExit(AtExit::Nothing, Some((index, scratch))))
     }
+}
 
-    /// Writes another path at an address until the call returns.
-    fn replace_path(&self, thread: ThreadId, address: u64, path: &str) -> io::Result<Decision> {
-        let memory = &self.processes[self.threads[thread].process].memory;
-        let former: [u8; LONGEST] = memory.read(address)?;
-        if path.len() >= LONGEST {
-            return Ok(Decision::Pass);
+/// A path such as `/proc/1/task/2/stat` with real numbers; `None` if one has none.
+fn renumbered(path: &str, real: impl Fn(pid_t) -> Option<pid_t>) -> Option<String> {
+    let mut parts: Vec<_> = path.split('/').map(str::to_owned).collect();
+    for (at, folder) in [(2, "proc"), (4, "task")] {
+        if let Some(number) = parts.get(at).and_then(|part| part.parse().ok()).filter(|_| parts[at - 1] == folder) {
+            parts[at] = real(number)?.to_string();
         }
-        memory.write(address, &[path.as_bytes(), &[0]].concat())?;
-        Ok(Decision::PassUntilExit(AtExit::Restore { address, former }, None))
     }
+    Some(parts.join("/"))
 }

@@ -1,5 +1,6 @@
 //! What the tracer records about processes and threads.
 
+use std::ffi::CStr;
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -11,7 +12,6 @@ use rustix::io::Errno;
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 use super::budget::ClockTable;
-use super::paths::LONGEST;
 use super::registers::Call;
 use super::siginfo::Layout;
 use super::switches::{Breakpoint, Functions};
@@ -131,6 +131,12 @@ impl Memory {
         self.0.read_exact_at(bytes, address)
     }
 
+    /// The C string at an address, if it fits into `bytes` and is UTF-8.
+    pub(super) fn read_string<'b>(&self, address: u64, bytes: &'b mut [u8]) -> io::Result<Option<&'b str>> {
+        let length = self.0.read_at(bytes, address)?;
+        Ok(CStr::from_bytes_until_nul(&bytes[..length]).ok().and_then(|string| string.to_str().ok()))
+    }
+
     pub(super) fn write(&self, address: u64, bytes: &[u8]) -> io::Result<()> {
         self.0.write_all_at(bytes, address)
     }
@@ -215,8 +221,6 @@ pub(super) enum AtExit {
     Awaited { info: Option<u64> },
     /// It has returned or written the real number of a process or thread.
     Numbered(Place),
-    /// These bytes were replaced at this address.
-    Restore { address: u64, former: [u8; LONGEST] },
     /// It was `mmap`, in place of another call.
     Mapped,
     /// Only the changed argument is restored.

@@ -97,7 +97,6 @@ impl Tracer {
             AtExit::Numbered(place) if result >= 0 || matches!(place, Place::Memory(_)) => {
                 result = self.make_virtual(thread, place, result)?;
             }
-            AtExit::Restore { address, former } => self.processes[process].memory.write(address, &former)?,
             AtExit::Mapped => {
                 self.on_mapped(thread, result)?;
                 return Ok(Some(Resume::On));

@@ -27,6 +27,10 @@ pub(in crate::tracer) mod calls {
     pub(in crate::tracer) const SYS_select: c_long = -7;
     pub(in crate::tracer) const SYS_signalfd: c_long = -8;
     pub(in crate::tracer) const SYS_time: c_long = -9;
+    pub(in crate::tracer) const SYS_access: c_long = -10;
+    pub(in crate::tracer) const SYS_lstat: c_long = -11;
+    pub(in crate::tracer) const SYS_readlink: c_long = -12;
+    pub(in crate::tracer) const SYS_stat: c_long = -13;
 }
 
 /// How many registers `user_regs_struct` has: x0 to x30, sp, pc, pstate.
