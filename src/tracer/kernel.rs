@@ -1,12 +1,14 @@
 //! A model of what the kernel does for programs, as far as time and order matter: who runs next, clocks, timers,
-//! locks.
+//! locks, signals.
 //!
 //! It knows no process and no descriptor. Time and memory are arguments, and what it returns says which threads go on;
 //! the tracer carries that out.
 
 pub(crate) mod clocks;
 pub(crate) mod futexes;
+pub(crate) mod polling;
 pub(crate) mod schedule;
+pub(crate) mod signals;
 pub(crate) mod timers;
 
 use std::io;

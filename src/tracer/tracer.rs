@@ -49,7 +49,6 @@ use crate::network::Network;
 use cores::Core;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use process::{Due, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting};
-use registers::Call;
 use stalls::Deviations;
 use switches::Switches;
 use system::{Ticks, Until};

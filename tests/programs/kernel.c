@@ -94,6 +94,21 @@ static void signals(void) {
     pid_t first = records[0].ssi_pid, second = records[1].ssi_pid;
     SAY(", own numbers %d, value %d\n", first == getpid() && second == getpid(), records[0].ssi_int);
     close(descriptor);
+
+    set = block(SIGCHLD);
+    descriptor = signalfd(-1, &set, 0);
+    int queue = epoll_create1(0);
+    struct epoll_event event = {.events = EPOLLIN};
+    epoll_ctl(queue, EPOLL_CTL_ADD, descriptor, &event);
+    // The child ends during a read, during epoll_wait, and before it.
+    for (int way = 0; way < 3; way++) {
+        if ((child = fork()) == 0) { nap(5 * MS); _exit(way); }
+        if (way == 2) nap(10 * MS);
+        if (way > 0) SAY("events %d, ", epoll_wait(queue, &event, 1, 5000));
+        size = read(descriptor, records, sizeof records);
+        SAY("signalfd for SIGCHLD: status %d, the child %d\n", records[0].ssi_status, (pid_t)records[0].ssi_pid == wait(0));
+    }
+    close(queue); close(descriptor); sigprocmask(SIG_UNBLOCK, &set, 0);
 }
 
 static void timers(void) {

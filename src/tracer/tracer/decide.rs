@@ -5,15 +5,13 @@ use std::io;
 use super::Tracer;
 use super::process::{Decision, OnTimeout, Parked, ProcessState, Resume, State, Thread, ThreadId, Waiting};
 use super::registers::{Call, calls};
+use crate::kernel::polling::Polling;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// After this many polls in a row that find nothing, each further one takes time, so that a polling loop ends.
 pub(super) const FREE_POLLS: u32 = 16;
 /// The same for yielding and for reading a clock, which programs also do without polling.
 pub(super) const FREE_READS: u32 = 100;
-/// The first of these delays, and the longest: they double.
-const MIN_BACKOFF: Duration = Duration::from_micros(1);
-const MAX_BACKOFF: Duration = Duration::from_millis(1);
 /// Options of `waitid`, and the kinds of its number: of a process, and a pidfd.
 const WNOHANG: u64 = 1;
 const WEXITED: u64 = 4;
@@ -134,13 +132,8 @@ impl Tracer {
 
     /// The decision for a poll that finds nothing: after `free_polls` of them in a row, it is delayed.
     pub(super) fn back_off(&mut self, thread: ThreadId, free_polls: u32, decision: Decision) -> Decision {
-        let Thread { node, idle_polls, backoff, .. } = &mut self.threads[thread];
-        *idle_polls += 1;
-        if *idle_polls < free_polls {
-            return decision;
-        }
-        *backoff = (*backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
-        let (node, backoff) = (*node, *backoff);
+        let node = self.threads[thread].node;
+        let Some(backoff) = self.threads[thread].polling.on_nothing(free_polls) else { return decision };
         let on_timeout = match decision {
             Decision::Return(value) => OnTimeout::Return(value),
             Decision::Yield => OnTimeout::Return(0),
@@ -151,8 +144,7 @@ impl Tracer {
 
     /// A thread does something other than poll.
     pub(super) fn reset_backoff(&mut self, thread: ThreadId) {
-        let Thread { idle_polls, backoff, .. } = &mut self.threads[thread];
-        (*idle_polls, *backoff) = (0, Duration::ZERO);
+        self.threads[thread].polling = Polling::default();
     }
 
     /// `wait4` and `waitid`.

@@ -13,7 +13,7 @@ use super::registers::{CLONE_CHILD_TID, Call};
 use super::switches::Functions;
 use super::system::{self, Until, Waited};
 use super::{Tracer, ignore_no_such_thread};
-use gossip_gloomers_runtime::time::Duration;
+use crate::kernel::polling::Polling;
 
 /// Flags of `clone`.
 const CLONE_PARENT_SETTID: u64 = libc::CLONE_PARENT_SETTID as u64;
@@ -116,8 +116,7 @@ impl Tracer {
             at_exit: None,
             entered: None,
             replaced: None,
-            idle_polls: 0,
-            backoff: Duration::ZERO,
+            polling: Polling::default(),
             last_call: -1,
         });
         self.processes[process].threads.push(thread);

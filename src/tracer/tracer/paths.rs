@@ -7,7 +7,7 @@ use libc::pid_t;
 
 use super::Tracer;
 use super::process::{AtExit, Decision, Thread, ThreadId};
-use super::registers::Call;
+use super::registers::{Call, calls};
 
 /// The longest path in which numbers are replaced.
 const LONGEST: usize = 512;
@@ -17,9 +17,10 @@ impl Tracer {
     pub(super) fn path_call(&self, thread: ThreadId, call: &Call, index: usize) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let process = &self.processes[process];
+        let opens = matches!(call.number, calls::SYS_open | libc::SYS_openat | libc::SYS_openat2);
         let mut bytes = [0; LONGEST];
         let real = match process.memory.read_string(call.arguments[index], &mut bytes)? {
-            Some("/etc/hosts") => Some(self.network.hosts_file()),
+            Some("/etc/hosts") if opens => Some(self.network.hosts_file()),
             // A listing of a folder has real numbers.
             Some(path) if path.starts_with("/proc/") => renumbered(path, |number| {
                 let is_own = self.by_tid.get(&number).is_some_and(|thread| self.threads[*thread].node == node);

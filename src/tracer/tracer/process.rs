@@ -17,9 +17,10 @@ use super::siginfo::Layout;
 use super::switches::{Breakpoint, Functions};
 pub(super) use crate::kernel::clocks::Due;
 use crate::kernel::futexes::Waiter;
+use crate::kernel::polling::Polling;
 pub(super) use crate::kernel::{ProcessId, ThreadId};
 use crate::network::{ConnectionId, Cookie, Family};
-use gossip_gloomers_runtime::time::{Duration, Time};
+use gossip_gloomers_runtime::time::Time;
 
 /// A process.
 pub(super) struct Process {
@@ -179,9 +180,7 @@ pub(super) struct Thread {
     pub(super) entered: Option<Call>,
     /// The call in whose place it makes another one.
     pub(super) replaced: Option<Call>,
-    /// How many polls in a row found nothing, and the last delay that they were given.
-    pub(super) idle_polls: u32,
-    pub(super) backoff: Duration,
+    pub(super) polling: Polling,
     /// The call at which it last stopped, for the report of a run that makes no progress.
     pub(super) last_call: i64,
 }

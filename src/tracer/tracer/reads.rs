@@ -13,7 +13,6 @@ use super::Tracer;
 use super::decide::FREE_POLLS;
 use super::process::{Decision, OnTimeout, Parked, State, Thread, ThreadId, Waiting};
 use super::registers::Call;
-use super::waits::is_ready;
 
 /// The flag of a socket call that does not block.
 const DONT_WAIT: u64 = libc::MSG_DONTWAIT as u64;
@@ -47,7 +46,7 @@ impl Tracer {
         }
         let wanted = vec![(descriptor, PollFlags::IN)];
         self.exchange_at_once()?;
-        if is_ready(&wanted)? {
+        if self.is_ready(thread, &wanted)? {
             self.reset_backoff(thread);
             return Ok(Decision::Pass);
         }

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::sync::Mutex;
 
 use libc::{c_int, pid_t};
 use rustix::event::PollFlags;
@@ -11,36 +12,9 @@ use super::process::{Decision, OnTimeout, Parked, ProcessId, ProcessState, Resum
 use super::registers::{Call, CycleCounter, calls};
 use super::siginfo::SignalInfo;
 use super::system;
+use super::waits;
 use super::{Tracer, ignore_no_such_thread};
-
-/// Signals that do nothing unless they are caught.
-const HARMLESS: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINCH) | bit(libc::SIGCONT);
-
-/// The bit of a signal in a set.
-pub(super) const fn bit(signal: c_int) -> u64 {
-    1 << (signal - 1)
-}
-
-/// The signals of a thread, as sets.
-struct Signals {
-    /// For the thread alone, and for whichever thread of its process takes them.
-    own: u64,
-    shared: u64,
-    blocked: u64,
-    ignored: u64,
-}
-
-impl Signals {
-    fn of(pid: pid_t, tid: pid_t) -> Option<Self> {
-        let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/status")).ok()?;
-        let set = |name: &str| {
-            let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(":\t"))?;
-            u64::from_str_radix(value, 16).ok()
-        };
-        let ignored = set("SigIgn")? | (HARMLESS & !set("SigCgt")?);
-        Some(Self { own: set("SigPnd")?, shared: set("ShdPnd")?, blocked: set("SigBlk")?, ignored })
-    }
-}
+use crate::kernel::signals::{Signals, bit};
 
 impl Tracer {
     /// A signal is about to be delivered.
@@ -95,21 +69,14 @@ impl Tracer {
     pub(super) fn deliver_signals(&mut self, node: usize) -> io::Result<bool> {
         let (mut any, mut taken) = (false, (usize::MAX, 0));
         for thread in self.threads_of(node) {
-            let Thread { tid, process, state: State::Parked(parked), .. } = &self.threads[thread] else { continue };
+            let Thread { process, state: State::Parked(parked), .. } = &self.threads[thread] else { continue };
             if taken.0 != *process {
                 taken = (*process, 0);
             }
-            let Some(signals) = Signals::of(self.processes[*process].pid, *tid) else { continue };
-            let blocked = parked.mask.unwrap_or(signals.blocked);
+            let Some(mut signals) = self.signals(thread) else { continue };
+            signals.blocked = parked.mask.unwrap_or(signals.blocked);
             let awaited = if let Waiting::Signals(set) = parked.waiting { set } else { 0 };
-            let wanted = (signals.own | signals.shared & !taken.1) & ((!blocked & !signals.ignored) | awaited);
-            if let Waiting::Descriptors(descriptors) = &parked.waiting
-                && (signals.own | signals.shared) & read_as_signals(self.processes[*process].pid, descriptors) != 0
-            {
-                self.let_run(thread)?;
-                any = true;
-            } else if wanted != 0 {
-                taken.1 |= wanted;
+            if signals.wake(awaited, &mut taken.1) {
                 // The kernel will interrupt the call.
                 self.threads[thread].interrupted = self.let_run(thread)?;
                 any = true;
@@ -236,9 +203,42 @@ fn read_as_signals(pid: pid_t, descriptors: &[(OwnedFd, PollFlags)]) -> u64 {
 impl Tracer {
     /// Whether a signal waits to be taken by a process or by one of its threads.
     pub(super) fn is_pending(&self, process: ProcessId, signal: c_int) -> bool {
-        let pid = self.processes[process].pid;
-        let signals = self.processes[process].threads.iter().filter_map(|t| Signals::of(pid, self.threads[*t].tid));
-        signals.into_iter().any(|signals| (signals.own | signals.shared) & bit(signal) != 0)
+        let mut signals = self.processes[process].threads.iter().filter_map(|thread| self.signals(*thread));
+        signals.any(|signals| signals.pending() & bit(signal) != 0)
+    }
+
+    /// The signals of a thread, unless it has ended.
+    pub(super) fn signals(&self, thread: ThreadId) -> Option<Signals> {
+        let Thread { tid, process, .. } = self.threads[thread];
+        let text = std::fs::read_to_string(format!("/proc/{}/task/{tid}/status", self.processes[process].pid)).ok()?;
+        let set = |name: &str| {
+            let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(":\t"))?;
+            u64::from_str_radix(value, 16).ok()
+        };
+        let (own, shared) = (set("SigPnd")?, set("ShdPnd")?);
+        Some(Signals { own, shared, blocked: set("SigBlk")?, ignored: set("SigIgn")?, caught: set("SigCgt")? })
+    }
+
+    /// Whether any of these events is ready for a thread. A `signalfd` shows the signals of whoever polls it, so those
+    /// of the thread are looked up, and the `SIGCHLD` that each stop leaves for the tracer must not count.
+    pub(super) fn is_ready(&self, thread: ThreadId, wanted: &[(OwnedFd, PollFlags)]) -> io::Result<bool> {
+        static TAKING: Mutex<()> = Mutex::new(());
+        let Thread { process, node, .. } = self.threads[thread];
+        if !self.nodes[node].reads_signals {
+            return waits::is_ready(wanted);
+        }
+        let pending = self.signals(thread).map_or(0, |signals| signals.pending());
+        if pending != 0 && pending & read_as_signals(self.processes[process].pid, wanted) != 0 {
+            return Ok(true);
+        }
+        // Tracers on other threads share that signal.
+        let _alone = TAKING.lock();
+        while waits::is_ready(wanted)? {
+            if !system::take_signal(libc::SIGCHLD) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether a descriptor is read for signals.

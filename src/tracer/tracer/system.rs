@@ -255,6 +255,17 @@ pub(super) fn block_signal(signal: c_int, block: bool) -> bool {
     }
 }
 
+/// Takes a blocked signal; returns whether it was pending.
+pub(super) fn take_signal(signal: c_int) -> bool {
+    let at_once = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the set is a local that is filled before it is read, and the kernel writes nothing.
+    unsafe {
+        let mut set: libc::sigset_t = std::mem::zeroed();
+        libc::sigaddset(&raw mut set, signal);
+        libc::sigtimedwait(&raw const set, std::ptr::null_mut(), &raw const at_once) == signal
+    }
+}
+
 /// Blocks the signal that every stop of a program raises, for this thread and those that it starts from now on.
 pub fn block_stops() {
     block_signal(libc::SIGCHLD, true);

@@ -93,7 +93,7 @@ impl Tracer {
     ) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         self.exchange_at_once()?;
-        if is_ready(&wanted)? {
+        if self.is_ready(thread, &wanted)? {
             self.reset_backoff(thread);
             return Ok(Decision::Pass);
         }
@@ -145,7 +145,7 @@ impl Tracer {
         let mut ready = Vec::new();
         for thread in self.threads_of(node) {
             if let State::Parked(Parked { waiting: Waiting::Descriptors(wanted), .. }) = &self.threads[thread].state
-                && is_ready(wanted)?
+                && self.is_ready(thread, wanted)?
             {
                 ready.push(thread);
             }
