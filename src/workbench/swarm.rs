@@ -63,8 +63,8 @@ pub struct Swarm {
     pub faults: Option<Vec<Fault>>,
     /// Whether nodes keep what they store when they are killed, and nothing acknowledged may be lost.
     pub durable: bool,
-    /// How many processors programs see.
-    pub processors: u32,
+    /// How many processors programs see; `None` to draw that for each seed.
+    pub processors: Option<u32>,
     /// The nodes' executable; `None` for the built-in node.
     pub bin: Option<String>,
     /// Arguments for the nodes.
@@ -84,7 +84,8 @@ impl Swarm {
         }
         scenario.time_limit_s = self.time_limit.unwrap_or(scenario.time_limit_s);
         let (bin, arguments) = (self.bin.clone(), self.arguments.clone());
-        Scenario { durable: self.durable, processors: self.processors, bin, arguments, ..scenario }
+        let processors = self.processors.unwrap_or(if bin.is_some() { scenario.processors } else { 1 });
+        Scenario { durable: self.durable, processors, bin, arguments, ..scenario }
     }
 
     /// The options that decide what a seed tests, the workload first: the same for all shards of a swarm.
@@ -95,7 +96,7 @@ impl Swarm {
             options.extend(value.map(|value| format!(" {name} {value}").trim_end().to_owned()));
         };
         option("--time-limit", time_limit.map(|limit| limit.to_string()));
-        option("--processors", (*processors != 1).then(|| processors.to_string()));
+        option("--processors", processors.map(|processors| processors.to_string()));
         option("--node-count", nodes.as_ref().map(|nodes| format!("{}-{}", nodes.start(), nodes.end())));
         let names = |faults: &Vec<Fault>| faults.iter().map(|fault| fault.name()).collect::<Vec<_>>().join(",");
         option("--nemesis", faults.as_ref().map(names));

@@ -63,9 +63,9 @@ pub(super) struct SwarmArguments {
     /// Give each node a folder that it keeps when it is killed, and demand that nothing acknowledged is lost
     #[arg(long)]
     durable: bool,
-    /// Processors that programs see; from two on, threads are also switched while they compute
-    #[arg(long, value_name = "N", default_value = "1", value_parser = value_parser!(u32).range(1..=64))]
-    processors: u32,
+    /// Processors that programs see; from two on, threads also switch while they compute [default: drawn, 1 or 4]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64))]
+    processors: Option<u32>,
     #[command(flatten, next_help_heading = "How much")]
     extent: Extent,
     #[command(flatten, next_help_heading = "Output")]

@@ -20,6 +20,8 @@ const RATES: [u32; 5] = [5, 10, 20, 40, 80];
 const LATENCIES_MS: [u64; 8] = [0, 0, 1, 5, 20, 50, 100, 200];
 const SHAPES: [Shape; 4] = [Shape::Constant, Shape::Constant, Shape::Uniform, Shape::Exponential];
 const JITTERS: [Jitter; 4] = [Jitter::None, Jitter::None, Jitter::Quiet, Jitter::Busy];
+/// A test with several takes longer.
+const PROCESSORS: [u32; 4] = [1, 1, 1, 4];
 const DELIVERIES: [Delivery; 3] = [Delivery::Held, Delivery::Held, Delivery::Free];
 
 /// The scenario of a seed.
@@ -46,7 +48,7 @@ pub(super) fn scenario(workload: WorkloadKind, seed: u64) -> Scenario {
         faults: faults.iter().copied().filter(|_| rng.random()).collect(),
         interval_ms: 100 * rng.random_range(10..=40),
         jitter: one_of(&JITTERS, rng),
-        processors: 1,
+        processors: one_of(&PROCESSORS, rng),
         model,
         durable: false,
         bin: None,

@@ -23,7 +23,7 @@ fn swarm(workload: WorkloadKind, seeds: u64, jobs: usize) -> Swarm {
         nodes: None,
         faults: None,
         durable: false,
-        processors: 1,
+        processors: None,
         bin: None,
         arguments: Vec::new(),
     }
