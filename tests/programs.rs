@@ -245,7 +245,7 @@ const ECHO: &str = "-w echo --node-count 1 --time-limit 2";
 fn compiled(folder: &Path, name: &str, options: &[&str]) -> Option<PathBuf> {
     let program = folder.join(name.trim_end_matches(".c"));
     let mut command = Command::new("cc");
-    command.args(["-O1", "-pthread"]).args(options).arg("-o").arg(&program).arg(Path::new(SOURCES).join(name));
+    command.args(["-O1", "-pthread"]).arg("-o").arg(&program).arg(Path::new(SOURCES).join(name)).args(options);
     let output = command.output();
     if !output.is_ok_and(|output| output.status.success()) {
         eprintln!("skipped: {name} in virtual time: cc {} does not build it here", options.join(" "));
@@ -514,6 +514,7 @@ fn a_second_run_is_the_same_to_the_byte_or_the_first_difference_is_told() {
     let other = run(&script, 1, "-w echo --node-count 1 --time-limit 1 --check-determinism", &[]);
     assert_eq!(other.status, 3, "{}", other.printed);
     assert!(other.printed.contains(", differs in messages.jsonl.zst, line 3\n    first   "), "{}", other.printed);
+    assert!(!other.printed.contains(SAME), "{}", other.printed);
     let shown = other.printed.lines().filter(|line| line.contains(r#""body":{"type":"init_ok""#)).count();
     assert!(shown >= 2 && other.printed.contains("\n    again   "), "{}", other.printed);
 }

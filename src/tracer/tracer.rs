@@ -11,6 +11,7 @@ mod classes;
 mod clocks;
 mod cores;
 mod decide;
+mod elf;
 mod events;
 mod filter;
 mod futex;
@@ -18,6 +19,7 @@ mod nodes;
 mod numbers;
 mod paths;
 mod process;
+mod random_device;
 mod reads;
 mod registers;
 mod returns;
@@ -47,8 +49,10 @@ use crate::kernel::schedule::Schedule;
 use crate::kernel::timers::Timers;
 use crate::network::Network;
 use cores::Core;
+use elf::Derived;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use process::{Due, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting};
+use random_device::Device;
 use stalls::Deviations;
 use switches::Switches;
 use system::{Ticks, Until};
@@ -145,6 +149,7 @@ pub struct Tracer {
     /// Whether time has passed although a thread was ready.
     preempted: bool,
     switches: Switches,
+    devices: Derived<Option<Device>>,
     _ticks: Ticks,
     /// This thread and all programs run on one core.
     _core: Core,
@@ -208,6 +213,7 @@ impl Tracer {
             names,
             preempted: false,
             switches: Switches::new(seed),
+            devices: Derived::new(),
             _ticks: Ticks::every_ms(TICK_MS)?,
             _core: Core::take(),
             was_sigchld_blocked: system::block_signal(libc::SIGCHLD, true),

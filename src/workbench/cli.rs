@@ -293,7 +293,9 @@ fn run_test(
         in_real_time(options, program.clone(), &store, interrupts)?
     };
     let status = match ran {
-        Ok(outcome) => {
+        Ok(mut outcome) => {
+            // The second run will tell.
+            outcome.extended.is_repeatable &= !options.check_determinism;
             let find = |failed: &Failed<'_>| laboratory::cause(options, &program, interrupts, failed);
             finish(outcome, config, report, &mut store, (output.page, output.screen), &find)?.status
         }

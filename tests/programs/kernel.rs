@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::{ECHO, SAME, program, run, trouble};
+use super::{ECHO, SAME, compiled, program, run, trouble};
 
 #[test]
 fn a_program_is_told_the_same_as_in_real_time() {
@@ -42,4 +42,14 @@ fn loops_over_the_clock_end_after_some_readings() {
     assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
     // The time that passes depends on how often it was read.
     assert_eq!(run.log, "waited 15, 1008 and 1000 us\n");
+}
+
+#[test]
+fn the_random_device_of_cpp_draws_from_the_seed() {
+    let Some((folder, echo)) = program("node_echo.c") else { return };
+    for options in [&["-lstdc++"][..], &["-lstdc++", "-static"]] {
+        let Some(node) = compiled(folder.path(), "random_device.cc", options) else { continue };
+        let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]).log);
+        assert!(first == again && first != other, "{options:?}: {first}{again}{other}");
+    }
 }

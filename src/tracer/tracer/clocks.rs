@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 use super::Tracer;
 use super::budget::ClockTable;
 use super::decide::FREE_READS;
+use super::elf::Symbols;
 use super::process::{Decision, Parked, ProcessId, State, Thread, ThreadId};
 use super::registers::{BEGINNING, Call, FUNCTIONS, begin_at, calls, read_clock};
 use super::waits;
@@ -46,7 +47,10 @@ fn patches() -> Option<Patches> {
     let range = maps.lines().find(|line| line.ends_with("[vdso]"))?.split(' ').next()?;
     let end = u64::from_str_radix(range.split_once('-')?.1, 16).ok()?;
     let mut image = vec![0; usize::try_from(end - start).ok()?];
-    std::fs::File::open("/proc/self/mem").ok()?.read_exact_at(&mut image, start).ok()?;
+    let memory = std::fs::File::open("/proc/self/mem").ok()?;
+    memory.read_exact_at(&mut image, start).ok()?;
+    let symbols = Symbols::read(&memory, start).ok()?;
+    let symbol = |name| symbols.find(name).map(|symbol| symbol.offset);
     // What follows the last byte of the file in its last page is free.
     let used = image.iter().rposition(|byte| *byte != 0)? + 1;
     let place = used.next_multiple_of(64);
@@ -59,30 +63,11 @@ fn patches() -> Option<Patches> {
     let [read_clock, table, beginning] = [place, table, beginning].map(|place| place as u64);
     let mut writes = vec![(read_clock, code), (beginning, BEGINNING.to_vec())];
     for (name, function) in FUNCTIONS {
-        let Some(at) = symbol(&image, name) else { continue };
+        let Some(at) = symbol(name) else { continue };
         let code = function.code(i32::try_from(at).ok()?, i32::try_from(place).ok()?);
         writes.push((at, code));
     }
-    Some(Patches { writes, read_clock, table, beginning, get_cpu: symbol(&image, "__vdso_getcpu") })
-}
-
-/// The address of a function in the image of a shared object.
-fn symbol(image: &[u8], name: &str) -> Option<u64> {
-    let u64_at = |at: usize| Some(u64::from_le_bytes(image.get(at..at + 8)?.try_into().ok()?));
-    let u32_at = |at: usize| Some(u32::from_le_bytes(image.get(at..at + 4)?.try_into().ok()?));
-    let u16_at = |at: usize| Some(u16::from_le_bytes(image.get(at..at + 2)?.try_into().ok()?));
-    let index = |value: u64| usize::try_from(value).ok();
-    let (sections, count) = (index(u64_at(40)?)?, usize::from(u16_at(60)?));
-    let section = |number: usize| sections + number * 64;
-    // The table of dynamic symbols has type 11; it names the section with its strings.
-    let table = (0..count).map(section).find(|at| u32_at(at + 4) == Some(11))?;
-    let (at, size) = (index(u64_at(table + 24)?)?, index(u64_at(table + 32)?)?);
-    let strings = index(u64_at(section(usize::try_from(u32_at(table + 40)?).ok()?) + 24)?)?;
-    (at..at + size).step_by(24).find_map(|entry| {
-        let text = image.get(strings + usize::try_from(u32_at(entry)?).ok()?..)?;
-        let found = text.strip_prefix(name.as_bytes())?.first() == Some(&0);
-        found.then(|| u64_at(entry + 8)).flatten()
-    })
+    Some(Patches { writes, read_clock, table, beginning, get_cpu: symbol("__vdso_getcpu") })
 }
 
 /// An entry of an auxiliary vector.
@@ -237,7 +222,9 @@ impl Tracer {
             self.nodes[node].rng.fill_bytes(&mut bytes);
             self.processes[process].memory.write(address, &bytes)?;
         }
-        self.find_functions(process, auxiliary_entry(&auxiliary, AT_ENTRY).unwrap_or_default());
+        let entry = auxiliary_entry(&auxiliary, AT_ENTRY).unwrap_or_default();
+        self.find_functions(process, entry);
+        self.replace_own_device(process, entry);
         self.processes[process].clock_table = ClockTable::None;
         let Some(start) = auxiliary_entry(&auxiliary, AT_SYSINFO_EHDR) else { return Ok(()) };
         let Some(patches) = &*PATCHES else {

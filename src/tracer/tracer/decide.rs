@@ -113,6 +113,11 @@ impl Tracer {
                 self.nodes[node].reads_signals = true;
                 Decision::Pass
             }
+            // The C library calls this when all libraries are loaded, before their code runs.
+            libc::SYS_set_tid_address => {
+                self.replace_loaded_device(process);
+                self.number_call(thread, call)
+            }
             _ => self.number_call(thread, call),
         })
     }

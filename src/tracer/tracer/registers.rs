@@ -20,7 +20,7 @@ use x86_64 as processor;
 
 pub(super) use processor::{
     AFTER_BREAKPOINT, ARCHITECTURE, BEGINNING, BREAKPOINT, CALLS, CLONE_CHILD_TID, CycleCounter, FUNCTIONS, GET_CPU,
-    OWN_REQUESTS, begin_at, budgeted, calls, read_clock,
+    OWN_REQUESTS, RANDOM_NUMBER, begin_at, budgeted, calls, read_clock,
 };
 
 /// The general registers, in the order of the kernel.

@@ -5,15 +5,14 @@
 //! thread that reaches it goes some instructions further, one by one, and then waits while others run. Where that meets
 //! a call, it may go on after it: a step takes 15 us, and a function may have millions.
 
-use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 
+use super::elf::{Derived, Symbols};
 use super::process::{OnTimeout, Parked, Process, ProcessId, Resume, State, Thread, ThreadId, Waiting};
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call, on_step};
 use super::system::{self, Until};
@@ -24,6 +23,9 @@ use gossip_gloomers_runtime::time::Duration;
 /// a program are never called.
 const ONE_IN: u32 = 16;
 const MAX_BREAKPOINTS: usize = 16;
+/// Half of them are set at functions whose names begin like this: a program in Go has thousands, and races in its own
+/// and in those that write maps.
+const LIKELY: [&str; 3] = ["main.", "runtime.mapassign", "runtime.mapdelete"];
 /// From a breakpoint to the switch there are fewer than 2^8 steps; few are as likely as many.
 const MAX_STEP_BITS: u32 = 8;
 /// The maximum of steps in a run, which take a second.
@@ -41,34 +43,53 @@ pub(super) struct Switches {
     /// How many steps the run may still take.
     left: u32,
     rng: ChaCha8Rng,
-    /// The functions of each program file, by its device and number.
-    functions: BTreeMap<(u64, u64), Rc<[u64]>>,
+    files: Derived<Offsets>,
 }
 
 impl Switches {
     pub(super) fn new(seed: u64) -> Self {
-        Self {
-            processors: 1,
-            left: STEPS_OF_A_RUN,
-            rng: stream(seed, Purpose::Switches, 0),
-            functions: BTreeMap::new(),
-        }
+        Self { processors: 1, left: STEPS_OF_A_RUN, rng: stream(seed, Purpose::Switches, 0), files: Derived::new() }
     }
 }
 
 /// The functions of a process's program.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Functions {
-    /// Where the program lies, and the distance of each function from there.
+    /// Where the program lies.
     start: u64,
-    offsets: Rc<[u64]>,
+    file: Rc<Offsets>,
+}
+
+/// Where things are in the file of a program.
+#[derive(Debug, Default)]
+struct Offsets {
+    entry: u64,
+    /// All functions in order, and those of [`LIKELY`].
+    all: Vec<u64>,
+    likely: Vec<u64>,
+}
+
+impl Offsets {
+    fn of(symbols: &Symbols) -> Self {
+        let functions = || symbols.functions().filter(|function| function.length > 0);
+        let mut all: Vec<_> = functions().map(|function| function.offset).collect();
+        all.sort_unstable();
+        all.dedup();
+        let likely = functions().filter(|function| LIKELY.iter().any(|prefix| function.starts_with(prefix)));
+        Self { entry: symbols.entry, all, likely: likely.map(|function| function.offset).collect() }
+    }
+
+    fn draw(&self, rng: &mut ChaCha8Rng) -> Option<u64> {
+        let is_likely = !self.likely.is_empty() && rng.random();
+        if is_likely { &self.likely } else { &self.all }.choose(rng).copied()
+    }
 }
 
 impl Functions {
     /// Whether an address lies between the first and the last function.
     fn surround(&self, address: u64) -> bool {
         let offset = address.wrapping_sub(self.start);
-        self.offsets.first().zip(self.offsets.last()).is_some_and(|(first, last)| (*first..=*last).contains(&offset))
+        self.file.all.first().zip(self.file.all.last()).is_some_and(|(first, last)| (*first..=*last).contains(&offset))
     }
 }
 
@@ -95,25 +116,23 @@ impl Tracer {
         if self.switches.processors < 2 {
             return;
         }
-        // What cannot be read has no functions that are known.
-        let Ok(file) = File::open(format!("/proc/{}/exe", self.processes[process].pid)) else { return };
-        let Ok((which, first)) = file.metadata().and_then(|of| Ok(((of.dev(), of.ino()), read(&file, 24)?))) else {
-            return;
-        };
-        let functions = self.switches.functions.entry(which);
-        let offsets = functions.or_insert_with(|| functions_of(&file).unwrap_or_default().into());
-        let start = entry.wrapping_sub(u64::from_le_bytes(first));
-        self.processes[process].functions = Functions { start, offsets: Rc::clone(offsets) };
+        let path = format!("/proc/{}/exe", self.processes[process].pid);
+        let file = self.switches.files.of(&path, Offsets::of).unwrap_or_default();
+        self.processes[process].functions = Functions { start: entry.wrapping_sub(file.entry), file };
     }
 
     /// A thread of a process is about to go on: perhaps sets a breakpoint.
     pub(super) fn draw_switch(&mut self, process: ProcessId) {
         let Switches { processors, left, rng, .. } = &mut self.switches;
-        let Process { functions, breakpoints, .. } = &self.processes[process];
-        if *processors < 2 || *left == 0 || functions.offsets.is_empty() || !rng.random_ratio(1, ONE_IN) {
+        let Process { node, threads, functions, breakpoints, .. } = &self.processes[process];
+        if *processors < 2
+            || *left == 0
+            || self.nodes[*node].processes.len().max(threads.len()) < 2
+            || !rng.random_ratio(1, ONE_IN)
+        {
             return;
         }
-        let function = functions.offsets[rng.random_range(0..functions.offsets.len())];
+        let Some(function) = functions.file.draw(rng) else { return };
         let address = functions.start.wrapping_add(function);
         let end = 1 << rng.random_range(0..=MAX_STEP_BITS);
         let steps = rng.random_range(0..end);
@@ -200,50 +219,5 @@ impl Tracer {
         let due = Some(self.due(node, self.node_time(node) + wait));
         self.park(thread, Parked { call: before, waiting: Waiting::Time, due, on_timeout: OnTimeout::Run, mask: None });
         Ok(None)
-    }
-}
-
-fn read<const N: usize>(file: &File, at: u64) -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    file.read_exact_at(&mut bytes, at)?;
-    Ok(bytes)
-}
-
-/// Where the functions of a program file begin, by its table of symbols; none where that was stripped.
-fn functions_of(file: &File) -> io::Result<Vec<u64>> {
-    const TABLES: [u32; 2] = [2, 11];
-    const FUNCTION: u8 = 2;
-    const LONGEST_TABLE: u64 = 64 << 20;
-    let u64_at = |at| read(file, at).map(u64::from_le_bytes);
-    let u32_at = |at| read(file, at).map(u32::from_le_bytes);
-    let (headers, count) = (u64_at(40)?, u16::from_le_bytes(read(file, 60)?));
-    let sections = (0..u64::from(count)).map(|index| headers + index * 64);
-    // That of all symbols, or else that of those for other files.
-    let found = TABLES.iter().find_map(|kind| sections.clone().find(|at| u32_at(at + 4).is_ok_and(|is| is == *kind)));
-    let Some(section) = found else { return Ok(Vec::new()) };
-    let length = u64_at(section + 32)?.min(LONGEST_TABLE);
-    let mut table = vec![0; usize::try_from(length).map_err(io::Error::other)?];
-    file.read_exact_at(&mut table, u64_at(section + 24)?)?;
-    let functions = table.chunks_exact(24).filter_map(|symbol| {
-        let number = |at: usize| Some(u64::from_le_bytes(symbol.get(at..at + 8)?.try_into().ok()?));
-        let is_here = symbol[4] & 15 == FUNCTION && symbol[6..8] != [0, 0] && number(16)? > 0;
-        is_here.then(|| number(8)).flatten()
-    });
-    let mut functions: Vec<_> = functions.collect();
-    functions.sort_unstable();
-    functions.dedup();
-    Ok(functions)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_functions_of_a_program_are_in_its_file() {
-        let file = File::open(std::env::current_exe().expect("a path")).expect("it is there");
-        let functions = functions_of(&file).expect("a program");
-        assert!(functions.len() > 100, "{}", functions.len());
-        assert!(functions.windows(2).all(|pair| pair[0] < pair[1]));
     }
 }

@@ -78,6 +78,9 @@ pub(in crate::tracer) fn begin_at(tid: pid_t, address: u64) -> io::Result<()> {
     system::set_registers(tid, &registers)
 }
 
+/// Nothing has to replace `std::random_device`, which asks the kernel here.
+pub(in crate::tracer) const RANDOM_NUMBER: &[u8] = &[];
+
 /// The instruction `brk #0`, and how far the instruction pointer is behind its address afterwards.
 pub(in crate::tracer) const BREAKPOINT: [u8; 4] = [0x00, 0x00, 0x20, 0xd4];
 pub(in crate::tracer) const AFTER_BREAKPOINT: u64 = 0;

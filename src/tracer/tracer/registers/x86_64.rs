@@ -59,6 +59,18 @@ pub(in crate::tracer) fn begin_at(_: pid_t, _: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// A function that returns four bytes of `getrandom`.
+pub(in crate::tracer) const RANDOM_NUMBER: &[u8] = &[
+    0x50, // push rax
+    0x48, 0x89, 0xe7, // mov rdi, rsp
+    0xbe, 0x04, 0x00, 0x00, 0x00, // mov esi, 4
+    0x31, 0xd2, // xor edx, edx
+    0xb8, 0x3e, 0x01, 0x00, 0x00, // mov eax, 318
+    0x0f, 0x05, // syscall
+    0x58, // pop rax
+    0xc3, // ret
+];
+
 /// The instruction `int3`, and how far the instruction pointer is behind its address afterwards.
 pub(in crate::tracer) const BREAKPOINT: [u8; 1] = [0xcc];
 pub(in crate::tracer) const AFTER_BREAKPOINT: u64 = 1;
