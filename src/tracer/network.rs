@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 
+use chacha20::ChaCha8Rng;
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -154,7 +155,7 @@ pub(crate) struct Network {
 
 impl Network {
     /// A network for nodes of these names.
-    pub(crate) fn new(names: &[String]) -> io::Result<Self> {
+    pub(crate) fn new(names: &[String], rng: &mut ChaCha8Rng) -> io::Result<Self> {
         let hosts = memfd_create("hosts", MemfdFlags::CLOEXEC)?;
         let machine = rustix::system::uname();
         rustix::io::pwrite(&hosts, address::hosts(names, &machine.nodename().to_string_lossy()).as_bytes(), 0)?;
@@ -164,8 +165,8 @@ impl Network {
         Ok(Self {
             links: Box::new(Direct),
             sockets: HashMap::new(),
-            ports: Ports::of(names.len(), SocketType::STREAM),
-            datagram_ports: Ports::of(names.len(), SocketType::DGRAM),
+            ports: Ports::of(names.len(), SocketType::STREAM).drawn(rng),
+            datagram_ports: Ports::of(names.len(), SocketType::DGRAM).drawn(rng),
             peers: Peers::new(),
             connections: BTreeMap::new(),
             events: BTreeMap::new(),

@@ -164,6 +164,7 @@ enum Purpose {
     Bytes,
     Clocks,
     Switches,
+    Ports,
 }
 
 /// The random numbers for a purpose and a node. They have a key of their own, since the host draws from the same seed.
@@ -209,7 +210,7 @@ impl Tracer {
             early: HashSet::new(),
             ended: Vec::new(),
             deviations: Deviations::default(),
-            network: Network::new(&names)?,
+            network: Network::new(&names, &mut stream(seed, Purpose::Ports, 0))?,
             names,
             preempted: false,
             switches: Switches::new(seed),

@@ -5,9 +5,11 @@ Each connection and datagram is answered with its first bytes. With an argument,
 connection every 100 ms, and tells how long the longest answer took.
 """
 
+import ctypes
 import json
 import signal
 import socket
+import struct
 import sys
 import threading
 import time
@@ -72,6 +74,12 @@ def measure(other):
     threading.Timer(0.005, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
     socket.create_connection((other, PORT))
     say("connected in spite of a signal", begun)
+    begun = time.monotonic()
+    signal.siginterrupt(signal.SIGUSR1, False)
+    threading.Timer(0.005, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
+    # Python would hide an interruption.
+    address = struct.pack("HH4s8x", socket.AF_INET, socket.htons(PORT), socket.inet_aton(socket.gethostbyname(other)))
+    say(f"with SA_RESTART it returns {ctypes.CDLL(None).connect(socket.socket().detach(), address, 16)}", begun)
     begun = time.monotonic()
     try:
         socket.create_connection((other, PORT + 1))

@@ -158,6 +158,18 @@ static void ends(void) {
     settle();
     SAY("closed without reading: %s", TRY(read(side[0], bytes, 8)));
     SAY(", then: %d\n", (int)read(side[0], bytes, 8));
+    pair(side);
+    setsockopt(side[1], SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
+    close(side[1]);
+    settle();
+    SAY("closed without lingering: %s\n", TRY(read(side[0], bytes, 8)));
+    pair(side);
+    shutdown(side[1], SHUT_RD);
+    write(side[0], "g", 1);
+    settle();
+    SAY("no longer read, written to: %s", TRY(write(side[0], "h", 1)));
+    write(side[1], "i", 1);
+    SAY(", and answers: %d\n", (int)read(side[0], bytes, 8));
 }
 
 static void events(void) {

@@ -34,7 +34,7 @@ fn nodes_reach_each_other_by_name_and_each_way_takes_the_latency_of_the_network(
     let told = "connected with ('10.0.0.2', 7000) from 10.0.0.1: 20 ms\nanswered: 20 ms\n\
                 8388608 bytes came back\nended: 20 ms\n\
                 a datagram from ('10.0.0.2', 7000): 20 ms\none without an address: 20 ms\n\
-                connected in spite of a signal: 20 ms\nrefused: 20 ms\n";
+                connected in spite of a signal: 20 ms\nwith SA_RESTART it returns 0: 20 ms\nrefused: 20 ms\n";
     assert_eq!(run.log, told);
     assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
 }

@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 
-use rustix::event::epoll;
+use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::io::Errno;
 use rustix::net::sockopt::set_socket_send_buffer_size;
 use rustix::net::{
     RecvFlags, SendFlags, Shutdown, SocketFlags, SocketType, accept_with, connect, recv, send, shutdown,
 };
 
-use super::sockets::{Place, State};
+use super::sockets::{Place, Socket, State};
 use super::stream::{Crossing, Segment, Stream};
 use super::{Event, Exchanged, Find, KNOCK_AGAIN, MAX_KNOCKS, Network, cross, local_socket};
 use gossip_gloomers_runtime::time::Time;
@@ -197,9 +197,14 @@ impl Network {
         loop {
             let Some(side) = self.connections.get_mut(&id).map(|found| &mut found.sides[from]) else { return };
             let Some(end) = side.end.as_ref().filter(|_| side.under_way < WINDOW) else { return };
-            let segment = match recv(end, &mut self.chunk[..], RecvFlags::DONTWAIT) {
+            let resets = || side.place.and_then(|place| self.sockets.get(&place.cookie)).is_some_and(Socket::resets);
+            let read = match recv(end, &mut self.chunk[..], RecvFlags::DONTWAIT) {
+                Ok((0, _)) if resets() && is_closed(end) => Err(Errno::CONNRESET),
+                read => read,
+            };
+            let segment = match read {
                 Err(Errno::AGAIN | Errno::INTR) => return,
-                // It has closed its socket without having read everything.
+                // It has closed its socket without having read everything, or without lingering.
                 Err(_) => {
                     done.any = true;
                     return self.abort(id, from, now);
@@ -250,6 +255,8 @@ impl Network {
                 }
                 (Segment::Bytes(_), None) => Err(Errno::PIPE),
                 (Segment::Bytes(bytes), Some(end)) => send(end, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL)
+                    // The sender does not learn that a program has only shut down reading.
+                    .or_else(|error| if error == Errno::PIPE && !is_closed(end) { Ok(bytes.len()) } else { Err(error) })
                     .and_then(|sent| {
                         other.under_way -= sent;
                         done.nodes.insert(side.node);
@@ -317,4 +324,10 @@ impl Network {
             self.connections.remove(&id);
         }
     }
+}
+
+/// Whether a program has closed both directions of the socket that has this other end.
+fn is_closed(end: &OwnedFd) -> bool {
+    let mut entries = [PollFd::new(end, PollFlags::HUP)];
+    rustix::io::retry_on_intr(|| poll(&mut entries, Some(&Timespec::default()))) == Ok(1)
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
+use chacha20::ChaCha8Rng;
+use rand::RngExt as _;
 use rustix::io::Errno;
 use rustix::net::{SocketAddrUnix, SocketFlags, SocketType, bind};
 
@@ -61,6 +63,11 @@ impl Ports {
     /// The ports of so many nodes.
     pub(super) fn of(nodes: usize, kind: SocketType) -> Self {
         Self { kind, nodes, bound: Vec::new(), next: FIRST_FREE, own: BTreeSet::new() }
+    }
+
+    /// Draws the port that is given away first.
+    pub(super) fn drawn(self, rng: &mut ChaCha8Rng) -> Self {
+        Self { next: rng.random_range(FIRST_FREE..=LAST_FREE), ..self }
     }
 
     /// How many nodes there are.

@@ -76,6 +76,12 @@ impl Socket {
         self.option(which).is_some_and(|value| value.iter().any(|byte| *byte != 0))
     }
 
+    /// Whether closing it resets its connection: it lingers for no time.
+    pub(super) fn resets(&self) -> bool {
+        let linger = self.option((libc::SOL_SOCKET, libc::SO_LINGER)).and_then(|value| value.split_at_checked(4));
+        linger.is_some_and(|(is_on, seconds)| is_on != [0; 4] && seconds == [0; 4])
+    }
+
     /// The error of its connection, which is told once.
     pub(crate) fn take_error(&mut self) -> Option<Errno> {
         let State::Failed(error) = self.state else { return None };

@@ -220,6 +220,8 @@ pub(super) enum AtExit {
     Awaited { info: Option<u64> },
     /// It has returned or written the real number of a process or thread.
     Numbered(Place),
+    /// A signal has ended a wait that the kernel knows nothing of.
+    Interrupted { restarts: bool },
     /// It was `mmap`, in place of another call.
     Mapped,
     /// Only the changed argument is restored.

@@ -13,6 +13,8 @@ use gossip_gloomers_runtime::time::Time;
 
 /// `P_PIDFD`: `waitid` takes a descriptor of a process.
 const BY_DESCRIPTOR: u64 = 3;
+/// The result by which the kernel makes a call again after a handler with `SA_RESTART`, and else returns `EINTR`.
+const ERESTARTSYS: i32 = 512;
 
 impl Tracer {
     /// Lets a call run; `due` is when it would time out if it waited until now.
@@ -46,10 +48,14 @@ impl Tracer {
 
     /// Lets a parked call run; returns what it waited for.
     pub(super) fn let_run(&mut self, thread: ThreadId) -> io::Result<Option<Parked>> {
-        if let State::Parked(Parked { waiting: Waiting::Connection(connection), .. }) = self.threads[thread].state {
+        if let State::Parked(Parked { call, due, waiting: Waiting::Connection(connection), .. }) =
+            self.threads[thread].state
+        {
             // The kernel knows nothing of it, and only a signal ends it before its time.
             self.stop_waiting_for(connection);
-            return Ok(self.make_ready(thread, Resume::Return(-i64::from(libc::EINTR))));
+            // Without an address it does nothing.
+            self.pass_until_exit(thread, &call, AtExit::Interrupted { restarts: due.is_none() }, Some((2, 0)))?;
+            return Ok(self.make_ready(thread, Resume::On));
         }
         if let State::Parked(Parked { call, due, .. }) = &self.threads[thread].state {
             let (call, due) = (*call, due.map(|due| due.node_time));
@@ -96,6 +102,11 @@ impl Tracer {
             AtExit::Started(number) if result > 0 => result = number.into(),
             AtExit::Numbered(place) if result >= 0 || matches!(place, Place::Memory(_)) => {
                 result = self.make_virtual(thread, place, result)?;
+            }
+            AtExit::Interrupted { restarts } => {
+                // Another thread may have taken the signal.
+                let restarts = restarts && self.signals(thread).is_some_and(|signals| signals.wake(0, &mut 0));
+                result = -i64::from(if restarts { ERESTARTSYS } else { libc::EINTR });
             }
             AtExit::Mapped => {
                 self.on_mapped(thread, result)?;

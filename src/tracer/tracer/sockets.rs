@@ -2,6 +2,7 @@
 //! end, do not live in virtual time, unless that is the same node.
 
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 
 use rustix::fs::{OFlags, fcntl_getfl};
@@ -24,6 +25,8 @@ const KIND: i32 = 15;
 /// `TCP_ESTABLISHED`, the first byte of `struct tcp_info`.
 const ESTABLISHED: u8 = 1;
 
+/// The options of all sockets that do nothing for a Unix socket.
+const REMEMBERED: [i32; 2] = [libc::SO_REUSEPORT, libc::SO_LINGER];
 /// The level of options for encryption by the kernel.
 const SOL_TLS: i32 = 282;
 /// The size of `struct mmsghdr`, and how many of them a call may send.
@@ -206,8 +209,7 @@ impl Tracer {
                 Ok(Decision::Park(Waiting::Connection(connection), due, on_timeout, None))
             }
             Err(Errno::NETUNREACH) => {
-                let what = format!("wanted to reach {to}, and only nodes of the test can be reached");
-                self.deviations.refused(&self.names[node], &what);
+                self.on_unreachable(node, to);
                 Ok(failed(Errno::NETUNREACH))
             }
             Err(Errno::MFILE) => {
@@ -217,6 +219,11 @@ impl Tracer {
             }
             Err(error) => Ok(failed(error)),
         }
+    }
+
+    fn on_unreachable(&mut self, node: usize, to: SocketAddr) {
+        let what = format!("wanted to reach {to}, and only nodes of the test can be reached");
+        self.deviations.refused(&self.names[node], &what);
     }
 
     /// `getsockopt` and `setsockopt`: the kernel has the options of all sockets, and those of TCP are only remembered.
@@ -230,7 +237,7 @@ impl Tracer {
         }
         let Some(state) = self.network.socket(cookie) else { return Ok(Decision::Pass) };
         if call.number == libc::SYS_setsockopt {
-            if which.0 == libc::SOL_SOCKET && which.1 != libc::SO_REUSEPORT {
+            if which.0 == libc::SOL_SOCKET && !REMEMBERED.contains(&which.1) {
                 return Ok(Decision::Pass);
             }
             let value = self.passed(process, address, length)?;
@@ -254,8 +261,9 @@ impl Tracer {
                 let protocol = if is_datagram { libc::IPPROTO_UDP } else { libc::IPPROTO_TCP };
                 protocol.to_ne_bytes().to_vec()
             }
-            (libc::SOL_SOCKET, name) if name != libc::SO_REUSEPORT => return Ok(Decision::Pass),
+            (libc::SOL_SOCKET, name) if !REMEMBERED.contains(&name) => return Ok(Decision::Pass),
             (libc::IPPROTO_TCP, libc::TCP_INFO) => [&[ESTABLISHED][..], &[0; 103]].concat(),
+            (libc::SOL_SOCKET, libc::SO_LINGER) if state.option(which).is_none() => return Ok(Decision::Pass),
             _ => state.option(which).map_or_else(|| vec![0; 4], <[u8]>::to_vec),
         };
         // Unlike that of an address, the length is that of what was written.
@@ -329,7 +337,11 @@ impl Tracer {
             sent = bytes.len();
             let done = match family.decode(&self.passed(process, address.0, address.1)?) {
                 _ if sent > LONGEST_DATAGRAM => Err(Errno::MSGSIZE),
-                Ok(to) => self.network.send_datagram(cookie, socket, to, bytes, self.now),
+                Ok(to) => self.network.send_datagram(cookie, socket, to, bytes, self.now).inspect_err(|error| {
+                    if *error == Errno::NETUNREACH {
+                        self.on_unreachable(self.threads[thread].node, to);
+                    }
+                }),
                 Err(error) => Err(error),
             };
             if let Err(error) = done {
