@@ -19,7 +19,6 @@ import json
 import os
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 import traceback
@@ -117,8 +116,7 @@ def answer_to(server, body):
 
 def run(server_type):
     """Answers the requests of a test until stdin ends."""
-    arguments = sys.argv[1:]
-    folder = arguments[arguments.index("--data-dir") + 1] if "--data-dir" in arguments else tempfile.mkdtemp()
+    folder = os.environ["GLOOMERS_NODE_DIR"]
     os.makedirs(folder, exist_ok=True)
     # Servers see relative paths only, which are the same in each run.
     os.chdir(folder)

@@ -32,7 +32,7 @@ use crate::cluster::Halt;
 use crate::cluster::builtin::engines;
 use crate::cluster::last_words::excerpt;
 use crate::cluster::processes::{Interrupts, Processes};
-use crate::cluster::program::{Launch, executable};
+use crate::cluster::program::{Folders, Launch, executable};
 use crate::report::finish::{BROKEN, Failed, INTERRUPTED, VALID, finish, report_broken};
 use crate::report::screen::{Colour, Screen};
 use crate::report::store::{ERROR, ROOT, RunFolder};
@@ -360,10 +360,11 @@ fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
 
 /// How nodes are started whose logs and data are in the folder of the run.
 fn launch(options: &Options, program: PathBuf, arguments: Vec<String>, store: &RunFolder) -> Launch {
+    let (durable, data) = (options.config.durable, store.folder().join("data"));
     // Nodes run in another folder.
-    let data = options.config.durable.then(|| store.folder().join("data"));
-    let data = data.map(|data| std::path::absolute(&data).unwrap_or(data));
-    Launch { program, arguments, logs: Some(store.node_logs()), log_stderr: options.log_stderr, data }
+    let folders =
+        if durable { Folders::Kept(std::path::absolute(&data).unwrap_or(data)) } else { Folders::temporary() };
+    Launch { program, arguments, logs: Some(store.node_logs()), log_stderr: options.log_stderr, folders, durable }
 }
 
 fn in_real_time(

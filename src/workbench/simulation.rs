@@ -353,13 +353,7 @@ impl Simulation {
         }
         let refused = |why| TestError::InvalidConfig(format!("{} cannot be executed: {why}", program.display()));
         let arguments = self.config.arguments.clone();
-        let launch = Launch {
-            program: executable(program).map_err(refused)?,
-            arguments,
-            logs: None,
-            log_stderr: false,
-            data: None,
-        };
+        let launch = Launch::new(executable(program).map_err(refused)?, arguments);
         let cluster = TracedCluster::new(launch, self.config.nodes.clone(), self.config.seed);
         self.run_on(&mut cluster.map_err(Halt::Io)?, workload, &mut Unwatched)
     }

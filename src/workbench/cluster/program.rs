@@ -1,6 +1,7 @@
 //! How a program is started as a node, and what becomes of that which it writes; in real and in virtual time.
 
 pub(super) mod executable;
+mod folders;
 pub(super) mod log;
 pub(super) mod output;
 pub(super) mod words;
@@ -15,9 +16,10 @@ use log::{Log, LogFile};
 use words::Words;
 
 pub use executable::executable;
+pub use folders::Folders;
 
 /// How to start a node.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Launch {
     /// The executable, as returned by [`executable`]. It runs in the temporary directory.
     pub program: PathBuf,
@@ -27,12 +29,18 @@ pub struct Launch {
     pub logs: Option<PathBuf>,
     /// Whether to copy that to our own stderr.
     pub log_stderr: bool,
-    /// A folder for what nodes store: each is started with `--data-dir` and a folder of its own in it, the same after
-    /// each restart; `None` if they are to store nothing.
-    pub data: Option<PathBuf>,
+    /// A folder for each node, the same after each restart.
+    pub folders: Folders,
+    /// Whether nodes are also told theirs by `--data-dir`.
+    pub durable: bool,
 }
 
 impl Launch {
+    /// For nodes that leave no files.
+    pub fn new(program: PathBuf, arguments: Vec<String>) -> Self {
+        Self { program, arguments, logs: None, log_stderr: false, folders: Folders::temporary(), durable: false }
+    }
+
     /// Starts a node with its three pipes, in a process group of its own, so that what the node starts ends with it.
     pub(in crate::cluster) fn spawn(&self, name: &str) -> io::Result<(process::Child, RunBy)> {
         spawn(&self.program, |command| self.prepare(name, command))
@@ -51,9 +59,13 @@ impl Launch {
     }
 
     fn prepare(&self, name: &str, command: &mut Command) {
+        let folder = self.folders.of(name);
+        command.args(&self.arguments);
+        if self.durable {
+            command.arg("--data-dir").arg(&folder);
+        }
         command
-            .args(&self.arguments)
-            .args(self.data.iter().flat_map(|data| ["--data-dir".into(), data.join(file_name(name)).into_os_string()]))
+            .env(folders::VARIABLE, folder)
             .current_dir(std::env::temp_dir())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -8,8 +8,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 fn launched(program: &str, arguments: &[&str], logs: &std::path::Path) -> Processes<'static> {
     let interrupts = Box::leak(Box::new(Interrupts::new().expect("signals")));
     let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-    let launch =
-        Launch { program: program.into(), arguments, logs: Some(logs.to_owned()), log_stderr: false, data: None };
+    let launch = Launch { logs: Some(logs.to_owned()), ..Launch::new(program.into(), arguments) };
     Processes::new(launch, vec!["n1".into()], interrupts).expect("a poll")
 }
 
