@@ -1,5 +1,5 @@
 //! A model of what the kernel does for programs, as far as time and order matter: who runs next, clocks, timers,
-//! locks, signals.
+//! locks, signals, and what a power failure leaves of files.
 //!
 //! It knows no process and no descriptor. Time and memory are arguments, and what it returns says which threads go on;
 //! the tracer carries that out.
@@ -10,6 +10,7 @@ pub(crate) mod polling;
 pub(crate) mod schedule;
 pub(crate) mod signals;
 pub(crate) mod timers;
+pub(crate) mod unsynced;
 
 use std::io;
 

@@ -19,4 +19,4 @@ mod tracer;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use network::{Fate, Links, Transfer};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use tracer::{Status, Tracer, block_stops, explain_refusal, prepare};
+pub use tracer::{Status, Tracer, block_stops, explain_refusal, prepare, prepare_with_disk};

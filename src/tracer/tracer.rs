@@ -11,6 +11,7 @@ mod classes;
 mod clocks;
 mod cores;
 mod decide;
+mod disks;
 mod elf;
 mod events;
 mod filter;
@@ -33,7 +34,7 @@ mod timerfds;
 mod timers;
 mod waits;
 
-pub use nodes::{Status, explain_refusal, prepare};
+pub use nodes::{Status, explain_refusal, prepare, prepare_with_disk};
 pub use system::block_stops;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -49,6 +50,7 @@ use crate::kernel::schedule::Schedule;
 use crate::kernel::timers::Timers;
 use crate::network::Network;
 use cores::Core;
+use disks::Disk;
 use elf::Derived;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use process::{Due, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting};
@@ -90,6 +92,8 @@ struct NodeState {
     busy_steps: u32,
     /// Threads that would be ready if it were not paused.
     held: Vec<ThreadId>,
+    /// Its files, if it may lose power.
+    disk: Option<Disk>,
 }
 
 /// The clocks of two machines are never the same to the nanosecond: programs that draw random numbers from the time of
@@ -123,12 +127,14 @@ impl NodeState {
             stops: 0,
             busy_steps: 0,
             held: Vec::new(),
+            disk: None,
         }
     }
 }
 
 /// Programs in virtual time. All are killed when it is dropped, and by the kernel if it never is.
 pub struct Tracer {
+    seed: u64,
     now: Time,
     nodes: Vec<NodeState>,
     processes: Vec<Process>,
@@ -165,6 +171,7 @@ enum Purpose {
     Clocks,
     Switches,
     Ports,
+    Disks,
 }
 
 /// The random numbers for a purpose and a node. They have a key of their own, since the host draws from the same seed.
@@ -197,6 +204,7 @@ impl Tracer {
         let mut rng = stream(seed, Purpose::Order, 0);
         let drawn = rng.random_range(0..DRAWN_PIDS);
         Ok(Self {
+            seed,
             now: Time::ZERO,
             nodes: (0..names.len()).map(|node| NodeState::new(seed, node, drawn)).collect(),
             processes: Vec::new(),

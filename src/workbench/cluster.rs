@@ -121,6 +121,9 @@ pub trait Cluster {
     /// Lets programs see this many processors, and run as if they had them. Virtual time only; ignored elsewhere.
     fn set_processors(&mut self, _processors: u32) {}
 
+    /// Makes each kill of a program a power failure. Virtual time only; ignored elsewhere.
+    fn lose_power_at_kills(&mut self) {}
+
     /// Simulates the delays of a real machine. Virtual time only; ignored elsewhere.
     fn delay(&mut self, _delays: Delays) {}
 

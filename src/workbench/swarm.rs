@@ -63,6 +63,8 @@ pub struct Swarm {
     pub faults: Option<Vec<Fault>>,
     /// Whether nodes keep what they store when they are killed, and nothing acknowledged may be lost.
     pub durable: bool,
+    /// Whether a program that is killed may lose what it has written to its folder and not synced.
+    pub power_loss: bool,
     /// How many processors programs see; `None` to draw that for each seed.
     pub processors: Option<u32>,
     /// The nodes' executable; `None` for the built-in node.
@@ -85,7 +87,7 @@ impl Swarm {
         scenario.time_limit_s = self.time_limit.unwrap_or(scenario.time_limit_s);
         let (bin, arguments) = (self.bin.clone(), self.arguments.clone());
         let processors = self.processors.unwrap_or(if bin.is_some() { scenario.processors } else { 1 });
-        Scenario { durable: self.durable, processors, bin, arguments, ..scenario }
+        Scenario { durable: self.durable, power_loss: self.power_loss, processors, bin, arguments, ..scenario }
     }
 
     /// The options that decide what a seed tests, the workload first: the same for all shards of a swarm.
@@ -101,6 +103,7 @@ impl Swarm {
         let names = |faults: &Vec<Fault>| faults.iter().map(|fault| fault.name()).collect::<Vec<_>>().join(",");
         option("--nemesis", faults.as_ref().map(names));
         option("--durable", durable.then(String::new));
+        option("--power-loss", self.power_loss.then(String::new));
         // Its folder may be another one on each machine.
         option("--bin", bin.as_ref().and_then(|bin| Some(Path::new(bin).file_name()?.display().to_string())));
         option("--", (!arguments.is_empty()).then(|| arguments.join(" ")));

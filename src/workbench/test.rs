@@ -234,6 +234,9 @@ pub fn run_as_far_as_possible<C: Cluster>(
     cluster.delay(delays(5));
     cluster.wire(network.wires());
     cluster.set_processors(config.processors);
+    if config.power_loss {
+        cluster.lose_power_at_kills();
+    }
     let (sent, received) = watch.follows_messages();
     network.log(sent, received);
     let services = Services::new(stream(config.seed, 3));

@@ -20,6 +20,8 @@ pub(super) enum Class {
     Machine,
     /// It may wait, and does so in the kernel: in most programs shortly, if at all.
     Unseen,
+    /// The same, but it writes or syncs, so it stops where nodes may lose power.
+    Disk,
     /// It does the same here, or is seen by other means, as those that start and end processes are.
     Harmless,
     /// It fails as if the kernel lacked it. Programs then do without, or with a call that can be seen.
@@ -28,7 +30,7 @@ pub(super) enum Class {
 
 /// The calls of each class, on all processors.
 #[rustfmt::skip]
-const CLASSES: [(Class, &str); 8] = [
+const CLASSES: [(Class, &str); 9] = [
     (Class::Waits, "\
         futex read readv recvfrom recvmsg accept accept4 epoll_wait epoll_pwait epoll_pwait2 poll ppoll select \
         pselect6 nanosleep clock_nanosleep sched_yield wait4 waitid pause rt_sigsuspend rt_sigtimedwait \
@@ -50,9 +52,10 @@ const CLASSES: [(Class, &str); 8] = [
         getcpu sched_getaffinity sched_setaffinity ptrace io_uring_setup socket bind getsockname getpeername \
         getsockopt setsockopt sendmsg sendmmsg"),
     (Class::Unseen, "\
-        write writev pwrite64 pwritev pwritev2 sendto sendfile splice tee vmsplice \
-        copy_file_range flock fsync fdatasync sync syncfs sync_file_range msync msgsnd msgrcv semop semtimedop \
+        sendto sendfile splice tee vmsplice copy_file_range flock sync_file_range msgsnd msgrcv semop semtimedop \
         mq_timedsend mq_timedreceive io_getevents io_pgetevents"),
+    (Class::Disk, "\
+        write writev pwrite64 pwritev pwritev2 fsync fdatasync sync syncfs msync"),
     (Class::Missing, "\
         rseq futex_waitv futex_wake futex_wait futex_requeue io_uring_enter io_uring_register perf_event_open \
         kcmp recvmmsg"),

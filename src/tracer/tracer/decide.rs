@@ -20,6 +20,7 @@ const P_PIDFD: u64 = 3;
 
 impl Tracer {
     /// Decides what happens to the call at whose entry a thread is stopped.
+    #[expect(clippy::too_many_lines, reason = "a table of all calls")]
     pub(super) fn decide(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         Ok(match call.number {
@@ -108,6 +109,16 @@ impl Tracer {
             | libc::SYS_faccessat
             | libc::SYS_faccessat2
             | libc::SYS_readlinkat => return self.path_call(thread, call, 1),
+            libc::SYS_write
+            | libc::SYS_writev
+            | libc::SYS_pwrite64
+            | libc::SYS_pwritev
+            | libc::SYS_pwritev2
+            | libc::SYS_fsync
+            | libc::SYS_fdatasync
+            | libc::SYS_sync
+            | libc::SYS_syncfs
+            | libc::SYS_msync => return self.disk_call(thread, call),
             libc::SYS_fcntl => return self.fcntl_call(thread, call),
             calls::SYS_signalfd | libc::SYS_signalfd4 => {
                 self.nodes[node].reads_signals = true;

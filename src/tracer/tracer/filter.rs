@@ -16,8 +16,12 @@ const ADDRESS: u32 = 48;
 /// What a call fails with that does not exist here.
 const MISSING: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
 
-/// The filter, for every process that is started.
-pub(super) static FILTER: LazyLock<Vec<sock_filter>> = LazyLock::new(|| {
+/// The filter for a process that is started, and for one whose writes to files are remembered.
+pub(super) static FILTER: LazyLock<Vec<sock_filter>> = LazyLock::new(|| filter(action));
+pub(super) static WITH_DISK: LazyLock<Vec<sock_filter>> =
+    LazyLock::new(|| filter(|class| if class == Class::Disk { libc::SECCOMP_RET_TRACE } else { action(class) }));
+
+fn filter(action: fn(Class) -> u32) -> Vec<sock_filter> {
     let mut filter = vec![
         load(ARCHITECTURE),
         instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 1, 0, registers::ARCHITECTURE),
@@ -25,9 +29,9 @@ pub(super) static FILTER: LazyLock<Vec<sock_filter>> = LazyLock::new(|| {
         load(NUMBER),
     ];
     filter.extend(sends_to_an_address());
-    filter.extend(choose(&ranges()));
+    filter.extend(choose(&ranges(action)));
     filter
-});
+}
 
 /// Stops at `sendto` if it has an address. C libraries make it of `send`, which is frequent and has none.
 fn sends_to_an_address() -> [sock_filter; 7] {
@@ -48,13 +52,13 @@ fn sends_to_an_address() -> [sock_filter; 7] {
 fn action(class: Class) -> u32 {
     match class {
         Class::Waits | Class::Time | Class::Random | Class::Numbers | Class::Machine => libc::SECCOMP_RET_TRACE,
-        Class::Unseen | Class::Harmless => libc::SECCOMP_RET_ALLOW,
+        Class::Unseen | Class::Disk | Class::Harmless => libc::SECCOMP_RET_ALLOW,
         Class::Missing => MISSING,
     }
 }
 
 /// What happens to the calls from each of these numbers on.
-fn ranges() -> Vec<(u32, u32)> {
+fn ranges(action: fn(Class) -> u32) -> Vec<(u32, u32)> {
     let mut ranges = vec![(0, MISSING)];
     let mut expected = 0;
     for (number, class) in classes::all() {

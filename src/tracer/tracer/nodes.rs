@@ -28,6 +28,11 @@ pub fn prepare(command: &mut Command) {
     system::traced_from_the_start(command, &filter::FILTER);
 }
 
+/// As [`prepare`], for a node that may lose power: see [`Tracer::power_on`]. Each of its writes stops.
+pub fn prepare_with_disk(command: &mut Command) {
+    system::traced_from_the_start(command, &filter::WITH_DISK);
+}
+
 impl Tracer {
     /// Takes over a node's program, whose command was [prepared](prepare) and has just been started by this thread.
     ///

@@ -79,10 +79,10 @@ impl Tracer {
         Ok(Decision::Pass)
     }
 
-    /// The buffers that a call of `read` or a relative fills: their addresses and lengths.
-    fn buffers(&self, thread: ThreadId, call: &Call) -> io::Result<Vec<(u64, u64)>> {
+    /// The buffers that a call of `read`, `write` or a relative names: their addresses and lengths.
+    pub(super) fn buffers(&self, thread: ThreadId, call: &Call) -> io::Result<Vec<(u64, u64)>> {
         let [_, address, length, ..] = call.arguments;
-        if matches!(call.number, libc::SYS_read | libc::SYS_pread64) {
+        if matches!(call.number, libc::SYS_read | libc::SYS_pread64 | libc::SYS_write | libc::SYS_pwrite64) {
             return Ok(vec![(address, length)]);
         }
         let memory = &self.processes[self.threads[thread].process].memory;

@@ -63,6 +63,9 @@ pub(super) struct SwarmArguments {
     /// Give each node a folder that it keeps when it is killed, and demand that nothing acknowledged is lost
     #[arg(long)]
     durable: bool,
+    /// Make each kill a power failure: a program may lose what it wrote to its folder and did not sync
+    #[arg(long)]
+    power_loss: bool,
     /// Processors that programs see; from two on, threads also switch while they compute [default: drawn, 1 or 4]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64))]
     processors: Option<u32>,
@@ -152,7 +155,7 @@ fn read(arguments: SwarmArguments) -> Result<Plan, Rejection> {
     let SwarmArguments { workload, bin, node_count, time_limit, nemesis, durable, processors, extent, report, .. } =
         arguments;
     let Extent { seeds, first_seed, corpus, time_budget, until_failure, shard, jobs } = extent;
-    let (quiet, arguments) = (arguments.quiet, arguments.arguments);
+    let (quiet, power_loss, arguments) = (arguments.quiet, arguments.power_loss, arguments.arguments);
     let rejected = |error| Rejection::Errors(vec![error]);
     let workload = workload_named(&workload.unwrap_or_default()).map_err(rejected)?;
     let checked = if bin.is_some() { can_trace() } else { for_builtin(workload, &arguments) };
@@ -178,7 +181,8 @@ fn read(arguments: SwarmArguments) -> Result<Plan, Rejection> {
     let known = corpus.as_deref().map_or(Ok(Vec::new()), |path| corpus::read(path, workload)).map_err(rejected)?;
     let count = seeds.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
     let seeds = Seeds { first: first_seed, count, corpus: known, shard };
-    let swarm = Swarm { workload, seeds, jobs, time_limit, nodes, faults, durable, processors, bin, arguments };
+    let swarm =
+        Swarm { workload, seeds, jobs, time_limit, nodes, faults, durable, power_loss, processors, bin, arguments };
     Ok(Plan { swarm, ends: Ends { budget, at_failure: until_failure }, quiet, corpus, report })
 }
 

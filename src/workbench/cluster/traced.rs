@@ -44,6 +44,8 @@ pub struct TracedCluster {
     /// The lines that nodes have written since this time.
     lines: (Time, u64),
     chunk: Vec<u8>,
+    /// If kills are power failures, the files that have lost writes, each with its node.
+    torn: Option<Vec<String>>,
 }
 
 /// The pipes of a node.
@@ -109,6 +111,7 @@ impl TracedCluster {
             dead: VecDeque::new(),
             lines: (Time::ZERO, 0),
             chunk: vec![0; PIPE_CAPACITY],
+            torn: None,
         })
     }
 
@@ -192,8 +195,13 @@ impl Cluster for TracedCluster {
 
     fn start(&mut self, node: usize) -> io::Result<()> {
         self.kill(node);
-        let (mut process, by) =
-            self.launch.spawn_prepared(&self.names[node], tracer::prepare).map_err(explain_refusal)?;
+        let name = &self.names[node];
+        if let Some(torn) = &mut self.torn {
+            let files = self.tracer.power_on(node, &self.launch.folders.of(name))?;
+            torn.extend(files.iter().map(|file| format!("{} of {name}", file.to_string_lossy().escape_debug())));
+        }
+        let prepare = if self.torn.is_some() { tracer::prepare_with_disk } else { tracer::prepare };
+        let (mut process, by) = self.launch.spawn_prepared(name, prepare).map_err(explain_refusal)?;
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];
         host.by = by;
@@ -317,6 +325,10 @@ impl Cluster for TracedCluster {
         self.tracer.set_processors(processors);
     }
 
+    fn lose_power_at_kills(&mut self) {
+        self.torn = Some(Vec::new());
+    }
+
     fn delay(&mut self, delays: Delays) {
         self.delays = delays;
         self.tracer.set_stalls(self.delays.stalls());
@@ -384,6 +396,14 @@ impl Cluster for TracedCluster {
         let logs = self.names.iter().zip(&self.hosts);
         let mut remarks = incomplete_logs(logs.filter_map(|(name, host)| Some((name.as_str(), host.log.as_ref()?))));
         remarks.extend(self.tracer.remarks());
+        if let Some([first, later @ ..]) = self.torn.as_deref() {
+            let more = if later.is_empty() {
+                String::new()
+            } else {
+                format!(", the first of {} such losses", later.len() + 1)
+            };
+            remarks.push(format!("a power failure undid writes to {first} that were not synced{more}"));
+        }
         remarks
     }
 }

@@ -51,6 +51,7 @@ pub(super) fn scenario(workload: WorkloadKind, seed: u64) -> Scenario {
         processors: one_of(&PROCESSORS, rng),
         model,
         durable: false,
+        power_loss: false,
         bin: None,
         arguments: Vec::new(),
     }

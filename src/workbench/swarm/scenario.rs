@@ -47,6 +47,8 @@ pub struct Scenario {
     pub model: Option<&'static str>,
     /// Whether nodes keep what they store when they are killed.
     pub durable: bool,
+    /// Whether a program that is killed may lose what it has written to its folder and not synced.
+    pub power_loss: bool,
     /// The nodes' executable; `None` for the built-in node.
     pub bin: Option<String>,
     /// Arguments for the nodes.
@@ -81,6 +83,7 @@ impl Scenario {
             nemesis_interval: interval.unwrap_or(default.nemesis_interval),
             consistency_models: self.model.map_or(default.consistency_models, |model| vec![model.to_owned()]),
             durable: self.durable,
+            power_loss: self.power_loss,
             virtual_time: true,
             jitter: self.jitter,
             processors: self.processors,

@@ -76,6 +76,7 @@ fn simpler(from: &Scenario, least_nodes: usize) -> Vec<Scenario> {
     with(&|scenario| scenario.duplication_percent = 0);
     with(&|scenario| scenario.jitter = Jitter::None);
     with(&|scenario| scenario.processors = 1);
+    with(&|scenario| scenario.power_loss = false);
     for nodes in steps(from.nodes as u64, least_nodes as u64) {
         with(&|scenario| scenario.nodes = usize::try_from(nodes).unwrap_or(from.nodes));
     }

@@ -23,6 +23,7 @@ fn swarm(workload: WorkloadKind, seeds: u64, jobs: usize) -> Swarm {
         nodes: None,
         faults: None,
         durable: false,
+        power_loss: false,
         processors: None,
         bin: None,
         arguments: Vec::new(),

@@ -90,6 +90,7 @@ impl TestConfig {
         } else if has_disks {
             words.push("--durable=false".to_owned());
         }
+        words.extend(self.power_loss.then(|| "--power-loss".to_owned()));
         if !self.arguments.is_empty() {
             words.push("--".to_owned());
             words.extend_from_slice(&self.arguments);

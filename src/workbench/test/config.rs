@@ -89,6 +89,8 @@ pub struct TestConfig {
     /// How many processors programs see in virtual time. With more than one, their threads are also switched while they
     /// compute.
     pub processors: u32,
+    /// Whether a program that is killed may lose what it has written to its folder and not synced.
+    pub power_loss: bool,
     /// Decides every random choice.
     pub seed: u64,
 }
@@ -120,6 +122,7 @@ impl Default for TestConfig {
             virtual_time: false,
             jitter: Jitter::None,
             processors: 1,
+            power_loss: false,
             seed: 0,
         }
     }
@@ -236,6 +239,9 @@ impl TestConfig {
             if self.jitter != Jitter::None {
                 let why = "real processes have the jitter of the machine that they run on";
                 conflicts.push(format!("--jitter {} needs --virtual-time: {why}", self.jitter.name()));
+            }
+            if self.power_loss {
+                conflicts.push("--power-loss needs --virtual-time: only there are writes to files seen".to_owned());
             }
             if self.processors != 1 {
                 let why = "real processes have the processors of the machine that they run on";

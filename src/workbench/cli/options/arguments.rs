@@ -9,8 +9,8 @@ use super::help::workloads;
 const OUTPUT: &str = "Output";
 
 const AFTER_TEST: &str = "Not in Maelstrom: --init-timeout, --seed, --scenario, --until, --interactive, --delivery, \
-    --loss, --duplication, --jitter, --processors, --durable, --virtual-time, --experiments, --check-determinism, \
-    --strict, --quiet, --verbose, --json, --junit, --markdown, --check-timeout.\n\n\
+    --loss, --duplication, --jitter, --processors, --durable, --power-loss, --virtual-time, --experiments, \
+    --check-determinism, --strict, --quiet, --verbose, --json, --junit, --markdown, --check-timeout.\n\n\
     Exit status: 0 if every test was valid, 1 if one was not, 2 if one could not be decided or was stopped, 3 if \
     --check-determinism finds a difference, 254 for bad arguments, 255 for a test that was aborted, 130 for Ctrl-C.";
 
@@ -149,6 +149,9 @@ pub(super) struct TimeArguments {
     /// Processors that programs see; from two on, threads are also switched while they compute [default: 1]
     #[arg(long, value_name = "N")]
     pub(super) processors: Option<String>,
+    /// Make each kill a power failure: a program may lose what it wrote to its folder and did not sync
+    #[arg(long)]
+    pub(super) power_loss: bool,
     /// Run each test twice, and compare messages, history, results and logs byte for byte
     #[arg(long)]
     pub(super) check_determinism: bool,

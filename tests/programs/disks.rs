@@ -1,0 +1,27 @@
+//! The folder of a node, over kills and power failures.
+
+use std::path::Path;
+
+use super::{program, run};
+
+const KILLS: &str = "-w unique-ids --node-count 1 --rate 20 --time-limit 30 --nemesis kill --nemesis-interval 3";
+
+#[test]
+fn a_folder_outlasts_kills_and_is_removed_after_the_test() {
+    let Some((_folder, node)) = program("stored_ids.c") else { return };
+    let run = run(&node, 1, KILLS, &[Path::new("never")]);
+    assert!(run.status == 0 && run.log.lines().count() > 1, "{}", run.printed);
+    assert!(run.log.lines().all(|folder| !Path::new(folder).exists()), "{}", run.log);
+}
+
+#[test]
+fn a_power_failure_loses_only_what_was_not_synced() {
+    let Some((_folder, node)) = program("stored_ids.c") else { return };
+    let run = |syncs: &str| run(&node, 1, &format!("{KILLS} --power-loss"), &[Path::new(syncs)]);
+    let lost = run("never");
+    assert!(lost.status == 1 && lost.printed.contains("undid writes to counter of n0"), "{}", lost.printed);
+    assert_eq!(run("never").history, lost.history);
+    for synced in ["fdatasync", "O_SYNC"].map(run) {
+        assert!(synced.status == 0 && !synced.printed.contains("undid"), "{}", synced.printed);
+    }
+}
