@@ -17,6 +17,7 @@ import concurrent.futures
 import http.client
 import json
 import os
+import socket
 import subprocess
 import sys
 import threading
@@ -38,11 +39,38 @@ class Refused(Exception):
         self.code = code
 
 
+class Connection:
+    """Speaks Redis' protocol (RESP)."""
+
+    def __init__(self, port, patience, host="127.0.0.1"):
+        self.socket = socket.create_connection((host, port), patience)
+        self.answers = self.socket.makefile("rb")
+
+    def call(self, *words):
+        words = [str(word).encode() for word in words]
+        self.socket.sendall(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words))
+        return self.answer()
+
+    def answer(self):
+        line = self.answers.readline()
+        if not line:
+            raise ConnectionError("closed")
+        kind, rest = line[:1], line[1:-2]
+        if kind == b"-":
+            raise RuntimeError(rest.decode())
+        if kind == b"$":
+            return None if rest == b"-1" else self.answers.read(int(rest) + 2)[:-2].decode()
+        if kind == b"*":
+            return [self.answer() for _ in range(int(rest))]
+        return int(rest) if kind == b":" else rest.decode()
+
+
 class Server:
     """A server that runs beside this process, with a folder of its own as working directory."""
 
     # How long a server may take to answer one call, in seconds: clients of a test wait for one.
     patience = 0.9
+    host = "127.0.0.1"
 
     def __init__(self, name, names):
         self.name, self.names = name, names
@@ -64,7 +92,8 @@ class Server:
         commands = self.command()
         for command in [commands] if isinstance(commands[0], str) else commands:
             # Its output is this node's log; stdout belongs to the protocol.
-            subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr)
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr)
+            threading.Thread(target=end_with, args=(process,), daemon=True).start()
         # One that was killed need not find the others at once: until it does, its operations fail.
         while not os.path.exists("was-healthy"):
             try:
@@ -75,19 +104,29 @@ class Server:
                 pass
             time.sleep(0.1)
 
-    def post(self, port, path, body=None, method="POST"):
-        """Sends JSON to a server on this machine, and returns its JSON. Each thread keeps its connections."""
+    def request(self, port, method, path, body):
+        """Returns the status and the text of an answer of HTTP. Each thread keeps its connections."""
         kept = self.connections.__dict__
-        connection = kept.pop(port, None) or http.client.HTTPConnection("127.0.0.1", port, timeout=self.patience)
-        if connection.sock is None:
-            connection.connect()
-        connection.request(method, path, json.dumps(body or {}), {"Content-Type": "application/json"})
+        connection = kept.pop(port, None) or http.client.HTTPConnection(self.host, port, timeout=self.patience)
+        connection.request(method, path, body, {"Content-Type": "application/json"})
         response = connection.getresponse()
         answer = response.read()
         kept[port] = connection
-        if response.status != 200:
-            raise RuntimeError(f"{response.status}: {answer[:200]}")
+        return response.status, answer.decode()
+
+    def post(self, port, path, body=None, method="POST"):
+        """Sends JSON to the server, and returns its JSON."""
+        status, answer = self.request(port, method, path, json.dumps(body or {}))
+        if status != 200:
+            raise RuntimeError(f"{status}: {answer[:200]}")
         return json.loads(answer)
+
+
+def end_with(process):
+    """A server that crashes is a node that crashes, so that the test shows its last words."""
+    status = process.wait()
+    if status != 0:
+        os._exit(status if status > 0 else 128 - status)
 
 
 def answer_to(server, body):

@@ -2,10 +2,10 @@
 """Redis with replicas and Sentinel as a node of g-set. The first node has the first master."""
 
 import os
-import socket
 import threading
 
 import adapter
+from adapter import Connection
 
 SERVERS, SENTINELS = 6379, 26379
 MASTER = "main"
@@ -15,32 +15,6 @@ sentinel monitor {master} 127.0.0.1 {first} {quorum}
 sentinel down-after-milliseconds {master} 1000
 sentinel failover-timeout {master} 4000
 """
-
-
-class Connection:
-    """Speaks Redis' protocol (RESP)."""
-
-    def __init__(self, port, patience):
-        self.socket = socket.create_connection(("127.0.0.1", port), patience)
-        self.answers = self.socket.makefile("rb")
-
-    def call(self, *words):
-        words = [str(word).encode() for word in words]
-        self.socket.sendall(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words))
-        return self.answer()
-
-    def answer(self):
-        line = self.answers.readline()
-        if not line:
-            raise ConnectionError("closed")
-        kind, rest = line[:1], line[1:-2]
-        if kind == b"-":
-            raise RuntimeError(rest.decode())
-        if kind == b"$":
-            return None if rest == b"-1" else self.answers.read(int(rest) + 2)[:-2].decode()
-        if kind == b"*":
-            return [self.answer() for _ in range(int(rest))]
-        return int(rest) if kind == b":" else rest.decode()
 
 
 class Redis(adapter.Server):
