@@ -222,7 +222,7 @@ impl Network {
     /// A network without participants, whose random choices the seed makes.
     pub fn new(conditions: Conditions, seed: u64) -> Self {
         Self {
-            wires: Wires::new(&conditions, stream(seed, WIRES)),
+            wires: Wires::new(conditions.latency, stream(seed, WIRES)),
             conditions,
             rng: stream(seed, 0),
             chance: stream(seed, MISHAPS),
@@ -461,7 +461,7 @@ impl Network {
     /// Ends random loss and duplication.
     pub fn end_random_faults(&mut self) {
         (self.conditions.loss, self.conditions.duplication) = (0.0, 0.0);
-        self.wires.end_losses();
+        self.wires.lose(0.0);
     }
 
     /// The counts so far.

@@ -266,6 +266,7 @@ pub fn run_as_far_as_possible<C: Cluster>(
     test.plan_messages();
     test.start()?;
     test.set_up()?;
+    test.router.network.wires().lose(config.loss);
     let pause = test.delays.beginning();
     test.rest(pause)?;
     let ended = test.main().and_then(|()| test.finish());

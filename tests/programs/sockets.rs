@@ -49,3 +49,11 @@ fn a_partition_holds_up_a_connection_for_the_time_outs_of_tcp() {
     assert!(possible.contains(&first.log) && first.printed.contains(SAME), "{}{}", first.log, first.printed);
     assert_eq!(run(&peers, 2, options, &["asks".as_ref()]).log, first.log);
 }
+
+#[test]
+fn a_loss_is_a_delay_for_a_connection() {
+    let Some((_folder, peers)) = program("peers.py") else { return };
+    let run = run(&peers, 2, "-w echo --node-count 2 --time-limit 30 --loss 0.05", &["asks".as_ref()]);
+    let possible = [200, 400, 600].map(|ms| format!("the longest answer took {ms} ms\n"));
+    assert!(possible.contains(&run.log), "{}{}", run.log, run.printed);
+}

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 
-use super::{Conditions, Latency};
+use super::Latency;
 use gossip_gloomers_runtime::time::Duration;
 
 /// The links between nodes; clones share them.
@@ -23,9 +23,8 @@ struct State {
 }
 
 impl Wires {
-    pub(super) fn new(conditions: &Conditions, rng: ChaCha8Rng) -> Self {
-        let Conditions { latency, loss, .. } = *conditions;
-        Self(Rc::new(RefCell::new(State { latency, loss, refused: Vec::new(), rng })))
+    pub(super) fn new(latency: Latency, rng: ChaCha8Rng) -> Self {
+        Self(Rc::new(RefCell::new(State { latency, loss: 0.0, refused: Vec::new(), rng })))
     }
 
     /// Makes each node refuse what comes from the nodes listed at its index.
@@ -33,9 +32,9 @@ impl Wires {
         self.0.borrow_mut().refused = grudges.to_vec();
     }
 
-    /// Ends random losses.
-    pub(super) fn end_losses(&self) {
-        self.0.borrow_mut().loss = 0.0;
+    /// Loses this share from now on. At first they lose nothing: servers must find each other to answer `init`.
+    pub fn lose(&self, share: f64) {
+        self.0.borrow_mut().loss = share;
     }
 
     /// How long something needs from one node to another if it is sent now; `None` if it is lost.
