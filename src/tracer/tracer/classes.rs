@@ -34,7 +34,7 @@ const CLASSES: [(Class, &str); 9] = [
     (Class::Waits, "\
         futex read readv recvfrom recvmsg accept accept4 epoll_wait epoll_pwait epoll_pwait2 poll ppoll select \
         pselect6 nanosleep clock_nanosleep sched_yield wait4 waitid pause rt_sigsuspend rt_sigtimedwait \
-        restart_syscall signalfd signalfd4 connect listen"),
+        restart_syscall signalfd signalfd4 connect listen fsync fdatasync"),
     (Class::Time, "\
         clock_gettime gettimeofday time times getrusage sysinfo clock_settime settimeofday adjtimex \
         clock_adjtime alarm setitimer getitimer timer_create timer_settime timer_gettime timer_getoverrun \
@@ -55,7 +55,7 @@ const CLASSES: [(Class, &str); 9] = [
         sendto sendfile splice tee vmsplice copy_file_range flock sync_file_range msgsnd msgrcv semop semtimedop \
         mq_timedsend mq_timedreceive io_getevents io_pgetevents"),
     (Class::Disk, "\
-        write writev pwrite64 pwritev pwritev2 fsync fdatasync sync syncfs msync"),
+        write writev pwrite64 pwritev pwritev2 sync syncfs msync"),
     (Class::Missing, "\
         rseq futex_waitv futex_wake futex_wait futex_requeue io_uring_enter io_uring_register perf_event_open \
         kcmp recvmmsg"),

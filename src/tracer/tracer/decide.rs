@@ -114,11 +114,10 @@ impl Tracer {
             | libc::SYS_pwrite64
             | libc::SYS_pwritev
             | libc::SYS_pwritev2
-            | libc::SYS_fsync
-            | libc::SYS_fdatasync
             | libc::SYS_sync
             | libc::SYS_syncfs
             | libc::SYS_msync => return self.disk_call(thread, call),
+            libc::SYS_fsync | libc::SYS_fdatasync => return self.sync_call(thread, call),
             libc::SYS_fcntl => return self.fcntl_call(thread, call),
             calls::SYS_signalfd | libc::SYS_signalfd4 => {
                 self.nodes[node].reads_signals = true;

@@ -95,13 +95,24 @@ impl Tracer {
         Ok(torn)
     }
 
-    /// A call that writes to a descriptor, or syncs files.
+    /// `fsync` and `fdatasync`. Nobody waits for the real disk, which loses nothing when a node is killed.
+    pub(super) fn sync_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let Thread { process, node, .. } = self.threads[thread];
+        let descriptor = self.processes[process].descriptor(call.arguments[0] as i32)?;
+        let found = descriptor.and_then(|descriptor| File::from(descriptor).metadata().ok());
+        let Some(found) = found.filter(|found| found.is_file() || found.is_dir()) else { return Ok(Decision::Pass) };
+        if let Some(disk) = &mut self.nodes[node].disk {
+            disk.on_sync(found.ino());
+        }
+        Ok(Decision::Return(0))
+    }
+
+    /// A call that writes to a descriptor, or syncs all files.
     pub(super) fn disk_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let [number, _, _, offset, _, options] = call.arguments;
         let is_for_all = matches!(call.number, libc::SYS_sync | libc::SYS_syncfs | libc::SYS_msync);
-        let is_sync = is_for_all || matches!(call.number, libc::SYS_fsync | libc::SYS_fdatasync);
-        let buffers = if is_sync { Vec::new() } else { self.buffers(thread, call)? };
+        let buffers = if is_for_all { Vec::new() } else { self.buffers(thread, call)? };
         let Some(disk) = &mut self.nodes[node].disk else { return Ok(Decision::Pass) };
         if is_for_all {
             disk.files.clear();
@@ -113,11 +124,6 @@ impl Tracer {
         let found = file.metadata()?;
         if !found.is_file() || disk.name(&file).is_none() {
             return Ok(Decision::Pass);
-        }
-        if is_sync {
-            // The real disk need not be waited for.
-            disk.on_sync(found.ino());
-            return Ok(Decision::Return(0));
         }
         let flags = fcntl_getfl(&file)?.bits().cast_signed();
         let options = if call.number == libc::SYS_pwritev2 { options as i32 } else { 0 };
