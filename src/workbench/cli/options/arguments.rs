@@ -52,7 +52,7 @@ pub(super) struct SubjectArguments {
     /// Seconds of the main phase [default: 60]
     #[arg(long, value_name = "S")]
     pub(super) time_limit: Option<String>,
-    /// Number of client threads; 4n means four for each node [default: 1n]
+    /// Number of client threads; 4n means four for each node [default: 1n, and 2n with -w lin-kv]
     #[arg(long, value_name = "C")]
     pub(super) concurrency: Option<String>,
     /// Seed of every random choice [default: a new one each time]

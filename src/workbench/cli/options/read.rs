@@ -161,7 +161,9 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
         config.nodes = nodes;
     }
     let count = config.nodes.len();
-    config.concurrency = count;
+    // A bare `gloomers test` stays an error, as in Maelstrom.
+    let needs_two = subject.workload.is_some() && config.workload == WorkloadKind::LinKv;
+    config.concurrency = if needs_two { 2 * count } else { count };
     reader.number(&mut config.concurrency, "concurrency", subject.concurrency.as_ref(), |text| {
         let (digits, each) = text.strip_suffix('n').map_or((text, 1), |digits| (digits, count));
         let threads = digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse::<usize>().ok())??;

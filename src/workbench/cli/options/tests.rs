@@ -65,6 +65,10 @@ fn nodes_are_slow_and_clocks_are_skewed_only_in_virtual_time() {
 fn a_concurrency_may_count_in_nodes() {
     assert_eq!(good("-w echo --node-count 3 --concurrency 4n").concurrency, 12);
     assert_eq!(good("-w echo --node-count 3 --concurrency 4").concurrency, 4);
+    for workload in WorkloadKind::ALL {
+        let expected = if workload == WorkloadKind::LinKv { 6 } else { 3 };
+        assert_eq!(good(&format!("-w {} --node-count 3", workload.name())).concurrency, expected, "{workload:?}");
+    }
     for bad in ["n", "4m", "-1", "0", "+4", "1.5"] {
         assert_eq!(errors(&format!("-w echo --concurrency {bad}")).len(), 1, "{bad}");
     }
