@@ -12,7 +12,7 @@ use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
-use super::elf::{Derived, Symbols};
+use super::elf::{Derived, Symbol, Symbols};
 use super::process::{OnTimeout, Parked, Process, ProcessId, Resume, State, Thread, ThreadId, Waiting};
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call, on_step};
 use super::system::{self, Until};
@@ -26,6 +26,8 @@ const MAX_BREAKPOINTS: usize = 16;
 /// Half of them are set at functions whose names begin like this: a program in Go has thousands, and races in its own
 /// and in those that write maps.
 const LIKELY: [&str; 3] = ["main.", "runtime.mapassign", "runtime.mapdelete"];
+/// None is set in the rest of Go's runtime, whose other threads would spin meanwhile.
+const SPARED: [&str; 3] = ["runtime.", "runtime/", "internal/runtime/"];
 /// From a breakpoint to the switch there are fewer than 2^8 steps; few are as likely as many.
 const MAX_STEP_BITS: u32 = 8;
 /// The maximum of steps in a run, which take a second.
@@ -71,11 +73,13 @@ struct Offsets {
 
 impl Offsets {
     fn of(symbols: &Symbols) -> Self {
-        let functions = || symbols.functions().filter(|function| function.length > 0);
+        let is_among = |function: &Symbol<'_>, names: &[&str]| names.iter().any(|name| function.starts_with(name));
+        let is_wanted = |function: &Symbol<'_>| is_among(function, &LIKELY) || !is_among(function, &SPARED);
+        let functions = || symbols.functions().filter(|function| function.length > 0 && is_wanted(function));
         let mut all: Vec<_> = functions().map(|function| function.offset).collect();
         all.sort_unstable();
         all.dedup();
-        let likely = functions().filter(|function| LIKELY.iter().any(|prefix| function.starts_with(prefix)));
+        let likely = functions().filter(|function| is_among(function, &LIKELY));
         Self { entry: symbols.entry, all, likely: likely.map(|function| function.offset).collect() }
     }
 
