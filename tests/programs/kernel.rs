@@ -41,7 +41,7 @@ fn loops_over_the_clock_end_after_some_readings() {
     let Some(run) = trouble("reads the clock", &[]) else { return };
     assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
     // The time that passes depends on how often it was read.
-    assert_eq!(run.log, "waited 15, 1008 and 1000 us\n");
+    assert_eq!(run.log, "waited 10, 1209 and 1000 us\n");
 }
 
 #[test]
@@ -52,4 +52,11 @@ fn the_random_device_of_cpp_draws_from_the_seed() {
         let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]).log);
         assert!(first == again && first != other, "{options:?}: {first}{again}{other}");
     }
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn a_runtime_that_measures_its_own_speed_needs_no_real_clock() {
+    let Some(run) = trouble("calibrates", &[]) else { return };
+    assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
 }

@@ -62,6 +62,12 @@ int main(int count, char **arguments) {
             for (long i = 0; i < calls; i++) sched_getcpu();
         fprintf(stderr, "waited %ld, %ld and %ld us\n", first, second, (end - start) / 1000);
     }
+    // As .NET does: work is doubled until one round of it takes over 1 us, with and without asking for the processor.
+    for (int round = 0; round < 20 && !strcmp(what, "calibrates"); round++)
+        for (long work = 8, start = 0, end = 0; end - start <= 1000; work *= 2, end = now()) {
+            start = now();
+            for (volatile long i = 0; i < work; i++) if (round % 2 == 0) sched_getcpu();
+        }
     if (!strcmp(what, "plays for ever")) {
         pthread_t other;
         pthread_create(&other, 0, play, (void *)1);

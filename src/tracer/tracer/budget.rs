@@ -9,12 +9,18 @@ use std::io;
 
 use super::Tracer;
 use super::clocks::PATCHES;
-use super::process::{AtExit, ProcessId, Thread, ThreadId};
+use super::decide::FREE_READS;
+use super::process::{AtExit, Process, ProcessId, Thread, ThreadId};
 use super::registers::{Call, Function, GET_CPU, budgeted};
+use gossip_gloomers_runtime::time::Duration;
 
 /// How often a process may read the clock at one instant, which takes some 50 us. Asking for the number of the
 /// processor counts as well, since .NET waits for the clock with both.
 const READINGS: i64 = 10_000;
+/// When a process has first spent them, so many readings in a row take this long. It may be calibrating, as .NET does,
+/// with loops that double their work until it takes over a microsecond, and read the clock only a few times.
+const CALIBRATION: u32 = 100;
+const CALIBRATION_COST: Duration = Duration::from_micros(2);
 const PAGE: u64 = 4096;
 
 /// Where a process finds the time.
@@ -69,8 +75,19 @@ impl Tracer {
         Ok(())
     }
 
+    /// How long a system call that reads the clock takes, if it takes any time.
+    pub(super) fn cost_of_reading(&mut self, thread: ThreadId) -> Option<Duration> {
+        let process = self.threads[thread].process;
+        if !self.has_read_enough(process) {
+            return self.threads[thread].polling.on_nothing(FREE_READS);
+        }
+        let slow = &mut self.processes[process].slow_readings;
+        *slow = slow.saturating_add(1);
+        if *slow < CALIBRATION { Some(CALIBRATION_COST) } else { self.threads[thread].polling.on_nothing(0) }
+    }
+
     /// Whether a process has spent its budget at this instant.
-    pub(super) fn has_read_enough(&self, process: ProcessId) -> bool {
+    fn has_read_enough(&self, process: ProcessId) -> bool {
         let ClockTable::Counted(page) = self.processes[process].clock_table else { return false };
         self.processes[process].memory.read_u32(page).is_ok_and(|left| left.cast_signed() < 0)
     }
@@ -81,13 +98,16 @@ impl ClockTable {
     pub(super) const fn scratch(self) -> Option<u64> {
         if let Self::Counted(page) = self { Some(page + PAGE / 2) } else { None }
     }
+}
 
-    /// The address of the table, and what is written before it.
-    pub(super) fn place(self) -> Option<(u64, Option<i64>)> {
-        match self {
-            Self::None => None,
-            Self::Fixed(table) | Self::Mapping(table) => Some((table, None)),
-            Self::Counted(page) => Some((page, Some(READINGS))),
+impl Process {
+    /// The address of its table, and the budget that is written before that.
+    pub(super) fn place_of_table(&self) -> Option<(u64, Option<i64>)> {
+        let calibrates = (1..CALIBRATION).contains(&self.slow_readings);
+        match self.clock_table {
+            ClockTable::None => None,
+            ClockTable::Fixed(table) | ClockTable::Mapping(table) => Some((table, None)),
+            ClockTable::Counted(page) => Some((page, Some(if calibrates { 0 } else { READINGS }))),
         }
     }
 }

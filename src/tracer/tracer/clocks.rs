@@ -14,7 +14,7 @@ use super::Tracer;
 use super::budget::ClockTable;
 use super::decide::FREE_READS;
 use super::elf::Symbols;
-use super::process::{Decision, Parked, ProcessId, State, Thread, ThreadId};
+use super::process::{Decision, OnTimeout, Parked, ProcessId, State, Thread, ThreadId, Waiting};
 use super::registers::{BEGINNING, Call, FUNCTIONS, begin_at, calls, read_clock};
 use super::waits;
 use crate::kernel::futexes;
@@ -127,8 +127,15 @@ impl Tracer {
         self.timers.set_forward(node, ahead);
     }
 
-    /// Calls that ask for the time.
+    /// Calls that ask for the time. One that has to sleep tells the time at which it wakes.
     pub(super) fn clock_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let Some(result) = self.tell_time(thread, call)? else { return Ok(Decision::Pass) };
+        let due = self.cost_of_reading(thread).map(|cost| self.node_time(self.threads[thread].node) + cost);
+        Ok(due.map_or(Decision::Return(result), |_| Decision::Park(Waiting::Time, due, OnTimeout::TellTime, Some(!0))))
+    }
+
+    /// Writes the time where a call wants it, and returns its result; `None` if there is no such clock.
+    pub(super) fn tell_time(&self, thread: ThreadId, call: &Call) -> io::Result<Option<i64>> {
         let Thread { process, node, .. } = self.threads[thread];
         let [first, second, ..] = call.arguments;
         let memory = &self.processes[process].memory;
@@ -136,7 +143,7 @@ impl Tracer {
         let split = |ns: u64, unit: u64| (signed(ns / 1_000_000_000), signed(ns % 1_000_000_000 / unit));
         let result = match call.number {
             libc::SYS_clock_gettime => {
-                let Some(reading) = self.reading(process, first as i32) else { return Ok(Decision::Pass) };
+                let Some(reading) = self.reading(process, first as i32) else { return Ok(None) };
                 memory.write_pair(second, split(reading, 1))?;
                 0
             }
@@ -187,8 +194,7 @@ impl Tracer {
                 0
             }
         };
-        let free = if self.has_read_enough(process) { 0 } else { FREE_READS };
-        Ok(self.back_off(thread, free, Decision::Return(result)))
+        Ok(Some(result))
     }
 
     /// `adjtimex` and `clock_adjtime`: a clock that needs no adjustment, and that a program cannot change.
@@ -226,6 +232,7 @@ impl Tracer {
         self.find_functions(process, entry);
         self.replace_own_device(process, entry);
         self.processes[process].clock_table = ClockTable::None;
+        self.processes[process].slow_readings = 0;
         let Some(start) = auxiliary_entry(&auxiliary, AT_SYSINFO_EHDR) else { return Ok(()) };
         let Some(patches) = &*PATCHES else {
             return Err(io::Error::other("the clock of this system (its vDSO) has an unknown form"));
@@ -241,7 +248,7 @@ impl Tracer {
 
     /// Writes the time into the table of a process, if it has changed.
     pub(super) fn show_time(&mut self, process: ProcessId) -> io::Result<()> {
-        let Some((address, budget)) = self.processes[process].clock_table.place() else { return Ok(()) };
+        let Some((address, budget)) = self.processes[process].place_of_table() else { return Ok(()) };
         let node = self.processes[process].node;
         let (real, monotonic) = (self.clocks.real_ns(node, self.now), self.monotonic_ns(node));
         let second = 1_000_000_000;

@@ -272,6 +272,7 @@ impl Tracer {
         let resume = match on_timeout {
             OnTimeout::Run => return self.let_run(thread).map(drop),
             OnTimeout::Return(value) => Resume::Return(value),
+            OnTimeout::TellTime => Resume::Return(self.tell_time(thread, &call).ok().flatten().unwrap_or_default()),
             OnTimeout::NoEvents { entries, count } => {
                 for entry in 0..count {
                     memory.write(entries + entry * 8 + 6, &[0; 2])?;

@@ -23,14 +23,24 @@ pub enum Status {
     Ended(ExitStatus),
 }
 
+/// What .NET does without, unless the environment says otherwise: it would wait for debuggers in real time, compile
+/// anew for longer than a thread may compute, and yield 70 times before each wait.
+const SWITCHED_OFF: [&str; 3] =
+    ["DOTNET_EnableDiagnostics", "DOTNET_TC_CallCounting", "DOTNET_ThreadPool_UnfairSemaphoreSpinLimit"];
+
 /// Makes the process that a command starts stop before its first instruction, for [`Tracer::start`].
 pub fn prepare(command: &mut Command) {
-    system::traced_from_the_start(command, &filter::FILTER);
+    prepare_with(command, &filter::FILTER);
 }
 
 /// As [`prepare`], for a node that may lose power: see [`Tracer::power_on`]. Each of its writes stops.
 pub fn prepare_with_disk(command: &mut Command) {
-    system::traced_from_the_start(command, &filter::WITH_DISK);
+    prepare_with(command, &filter::WITH_DISK);
+}
+
+fn prepare_with(command: &mut Command, filter: &'static [libc::sock_filter]) {
+    command.envs(SWITCHED_OFF.into_iter().filter(|name| std::env::var_os(name).is_none()).map(|name| (name, "0")));
+    system::traced_from_the_start(command, filter);
 }
 
 impl Tracer {

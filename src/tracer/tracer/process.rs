@@ -37,6 +37,8 @@ pub(super) struct Process {
     /// The table from which its patched vDSO reads the time, and the table's contents.
     pub(super) clock_table: ClockTable,
     pub(super) table: [u64; 4],
+    /// How often it has read the clock beyond its budget.
+    pub(super) slow_readings: u32,
     pub(super) threads: Vec<ThreadId>,
     /// The functions of its program, and where its threads stop to be switched.
     pub(super) functions: Functions,
@@ -70,6 +72,7 @@ impl Process {
             handle: pidfd_open(number, PidfdFlags::empty())?,
             clock_table: ClockTable::None,
             table: [u64::MAX; 4],
+            slow_readings: 0,
             threads: Vec::new(),
             functions: Functions::default(),
             breakpoints: Vec::new(),
@@ -284,6 +287,8 @@ pub(super) enum Waiting {
 pub(super) enum OnTimeout {
     /// It returns this.
     Return(i64),
+    /// It returns the time.
+    TellTime,
     /// It runs: it was only delayed.
     Run,
     /// It returns 0, and `poll`'s entries, this many, report no event.
