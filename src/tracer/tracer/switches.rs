@@ -128,12 +128,9 @@ impl Tracer {
     /// A thread of a process is about to go on: perhaps sets a breakpoint.
     pub(super) fn draw_switch(&mut self, process: ProcessId) {
         let Switches { processors, left, rng, .. } = &mut self.switches;
-        let Process { node, threads, functions, breakpoints, .. } = &self.processes[process];
-        if *processors < 2
-            || *left == 0
-            || self.nodes[*node].processes.len().max(threads.len()) < 2
-            || !rng.random_ratio(1, ONE_IN)
-        {
+        let Process { functions, breakpoints, .. } = &self.processes[process];
+        let has_threads = self.threads.len() > self.processes.len();
+        if *processors < 2 || *left == 0 || !has_threads || !rng.random_ratio(1, ONE_IN) {
             return;
         }
         let Some(function) = functions.file.draw(rng) else { return };
