@@ -1,6 +1,8 @@
 //! Sets of several keys, each judged alone, as Jepsen's `independent` checker does. An operation names the key with its
 //! element or its list, as in `[3 #{1 2}]`.
 
+use std::collections::HashMap;
+
 use super::set_full::{self, SetReport};
 use super::{CheckError, CheckReport, Verdict, Violation};
 use crate::edn::Value;
@@ -16,8 +18,8 @@ struct KeyedSets(Vec<(Value, SetReport)>);
 /// Those of [`set_full::check`].
 pub fn check(history: &History, sent: &[Value]) -> Result<Box<dyn CheckReport>, CheckError> {
     let judged = |history: &History| Ok::<_, CheckError>(set_full::check(history)?.without_invented(sent));
-    let Some(keys) = keys(history) else { return Ok(Box::new(judged(history)?)) };
-    let reports = keys.into_iter().map(|key| judged(&of_key(history, &key)).map(|report| (key, report)));
+    let Some(keys) = by_key(history) else { return Ok(Box::new(judged(history)?)) };
+    let reports = keys.into_iter().map(|(key, ops)| judged(&ops.into_iter().collect()).map(|report| (key, report)));
     Ok(Box::new(KeyedSets(reports.collect::<Result<_, _>>()?)))
 }
 
@@ -27,31 +29,22 @@ fn parts(op: &Op) -> Option<[Value; 2]> {
     parts.try_into().ok().filter(|[key, _]: &[Value; 2]| key.items().is_none())
 }
 
-/// The keys in the order of their first operations; `None` if an operation has none.
-fn keys(history: &History) -> Option<Vec<Value>> {
-    let mut keys = Vec::new();
+/// The operations of each key, in the order of the first ones; `None` if an operation has no key.
+fn by_key(history: &History) -> Option<Vec<(Value, Vec<Op>)>> {
+    let (mut keys, mut places) = (Vec::new(), HashMap::new());
     for (_, op) in history.client_ops() {
-        let [key, rest] = parts(op)?;
-        let is_list = rest.is_nil() || rest.items().is_some();
+        let [key, value] = parts(op)?;
+        let is_list = value.is_nil() || value.items().is_some();
         if is_list != (op.f == "read") {
             return None;
         }
-        if !keys.contains(&key) {
-            keys.push(key);
+        let place = *places.entry(key.identity()).or_insert(keys.len());
+        if place == keys.len() {
+            keys.push((key, Vec::new()));
         }
+        keys[place].1.push(Op { value, ..op.clone() });
     }
     Some(keys).filter(|keys| !keys.is_empty())
-}
-
-fn of_key(history: &History, key: &Value) -> History {
-    let of_key = |op: &Op| {
-        if !op.is_client() {
-            return Some(op.clone());
-        }
-        let [_, value] = parts(op).filter(|[other, _]| other == key)?;
-        Some(Op { value, ..op.clone() })
-    };
-    history.ops().iter().filter_map(of_key).collect()
 }
 
 impl KeyedSets {
@@ -117,6 +110,14 @@ mod tests {
         let wrong = [&right[..], &["0 ok add [2 9]", "1 ok read [2 #{8}]", "0 ok read [1 #{7}]"]].concat();
         let lost = "key 2: values lost, acknowledged but missing in later reads (1): 9";
         assert_eq!(violations(&wrong), [lost]);
+    }
+
+    /// A pass for each key would take minutes.
+    #[test]
+    fn many_keys_take_one_pass() {
+        let of_key = |key| [format!("0 ok add [{key} 7]"), format!("0 ok read [{key} [7]]")];
+        let lines: Vec<_> = (0..10_000).flat_map(of_key).collect();
+        assert_eq!(check(&run(&lines), &[]).expect("a report").verdict(), Verdict::True);
     }
 
     #[test]
