@@ -156,13 +156,9 @@ impl<'a> Given<'a> {
     pub(super) fn learn(&mut self, roles: &Roles, requests: impl Iterator<Item = &'a Passage>) {
         let has_keys = self.has_keys();
         for request in requests {
-            let mut note = |_: &str, text: &str, scope: &Scope<'_, '_>| {
-                let keys: Vec<_> = if has_keys { scope.keys().map(Some).collect() } else { vec![None] };
-                for key in keys {
-                    self.note(&request.dest, Item { key, value: text.to_owned() }, request.sent.as_nanos());
-                }
-            };
-            walk(roles, request, &mut note);
+            walk(roles, has_keys, request, &mut |scalar| {
+                scalar.items(has_keys).for_each(|item| self.note(&request.dest, item, request.sent.as_nanos()));
+            });
         }
     }
 
@@ -212,19 +208,14 @@ impl ValuePaths {
             let arrived = passage.arrivals().next().map(Time::as_nanos);
             let newest =
                 greatest[..greatest.partition_point(|(at, _)| *at <= sent)].last().map_or(0, |(_, newest)| *newest);
-            let mut note = |path: &str, text: &str, scope: &Scope<'_, '_>| {
-                let value = text.to_owned();
-                let is_value = if has_keys {
-                    scope.keys().any(|key| given.has(&Item { key: Some(key), value: value.clone() }, sent))
-                } else {
-                    given.has(&Item { key: None, value }, sent)
-                };
+            let mut note = |scalar @ &Scalar { path, text, role, .. }: &Scalar<'_>| {
+                let is_value = scalar.items(has_keys).any(|item| given.has(&item, sent));
                 if !paths.contains_key(path) {
                     paths.insert(path.to_owned(), Scalars::default());
                 }
                 let Some(scalars) = paths.get_mut(path) else { return };
                 scalars.seen += 1;
-                scalars.is_defined = scope.role == Some(Role::Values);
+                scalars.is_defined = role == Some(Role::Values);
                 scalars.strange += usize::from(!is_value);
                 let Ok(number) = text.parse() else {
                     scalars.others += 1;
@@ -238,7 +229,7 @@ impl ValuePaths {
                     }
                 }
             };
-            walk(&roles, passage, &mut note);
+            walk(&roles, has_keys, passage, &mut note);
         }
         paths.retain(|_, scalars| scalars.is_plausible());
         let numbers = paths.values().filter_map(|scalars| scalars.distinct.last()).max().copied().unwrap_or_default();
@@ -276,10 +267,12 @@ impl ValuePaths {
             if !is_candidate {
                 continue;
             }
-            walk(&self.roles, passage, &mut |path, text, scope| {
-                let Some(numbers) = by_value.get(text).filter(|_| self.paths.contains(path)) else { return };
+            walk(&self.roles, items.iter().any(|item| item.key.is_some()), passage, &mut |scalar| {
+                let Some(numbers) = by_value.get(scalar.text).filter(|_| self.paths.contains(scalar.path)) else {
+                    return;
+                };
                 for number in numbers {
-                    let is_in_scope = items[*number].key.as_ref().is_none_or(|key| scope.has(key));
+                    let is_in_scope = items[*number].key.as_ref().is_none_or(|key| scalar.keys().any(|it| it == key));
                     if is_in_scope && carriers[*number].last() != Some(&index) {
                         carriers[*number].push(index);
                     }
@@ -296,107 +289,26 @@ fn mentions(body: &str, value: &str) -> bool {
     inner.map_or_else(|| body.contains(value), |inner| body.contains(inner) || body.contains('\\'))
 }
 
-/// A container, the name of its member that leads to the value, and what is known of what it holds.
-struct Around<'j> {
-    container: &'j Json,
-    entry: Option<&'j str>,
-    role: Known<'j>,
-}
-
-/// What is known of a container.
-#[derive(Clone, Copy)]
-enum Known<'j> {
-    /// It is the body of a message of this type.
-    Body(Message<'j>),
-    /// Its role, if it has one.
-    Part(Option<Role>),
-}
-
-/// A type of message.
-#[derive(Clone, Copy)]
-struct Message<'j> {
-    roles: &'j Roles,
-    is_of_service: bool,
-    kind: &'j str,
-}
-
-impl Known<'_> {
-    fn of_names(self) -> Option<Role> {
-        match self {
-            Self::Body(_) => None,
-            Self::Part(role) => role?.of_names(),
-        }
-    }
-
-    fn of_member(self, name: &str) -> Option<Role> {
-        match self {
-            Self::Body(Message { roles, is_of_service, kind }) => roles.get(is_of_service, kind, name),
-            Self::Part(role) => role?.of_members(),
-        }
-    }
-
-    fn of_element(self, index: usize) -> Option<Role> {
-        match self {
-            Self::Body(_) => None,
-            Self::Part(role) => role?.of_element(index),
-        }
-    }
-}
-
-/// The containers around a value, and the keys of objects that lead to it.
-struct Scope<'j, 's> {
-    containers: &'s [Around<'j>],
-    own: Option<&'j Json>,
-    /// Its own role.
+/// A number, a string or the name of a member, which may be a value.
+struct Scalar<'w> {
+    path: &'w str,
+    /// As JSON.
+    text: &'w str,
     role: Option<Role>,
+    /// What may be a key beside or above it, and its own place among these.
+    around: &'w [String],
+    own: Option<usize>,
 }
 
-/// Whether a key may stand where this is known.
-fn may_be_key(role: Option<Role>) -> bool {
-    role.is_none_or(|role| role == Role::Key)
-}
-
-impl<'j> Scope<'j, '_> {
-    fn has(&self, key: &str) -> bool {
-        self.containers
-            .iter()
-            .any(|around| around.key() == Some(key) || around.beside(self.own).any(|scalar| is_text(scalar, key)))
+impl Scalar<'_> {
+    fn keys(&self) -> impl Iterator<Item = &String> {
+        self.around.iter().enumerate().filter(|(place, _)| Some(*place) != self.own).map(|(_, key)| key)
     }
 
-    fn keys(&self) -> impl Iterator<Item = String> + use<'j, '_> {
-        self.containers.iter().flat_map(|around| {
-            let text = |scalar: &Json| scalar.as_str().map_or(scalar.to_string(), str::to_owned);
-            around.key().map(str::to_owned).into_iter().chain(around.beside(self.own).map(text))
-        })
-    }
-}
-
-impl<'j> Around<'j> {
-    /// The name of the member that leads to the value, if it may be a key.
-    fn key(&self) -> Option<&'j str> {
-        self.entry.filter(|_| may_be_key(self.role.of_names()))
-    }
-
-    /// The scalars directly in the container, but for one, that may be keys.
-    fn beside(&self, own: Option<&'j Json>) -> impl Iterator<Item = &'j Json> + use<'j> {
-        let role = self.role;
-        let elements = self.container.as_array().into_iter().flatten().enumerate();
-        let elements = elements.map(move |(index, element)| (element, role.of_element(index)));
-        let members = self.container.as_object().into_iter().flatten();
-        let members = members.map(move |(name, member)| (member, role.of_member(name)));
-        let all = elements.chain(members).filter(|(_, role)| may_be_key(*role)).map(|(value, _)| value);
-        all.filter(move |value| {
-            let is_own = own.is_some_and(|own| std::ptr::eq(own, *value));
-            !is_own && (value.is_string() || value.is_number())
-        })
-    }
-}
-
-fn is_text(scalar: &Json, text: &str) -> bool {
-    match scalar {
-        Json::String(string) => string == text,
-        Json::Number(number) => number.to_string() == text,
-        Json::Null | Json::Bool(_) | Json::Array(_) | Json::Object(_) => false,
+    /// What it may be: a value of any of its keys, if values have keys.
+    fn items(&self, has_keys: bool) -> impl Iterator<Item = Item> {
+        let keys = self.keys().cloned().map(Some).chain((!has_keys).then_some(None));
+        keys.map(|key| Item { key, value: self.text.to_owned() })
     }
 }
 
@@ -415,104 +327,83 @@ fn unfold(value: &mut Json) {
     }
 }
 
-/// How many elements of an array within an array have paths of their own: those of a tuple.
-const MAX_TUPLE: usize = 4;
+/// The elements of an array within an array that have paths of their own: those of a tuple.
+const TUPLE: [&str; 4] = ["[0]", "[1]", "[2]", "[3]"];
 
-/// Visits every number, string and key in the body of a message that may be a value: its path, its JSON text, and what
-/// is around it.
-fn walk(roles: &Roles, passage: &Passage, visit: &mut impl FnMut(&str, &str, &Scope<'_, '_>)) {
-    let Ok(mut body) = serde_json::from_str::<Json>(&passage.body) else { return };
-    unfold(&mut body);
-    let kind = body.get("type").and_then(Json::as_str).unwrap_or("?");
-    let mut path = kind.to_owned();
-    let Some(members) = body.as_object() else { return };
-    let list = passage.array.as_ref();
+/// Visits everything in the body of a message that may be a value.
+fn walk(roles: &Roles, has_keys: bool, passage: &Passage, visit: &mut dyn FnMut(&Scalar<'_>)) {
+    let Ok(Json::Object(mut members)) = serde_json::from_str(&passage.body) else { return };
+    let kind = members.get("type").and_then(Json::as_str).unwrap_or("?").to_owned();
+    members.retain(|name, _| !ENVELOPE.contains(&name.as_str()));
+    members.values_mut().for_each(unfold);
     let is_of_service = [&passage.src, &passage.dest].iter().any(|name| Services::NAMES.contains(&&***name));
-    let known = Known::Body(Message { roles, is_of_service, kind });
-    for (key, member) in members.iter().filter(|(key, _)| !ENVELOPE.contains(&key.as_str())) {
-        let length = path.len();
-        path.push('.');
-        path.push_str(key);
-        let role = known.of_member(key);
-        let mut containers = vec![Around { container: &body, entry: Some(key), role: known }];
-        if let Some(array) = list.filter(|_| member.as_array().is_some_and(Vec::is_empty)) {
-            path.push_str("[]");
-            let role = role.and_then(|role| role.of_element(0));
-            let scope = Scope { containers: &containers, own: None, role };
-            let mut text = itoa::Buffer::new();
-            for element in array.list().iter().filter(|_| scope.may_be_value()) {
-                visit(&path, text.format(element), &scope);
-            }
-        } else {
-            visit_value(member, role, &mut path, &mut containers, visit);
+    let role = |name: &str| roles.get(is_of_service, &kind, name);
+    let mut walk = Walk { has_keys, around: Vec::new(), visit };
+    let places: Vec<_> = members.iter().map(|(name, member)| walk.key(member, role(name))).collect();
+    for ((name, member), own) in members.iter().zip(places) {
+        let (path, role, depth) = (format!("{kind}.{name}"), role(name), walk.around.len());
+        walk.around.extend(has_keys.then(|| name.clone()));
+        walk.value(&path, member, role, own);
+        if let Some(array) = passage.array.as_ref().filter(|_| member.as_array().is_some_and(Vec::is_empty)) {
+            let (path, role) = (path + "[]", role.and_then(|role| role.of_element(0)));
+            array.list().iter().for_each(|element| walk.scalar(&path, itoa::Buffer::new().format(element), role, None));
         }
-        path.truncate(length);
+        walk.around.truncate(depth);
     }
 }
 
-impl Scope<'_, '_> {
-    fn may_be_value(&self) -> bool {
-        self.role.is_none_or(|role| role == Role::Values)
-    }
+struct Walk<'v> {
+    has_keys: bool,
+    around: Vec<String>,
+    visit: &'v mut dyn FnMut(&Scalar<'_>),
 }
 
-fn visit_value<'j>(
-    value: &'j Json,
-    role: Option<Role>,
-    path: &mut String,
-    containers: &mut Vec<Around<'j>>,
-    visit: &mut impl FnMut(&str, &str, &Scope<'_, '_>),
-) {
-    let length = path.len();
-    let known = Known::Part(role);
-    match value {
-        Json::Number(_) | Json::String(_) => {
-            let scope = Scope { containers, own: Some(value), role };
-            if scope.may_be_value() {
-                match value.as_str().filter(|text| is_number(text)) {
-                    Some(number) => visit(path, number, &scope),
-                    None => visit(path, &value.to_string(), &scope),
+impl Walk<'_> {
+    /// Notes what may be the key of values beside and below it, and returns its place.
+    fn key(&mut self, key: &Json, role: Option<Role>) -> Option<usize> {
+        let may_be = self.has_keys && role.is_none_or(|role| role == Role::Key) && (key.is_string() || key.is_number());
+        self.around.push(may_be.then(|| key.as_str().map_or_else(|| key.to_string(), str::to_owned))?);
+        Some(self.around.len() - 1)
+    }
+
+    fn scalar(&mut self, path: &str, text: &str, role: Option<Role>, own: Option<usize>) {
+        if role.is_none_or(|role| role == Role::Values) {
+            (self.visit)(&Scalar { path, text, role, around: &self.around, own });
+        }
+    }
+
+    fn value(&mut self, path: &str, value: &Json, role: Option<Role>, own: Option<usize>) {
+        let depth = self.around.len();
+        match value {
+            Json::String(text) if is_number(text) => self.scalar(path, text, role, own),
+            Json::Number(_) | Json::String(_) => self.scalar(path, &value.to_string(), role, own),
+            Json::Array(elements) => {
+                let (role, all) = (|index| role?.of_element(index), elements.iter().enumerate());
+                // In `{"9": [1, 4, 8]}` the numbers are values of 9, and none is the key of another.
+                let as_key = |index| if path.ends_with('*') { Some(Role::Values) } else { role(index) };
+                let places: Vec<_> = all.clone().map(|(index, element)| self.key(element, as_key(index))).collect();
+                let any = format!("{path}[]");
+                for ((index, element), own) in all.zip(places) {
+                    let of_tuple = TUPLE.get(index).filter(|_| path.ends_with(']')).map(|end| format!("{path}{end}"));
+                    self.value(of_tuple.as_ref().unwrap_or(&any), element, role(index), own);
                 }
             }
-        }
-        Json::Array(elements) => {
-            let is_tuple = containers.last().is_some_and(|around| around.container.is_array());
-            // In `{"9": [1, 4, 8]}` the numbers are values of 9, and none is the key of another.
-            let is_of_key = containers.last().is_some_and(|around| around.entry.is_some_and(is_number));
-            let of_elements = if is_of_key { Known::Part(Some(Role::Values)) } else { known };
-            containers.push(Around { container: value, entry: None, role: of_elements });
-            for (index, element) in elements.iter().enumerate() {
-                if is_tuple && index < MAX_TUPLE {
-                    path.push_str(["[0]", "[1]", "[2]", "[3]"][index]);
-                } else {
-                    path.push_str("[]");
+            Json::Object(members) => {
+                let (of_names, role) = (role.and_then(Role::of_names), role.and_then(Role::of_members));
+                let places: Vec<_> = members.values().map(|member| self.key(member, role)).collect();
+                let (names, beside) = (format!("{path}{{}}"), self.around.len());
+                for ((name, member), own) in members.iter().zip(places) {
+                    // Names are data, or else they distinguish paths.
+                    let data = Json::from(name.as_str());
+                    self.value(&names, &data, of_names, None);
+                    self.key(&data, of_names);
+                    self.value(&format!("{path}.{}", if is_number(name) { "*" } else { name }), member, role, own);
+                    self.around.truncate(beside);
                 }
-                visit_value(element, known.of_element(index), path, containers, visit);
-                path.truncate(length);
             }
-            containers.pop();
+            Json::Null | Json::Bool(_) => {}
         }
-        Json::Object(members) => {
-            for (key, member) in members {
-                path.push_str("{}");
-                containers.push(Around { container: value, entry: None, role: known });
-                let text = if is_number(key) { key.clone() } else { Json::from(key.as_str()).to_string() };
-                let scope = Scope { containers, own: None, role: known.of_names() };
-                if scope.may_be_value() {
-                    visit(path, &text, &scope);
-                }
-                containers.pop();
-                // Keys of objects are data or names of members; as names they distinguish paths.
-                path.truncate(length);
-                path.push('.');
-                path.push_str(if is_number(key) { "*" } else { key });
-                containers.push(Around { container: value, entry: Some(key), role: known });
-                visit_value(member, known.of_member(key), path, containers, visit);
-                containers.pop();
-                path.truncate(length);
-            }
-        }
-        Json::Null | Json::Bool(_) => {}
+        self.around.truncate(depth);
     }
 }
 
