@@ -10,7 +10,6 @@ mod calls;
 mod cost;
 mod counters;
 mod deaths;
-mod echoes;
 mod evidence;
 mod faults;
 pub mod file;
@@ -26,6 +25,8 @@ pub mod text;
 mod transactions;
 pub mod words;
 
+use std::any::Any;
+
 use serde::Serialize;
 
 pub use cost::cost;
@@ -34,14 +35,16 @@ pub use evidence::{Evidence, Setting};
 pub use faults::{Cut, Faults, Outage, Stop};
 pub use stuck::silent_nodes;
 
-use crate::check::Budget;
-use crate::check::echo::WrongEcho;
-use crate::check::linearizable::RegisterViolation;
+use crate::check::CheckReport;
+use crate::check::echo::EchoReport;
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
-use crate::network::Fate;
+use crate::network::{Fate, Passage};
 use crate::workload::Data;
 use words::seconds;
+
+/// The maximum number of explanations of a run.
+const MAX_EXPLAINED: usize = 100;
 
 /// How something went wrong, or how a value travelled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -129,6 +132,13 @@ pub struct Hint {
     pub sentence: String,
 }
 
+impl Explanation {
+    /// One without hints, about no single value.
+    pub const fn new(anomaly: &'static str, title: String, steps: Vec<Step>) -> Self {
+        Self { anomaly, title, key: None, value: None, steps, hints: Vec::new() }
+    }
+}
+
 impl Step {
     fn of(claim: Claim, sentence: String) -> Self {
         Self { claim, time_us: None, node: None, op: None, messages: Vec::new(), sentence }
@@ -137,6 +147,16 @@ impl Step {
     /// About an operation, which the history records as this.
     fn operation(op: &Op, node: &str, sentence: String) -> Self {
         Self::of(Claim::Operation { kind: op.kind.name() }, sentence).at(op.time / 1_000).on(node).by(op)
+    }
+
+    /// About a message, and what became of it.
+    fn sent(evidence: &Evidence<'_>, passage: &Passage, sentence: String) -> Self {
+        let claim = Claim::Sent { to: passage.dest.to_string(), fate: passage.fates.first().map(|(_, fate)| *fate) };
+        Self::of(claim, sentence).at(evidence.us(passage.sent)).with([passage.id])
+    }
+
+    fn outage(outage: &Outage) -> Self {
+        Self::of(Claim::Outage, format!("{}.", outage.in_words())).at(outage.from_us).on(&outage.node)
     }
 
     /// About the run as a whole.
@@ -241,135 +261,61 @@ impl Question {
     }
 }
 
-/// What is wrong with the values of a workload.
-#[derive(Debug)]
-enum Wrong {
-    Nothing,
-    Echoes(Vec<WrongEcho>),
-    Sets(sets::SetCases),
-    Logs(Vec<logs::Case>),
-    Registers(Vec<(Value, RegisterViolation)>),
-    Transactions(Vec<transactions::Case>),
-    Counters(Vec<Op>),
-    Ids(Vec<Value>),
-}
-
-impl Wrong {
-    fn of(evidence: &Evidence<'_>, budget: &Budget) -> Self {
-        match evidence.setting.workload.descriptor().data {
-            Data::Nothing => Self::Echoes(echoes::cases(evidence)),
-            Data::Ids => Self::Ids(ids::cases(evidence)),
-            Data::Set => Self::Sets(sets::SetCases::of(evidence)),
-            Data::Counter => Self::Counters(counters::cases(evidence)),
-            Data::Logs => Self::Logs(logs::cases(evidence)),
-            Data::Registers => Self::Registers(registers::cases(evidence, budget)),
-            Data::Lists | Data::Versions => Self::Transactions(transactions::cases(evidence, budget)),
-        }
-    }
-
-    const fn count(&self) -> usize {
-        match self {
-            Self::Nothing => 0,
-            Self::Echoes(cases) => cases.len(),
-            Self::Sets(cases) => cases.count(),
-            Self::Logs(cases) => cases.len(),
-            Self::Registers(cases) => cases.len(),
-            Self::Transactions(cases) => cases.len(),
-            Self::Counters(cases) => cases.len(),
-            Self::Ids(cases) => cases.len(),
-        }
-    }
-
-    /// How many of the first ones Maelstrom counts.
-    const fn decisive(&self) -> usize {
-        if let Self::Sets(cases) = self { cases.lost() } else { self.count() }
-    }
-
-    fn explain(&self, evidence: &Evidence<'_>, most: usize) -> Vec<Explanation> {
-        match self {
-            Self::Nothing => Vec::new(),
-            Self::Echoes(cases) => {
-                cases.iter().take(most).filter_map(|wrong| echoes::explain(evidence, wrong)).collect()
-            }
-            Self::Sets(cases) => cases.explain(evidence, most),
-            Self::Logs(cases) => cases.iter().take(most).map(|case| logs::explain(evidence, case)).collect(),
-            Self::Registers(cases) => {
-                let first = cases.iter().take(most);
-                first.map(|(key, violation)| registers::explain(evidence, key, violation)).collect()
-            }
-            Self::Transactions(cases) => {
-                cases.iter().take(most).map(|case| transactions::explain(evidence, case)).collect()
-            }
-            Self::Counters(cases) => cases.iter().take(most).map(|read| counters::explain(evidence, read)).collect(),
-            Self::Ids(cases) => cases.iter().take(most).map(|id| ids::explain(evidence, id)).collect(),
-        }
-    }
-}
-
-/// The anomalies of a run that can be explained.
-#[derive(Debug)]
+/// The anomalies of a run, the most important first.
+#[derive(Debug, Default)]
 pub struct Cases {
-    deaths: usize,
-    mutes: usize,
-    /// Of nodes that went on, and no longer did their part.
-    stuck: Vec<Explanation>,
-    wrong: Wrong,
-    /// The operations whose failure fails the test.
-    decisive: requests::Failures,
-    failures: requests::Failures,
+    /// Those of the first ones.
+    pub explanations: Vec<Explanation>,
+    /// How many more there are.
+    pub left: usize,
+    /// How many of the first decide Maelstrom's verdict, or may be the cause of what does.
+    pub decisive: usize,
+    /// How many of the next decide it with `--strict`.
+    pub strict: usize,
+    /// Whether anything is wrong with the values of the workload.
+    pub have_values: bool,
 }
 
 impl Cases {
-    /// Finds them; the most important come first. The budget is that of the checkers that search.
+    /// Explains what the journal shows and what the checker of the workload has reported. Without some of its nodes
+    /// a test has no verdict, and nothing is wrong with its values.
     #[must_use]
-    pub fn of(evidence: &Evidence<'_>, budget: &Budget) -> Self {
-        let deaths = deaths::count(evidence);
-        let [decisive, failures] = requests::Failures::of(evidence);
-        Self {
-            deaths,
-            mutes: evidence.journal.mutes().len(),
-            stuck: stuck::explain(evidence),
-            // Without some of its nodes a test has no verdict, and nothing is wrong with its values.
-            wrong: if deaths == 0 { Wrong::of(evidence, budget) } else { Wrong::Nothing },
-            decisive,
-            failures,
-        }
+    pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
+        let report = report.filter(|_| evidence.journal.deaths().is_empty());
+        let mut cases = report.and_then(|report| Self::of_values(evidence, report)).unwrap_or_default();
+        let uncounted = cases.explanations.split_off(cases.decisive);
+        let [decisive, others] = requests::failures(evidence);
+        let of_nodes = deaths::explain(evidence).chain(muted::explain(evidence)).chain(stuck::explain(evidence));
+        let mut explanations: Vec<_> = of_nodes.chain(cases.explanations).chain(decisive).collect();
+        let (decisive, strict) = (explanations.len(), uncounted.len());
+        explanations.extend(uncounted.into_iter().chain(others));
+        let left = cases.left + explanations.len().saturating_sub(MAX_EXPLAINED);
+        explanations.truncate(MAX_EXPLAINED);
+        Self { explanations, left, decisive, strict, have_values: cases.have_values }
     }
 
-    /// How many there are.
-    #[must_use]
-    pub const fn count(&self) -> usize {
-        let failures = self.decisive.count() + self.failures.count();
-        self.deaths + self.mutes + self.stuck.len() + self.wrong.count() + failures
+    /// `None` if the checker could not decide.
+    fn of_values(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
+        Some(match evidence.setting.workload.descriptor().data {
+            Data::Nothing => Self::first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {
+                let steps = requests::operation(evidence, wrong.answered?)?.steps;
+                Some(Explanation::new("wrong echo", wrong.sentence(), steps))
+            }),
+            Data::Ids => ids::cases(evidence, report.downcast_ref()?),
+            Data::Set => sets::cases(evidence, report.downcast_ref()?),
+            Data::Counter => counters::cases(evidence, report.downcast_ref()?),
+            Data::Logs => logs::cases(evidence, report.downcast_ref()?),
+            Data::Registers => registers::cases(evidence, report.downcast_ref()?),
+            Data::Lists | Data::Versions => transactions::cases(evidence, report.downcast_ref()?),
+        })
     }
 
-    /// How many of the first decide the verdict, if `strict` also those that Maelstrom does not count; or may be the
-    /// cause of what does.
-    #[must_use]
-    pub const fn decisive(&self, strict: bool) -> usize {
-        let wrong = if strict { self.wrong.count() } else { self.wrong.decisive() };
-        self.deaths + self.mutes + self.stuck.len() + wrong + self.decisive.count()
-    }
-
-    /// Whether anything is wrong with the values of the workload.
-    #[must_use]
-    pub const fn have_values(&self) -> bool {
-        self.wrong.count() > 0
-    }
-
-    /// Explains the first `most` of them: before all others those that decide the verdict.
-    #[must_use]
-    pub fn explain(&self, evidence: &Evidence<'_>, most: usize) -> Vec<Explanation> {
-        let mut wrong = self.wrong.explain(evidence, most);
-        let uncounted = wrong.split_off(self.wrong.decisive().min(wrong.len()));
-        let all = deaths::explain(evidence)
-            .chain(muted::explain(evidence))
-            .chain(self.stuck.iter().cloned())
-            .chain(wrong)
-            .chain(self.decisive.explain(evidence))
-            .chain(uncounted)
-            .chain(self.failures.explain(evidence));
-        all.take(most).collect()
+    /// Explains the first of what is wrong with values.
+    fn first<T>(all: impl IntoIterator<Item = T>, explain: impl FnMut(T) -> Option<Explanation>) -> Self {
+        let mut all = all.into_iter();
+        let explanations: Vec<_> = all.by_ref().filter_map(explain).take(MAX_EXPLAINED).collect();
+        let decisive = explanations.len();
+        Self { explanations, left: all.count(), decisive, strict: 0, have_values: decisive > 0 }
     }
 }
 

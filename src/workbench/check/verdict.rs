@@ -1,5 +1,6 @@
 //! Verdicts, violations, and the interface of every checker's report.
 
+use std::any::Any;
 use std::fmt;
 
 use crate::edn::Value;
@@ -57,7 +58,7 @@ impl From<bool> for Verdict {
 }
 
 /// The report of one checker: all that the summary, the page, `JUnit`, `--strict` and the swarm know of it.
-pub trait CheckReport: fmt::Debug + Send + Sync {
+pub trait CheckReport: Any + fmt::Debug + Send + Sync {
     /// Maelstrom's verdict.
     fn verdict(&self) -> Verdict;
 

@@ -93,8 +93,9 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_owned();
     let outcomes = outcomes(&results, report.strict);
     let why = messages.filter(|_| verdict != Verdict::True);
-    let why = why
-        .map_or_else(Why::default, |(setting, journal)| Why::of(&Evidence::new(&setting, &history, &journal), &report));
+    let why = why.map_or_else(Why::default, |(setting, journal)| {
+        Why::of(&Evidence::new(&setting, &history, &journal), Some(&results), &report)
+    });
     let mut explained = why.lines(&folder);
     explained.extend(why.violations(&results, workload, report.strict));
     let summary = summary(&results, &outcomes, &Facts { folder, ..Facts::default() }, output.screen);

@@ -8,6 +8,7 @@ use clap::Args;
 
 use super::check::{file, history};
 use super::{BAD_ARGUMENTS, Output, name_tested};
+use crate::check::Options;
 use crate::edn::Value;
 use crate::explain::file::NAME;
 use crate::explain::{Cases, Evidence, Explanation, Question, Setting, cost};
@@ -21,9 +22,6 @@ use gossip_gloomers_runtime::time::Duration;
 
 /// How long the search for violations may take.
 const SEARCH: Duration = Duration::from_secs(60);
-
-/// The maximum number of explanations that are printed.
-const MAX_EXPLAINED: usize = 100;
 
 /// Says why a stored run failed, or follows one value, operation or node through it
 #[derive(Debug, Args)]
@@ -120,12 +118,13 @@ fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<Answer, Stri
     let evidence = Evidence::new(&setting, &history, &journal);
     let tested = setting.tested.clone();
     let Some(question) = question(arguments)? else {
-        let cases = Cases::of(&evidence, &time_limit(SEARCH));
-        let mut explanations = cases.explain(&evidence, MAX_EXPLAINED);
-        if cases.decisive(true) == 0 {
+        let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
+        let options = Options { availability: None, consistency_models, budget: time_limit(SEARCH), sent };
+        let report = setting.workload.check(&history, &options).ok();
+        let Cases { mut explanations, left, have_values, .. } = Cases::of(&evidence, report.as_deref());
+        if !have_values && journal.deaths().is_empty() {
             explanations.extend(cost(&evidence));
         }
-        let left = cases.count().saturating_sub(MAX_EXPLAINED);
         return Ok(Answer { tested, cause: cause::stored(folder), explanations, left });
     };
     Ok(Answer { tested, cause: Vec::new(), explanations: question.answer(&evidence)?, left: 0 })

@@ -55,7 +55,7 @@ struct State<'a> {
 }
 
 /// Something about a service that explains a wrong result.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Finding {
     pub(super) kind: FindingKind,
     pub(super) key: Json,

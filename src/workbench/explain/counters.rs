@@ -1,16 +1,16 @@
 //! Explains the final reads of a counter that are no possible sum: what was added where, who read what, and whether a
 //! service answered from the past.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use serde_json::Value as Json;
 
-use crate::check::counter;
+use crate::check::counter::CounterReport;
 use crate::edn::Value;
 use crate::explain::calls::{Finding, FindingKind};
 use crate::explain::evidence::Evidence;
 use crate::explain::words::{counted, list, seconds};
-use crate::explain::{Explanation, Hint, Step, acknowledged, calls};
+use crate::explain::{Cases, Explanation, Hint, Step, acknowledged, calls};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 
@@ -18,15 +18,10 @@ use crate::network::Passage;
 const MAX_FINDINGS: usize = 3;
 
 /// The wrong final reads, one for each value.
-pub(super) fn cases(evidence: &Evidence<'_>) -> Vec<Op> {
-    let Ok(report) = counter::check(evidence.history) else { return Vec::new() };
-    let mut wrong: Vec<Op> = Vec::new();
-    for read in report.wrong {
-        if wrong.iter().all(|other| other.value != read.value) {
-            wrong.push(read);
-        }
-    }
-    wrong
+pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> Cases {
+    let mut seen = HashSet::new();
+    let reads = report.wrong.iter().filter(|read| seen.insert(read.value.as_int()));
+    Cases::first(reads, |read| Some(explain(evidence, read)))
 }
 
 /// The acknowledged adds.
@@ -43,11 +38,10 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Option<Explanat
         .map(|(begin, end)| acknowledged(evidence.node_of(begin), end.unwrap_or(begin), &value.to_json()))
         .collect();
     let title = format!("{} of {}", counted(steps.len(), "add"), value.to_json());
-    let explanation = Explanation { anomaly: "journey", title, key: None, value: None, steps, hints: Vec::new() };
-    Some(explanation).filter(|explanation| !explanation.steps.is_empty())
+    (!steps.is_empty()).then(|| Explanation::new("journey", title, steps))
 }
 
-pub(super) fn explain(evidence: &Evidence<'_>, read: &Op) -> Explanation {
+fn explain(evidence: &Evidence<'_>, read: &Op) -> Explanation {
     let node = evidence.node_of(read);
     let value = read.value.as_int().unwrap_or_default();
     let sum: i64 = adds(evidence).map(|(_, by)| by).sum();

@@ -50,7 +50,7 @@ impl<'a> Deaths<'a> {
         let wrote = self::wrote(node, wrote).map(Step::remark);
         let steps = wrote.chain(last_given(evidence, self.first)).chain([Step::remark(log)]);
         let steps = steps.map(|step| step.on(node)).collect();
-        Explanation { anomaly: CRASHED, title, key: None, value: None, steps, hints: Vec::new() }
+        Explanation::new(CRASHED, title, steps)
     }
 }
 
@@ -59,11 +59,6 @@ pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = String
     let what = if lines.is_empty() { " nothing to stderr." } else { " to stderr:" };
     std::iter::once(format!("{node} wrote{what}"))
         .chain(lines.iter().map(|line| format!("  {}", line.replace('\t', "    "))))
-}
-
-/// How many causes there are.
-pub(super) fn count(evidence: &Evidence<'_>) -> usize {
-    Deaths::of(evidence.journal).len()
 }
 
 /// For each cause an explanation.

@@ -1,11 +1,11 @@
 //! Explains ids that were given more than once: the requests, and whether the node had been started again in between.
 
-use crate::check::unique_ids;
+use crate::check::unique_ids::UniqueIdsReport;
 use crate::edn::Value;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Stop;
 use crate::explain::words::{counted, duration, list, seconds, times};
-use crate::explain::{Claim, Explanation, Hint, Step};
+use crate::explain::{Cases, Explanation, Hint, Step};
 use crate::history::{Op, OpKind};
 
 /// The maximum number of requests listed.
@@ -17,9 +17,8 @@ const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 const MIN_LARGE: usize = 20;
 
 /// The duplicated ids.
-pub(super) fn cases(evidence: &Evidence<'_>) -> Vec<Value> {
-    let report = unique_ids::check(evidence.history);
-    report.map_or_else(|_| Vec::new(), |report| report.duplicated.into_iter().map(|(id, _)| id).collect())
+pub(super) fn cases(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> Cases {
+    Cases::first(&report.duplicated, |(id, _)| Some(explain(evidence, id)))
 }
 
 /// Who gave an id; `None` if nobody did.
@@ -29,7 +28,7 @@ pub(super) fn journey(evidence: &Evidence<'_>, id: &Value) -> Option<Explanation
     (!explanation.steps.is_empty()).then_some(Explanation { anomaly, ..explanation })
 }
 
-pub(super) fn explain(evidence: &Evidence<'_>, id: &Value) -> Explanation {
+fn explain(evidence: &Evidence<'_>, id: &Value) -> Explanation {
     let ended = evidence.history.pairs().filter_map(|(begin, end)| Some((begin, end?)));
     let given: Vec<(&Op, &Op)> = ended.filter(|(_, end)| end.kind == OpKind::Ok && end.value == *id).collect();
     let name = id.to_json();
@@ -56,7 +55,7 @@ pub(super) fn explain(evidence: &Evidence<'_>, id: &Value) -> Explanation {
         let deaths = evidence.faults().outages_of(node, first / 1_000, last / 1_000);
         if let Some(death) = deaths.into_iter().find(|outage| outage.stop == Stop::Killed) {
             let words = death.in_words();
-            steps.insert(1, Step::of(Claim::Outage, format!("{words}.")).at(death.from_us).on(node));
+            steps.insert(1, Step::outage(death));
             let sentence = format!("{words}, and began its ids anew: put something into them that no restart repeats.");
             hints.push(Hint { pattern: "ids repeat after a restart", sentence });
         } else if given.len() > 1 {

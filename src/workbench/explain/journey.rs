@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::{Cut, Stop};
+use crate::explain::requests::end_of;
 use crate::explain::words::{counted, duration, list, of_all, seconds, times};
 use crate::explain::{Claim, Explanation, Step, acknowledged};
 use crate::history::{Op, OpKind};
@@ -323,9 +324,7 @@ impl<'a> Journey<'a> {
         }
         steps
     }
-}
 
-impl Journey<'_> {
     /// Which other nodes had the value, and what became of them.
     fn others(&self, evidence: &Evidence<'_>, node: &str, until: i64) -> Option<Step> {
         let is_node = |name: &str| name != node && evidence.setting.nodes.iter().any(|node| node == name);
@@ -352,8 +351,7 @@ fn too_late(evidence: &Evidence<'_>, passage: &Passage) -> Step {
     let arrival = passage.arrivals().next().map(|at| format!("and it arrived only at {}", seconds(evidence.us(at))));
     let end = arrival.unwrap_or_else(|| "too late for this".to_owned());
     let sentence = format!("{src} sent it to {dest} at {} (message {id}), {end}.", seconds(sent));
-    let fate = passage.fates.first().map(|(_, fate)| *fate);
-    Step::of(Claim::Sent { to: dest.to_string(), fate }, sentence).at(sent).on(src).with([*id])
+    Step::sent(evidence, passage, sentence).on(src)
 }
 
 fn not_sent_again(evidence: &Evidence<'_>, node: &str, last: &Passage, failures: &[Group<'_>]) -> Step {
@@ -369,29 +367,14 @@ fn not_sent_again(evidence: &Evidence<'_>, node: &str, last: &Passage, failures:
 
 impl Group<'_> {
     fn step(&self, evidence: &Evidence<'_>, what: &str) -> Step {
-        let Self { src, dest, fate, cut, passages } = self;
+        let Self { src, dest, fate, passages, .. } = self;
         let count = passages.len();
         let sent: Vec<_> = passages.iter().map(|passage| seconds(evidence.us(passage.sent))).collect();
         let ids = passages.iter().map(|passage| passage.id);
-        let end = match (fate, cut) {
-            (Some(Fate::Refused), Some(cut)) => format!("dropped by {}", cut.in_words()),
-            (Some(Fate::Refused), None) => "dropped by a partition".to_owned(),
-            (Some(Fate::Lost), _) => "lost at random".to_owned(),
-            (Some(Fate::Discarded), _) => {
-                let at = passages.first().and_then(|passage| passage.fates.first()).map(|(at, _)| evidence.us(*at));
-                let death = |at| evidence.faults().outages_of(dest, at, at).find(|outage| outage.stop == Stop::Killed);
-                let outage = at.and_then(death);
-                let outage = outage.map_or(String::new(), |outage| format!(": {}", outage.in_words()));
-                format!("thrown away with the queue of a dead node{outage}")
-            }
-            (Some(Fate::Ignored), _) => format!("not heard, because {src} was muted"),
-            (Some(Fate::Delivered) | None, _) => {
-                let end = evidence.end_us();
-                let outage = evidence.faults().outages_of(dest, end, end).next();
-                let outage = outage.map_or(String::new(), |outage| format!(": {}", outage.in_words()));
-                format!("still under way at the end{outage}")
-            }
-        };
+        let at = passages[0].fates.first().map_or(evidence.end_us(), |(at, _)| evidence.us(*at));
+        let is_why = |stop| fate.is_none_or(|fate| fate == Fate::Discarded && stop == Stop::Killed);
+        let outage = evidence.faults().outages_of(dest, at, at).find(|outage| is_why(outage.stop));
+        let end = end_of(evidence, passages[0]) + &outage.map_or(String::new(), |it| format!(": {}", it.in_words()));
         let id = if count == 1 { "message" } else { "messages" };
         let sentence = format!(
             "{src} sent {what} to {dest} {} ({}; {id} {}); {} {end}.",
@@ -400,7 +383,6 @@ impl Group<'_> {
             list(ids.clone()),
             of_all(count)
         );
-        let first = passages.first().map_or(0, |passage| evidence.us(passage.sent));
-        Step::of(Claim::Sent { to: (*dest).to_owned(), fate: *fate }, sentence).at(first).on(src).with(ids)
+        Step::sent(evidence, passages[0], sentence).on(src).with(ids.skip(1))
     }
 }

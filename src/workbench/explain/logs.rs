@@ -1,99 +1,57 @@
 //! Explains what is wrong with logs (kafka): which offset holds which messages, sent by whom and polled by whom; the
 //! poll that skipped, and the send that it skipped.
 
-use crate::check::kafka::{self, LogCase, Sequence};
+use std::slice::from_ref;
+
+use crate::check::kafka::{KafkaReport, LogCase, Sequence};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
+use crate::explain::calls::{Finding, FindingKind};
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Stop;
 use crate::explain::journey::Subject;
 use crate::explain::requests::member;
 use crate::explain::words::{counted, list, seconds};
-use crate::explain::{Claim, Explanation, Hint, Step, calls};
+use crate::explain::{Cases, Explanation, Hint, Step, calls};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 
 /// The maximum number of operations listed for one message.
 const MAX_LISTED: usize = 2;
 
-/// What is wrong.
-#[derive(Debug)]
-pub(super) enum Case {
-    /// An error that the checker found.
-    Error(&'static str, Box<LogCase>),
-    /// A message of a log that was acknowledged, and that no poll brought.
-    Unseen(Value, Value),
-}
-
-impl Case {
-    /// The name of the log.
-    fn key(&self) -> Option<&Value> {
-        let case = match self {
-            Self::Unseen(key, _) => return Some(key),
-            Self::Error(_, case) => &**case,
-        };
-        match case {
-            LogCase::InconsistentOffsets { key, .. }
-            | LogCase::Duplicate { key, .. }
-            | LogCase::LostWrite { key, .. }
-            | LogCase::AbortedRead { key, .. }
-            | LogCase::RealtimeCycle { key, .. }
-            | LogCase::PrecommittedRead { key, .. }
-            | LogCase::Sequence(Sequence { key, .. }) => Some(key),
-            LogCase::CycleExists { .. } | LogCase::EmptyGraph | LogCase::Unseen(_) => None,
-        }
-    }
-
-    /// The messages that it is about.
-    fn messages(&self) -> &[Value] {
-        let case = match self {
-            Self::Unseen(_, message) => return std::slice::from_ref(message),
-            Self::Error(_, case) => &**case,
-        };
-        match case {
-            LogCase::InconsistentOffsets { values, .. } => values,
-            LogCase::Duplicate { value, .. }
-            | LogCase::LostWrite { value, .. }
-            | LogCase::AbortedRead { value, .. }
-            | LogCase::RealtimeCycle { value, .. }
-            | LogCase::PrecommittedRead { value, .. } => std::slice::from_ref(value),
-            LogCase::Sequence(Sequence { skipped, .. }) => skipped,
-            LogCase::CycleExists { .. } | LogCase::EmptyGraph | LogCase::Unseen(_) => &[],
-        }
-    }
-}
-
 /// All that is wrong: first what explains the most.
-pub(super) fn cases(evidence: &Evidence<'_>) -> Vec<Case> {
-    let Ok(report) = kafka::check(evidence.history) else { return Vec::new() };
-    let mut cases = Vec::new();
-    for (anomaly, errors) in report.errors {
-        for case in errors.cases {
-            if let LogCase::Unseen(unseen) = case {
-                let messages = unseen.by_key.into_iter().flat_map(|(key, _, first)| {
-                    first.into_iter().map(move |message| Case::Unseen(key.clone(), message))
-                });
-                cases.extend(messages);
-            } else {
-                cases.push(Case::Error(anomaly.name(), Box::new(case)));
+pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
+    let mut all = Vec::new();
+    for (anomaly, case) in report.errors.iter().flat_map(|(name, all)| all.cases.iter().map(move |case| (name, case))) {
+        let mut add = |rank: u8, key, messages| all.push((rank, anomaly.name(), case, key, messages));
+        match case {
+            LogCase::InconsistentOffsets { key, values, .. } => add(0, key, &values[..]),
+            LogCase::Duplicate { key, value, .. } => add(0, key, from_ref(value)),
+            LogCase::LostWrite { key, value, .. } => add(1, key, from_ref(value)),
+            LogCase::AbortedRead { key, value, .. }
+            | LogCase::RealtimeCycle { key, value, .. }
+            | LogCase::PrecommittedRead { key, value, .. } => add(2, key, from_ref(value)),
+            LogCase::Sequence(Sequence { key, skipped, .. }) => add(2, key, skipped),
+            LogCase::Unseen(unseen) => {
+                for (key, _, messages) in &unseen.by_key {
+                    messages.chunks(1).for_each(|message| add(3, key, message));
+                }
             }
+            LogCase::CycleExists { .. } | LogCase::EmptyGraph => {}
         }
     }
-    let rank = |case: &Case| {
-        let Case::Error(_, case) = case else { return Some(3) };
-        match **case {
-            LogCase::CycleExists { .. } | LogCase::EmptyGraph | LogCase::Unseen(_) => None,
-            LogCase::InconsistentOffsets { .. } | LogCase::Duplicate { .. } => Some(0),
-            LogCase::LostWrite { .. } => Some(1),
-            LogCase::AbortedRead { .. }
-            | LogCase::RealtimeCycle { .. }
-            | LogCase::PrecommittedRead { .. }
-            | LogCase::Sequence(_) => Some(2),
-        }
-    };
-    cases.retain(|case| rank(case).is_some());
-    cases.sort_by_key(rank);
-    cases
+    all.sort_by_key(|(rank, ..)| *rank);
+    let findings = calls::findings(evidence);
+    Cases::first(all, |(_, anomaly, case, key, messages)| {
+        let (title, value, mut steps) = error(evidence, case, key, messages)?;
+        let sends: Vec<_> = messages.iter().flat_map(|message| sends(evidence, key, message)).collect();
+        let is_own = |it: &&Finding| it.kind != FindingKind::StaleRead && it.is_part_of(evidence, &sends);
+        let findings: Vec<_> = findings.iter().filter(is_own).cloned().collect();
+        steps.extend(findings.first().map(|finding| finding.step.clone()));
+        let left_out = value.and_then(|message| passed_over(evidence, key, message));
+        let hints = left_out.into_iter().chain(calls::hints(&findings)).collect();
+        Some(Explanation { anomaly, title, key: Some(text(key)), value: value.map(Value::to_json), steps, hints })
+    })
 }
 
 /// The micro-operations of an operation: name, key, and argument.
@@ -149,7 +107,7 @@ pub(super) fn sends<'a>(evidence: &Evidence<'a>, key: &Value, message: &Value) -
 /// A message of a log, and the messages between nodes that carry it.
 fn subject<'a>(evidence: &Evidence<'a>, key: &Value, message: &Value) -> Option<Subject<'a>> {
     let adds = sends(evidence, key, message);
-    Subject::of(evidence, items, &[Item::keyed(key, message)], std::slice::from_ref(&adds)).into_iter().next()
+    Subject::of(evidence, items, &[Item::keyed(key, message)], from_ref(&adds)).into_iter().next()
 }
 
 /// How a message of a log travelled; `None` if nobody sent it.
@@ -217,34 +175,15 @@ fn told_polls(evidence: &Evidence<'_>, key: &Value, message: &Value, offset: Opt
     steps
 }
 
-pub(super) fn explain(evidence: &Evidence<'_>, case: &Case) -> Explanation {
-    let (anomaly, title, value, mut steps) = match case {
-        Case::Unseen(key, message) => {
-            let title = format!("{} of log {} was acknowledged, but no poll brought it", text(message), text(key));
-            ("unseen", title, Some(message), never_polled(evidence, key, message, None))
-        }
-        Case::Error(anomaly, case) => {
-            let (title, value, steps) = error(evidence, case);
-            (*anomaly, title, value, steps)
-        }
-    };
-    let mut findings = calls::findings(evidence);
-    let of_message = |message| case.key().map_or(Vec::new(), |key| sends(evidence, key, message));
-    let sends: Vec<_> = case.messages().iter().flat_map(of_message).collect();
-    findings.retain(|finding| finding.kind != calls::FindingKind::StaleRead && finding.is_part_of(evidence, &sends));
-    steps.extend(findings.iter().take(1).map(|finding| finding.step.clone()));
-    let left_out = case.key().zip(value).and_then(|(key, message)| passed_over(evidence, key, message));
-    let hints = left_out.into_iter().chain(calls::hints(&findings)).collect();
-    let (key, value) = (case.key().map(text), value.map(Value::to_json));
-    Explanation { anomaly, title, key, value, steps, hints }
-}
+/// A title, the message that it is about, and the steps.
+type Told<'c> = (String, Option<&'c Value>, Vec<Step>);
 
-fn error<'c>(evidence: &Evidence<'_>, case: &'c LogCase) -> (String, Option<&'c Value>, Vec<Step>) {
+fn error<'c>(evidence: &Evidence<'_>, case: &'c LogCase, key: &Value, messages: &'c [Value]) -> Option<Told<'c>> {
     let ended = |op: &Op, what: &str| {
         let (node, at) = (evidence.node_of(op), seconds(op.time / 1_000));
         Step::operation(op, node, format!("{what} on {node} at {at} (operation {}).", op.index))
     };
-    match case {
+    Some(match case {
         LogCase::InconsistentOffsets { key, offset, values, .. } => {
             let title = format!("offset {offset} of log {} holds {}", text(key), list(values.iter().map(text)));
             let each = values.iter().flat_map(|message| {
@@ -277,12 +216,17 @@ fn error<'c>(evidence: &Evidence<'_>, case: &'c LogCase) -> (String, Option<&'c 
             (title, Some(value), vec![ended(op, "It ended")])
         }
         LogCase::Sequence(sequence) => skip(evidence, sequence),
-        LogCase::CycleExists { .. } | LogCase::EmptyGraph | LogCase::Unseen(_) => (String::new(), None, Vec::new()),
-    }
+        LogCase::Unseen(_) => {
+            let message = messages.first()?;
+            let title = format!("{} of log {} was acknowledged, but no poll brought it", text(message), text(key));
+            (title, Some(message), never_polled(evidence, key, message, None))
+        }
+        LogCase::CycleExists { .. } | LogCase::EmptyGraph => return None,
+    })
 }
 
 /// A poll that skipped messages or went back, and who sent what it skipped.
-fn skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> (String, Option<&'c Value>, Vec<Step>) {
+fn skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> Told<'c> {
     let Sequence { key, values: [first, second], skipped, ops, .. } = sequence;
     let log = text(key);
     let title = if skipped.is_empty() {
@@ -382,10 +326,7 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
         let (node, at) = (evidence.node_of(end), end.time / 1_000);
         let deaths =
             evidence.faults().outages_of(node, at, i64::MAX).filter(|outage| outage.stop == Stop::Killed).take(1);
-        let killed = |outage: &crate::explain::faults::Outage| {
-            Step::of(Claim::Outage, format!("{}.", outage.in_words())).at(outage.from_us).on(node)
-        };
-        steps.extend(deaths.map(killed));
+        steps.extend(deaths.map(Step::outage));
     }
     if let Some(subject) = subject.filter(|subject| subject.is_shown) {
         if let Some(op) = max_read {

@@ -2,7 +2,7 @@
 
 use crate::explain::evidence::Evidence;
 use crate::explain::words::{counted, seconds};
-use crate::explain::{Claim, Explanation, Hint, Step};
+use crate::explain::{Explanation, Hint, Step};
 use crate::network::{Mute, Passage};
 
 /// What every line on stdout has to be.
@@ -56,6 +56,5 @@ fn late(evidence: &Evidence<'_>, client: &str, request: &Passage, at: i64) -> St
         seconds(sent),
         request.id
     );
-    let fate = request.fates.first().map(|(_, fate)| *fate);
-    Step::of(Claim::Sent { to: request.dest.to_string(), fate }, sentence).at(sent).with([request.id])
+    Step::sent(evidence, request, sentence)
 }

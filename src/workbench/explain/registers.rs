@@ -1,13 +1,12 @@
 //! Explains registers that are not linearizable: the window, each operation in it with its times and values, and the
 //! one that no order explains.
 
-use crate::check::Budget;
-use crate::check::linearizable::{self, KeyOutcome, RegisterViolation};
+use crate::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolation};
 use crate::edn::Value;
 use crate::explain::calls;
 use crate::explain::evidence::Evidence;
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Explanation, Hint, Step};
+use crate::explain::{Cases, Explanation, Hint, Step};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 
@@ -15,13 +14,12 @@ use crate::network::Passage;
 const MAX_FINDINGS: usize = 2;
 
 /// The violations by key.
-pub(super) fn cases(evidence: &Evidence<'_>, budget: &Budget) -> Vec<(Value, RegisterViolation)> {
-    let Ok(report) = linearizable::check(evidence.history, budget) else { return Vec::new() };
-    let of_key = |key: linearizable::KeyReport| match key.outcome {
-        KeyOutcome::Violation(violation) => Some((key.key, *violation)),
+pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Cases {
+    let violations = report.keys.iter().filter_map(|key| match &key.outcome {
+        KeyOutcome::Violation(violation) => Some((&key.key, violation)),
         KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
-    };
-    report.keys.into_iter().filter_map(of_key).collect()
+    });
+    Cases::first(violations, |(key, violation)| Some(explain(evidence, key, violation)))
 }
 
 /// An invocation, and the completion if there is one.
@@ -101,11 +99,10 @@ pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Op
     let (found, set) = (uses(0), counted(uses(1), "operation"));
     let title = format!("{} in key {}: set by {set}, found by {found}", value.to_json(), key.to_json());
     let steps: Vec<_> = pairs.into_iter().map(|pair| performed(evidence, pair, "")).collect();
-    let explanation = Explanation { anomaly: "journey", title, key: None, value: None, steps, hints: Vec::new() };
-    Some(explanation).filter(|explanation| !explanation.steps.is_empty())
+    (!steps.is_empty()).then(|| Explanation::new("journey", title, steps))
 }
 
-pub(super) fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) -> Explanation {
+fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) -> Explanation {
     let RegisterViolation { op: culprit, values, shown, denied, .. } = violation;
     let ops = evidence.history.ops();
     let node = evidence.node_of(culprit);

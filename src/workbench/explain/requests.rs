@@ -9,7 +9,7 @@ use crate::check::stats;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Outage;
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Claim, Explanation, Step, deaths};
+use crate::explain::{Claim, Explanation, MAX_EXPLAINED, Step, deaths};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, Passage};
 use crate::quote::cut;
@@ -23,57 +23,31 @@ const MAX_ERROR: usize = 300;
 /// What Maelstrom writes before it says what is wrong with a reply.
 const MALFORMED: &str = "It cannot be used: ";
 
-/// The first operation of each name and error that did not succeed.
-#[derive(Debug, Default)]
-pub(super) struct Failures(Vec<Failure>);
-
-#[derive(Debug)]
-struct Failure {
-    index: u64,
-    kind: (String, String),
-    count: usize,
-}
-
-impl Failures {
-    /// Those that fail a test, because every operation must succeed or none of the name did; and the others. Errors
-    /// that a correct node may answer with are among them only if every operation must succeed.
-    pub(super) fn of(evidence: &Evidence<'_>) -> [Self; 2] {
-        let is_total = evidence.setting.is_total;
-        let mut failures: Vec<Failure> = Vec::new();
-        for (_, end) in evidence.history.pairs() {
-            let Some(end) = end.filter(|end| end.kind != OpKind::Ok) else { continue };
-            let Some(error) = error_of(end).filter(|error| is_total || !is_ordinary(error)) else {
-                continue;
-            };
-            let kind = (end.f.to_string(), error);
-            match failures.iter_mut().find(|failure| failure.kind == kind) {
-                Some(failure) => failure.count += 1,
-                None => failures.push(Failure { index: end.index, kind, count: 1 }),
-            }
+/// The first operation of each name and error that did not succeed: those that fail a test, because every operation
+/// must succeed or none of the name did; and the others. Errors that a correct node may answer with are among them only
+/// if every operation must succeed.
+pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
+    let is_total = evidence.setting.is_total;
+    let mut kinds: Vec<(&Op, String, usize)> = Vec::new();
+    for end in evidence.history.pairs().filter_map(|(_, end)| end).filter(|end| end.kind != OpKind::Ok) {
+        let Some(error) = error_of(end).filter(|error| is_total || !is_ordinary(error)) else { continue };
+        match kinds.iter_mut().find(|(first, other, _)| first.f == end.f && *other == error) {
+            Some((.., count)) => *count += 1,
+            None => kinds.push((end, error, 1)),
         }
-        failures.sort_by_key(|failure| std::cmp::Reverse(failure.count));
-        let stats = stats::check(evidence.history);
-        let is_decisive = |Failure { kind: (f, _), .. }: &Failure| {
-            is_total || stats.never_succeeded().any(|(never, _)| never == f.as_str())
-        };
-        let (decisive, others) = failures.into_iter().partition(is_decisive);
-        [Self(decisive), Self(others)]
     }
-
-    pub(super) const fn count(&self) -> usize {
-        self.0.len()
+    kinds.sort_by_key(|(.., count)| std::cmp::Reverse(*count));
+    let stats = stats::check(evidence.history);
+    let [mut decisive, mut others] = [Vec::new(), Vec::new()];
+    for (first, error, count) in kinds.into_iter().take(MAX_EXPLAINED) {
+        let Some(mut explanation) = operation(evidence, first.index) else { continue };
+        if count > 1 {
+            explanation.title = format!("{count} × {} ({error}); the first:", first.f);
+        }
+        let is_decisive = is_total || stats.never_succeeded().any(|(never, _)| never == &*first.f);
+        if is_decisive { &mut decisive } else { &mut others }.push(explanation);
     }
-
-    pub(super) fn explain<'s>(&'s self, evidence: &'s Evidence<'_>) -> impl Iterator<Item = Explanation> + 's {
-        self.0.iter().filter_map(|failure| {
-            let mut explanation = operation(evidence, failure.index)?;
-            if failure.count > 1 {
-                let (f, error) = &failure.kind;
-                explanation.title = format!("{} × {f} ({error}); the first:", failure.count);
-            }
-            Some(explanation)
-        })
-    }
+    [decisive, others]
 }
 
 /// The error of an operation in JSON's words.
@@ -132,9 +106,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             let took = duration(sent - at);
             let sentence =
                 format!("{node} answered {kind} at {}, {took} later (message {}).", seconds(sent), answer.id);
-            let to = answer.dest.to_string();
-            let fate = answer.fates.first().map(|(_, fate)| *fate);
-            steps.push(Step::of(Claim::Sent { to, fate }, sentence).at(sent).on(node).with([answer.id]));
+            steps.push(Step::sent(evidence, answer, sentence).on(node));
         } else {
             steps.extend(unanswered(evidence, request, node, at, until));
         }
@@ -152,7 +124,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
         }
     };
     let anomaly = if end.is_some_and(|end| end.kind == OpKind::Ok) { "operation" } else { "no success" };
-    Some(Explanation { anomaly, title: outcome, key: None, value: None, steps, hints: Vec::new() })
+    Some(Explanation::new(anomaly, outcome, steps))
 }
 
 /// Why a request did not reach its node.
@@ -160,9 +132,8 @@ fn unreached(evidence: &Evidence<'_>, request: &Passage, node: &str, kind: &str,
     let sent = evidence.us(request.sent);
     let outages: Vec<_> = evidence.faults().outages_of(node, sent, until).map(Outage::in_words).collect();
     let why = if outages.is_empty() { String::new() } else { format!(": {}", outages.join("; ")) };
-    let fate = request.fates.first().map(|(_, fate)| *fate);
     let sentence = format!("{kind} (message {}) never reached {node}{why}.", request.id);
-    Step::of(Claim::Sent { to: node.to_owned(), fate }, sentence).at(sent).with([request.id])
+    Step::sent(evidence, request, sentence)
 }
 
 /// What a node asked others from one time to before another, and what came back.
@@ -173,10 +144,7 @@ fn meanwhile(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Ste
     // What it answers others has nothing to do with the request.
     let own = later.filter(|passage| &*passage.src == node && evidence.is_between_servers(passage));
     let sent: Vec<_> = own.filter(|passage| member(passage, "in_reply_to").is_none()).collect();
-    let outages = evidence.faults().outages_of(node, from, to);
-    let outage =
-        |outage: &Outage| Step::of(Claim::Outage, format!("{}.", outage.in_words())).at(outage.from_us).on(node);
-    let mut steps: Vec<_> = outages.map(outage).collect();
+    let mut steps: Vec<_> = evidence.faults().outages_of(node, from, to).map(Step::outage).collect();
     for passage in sent.iter().take(MAX_LISTED) {
         let Some(reply) = reply_to(evidence, &passages[first..], passage) else {
             let came = passage.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
@@ -221,12 +189,11 @@ pub(super) fn sending(evidence: &Evidence<'_>, passage: &Passage, more: &str) ->
     let (at, kind) = (evidence.us(passage.sent), passage.kind().unwrap_or_else(|| "?".to_owned()));
     let end = end_of(evidence, passage);
     let sentence = format!("{src} sent {kind} to {dest} at {} (message {id}), {end}{more}.", seconds(at));
-    let fate = passage.fates.first().map(|(_, fate)| *fate);
-    Step::of(Claim::Sent { to: dest.to_string(), fate }, sentence).at(at).on(src).with([*id])
+    Step::sent(evidence, passage, sentence).on(src)
 }
 
 /// `which arrived at 1.31 s`
-fn end_of(evidence: &Evidence<'_>, passage: &Passage) -> String {
+pub(super) fn end_of(evidence: &Evidence<'_>, passage: &Passage) -> String {
     if let Some(at) = passage.arrivals().next() {
         return format!("which arrived at {}", seconds(evidence.us(at)));
     }
@@ -237,7 +204,7 @@ fn end_of(evidence: &Evidence<'_>, passage: &Passage) -> String {
         }
         Some((_, Fate::Lost)) => "lost at random".to_owned(),
         Some((_, Fate::Discarded)) => "thrown away with the queue of a dead node".to_owned(),
-        Some((_, Fate::Ignored)) => "not heard, because its sender was muted".to_owned(),
+        Some((_, Fate::Ignored)) => format!("not heard, because {} was muted", passage.src),
         Some((_, Fate::Delivered)) | None => "still under way at the end".to_owned(),
     }
 }
@@ -266,9 +233,7 @@ fn unanswered(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, u
             let sent = evidence.us(answer.sent);
             let sentence =
                 format!("{node} answered only at {}, too late for its client (message {}).", seconds(sent), answer.id);
-            let fate = answer.fates.first().map(|(_, fate)| *fate);
-            let claim = Claim::Sent { to: answer.dest.to_string(), fate };
-            vec![Step::of(claim, sentence).at(sent).on(node).with([answer.id])]
+            vec![Step::sent(evidence, answer, sentence).on(node)]
         }
         _ => vec![
             misdirected(evidence, request, node, at, until)
@@ -301,17 +266,13 @@ fn misdirected(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, 
         seconds(sent),
         answer.id
     );
-    let claim = Claim::Sent { to: answer.dest.to_string(), fate: answer.fates.first().map(|(_, fate)| *fate) };
-    Some(Step::of(claim, sentence).at(sent).on(node).with([answer.id]))
+    Some(Step::sent(evidence, answer, sentence).on(node))
 }
 
 /// What a node did: its messages by type and end, its outages, and its operations.
 pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     let node = evidence.setting.nodes.iter().find(|node| *node == name)?;
-    let mut steps = Vec::new();
-    for outage in evidence.faults().outages_of(node, i64::MIN, i64::MAX) {
-        steps.push(Step::of(Claim::Outage, format!("{}.", outage.in_words())).at(outage.from_us).on(node));
-    }
+    let mut steps: Vec<_> = evidence.faults().outages_of(node, i64::MIN, i64::MAX).map(Step::outage).collect();
     for cut in evidence.faults().cuts.iter().filter(|cut| {
         evidence.setting.nodes.iter().any(|other| cut.is_between(other, node) || cut.is_between(node, other))
     }) {
@@ -347,5 +308,5 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     let outcomes: Vec<_> = outcomes.into_iter().map(|(what, count)| format!("{count} × {what}")).collect();
     steps.push(Step::remark(format!("Operations of its clients: {}.", outcomes.join(", "))));
     let title = format!("What {node} did");
-    Some(Explanation { anomaly: "node", title, key: None, value: None, steps, hints: Vec::new() })
+    Some(Explanation::new("node", title, steps))
 }

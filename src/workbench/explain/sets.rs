@@ -1,80 +1,36 @@
 //! Explains what is wrong with a growing set: broadcast and g-set.
 
-use crate::check::set_full::{self, SetAnomaly, SetCase};
+use crate::check::set_full::{self, SetAnomaly, SetCase, SetReport};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Stop;
 use crate::explain::journey::{MAX_GROUPS, Subject};
 use crate::explain::words::{counted, duration, list, seconds, times};
-use crate::explain::{Claim, Explanation, Hint, Step, acknowledged};
+use crate::explain::{Cases, Claim, Explanation, Hint, MAX_EXPLAINED, Step, acknowledged};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, Passage};
 
 /// The maximum number of messages that are named where only their number matters.
 const MAX_FAILED: usize = 5;
 
-/// A value, and what is wrong with it.
-#[derive(Debug)]
-enum Wrong {
-    Lost(Value),
-    Extended(SetAnomaly, SetCase),
+/// What is wrong with a value that is not lost.
+type Extended<'r> = Option<(SetAnomaly, &'r SetCase)>;
+
+/// All values with which something is wrong, the lost ones first: only these count for Maelstrom.
+fn wrong(report: &SetReport) -> Vec<(&Value, Extended<'_>)> {
+    let mut extended: Vec<_> = report.extended.iter().collect();
+    extended.sort_by_key(|violation| violation.anomaly != SetAnomaly::Missing);
+    let cases = extended.into_iter().flat_map(|all| all.cases.iter().map(|it| (&it.value, Some((all.anomaly, it)))));
+    report.lost.iter().map(|value| (value, None)).chain(cases).collect()
 }
 
-/// All values with which something is wrong, the lost ones first.
-#[derive(Debug, Default)]
-pub(super) struct SetCases {
-    all: Vec<Wrong>,
-    lost: usize,
-}
-
-impl SetCases {
-    pub(super) fn of(evidence: &Evidence<'_>) -> Self {
-        let Ok(report) = set_full::check(evidence.history) else { return Self::default() };
-        let report = report.without_invented(&evidence.scenario_values());
-        let (count, lost) = (report.lost.len(), report.lost.into_iter().map(Wrong::Lost));
-        let mut extended = report.extended;
-        extended.sort_by_key(|violation| violation.anomaly != SetAnomaly::Missing);
-        let extended = extended.into_iter().flat_map(|violation| {
-            violation.cases.into_iter().map(move |case| Wrong::Extended(violation.anomaly, case))
-        });
-        Self { all: lost.chain(extended).collect(), lost: count }
-    }
-
-    pub(super) const fn count(&self) -> usize {
-        self.all.len()
-    }
-
-    /// How many are lost: only these count for Maelstrom.
-    pub(super) const fn lost(&self) -> usize {
-        self.lost
-    }
-
-    pub(super) fn explain<'s>(&'s self, evidence: &Evidence<'_>, most: usize) -> Vec<Explanation> {
-        let wrong = &self.all[..self.all.len().min(most)];
-        let values: Vec<_> = wrong.iter().map(|wrong| wrong.value().clone()).collect();
-        let subjects = subjects(evidence, &values);
-        let element =
-            |(wrong, subject): (&'s Wrong, _)| wrong.explain(&Element { evidence, value: wrong.value(), subject });
-        wrong.iter().zip(&subjects).map(element).collect()
-    }
-}
-
-impl Wrong {
-    const fn value(&self) -> &Value {
-        match self {
-            Self::Lost(value) => value,
-            Self::Extended(_, case) => &case.value,
-        }
-    }
-
-    fn explain(&self, subject: &Element<'_, '_>) -> Explanation {
-        match self {
-            Self::Lost(_) => subject.missing("lost"),
-            Self::Extended(SetAnomaly::Missing, _) => subject.missing(SetAnomaly::Missing.name()),
-            Self::Extended(anomaly, case) => subject.unwanted(*anomaly, case),
-        }
-    }
+pub(super) fn cases(evidence: &Evidence<'_>, report: &SetReport) -> Cases {
+    let wrong = wrong(report);
+    let values: Vec<_> = wrong.iter().take(MAX_EXPLAINED).map(|(value, _)| (*value).clone()).collect();
+    let mut subjects = subjects(evidence, &values).into_iter();
+    let explain = |(value, how)| Some(Element { evidence, value, subject: &subjects.next()? }.explain(how));
+    Cases { decisive: report.lost.len().min(MAX_EXPLAINED), ..Cases::first(wrong, explain) }
 }
 
 /// The items that an operation sends.
@@ -98,8 +54,8 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Vec<Explanation
     let subjects = subjects(evidence, std::slice::from_ref(value));
     let Some(subject) = subjects.first().filter(|subject| !subject.adds.is_empty()) else { return Vec::new() };
     let element = Element { evidence, value, subject };
-    let cases = SetCases::of(evidence);
-    let wrong = cases.all.iter().find(|wrong| wrong.value() == value).map(|wrong| wrong.explain(&element));
+    let report = set_full::check(evidence.history).map(|report| report.without_invented(&evidence.scenario_values()));
+    let wrong = report.iter().flat_map(wrong).find(|(other, _)| *other == value).map(|(_, how)| element.explain(how));
     wrong.into_iter().chain([element.travelled()]).collect()
 }
 
@@ -127,6 +83,14 @@ struct Element<'e, 'a> {
 impl Element<'_, '_> {
     fn name(&self) -> String {
         self.value.to_json()
+    }
+
+    fn explain(&self, how: Extended<'_>) -> Explanation {
+        match how {
+            None => self.missing("lost"),
+            Some((SetAnomaly::Missing, _)) => self.missing(SetAnomaly::Missing.name()),
+            Some((anomaly, case)) => self.unwanted(anomaly, case),
+        }
     }
 
     fn lacks(&self, read: &Op) -> bool {

@@ -38,7 +38,7 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Vec<Explanation> {
 }
 
 fn of(anomaly: &'static str, title: String, steps: Vec<Step>) -> Explanation {
-    Explanation { anomaly, title, key: None, value: None, steps, hints: Vec::new() }
+    Explanation::new(anomaly, title, steps)
 }
 
 fn of_race(evidence: &Evidence<'_>, DataRace { race, nodes, at }: &DataRace) -> Explanation {

@@ -73,7 +73,11 @@ impl Run {
         self.op(ms, "ok", &thread.to_string(), "read", values);
     }
 
-    fn explained(mut self, question: Option<&Question>) -> Vec<Explanation> {
+    fn explained(self, question: Option<&Question>) -> Vec<Explanation> {
+        self.asked(question).expect("there is such a thing")
+    }
+
+    fn asked(mut self, question: Option<&Question>) -> Result<Vec<Explanation>, String> {
         let journal = self.network.take_journal(Time::ZERO);
         let history: History = self.history.parse().expect("a history");
         let nodes = NODES.map(str::to_owned).to_vec();
@@ -86,10 +90,8 @@ impl Run {
             tested: String::new(),
         };
         let evidence = Evidence::new(&setting, &history, &journal);
-        question.map_or_else(
-            || Cases::of(&evidence, &Budget::default()).explain(&evidence, 10),
-            |question| question.answer(&evidence).expect("there is such a thing"),
-        )
+        let report = crate::check::set_full::check(&history).expect("a report");
+        question.map_or_else(|| Ok(Cases::of(&evidence, Some(&report)).explanations), |it| it.answer(&evidence))
     }
 }
 
@@ -239,25 +241,13 @@ fn the_journey_of_a_value_is_told_hop_by_hop_with_the_waits() {
 
 #[test]
 fn what_is_asked_for_in_vain_is_said() {
-    let mut run = Run::new(0.0);
-    run.broadcast(2, 4, 1_000);
-    let journal = run.network.take_journal(Time::ZERO);
-    let history: History = run.history.parse().expect("a history");
-    let nodes = NODES.map(str::to_owned).to_vec();
-    let setting = Setting {
-        workload: WorkloadKind::Broadcast,
-        nodes,
-        concurrency: 5,
-        models: Vec::new(),
-        is_total: false,
-        tested: String::new(),
-    };
-    let evidence = Evidence::new(&setting, &history, &journal);
     for (question, why) in [
         (Question::Value { key: None, value: Value::Int(7) }, "no client sent 7"),
         (Question::Operation(99), "no operation of a client has the index 99"),
         (Question::Node("n9".to_owned()), "no node is called n9"),
     ] {
-        assert_eq!(question.answer(&evidence), Err(why.to_owned()));
+        let mut run = Run::new(0.0);
+        run.broadcast(2, 4, 1_000);
+        assert_eq!(run.asked(Some(&question)), Err(why.to_owned()));
     }
 }

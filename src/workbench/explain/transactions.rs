@@ -3,15 +3,14 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::check::Budget;
-use crate::check::txn::{self, CycleEdge, PROCESS, REALTIME, RW, ReadFault, TxnCase, WR, WW};
+use crate::check::txn::{CycleEdge, PROCESS, REALTIME, RW, ReadFault, TxnCase, TxnReport, WR, WW};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
 use crate::explain::calls::{self, Finding, FindingKind};
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::Subject;
 use crate::explain::words::seconds;
-use crate::explain::{Explanation, Step};
+use crate::explain::{Cases, Explanation, Step};
 use crate::history::{Op, OpKind};
 use crate::quote::cut;
 use crate::workload::Data;
@@ -22,41 +21,16 @@ const MAX_CHARS: usize = 120;
 /// The maximum number of transactions that are named because they wrote something.
 const MAX_WRITERS: usize = 4;
 
-/// A case of an anomaly.
-#[derive(Debug)]
-pub(super) struct Case {
-    anomaly: &'static str,
-    meaning: String,
-    shown: TxnCase,
-    lines: Vec<String>,
-}
-
 /// All cases: the first of each anomaly before the second, and those of fewer transactions before others.
-pub(super) fn cases(evidence: &Evidence<'_>, budget: &Budget) -> Vec<Case> {
-    let is_list = evidence.setting.workload.descriptor().data == Data::Lists;
-    let check = if is_list { txn::check_append } else { txn::check_register };
-    let models = &evidence.setting.models;
-    let Ok(report) = check(evidence.history, models, budget) else { return Vec::new() };
-    let mut cases: Vec<_> = report
-        .reported_cases()
-        .map(|(anomaly, case, lines)| Case {
-            anomaly: anomaly.name(),
-            meaning: anomaly.in_plain_words(),
-            shown: case.clone(),
-            lines,
-        })
-        .filter(|case| !matches!(case.shown, TxnCase::EmptyGraph | TxnCase::Unsearched(_) | TxnCase::Component(_)))
-        .collect();
-    cases.sort_by_key(|case| transactions(&case.shown));
+pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
+    let mut cases: Vec<_> = report.reported_cases().collect();
+    cases.retain(|(_, case, _)| !matches!(case, TxnCase::EmptyGraph | TxnCase::Unsearched(_) | TxnCase::Component(_)));
+    cases.sort_by_key(|(_, case, _)| transactions(case));
     let mut counts: HashMap<&str, usize> = HashMap::new();
-    let mut ranked: Vec<_> = Vec::new();
-    for case in cases {
-        let place = counts.entry(case.anomaly).or_default();
-        ranked.push((*place, case));
-        *place += 1;
-    }
-    ranked.sort_by_key(|(place, _)| *place);
-    ranked.into_iter().map(|(_, case)| case).collect()
+    let mut place = |name| *counts.entry(name).and_modify(|count| *count += 1).or_default();
+    let mut cases: Vec<_> = cases.into_iter().map(|case| (place(case.0.name()), case)).collect();
+    cases.sort_by_key(|(place, _)| *place);
+    Cases::first(cases, |(_, (it, case, lines))| Some(explain(evidence, it.name(), it.in_plain_words(), case, &lines)))
 }
 
 /// How many transactions one has to look at.
@@ -120,8 +94,13 @@ fn edge(names: [&str; 2], ops: [&Op; 2], edge: &CycleEdge) -> Step {
     Step::remark(format!("{a} comes before {b}: {sentence}"))
 }
 
-pub(super) fn explain(evidence: &Evidence<'_>, case: &Case) -> Explanation {
-    let Case { anomaly, meaning, shown: case, lines } = case;
+fn explain(
+    evidence: &Evidence<'_>,
+    anomaly: &'static str,
+    meaning: String,
+    case: &TxnCase,
+    lines: &[String],
+) -> Explanation {
     let mut steps = Vec::new();
     let mut overwritten = Vec::new();
     let title = if let TxnCase::Cycle(cycle) = case {
@@ -165,7 +144,7 @@ pub(super) fn explain(evidence: &Evidence<'_>, case: &Case) -> Explanation {
         let mut seen = HashSet::new();
         let named = transactions.into_iter().filter(|op: &&Op| seen.insert(op.index)).enumerate();
         steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op)));
-        meaning.clone()
+        meaning
     };
     steps.extend(overwritten.iter().take(1).map(|finding| finding.step.clone()));
     Explanation { anomaly, title, key: None, value: None, steps, hints: calls::hints(&overwritten) }

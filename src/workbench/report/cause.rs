@@ -82,7 +82,7 @@ fn explanation(cause: &Cause) -> Explanation {
             ))
         }));
     }
-    Explanation { anomaly: "cause", title, key: None, value: None, steps, hints: Vec::new() }
+    Explanation::new("cause", title, steps)
 }
 
 /// The same for programs, in the results.

@@ -36,10 +36,7 @@ pub const INTERRUPTED: u8 = 130;
 /// A test could not be run to its end.
 pub const BROKEN: u8 = 255;
 
-/// How many explanations the page of a failed test has.
-const MAX_ON_PAGE: usize = 100;
-
-/// How many of them the terminal has, and how many lines of each.
+/// How many explanations the terminal has, and how many lines of each.
 const MAX_EXPLAINED: usize = 3;
 const MAX_LINES: usize = 12;
 
@@ -185,7 +182,7 @@ pub fn finish(
     let outcomes = outcomes(&results, report.strict);
     let mut why = match verdict {
         Verdict::True => Why::default(),
-        Verdict::False | Verdict::Unknown => Why::of(&evidence, report),
+        Verdict::False | Verdict::Unknown => Why::of(&evidence, Some(&results), report),
     };
     if verdict == Verdict::False
         && let Some(cause) = why.find_cause(&outcome, signs(&results, &outcomes), report, store, find)
@@ -276,7 +273,7 @@ fn without_verdict(
     find: &FindCause<'_>,
 ) -> io::Result<Finished> {
     let evidence = Evidence::new(setting, &outcome.history, &outcome.journal);
-    let mut why = Why::of(&evidence, report);
+    let mut why = Why::of(&evidence, None, report);
     why.find_cause(outcome, Vec::new(), report, store, find);
     let deaths = deaths_in_one_line(&evidence);
     let cut_short = outcome.cut_short.as_ref().map(|failure| format!("the test was cut short: {failure}"));
@@ -333,13 +330,12 @@ pub struct Why {
 }
 
 impl Why {
-    /// Looks for them in a history and its messages.
-    pub fn of(evidence: &Evidence<'_>, report: &ReportOptions) -> Self {
-        let cases = Cases::of(evidence, &time_limit(report.check_timeout));
-        let explanations = cases.explain(evidence, MAX_ON_PAGE);
-        let left = cases.count().saturating_sub(explanations.len());
-        let decisive = cases.decisive(report.strict).min(explanations.len());
-        Self { cause: Vec::new(), left, decisive, has_values: cases.have_values(), explanations }
+    /// Explains the results, if there are any, by a history and its messages.
+    pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, report: &ReportOptions) -> Self {
+        let Cases { explanations, left, decisive, strict, have_values } =
+            Cases::of(evidence, results.map(|results| &*results.workload));
+        let decisive = explanations.len().min(if report.strict { decisive + strict } else { decisive });
+        Self { cause: Vec::new(), explanations, left, decisive, has_values: have_values }
     }
 
     /// Adds what a test that ran to its end needs in order to fail. The messages of the first explanation are suspects.
