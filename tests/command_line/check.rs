@@ -220,3 +220,15 @@ fn a_run_that_an_earlier_release_stored_is_judged_and_explained() {
         );
     }
 }
+
+#[test]
+fn a_transaction_that_reads_what_it_writes_later_is_told_first() {
+    let ops = [
+        "{:type :invoke, :process 0, :f :txn, :value [[:r 7 nil] [:w 7 4]]}",
+        "{:type :invoke, :process 1, :f :txn, :value [[:r 7 nil] [:w 7 5]]}",
+        "{:type :ok, :process 0, :f :txn, :value [[:r 7 4] [:w 7 4]]}",
+        "{:type :ok, :process 1, :f :txn, :value [[:r 7 4] [:w 7 5]]}",
+    ];
+    let (_, page) = run(&ops, "HISTORY -w txn-rw-register");
+    assert!(page.trim_start().starts_with("1 × G1c") && !page.contains("read 4 at key 7, not yet the 4"), "{page}");
+}

@@ -308,6 +308,9 @@ impl CycleEdge {
             (WR, Some(Reason { key, value, .. })) => {
                 format!("{b} read at key {} the {} that {a} wrote", quoted(key), text(value))
             }
+            (_, Some(Reason { key, value, next, .. })) if value == next => {
+                format!("{a} read {} at key {}, which {b} read, too, before it wrote it", text(value), quoted(key))
+            }
             (_, Some(Reason { key, value, next, .. })) => {
                 let (key, value, next) = (quoted(key), text(value), text(next));
                 format!("{a} read {value} at key {key}, not yet the {next} that {b} wrote after it")

@@ -150,8 +150,11 @@ impl CheckReport for TxnReport {
     }
 
     fn explanation(&self) -> Vec<Vec<String>> {
-        let extended = self.extended.iter().flat_map(|extended| &extended.reported);
-        extended.flat_map(|anomaly| self.paragraphs(*anomaly)).collect()
+        let mut extended: Vec<_> = self.extended.iter().flat_map(|extended| &extended.reported).collect();
+        // A transaction that contradicts itself also makes cycles with others.
+        let is_alone = |case: &TxnCase| matches!(case, TxnCase::Cycle(cycle) if cycle.transactions.len() == 1);
+        extended.sort_by_key(|anomaly| !self.cases(**anomaly).iter().any(is_alone));
+        extended.into_iter().flat_map(|anomaly| self.paragraphs(*anomaly)).collect()
     }
 }
 
