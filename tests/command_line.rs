@@ -1,6 +1,6 @@
 //! The command line of `gloomers`: its output and exit codes.
 
-mod cause;
+pub(crate) mod cause;
 mod check;
 mod scenario;
 mod schema;

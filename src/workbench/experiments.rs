@@ -50,7 +50,7 @@ pub type Run<'a> = dyn Fn(&TestConfig) -> Option<Trial> + Sync + 'a;
 /// What a failure needs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cause {
-    /// By time. Nothing if the test fails without any fault.
+    /// By time. Nothing if the test fails without any fault, or if [nothing is known](Self::is_known).
     pub needs: Vec<Thing>,
     /// Whether the test does not fail like this without any one of them.
     pub is_smallest: bool,
@@ -62,8 +62,18 @@ pub struct Cause {
     pub course: Course,
     /// A latency with which it does not fail like this, and its own, in milliseconds; only if no fault is needed.
     pub latency_ms: Option<[u64; 2]>,
+    /// Whether the time or the runs were used up before all had been tried.
+    pub is_cut_short: bool,
     /// How often the test was run.
     pub runs: usize,
+}
+
+impl Cause {
+    /// Whether any experiment failed before the search was cut short.
+    #[must_use]
+    pub const fn is_known(&self) -> bool {
+        self.is_smallest || !self.needs.is_empty()
+    }
 }
 
 /// Finds what a failed test needs in order to fail, with at most so many runs on this many threads, and until
@@ -86,14 +96,15 @@ pub fn find(
     let suspects = suspected(suspects, outcome, &incidents, &config.nodes);
     let mut sets = vec![Vec::new(), suspects, faults];
     sets.dedup();
-    let Ok(Some(place)) = search.first_failing(&sets) else { return None };
+    let Ok(place) = search.first_failing(&sets) else { return Some(search.cause(&[], false)) };
+    let place = place?;
     if place == 0 {
         return search.smallest_test().or_else(|| Some(search.cause(&[], true)));
     }
     let mut found = search.minimise(sets.swap_remove(place));
     // What a fault did to messages, message by message.
     if found.is_complete && found.things.iter().any(Thing::is_several) {
-        let messages = single_messages(&found.things, &search.course.incidents, &config.nodes);
+        let messages = single_messages(&found.things, &search.course(&found.things).incidents, &config.nodes);
         if messages.len() <= MOST_TOLD_APART
             && let Ok(Some(_)) = search.first_failing(std::slice::from_ref(&messages))
         {
@@ -123,8 +134,10 @@ struct Search<'a> {
     most_runs: usize,
     threads: usize,
     else_valid: bool,
-    /// That of the last test that failed, which is that of the smallest set so far.
-    course: Course,
+    /// The tests that failed.
+    failed: Vec<(TestConfig, Course)>,
+    /// Whether an experiment was wanted, and there was no time for it.
+    is_cut_short: bool,
     is_over: &'a IsCancelled<'a>,
 }
 
@@ -136,7 +149,17 @@ impl<'a> Search<'a> {
         is_over: &'a IsCancelled<'a>,
     ) -> Self {
         let base = without_faults(config);
-        Self { base, run, runs: 0, most_runs, threads, else_valid: true, course: Course::default(), is_over }
+        Self {
+            base,
+            run,
+            runs: 0,
+            most_runs,
+            threads,
+            else_valid: true,
+            failed: Vec::new(),
+            is_cut_short: false,
+            is_over,
+        }
     }
 
     /// The test in which exactly these things go wrong.
@@ -161,6 +184,7 @@ impl<'a> Search<'a> {
         let mut done = 0;
         while done < tests.len() {
             if self.is_over() {
+                self.is_cut_short = true;
                 return Err(Over);
             }
             let count = self.threads.min(self.most_runs - self.runs).min(tests.len() - done);
@@ -170,11 +194,12 @@ impl<'a> Search<'a> {
             let is_complete = trials.len() == count;
             for (place, trial) in (done..).zip(trials) {
                 if let Trial::Fails(course) = trial {
-                    self.course = course;
+                    self.failed.push((tests[place].clone(), course));
                     return Ok(Some(place));
                 }
             }
             if !is_complete {
+                self.is_cut_short = true;
                 return Err(Over);
             }
             done += count;
@@ -208,12 +233,19 @@ impl<'a> Search<'a> {
         Some(Cause { latency_ms, ..self.cause(&[], true) })
     }
 
+    /// What happened in the test with these things, which has failed.
+    fn course(&self, things: &[Thing]) -> Course {
+        let config = self.with(things);
+        self.failed.iter().rfind(|(test, _)| *test == config).map(|(_, course)| course.clone()).unwrap_or_default()
+    }
+
     fn cause(&self, things: &[Thing], is_smallest: bool) -> Cause {
-        let mut needs = things.to_vec();
-        needs.sort_by_key(Thing::at);
-        let &Self { runs, else_valid, ref course, .. } = self;
-        let (config, course) = (self.with(things), course.clone());
-        Cause { needs, is_smallest, else_valid, config, course, latency_ms: None, runs }
+        let (config, course) = (self.with(things), self.course(things));
+        let told = |thing: &Thing| thing.as_in(&course.incidents, &config.nodes).unwrap_or_else(|| thing.clone());
+        let mut needs: Vec<_> = things.iter().map(told).collect();
+        needs.sort_by_key(|need| need.at);
+        let &Self { runs, else_valid, is_cut_short, .. } = self;
+        Cause { needs, is_smallest, else_valid, config, course, latency_ms: None, is_cut_short, runs }
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a failed test needs in order to fail, and the command that repeats it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::Value;
@@ -32,6 +33,9 @@ fn a_failed_test_says_what_it_needs_and_its_command_fails_for_that_alone() {
     assert!(explained.contains("cause: it takes one thing"), "{explained}");
     let (_, command) = explained.split_once("\ngloomers ").expect("a command");
     let command = command.lines().next().expect("a line");
+    assert_eq!(cause["command"], format!("gloomers {command}"));
+    let html = std::fs::read_to_string(folder.path().join("store/latest/report.html")).expect("a page");
+    assert!(html.contains(command) && run(folder.path(), "explain --json").1.contains(command));
     let (status, page) = run(folder.path(), &format!("{command} --quiet"));
     assert!(status == Some(1) && page.contains("without it, the same test is valid"), "{command}: {page}");
     let (command, _) = command.split_once(" --scenario").expect("it has one");
@@ -42,52 +46,66 @@ fn a_failed_test_says_what_it_needs_and_its_command_fails_for_that_alone() {
 const WORKLOADS: [&str; 8] =
     ["broadcast", "g-set", "g-counter", "pn-counter", "kafka", "lin-kv", "txn-list-append", "txn-rw-register"];
 
-/// An oracle: the test fails with the set, and is valid without any one of its members. `SEEDS` says for how many tests
-/// that fail.
+/// A test of built-in nodes that often fails.
+pub(crate) fn of_builtin(seed: usize) -> String {
+    format!(
+        "test -w {} --node-count 3 --rate 20 --time-limit 6 --nemesis kill,pause --nemesis-interval 1 --loss 0.05 \
+         --durable=false --virtual-time --quiet --seed {seed}",
+        WORKLOADS[(seed - 1) % WORKLOADS.len()]
+    )
+}
+
+/// Runs what is said of the cause of a test, and returns what kind of cause it is; `None` if the test does not fail.
+fn cause_holds(line: &str) -> Option<&'static str> {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (status, json) = run(folder.path(), &format!("{line} --json"));
+    status.filter(|status| [1, 255].contains(status))?;
+    let cause = serde_json::from_str::<Value>(&json).expect(&json)["gloomers"]["cause"].take();
+    let Some(command) = cause["command"].as_str() else { return Some(NONE) };
+    let command = command.strip_prefix("gloomers ").expect("a command");
+    let said = std::fs::read_to_string(folder.path().join("store/latest/cause.toml")).expect("a scenario");
+    let outcome = |command: &str| run(folder.path(), &format!("{command} --quiet --experiments 0")).0;
+    assert_eq!(outcome(command), status, "{line}: {cause}");
+    let Some((command, _)) = command.split_once(" --scenario") else { return Some("no fault") };
+    if !said.contains("the same test is valid\n") {
+        return Some(if cause["smallest"] == true { "enough; less may fail otherwise" } else { "enough; unfinished" });
+    }
+    let needs = cause["needs"].as_array().expect("a list");
+    for left_out in 0..needs.len() {
+        let needs = needs.iter().enumerate().filter(|(place, _)| *place != left_out);
+        let steps = needs.flat_map(|(_, need)| need["steps"].as_array().expect("steps"));
+        let steps: Vec<_> = steps.map(|step| format!("[[step]]\nat = {}\ndo = {}\n", step["at"], step["do"])).collect();
+        std::fs::write(folder.path().join("some.toml"), steps.concat()).expect("writable");
+        assert_eq!(outcome(&format!("{command} --scenario some.toml")), Some(0), "{line}: without {left_out}: {cause}");
+    }
+    Some("smallest")
+}
+
+const NONE: &str = "none claimed";
+
+/// An oracle: a test fails with its cause, and is valid without any one of its parts. `SEEDS`, or else `count`, says
+/// for how many of these tests that fail.
+pub(crate) fn causes_hold(count: usize, tests: impl Iterator<Item = String>) {
+    let count = std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().expect("SEEDS is a number"));
+    let mut kinds = BTreeMap::from([(NONE, 0)]);
+    for kind in tests.filter_map(|line| cause_holds(&line)).take(count) {
+        *kinds.entry(kind).or_default() += 1;
+    }
+    eprintln!("the causes of {count} failures hold: {kinds:?}");
+    assert!(2 * kinds[NONE] <= count, "{kinds:?}");
+}
+
 #[test]
 fn every_cause_is_enough_and_each_of_its_parts_is_needed() {
-    let wanted: usize = std::env::var("SEEDS").map_or(8, |seeds| seeds.parse().expect("SEEDS is a number"));
+    causes_hold(8, (1..).map(of_builtin));
+}
+
+#[test]
+fn a_search_that_ends_before_it_has_found_anything_says_so() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (mut failed, mut found) = (0, 0);
-    for (seed, workload) in (1..).zip(WORKLOADS.into_iter().cycle()) {
-        if failed == wanted {
-            break;
-        }
-        let line = format!(
-            "test -w {workload} --node-count 3 --rate 20 --time-limit 6 --nemesis kill,pause --nemesis-interval 1 \
-             --loss 0.05 --durable=false --virtual-time --quiet --seed {seed}"
-        );
-        let (status, page) = run(folder.path(), &line);
-        if status != Some(1) {
-            continue;
-        }
-        failed += 1;
-        let cause = results(folder.path())["gloomers"]["cause"].take();
-        let needs = cause["needs"].as_array().map_or(&[][..], Vec::as_slice);
-        if needs.is_empty() || cause["smallest"] != true {
-            continue;
-        }
-        let (_, command) = page.split_once("\ngloomers ").expect("a command");
-        let (command, _) = command.split_once(" --scenario").expect("it has a scenario");
-        let outcome = |left_out: Option<usize>| {
-            let needs = needs.iter().enumerate().filter(|(place, _)| Some(*place) != left_out);
-            let steps = needs.flat_map(|(_, need)| need["steps"].as_array().expect("steps"));
-            let steps: Vec<_> =
-                steps.map(|step| format!("[[step]]\nat = {}\ndo = {}\n", step["at"], step["do"])).collect();
-            std::fs::write(folder.path().join("some.toml"), steps.concat()).expect("writable");
-            run(folder.path(), &format!("{command} --quiet --experiments 0 --scenario some.toml")).0
-        };
-        assert_eq!(outcome(None), Some(1), "{line}: {cause}");
-        // Otherwise it may fail in another way.
-        if page.contains("the same test is valid\n") {
-            for place in 0..needs.len() {
-                assert_eq!(outcome(Some(place)), Some(0), "{line}: without {place} of {cause}");
-            }
-        }
-        found += 1;
-    }
-    eprintln!("{found} causes of {failed} failures hold");
-    assert!(2 * found >= failed, "only {found} of {failed}");
+    let (_, page) = run(folder.path(), &format!("{FAILURE} --experiments 1"));
+    assert!(page.contains("cause: not found") && page.contains("it had to end after 1 run."), "{page}");
+    assert_eq!(results(folder.path())["gloomers"]["cause"], Value::Null);
 }
 
 #[test]

@@ -56,8 +56,9 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
         return Ok(VALID);
     }
     match explained(arguments, &folder) {
-        Ok(Answer { tested, cause, explanations, left }) => {
+        Ok(Answer { tested, cause, mut explanations, left }) => {
             if arguments.json {
+                explanations.extend(cause::of_lines(&cause));
                 writeln!(output.page, "{}", serde_json::to_string(&explanations)?)?;
                 return Ok(VALID);
             }
@@ -69,7 +70,7 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
                 writeln!(output.page)?;
                 print_lines(output.page, output.screen, &cause)?;
             }
-            if explanations.is_empty() {
+            if explanations.is_empty() && cause.is_empty() {
                 let run = arguments.run.as_ref().or(latest.as_ref()).unwrap_or(&folder);
                 let run = run.display();
                 writeln!(

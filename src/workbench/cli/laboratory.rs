@@ -18,7 +18,7 @@ use crate::cluster::last_words::kind_of_cause;
 use crate::cluster::processes::Interrupts;
 use crate::experiments::{Cause, Course, MOST_TIME, Trial, find};
 use crate::report::finish::{Failed, Sign, signs, time_limit};
-use crate::report::results::results;
+use crate::report::results::{Check, results};
 use crate::report::violations::outcomes;
 use crate::swarm::CancelWatch;
 use crate::test::{Crash, TestConfig, run};
@@ -104,6 +104,10 @@ impl Laboratory<'_> {
         if outcomes.iter().all(|outcome| outcome.verdict == Verdict::True) {
             return Some(Trial::Valid);
         }
-        Some(fails(signs(&results, &outcomes).iter().any(|sign| self.signs.contains(sign))))
+        // In a test of few operations, even a correct node may refuse every cas.
+        let is_chance = config.time_limit < self.options.config.time_limit
+            && outcome.extended.errors.iter().all(|error| error.is_ordinary);
+        let is_alike = |sign: &Sign| self.signs.contains(sign) && !(is_chance && sign.0 == Check::Stats);
+        Some(fails(signs(&results, &outcomes).iter().any(is_alike)))
     }
 }

@@ -75,6 +75,10 @@ fn a_failure_that_needs_one_message_is_traced_to_it() {
     let cause = find(&config, &first, &[], &run, (MOST_RUNS, 2), &|| false).expect("it has one");
     assert_eq!((lost(&cause.config), cause.needs.len(), cause.is_smallest), (vec![needed], 1, true), "{cause:?}");
     assert!(cause.config.time_limit < config.time_limit && cause.runs < 40, "{cause:?}");
+    // With the other faults, the message with that number was sent at another time.
+    let alone = single_messages(&[], &Incident::all(&outcome(&cause.config).journal), &config.nodes);
+    assert_eq!((cause.needs[0].at, &cause.needs[0].words), (alone[0].at, &alone[0].words));
+    assert_ne!(cause.needs[0].at, cause.needs[0].steps[0].at);
 }
 
 #[test]

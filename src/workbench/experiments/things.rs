@@ -16,13 +16,21 @@ pub struct Thing {
     pub steps: Vec<ScenarioStep>,
     /// The same for people.
     pub words: String,
+    /// When it begins, in the time of the history.
+    pub at: Duration,
 }
 
 impl Thing {
-    /// When it begins, in the time of the history.
-    #[must_use]
-    pub fn at(&self) -> Duration {
-        self.steps[0].at
+    /// The same as it happened in a test with these incidents: with fewer faults, the message with its number is often
+    /// of another type and time. `None` if there was no such message.
+    pub(super) fn as_in(&self, incidents: &[Incident], nodes: &[String]) -> Option<Self> {
+        let Action::Message { number: Some(_), mishap, .. } = self.steps[0].action else { return Some(self.clone()) };
+        let names = names(nodes);
+        let happened = incidents.iter().filter_map(|incident| incident.thing(&names));
+        let mut own = happened.filter(|thing| self.steps.iter().any(|step| step.action == thing.steps[0].action));
+        let (first, more) = (own.next()?, own.count());
+        let words = if more == 0 { first.words } else { several(more + 1, mishap) };
+        Some(Self { words, at: first.at, steps: self.steps.clone() })
     }
 
     /// Whether it may have touched more than one message.
@@ -83,7 +91,7 @@ impl Incident {
         let words = format!("the {} message from {src} to {dest}{kind} {fate}", ordinal(*number));
         let action = Action::Message { ends, number: Some(*number), mishap: *mishap };
         let text = format!("{word} {src} > {dest} {number}");
-        Some(Thing { steps: vec![ScenarioStep { at: *at, text, action }], words })
+        Some(Thing { steps: vec![ScenarioStep { at: *at, text, action }], words, at: *at })
     }
 }
 
@@ -93,6 +101,10 @@ pub(super) type Names<'a> = HashMap<&'a str, usize>;
 /// Those of these nodes, and of the services after them.
 fn names(nodes: &[String]) -> Names<'_> {
     nodes.iter().map(String::as_str).chain(Services::NAMES).zip(0..).collect()
+}
+
+fn several(count: usize, mishap: Mishap) -> String {
+    format!("{count} messages {}", if mishap == Mishap::Lost { "are lost" } else { "arrive twice" })
 }
 
 /// `59th`
@@ -165,7 +177,7 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
         match turn {
             Turn::Begins(fault) => {
                 open.push((fault, things.len()));
-                things.push(Thing { steps, words: begins });
+                things.push(Thing { at: first.at, steps, words: begins });
             }
             Turn::Ends(fault) => {
                 for (_, place) in open.extract_if(.., |(other, _)| *other == fault || other.cuts() && fault.cuts()) {
@@ -190,22 +202,20 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
         match &step.action {
             Action::Fault(action) => add(action.turn, vec![step.clone()]),
             Action::Message { .. } => {
-                messages.push(Thing { steps: vec![step.clone()], words: step.text.clone() });
+                messages.push(Thing { steps: vec![step.clone()], words: step.text.clone(), at: step.at });
             }
             Action::Send { .. } => {}
         }
     }
     things.extend(messages);
     let names = names(&config.nodes);
-    for (mishap, share, what) in
-        [(Mishap::Lost, config.loss, "are lost"), (Mishap::Repeated, config.duplication, "arrive twice")]
-    {
+    for (mishap, share) in [(Mishap::Lost, config.loss), (Mishap::Repeated, config.duplication)] {
         let random =
             incidents.iter().filter(|incident| share > 0.0 && incident.mishap == mishap && !incident.is_refused);
         let steps: Vec<_> =
             random.filter_map(|incident| incident.thing(&names)).flat_map(|thing| thing.steps).collect();
         if !steps.is_empty() {
-            things.push(Thing { words: format!("{} messages {what}", steps.len()), steps });
+            things.push(Thing { words: several(steps.len(), mishap), at: steps[0].at, steps });
         }
     }
     things

@@ -21,11 +21,8 @@ pub const FILE: &str = "cause.toml";
 /// How a line begins that is a command.
 pub const COMMAND: &str = "gloomers ";
 
-/// How many lines at the end of an explanation have the command.
-pub const COMMAND_LINES: usize = 2;
-
 /// The maximum number of lines that the cause itself has.
-const MAX_LINES: usize = 14;
+const MAX_LINES: usize = 16;
 
 /// Writes the scenario, and returns the explanation as lines, the last of which is the command that runs it.
 pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> Vec<String> {
@@ -40,7 +37,9 @@ pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> 
     let words = ours.iter().chain(&strict).chain(scenario.iter().flatten()).chain(nodes).map(|word| shell_word(word));
     let command = format!("{COMMAND}test {}", words.collect::<Vec<_>>().join(" "));
     let mut lines = explanation(cause).lines(MAX_LINES);
-    lines.extend([format!("{:INDENT$}To see only that:", ""), command]);
+    if cause.is_known() {
+        lines.extend([format!("{:INDENT$}To see only that:", ""), command]);
+    }
     store.write(FILE, |file| {
         lines.iter().try_for_each(|line| writeln!(file, "# {line}"))?;
         write!(file, "\n{}", cause.config.scenario.to_toml())
@@ -49,9 +48,10 @@ pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> 
 }
 
 fn explanation(cause: &Cause) -> Explanation {
-    let Cause { needs, is_smallest, else_valid, config, course, latency_ms, runs } = cause;
+    let Cause { needs, is_smallest, else_valid, config, course, latency_ms, is_cut_short, runs } = cause;
     let passes = if *else_valid { "is valid" } else { "does not fail like this" };
     let title = match (needs.len(), is_smallest, course.operations) {
+        (0, false, _) => "not found".to_owned(),
         (0, _, 0) => "the same test fails without any fault, too".to_owned(),
         (0, _, count) => format!(
             "it takes no fault: a test of {} on {} fails in the same way",
@@ -63,11 +63,11 @@ fn explanation(cause: &Cause) -> Explanation {
             format!("it takes {count} things together; without any one of them, the same test {passes}")
         }
         (count, false, _) => {
-            format!("of all that went wrong, this is enough ({count}); after {runs} runs, the search ended")
+            format!("of all that went wrong, this is enough ({count}); less may do")
         }
     };
     let step = |at: Duration, words: &str| Step::remark(words).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX));
-    let mut steps: Vec<_> = needs.iter().map(|need| step(need.at(), &need.words)).collect();
+    let mut steps: Vec<_> = needs.iter().map(|need| step(need.at, &need.words)).collect();
     if needs.is_empty() {
         steps.extend(course.deeds.iter().map(|Deed { at, words }| step(*at, words)));
         let idle = course.operations - course.deeds.len();
@@ -82,15 +82,19 @@ fn explanation(cause: &Cause) -> Explanation {
             ))
         }));
     }
+    if *is_cut_short {
+        steps
+            .push(Step::remark(format!("The search was not finished: it had to end after {}.", counted(*runs, "run"))));
+    }
     Explanation::new("cause", title, steps)
 }
 
-/// The same for programs, in the results.
-pub fn to_edn(Cause { needs, is_smallest, config, course, runs, .. }: &Cause) -> Value {
+/// The same for programs, in the results; `lines` are those of [`explain`].
+pub fn to_edn(Cause { needs, is_smallest, config, course, is_cut_short, runs, .. }: &Cause, lines: &[String]) -> Value {
     let step = |step: &ScenarioStep| {
         Value::record([("at", Value::str(in_words(step.at))), ("do", Value::str(step.text.as_str()))])
     };
-    let need = |Thing { words, steps }: &Thing| {
+    let need = |Thing { words, steps, .. }: &Thing| {
         let steps = Value::Vector(steps.iter().map(step).collect());
         Value::record([("what", Value::str(words.as_str())), ("steps", steps)])
     };
@@ -101,6 +105,8 @@ pub fn to_edn(Cause { needs, is_smallest, config, course, runs, .. }: &Cause) ->
         ("smallest", (*is_smallest).into()),
         ("time-limit", Value::str(in_words(config.time_limit))),
         ("runs", Value::count(*runs)),
+        ("finished", (!is_cut_short).into()),
+        ("command", lines.last().map_or(Value::Nil, |command| Value::str(command.as_str()))),
     ];
     Value::record(entries.into_iter().chain(operations.map(|deeds| ("operations", Value::lines(deeds)))))
 }
@@ -109,4 +115,11 @@ pub fn to_edn(Cause { needs, is_smallest, config, course, runs, .. }: &Cause) ->
 pub fn stored(run: &Path) -> Vec<String> {
     let text = fs::read_to_string(run.join(FILE)).unwrap_or_default();
     text.lines().map_while(|line| line.strip_prefix("# ")).map(str::to_owned).collect()
+}
+
+/// Such lines as an explanation, with a step for each.
+pub fn of_lines(lines: &[String]) -> Option<Explanation> {
+    let (title, steps) = lines.split_first()?;
+    let steps = steps.iter().map(|line| Step::remark(line.trim())).collect();
+    Some(Explanation::new("cause", title.strip_prefix("cause: ")?.to_owned(), steps))
 }

@@ -188,7 +188,7 @@ pub fn finish(
         && let Some(cause) = why.find_cause(&outcome, signs(&results, &outcomes), report, store, find)
         && let Some(extended) = &mut results.extended
     {
-        extended.cause = Some(cause::to_edn(&cause));
+        extended.cause = Some(cause);
     }
     let edn = results.to_edn();
     store.write_results(&edn);
@@ -274,7 +274,7 @@ fn without_verdict(
 ) -> io::Result<Finished> {
     let evidence = Evidence::new(setting, &outcome.history, &outcome.journal);
     let mut why = Why::of(&evidence, None, report);
-    why.find_cause(outcome, Vec::new(), report, store, find);
+    let found = why.find_cause(outcome, Vec::new(), report, store, find);
     let deaths = deaths_in_one_line(&evidence);
     let cut_short = outcome.cut_short.as_ref().map(|failure| format!("the test was cut short: {failure}"));
     let remarks: Vec<_> = cut_short.into_iter().chain(outcome.extended.remarks.iter().cloned()).collect();
@@ -283,8 +283,12 @@ fn without_verdict(
     let on_page: Vec<_> = on_page.collect();
     write_page(outcome, None, config, &why, &on_page, store);
     let explained = why.lines(&named(store, report));
-    report_broken(config, report, &deaths, &explained, page)?;
-    if !report.json {
+    report_broken(config, report, &deaths, &explained, &mut io::sink())?;
+    if report.json {
+        let entries = [("valid?", Value::Nil), ("error", Value::str(deaths.as_str()))];
+        let found = found.map(|cause| ("gloomers", Value::record([("cause", cause)])));
+        writeln!(page, "{}", Value::record(entries.into_iter().chain(found)).to_json())?;
+    } else {
         print_lines(page, screen, &explained)?;
         writeln!(page)?;
         for line in remarks.iter().chain(store.missing()) {
@@ -346,22 +350,22 @@ impl Why {
         report: &ReportOptions,
         store: &mut RunFolder,
         find: &FindCause<'_>,
-    ) -> Option<Cause> {
+    ) -> Option<Value> {
         if outcome.cut_short.is_some() {
             return None;
         }
-        let steps = self.explanations.first().map_or(&[][..], |first| &first.steps);
+        let first = self.explanations.iter().find(|it| it.value.is_some()).or_else(|| self.explanations.first());
+        let steps = first.map_or(&[][..], |first| &first.steps);
         let suspects = steps.iter().flat_map(|step| step.messages.iter().copied()).collect();
         let cause = find(&Failed { outcome, signs, suspects })?;
         self.cause = cause::explain(&cause, report, store);
-        Some(cause)
+        cause.is_known().then(|| cause::to_edn(&cause, &self.cause))
     }
 
-    /// What the failure needs, as a remark without the command, which is another one for each run.
+    /// What the failure needs, as a remark.
     fn cause_in_words(&self) -> Option<String> {
-        let lines = self.cause.iter().take(self.cause.len().saturating_sub(cause::COMMAND_LINES));
-        let lines: Vec<_> = lines.map(|line| line.trim()).collect();
-        (!lines.is_empty()).then(|| lines.join("; "))
+        let lines: Vec<_> = self.cause.iter().map(|line| line.trim().trim_end_matches('.')).collect();
+        (!lines.is_empty()).then(|| lines.join("; ").replace(":; ", ": "))
     }
 
     /// What the workload's checker has to add, as lines: a blank one precedes each paragraph.
