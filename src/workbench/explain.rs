@@ -46,6 +46,9 @@ use words::seconds;
 /// The maximum number of explanations of a run.
 const MAX_EXPLAINED: usize = 100;
 
+/// What stands for a claim that would need all messages.
+const NOT_KEPT: &str = "The run is too long for all messages to be kept: what else was sent is not known.";
+
 /// How something went wrong, or how a value travelled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Explanation {

@@ -149,7 +149,7 @@ impl Oracle {
         let key = explanation["key"].as_str().map(str::to_owned);
         let wanted = value.map(|value| Wanted { key, value });
         let steps = explanation["steps"].as_array().expect("steps");
-        let context = |place| Context { wanted: wanted.as_ref(), steps, place };
+        let context = |place| Context { wanted: wanted.as_ref(), key: explanation["key"].as_str(), steps, place };
         let hints = explanation["hints"].as_array().expect("hints");
         for hint in hints {
             self.hint_holds(hint, &context(0));

@@ -10,8 +10,9 @@ use std::{env, fs, thread};
 
 use serde_json::Value;
 
+use crate::command_line::cause::{causes_hold, of_builtin};
 use crate::explain::oracle::Oracle;
-use crate::explain::run::{Run, hints, is_possible, sentences};
+use crate::explain::run::{Run, SOURCES, hints, is_possible, sentences};
 
 const EXPECTED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/expected");
 
@@ -73,9 +74,9 @@ const BROKEN: [Broken; 49] = [
         "-w unique-ids --node-count 5 --rate 20 --time-limit 15 --nemesis kill --nemesis-interval 2",
         &["ids repeat after a restart"],
     ),
-    broken("ids-without-node", "ids_without_node.py", IDS, &["ids without a node"]),
-    broken("ids-as-floats", "ids_as_floats.py", IDS, &["ids rounded to floats"]),
-    broken("ids-from-clock", "ids_from_clock.py", IDS, &["ids without a count"]),
+    broken("ids-without-node", "ids_without_node.py", IDS, &[]),
+    broken("ids-as-floats", "ids_as_floats.py", IDS, &["ids that look rounded to floats"]),
+    broken("ids-from-clock", "ids_from_clock.py", IDS, &[]),
     broken("broadcast-once", "broadcast_once.py", CUT, &["no retry after a drop"]),
     broken("broadcast-local", "broadcast_local.py", CALM, &[]),
     broken("broadcast-as-text", "broadcast_as_text.py", CALM, &[]),
@@ -93,7 +94,7 @@ const BROKEN: [Broken; 49] = [
     broken("g-counter-race", "counter_race.py", COUNTER, &["read-modify-write race", "stale answer of a service"]),
     broken("g-counter-lock", "counter_lock.py", LOCK, &["stale answer of a service"]),
     broken("g-counter-ignores", "counter_ignores.py", COUNTER, &[]),
-    broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init race"]),
+    broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init race", "a register that falls"]),
     broken("g-counter-hasty", "counter_hasty.py", COUNTER, &[]),
     broken("pn-counter-race", "counter_race.py", PN, &["read-modify-write race", "stale answer of a service"]),
     broken("pn-counter-local", "pn_local.py", PN, &[]),
@@ -219,6 +220,24 @@ fn claims_hold_on_many_seeds() {
     eprintln!("{} runs, {checked} claims", runs.len());
     assert_eq!(failed.into_inner(), 0, "runs with a claim that does not hold");
     assert!(checked >= runs.len(), "only {checked} claims");
+}
+
+/// `SEEDS=1000 cargo test --release --test workbench causes_of_all -- --ignored --nocapture`: every fourth test is of a
+/// broken program, with each in turn.
+#[test]
+#[ignore = "takes long: .ci/thorough"]
+fn causes_of_all_workloads_and_broken_programs_hold() {
+    let test = |seed: usize| {
+        if !seed.is_multiple_of(4) {
+            return of_builtin(seed - seed / 4);
+        }
+        // Few seeds, too, reach all workloads.
+        let Broken { program, options, .. } = &BROKEN[seed / 4 * 5 % BROKEN.len()];
+        format!("test {options} --bin {SOURCES}/{program} --virtual-time --quiet --seed {seed}")
+    };
+    if is_possible() {
+        causes_hold(1_000, (1..).map(test));
+    }
 }
 
 /// Every program, each for as long as its options say: no run depends on a seed alone, so that only claims are checked.

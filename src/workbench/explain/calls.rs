@@ -1,5 +1,5 @@
 //! The calls that nodes make to key-value services, and what can be seen in them: answers from the past, updates that
-//! overwrote what their node had not read, and initial writes that came late.
+//! overwrote what their node had not read, initial writes that came late, and counts that fell.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -8,11 +8,12 @@ use serde_json::Value as Json;
 
 use crate::explain::evidence::Evidence;
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Hint, Step};
+use crate::explain::{Hint, Step, Stop};
 use crate::history::Op;
 use crate::network::Passage;
 use crate::quote::cut;
 use crate::services::Services;
+use crate::workload::Data;
 
 /// The error of a service that has no such key (protocol §2.3).
 const NO_SUCH_KEY: u64 = 20;
@@ -46,13 +47,8 @@ struct Call<'a> {
     value: Option<Json>,
 }
 
-/// A value of a key, the call that wrote it, and when it was replaced.
-#[derive(Debug)]
-struct State<'a> {
-    value: Json,
-    writer: &'a Call<'a>,
-    until_us: Option<i64>,
-}
+/// A value of a key, and the call that wrote it.
+type State<'a> = (&'a Json, &'a Call<'a>);
 
 /// Something about a service that explains a wrong result.
 #[derive(Debug, Clone)]
@@ -73,17 +69,10 @@ pub(super) enum FindingKind {
     InitRace,
     /// A read returned a value that had been replaced.
     StaleRead,
-}
-
-impl FindingKind {
-    /// What its hint is called.
-    pub(super) const fn pattern(self) -> &'static str {
-        match self {
-            Self::LostUpdate => "read-modify-write race",
-            Self::InitRace => "init race",
-            Self::StaleRead => "stale answer of a service",
-        }
-    }
+    /// A cas succeeded from a value that had been replaced.
+    StaleSwap,
+    /// A write made a number smaller, in a workload that only adds.
+    Fall,
 }
 
 impl Finding {
@@ -102,8 +91,9 @@ impl Finding {
         ops.iter().any(|(begin, end)| has(begin, *end))
     }
 
-    fn new(kind: FindingKind, call: &Call<'_>, other: &Call<'_>, step: Step) -> Self {
+    fn new(kind: FindingKind, call: &Call<'_>, other: &Call<'_>, sentence: String, messages: &[&Passage]) -> Self {
         let calls = [call, other].map(|call| (call.node.to_owned(), call.at_us)).to_vec();
+        let step = Step::remark(sentence).at(call.at_us).on(call.node).with(messages.iter().map(|it| it.id));
         Self { kind, key: call.key.clone(), step, calls }
     }
 }
@@ -163,51 +153,35 @@ pub(super) fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
     let calls = calls(evidence);
     let mut states: HashMap<(&str, String), Vec<State<'_>>> = HashMap::new();
     let mut last_read: HashMap<(&str, &str, String), &Call<'_>> = HashMap::new();
+    let only_adds = evidence.setting.workload.descriptor().data == Data::Counter
+        && evidence.history.pairs().all(|(add, _)| add.value.as_int().is_none_or(|by| by >= 0));
     let mut findings = Vec::new();
     for call in &calls {
         let key = call.key.to_string();
         let past = states.entry((call.service, key.clone())).or_default();
         let own = (call.node, call.service, key);
-        match &call.action {
+        let value = match &call.action {
             Action::Read => {
                 findings.extend(stale(call, past));
                 last_read.insert(own, call);
-            }
-            Action::Write(value) => {
-                if let Some(current) = past.last().filter(|current| current.writer.node != call.node) {
-                    let read = last_read.get(&own).filter(|read| knew(evidence, call, read));
-                    findings.extend(match read {
-                        Some(read) => lost_update(call, value, current, read),
-                        None => init_race(evidence, call, value, current),
-                    });
-                }
-                replace(past, call, value);
+                continue;
             }
             // It changed nothing, so seq-kv may have done it in the past.
-            Action::Swap { from, to } if from == to => {}
-            Action::Swap { from, to } => {
-                findings.extend(past.last().filter(|current| current.value != *from).map(|current| {
-                    let Call { node, service, key, at_us, request, .. } = call;
-                    let sentence = format!(
-                        "{service} let {node} replace {} by {} in {key} at {} (message {}), though {} had made it {} \
-                         at {}.",
-                        short(from),
-                        short(to),
-                        seconds(*at_us),
-                        request.id,
-                        current.writer.node,
-                        short(&current.value),
-                        seconds(current.writer.at_us)
-                    );
-                    let messages = [current.writer.request.id, request.id];
-                    let step = Step::remark(sentence).at(*at_us).on(node).with(messages);
-                    Finding::new(FindingKind::LostUpdate, call, current.writer, step)
-                }));
-                replace(past, call, to);
-            }
-        }
+            Action::Swap { from, to } if from == to => continue,
+            Action::Write(value) | Action::Swap { to: value, .. } => value,
+        };
+        let last = past.last().map(|last| (last, last_read.get(&own).copied()));
+        findings.extend(last.and_then(|(last, read)| overwritten(evidence, (value, call), *last, read, only_adds)));
+        past.push((value, call));
     }
     findings
+}
+
+/// For each key that a node had read by some time, the last answer: its number, and the value.
+pub(super) fn last_answers(evidence: &Evidence<'_>, node: &str, until: i64) -> HashMap<Json, (u64, Option<Json>)> {
+    let is_known = |call: &Call<'_>| call.reply.arrivals().any(|at| evidence.us(at) <= until);
+    let reads = calls(evidence).into_iter().filter(|it| it.node == node && it.action == Action::Read && is_known(it));
+    reads.map(|read| (read.key, (read.reply.id, read.value))).collect()
 }
 
 /// Operations that a node acknowledged although its last compare-and-set for them had failed, so that nothing was
@@ -231,117 +205,86 @@ pub(super) fn unchanged<'a>(
     acknowledged.filter_map(last).collect()
 }
 
-fn replace<'a>(past: &mut Vec<State<'a>>, writer: &'a Call<'a>, value: &Json) {
-    if let Some(last) = past.last_mut() {
-        last.until_us = Some(writer.at_us);
-    }
-    past.push(State { value: value.clone(), writer, until_us: None });
-}
-
 fn stale(call: &Call<'_>, past: &[State<'_>]) -> Option<Finding> {
-    let (current, value) = (past.last()?, call.value.as_ref()?);
-    let old = past.iter().rfind(|state| state.value == *value)?;
-    let until = old.until_us.filter(|_| current.value != *value)?;
-    let Call { node, service, key, at_us, reply, .. } = call;
+    let Call { node, service, key, at_us, request, reply, value, .. } = call;
+    let next = value.as_ref().map_or(Some(0), |value| Some(past.iter().rposition(|(old, _)| *old == value)? + 1))?;
+    let (_, writer) = past.get(next)?;
+    let (at, age) = (seconds(*at_us), duration(at_us - writer.at_us));
+    let value = value.as_ref().map_or("nothing".to_owned(), short);
     let sentence = format!(
-        "{service} answered {node}'s read of {key} at {} with {} (message {}), which {} had replaced {} before.",
-        seconds(*at_us),
-        short(value),
-        reply.id,
-        current.writer.node,
-        duration(at_us - until)
+        "{service} answered {node}'s read of {key} at {at} with {value} (message {}), which {} had replaced {age} \
+         before.",
+        reply.id, writer.node
     );
-    let step = Step::remark(sentence).at(*at_us).on(node).with([call.request.id, reply.id]);
-    Some(Finding::new(FindingKind::StaleRead, call, current.writer, step))
+    Some(Finding::new(FindingKind::StaleRead, call, writer, sentence, &[request, reply]))
 }
 
-/// Whether a node had the answer to a read when it sent a later call, and was not started in between.
-fn knew(evidence: &Evidence<'_>, call: &Call<'_>, read: &Call<'_>) -> bool {
-    let Some(answered) = read.reply.arrivals().find(|at| *at <= call.request.sent) else { return false };
-    let starts = evidence.journal.passages().iter().filter(|passage| {
-        &*passage.dest == call.node
-            && passage.arrivals().any(|at| answered < at && at <= call.request.sent)
-            && passage.kind().as_deref() == Some("init")
-    });
-    starts.count() == 0
-}
-
-fn lost_update(call: &Call<'_>, value: &Json, current: &State<'_>, read: &Call<'_>) -> Option<Finding> {
-    if read.value.as_ref() == Some(&current.value) {
-        return None;
+/// What is wrong with a write, if anything is; `read` is the last one of its node.
+fn overwritten(
+    evidence: &Evidence<'_>,
+    (value, call): State<'_>,
+    (old, writer): State<'_>,
+    read: Option<&Call<'_>>,
+    only_adds: bool,
+) -> Option<Finding> {
+    let Call { node, service, key, at_us, request, action, .. } = call;
+    let finding = |kind, why: String, proof: Option<&Passage>| {
+        let [value, old, at, before] = [short(value), short(old), seconds(*at_us), seconds(writer.at_us)];
+        let sentence = format!(
+            "{node} wrote {value} to {key} of {service} at {at} (message {}) over {old}, which {} had written at \
+             {before} (message {}): {why}.",
+            request.id, writer.node, writer.request.id
+        );
+        let messages: Vec<_> = proof.into_iter().chain([writer.request, request]).collect();
+        Some(Finding::new(kind, call, writer, sentence, &messages))
+    };
+    // What clients had asked the node by then, the latest first.
+    let passages = evidence.journal.passages();
+    let before = passages[..passages.partition_point(|passage| passage.id < request.id)].iter().rev();
+    let asked = before.filter(|it| &*it.dest == *node && evidence.is_client(&it.src));
+    let init = || asked.clone().find(|it| it.arrivals().any(|at| at <= request.sent));
+    let is_known = |read: &&Call<'_>| {
+        let mut outages = evidence.faults().outages_of(node, read.at_us, evidence.us(request.sent));
+        read.reply.arrivals().any(|at| at <= request.sent) && outages.all(|outage| outage.stop != Stop::Killed)
+    };
+    match (action, read.filter(is_known)) {
+        (Action::Swap { from, .. }, _) if from != old => {
+            return finding(FindingKind::StaleSwap, format!("its cas from {} succeeded", short(from)), None);
+        }
+        (Action::Write(_), Some(read)) if writer.node != *node && read.value.as_ref() != Some(old) => {
+            let seen = read.value.as_ref().map_or("nothing".to_owned(), short);
+            let why = format!("{node} had read {seen} at {} (message {})", seconds(read.at_us), read.reply.id);
+            return finding(FindingKind::LostUpdate, why, Some(read.reply));
+        }
+        (Action::Write(_), None) if writer.node != *node && old != value => {
+            if let Some(init) = init().filter(|last| last.kind().as_deref() == Some("init")) {
+                let why = format!("{node} had been asked nothing since init (message {})", init.id);
+                return finding(FindingKind::InitRace, why, Some(init));
+            }
+        }
+        _ => {}
     }
-    let seen = read.value.as_ref().map_or("nothing".to_owned(), short);
-    let Call { node, service, key, at_us, request, .. } = call;
-    let sentence = format!(
-        "{node} wrote {} to {key} of {service} at {} (message {}) over {}, which {} had written at {} (message {}): \
-         {node} had read {seen} at {} (message {}).",
-        short(value),
-        seconds(*at_us),
-        request.id,
-        short(&current.value),
-        current.writer.node,
-        seconds(current.writer.at_us),
-        current.writer.request.id,
-        seconds(read.at_us),
-        read.reply.id
-    );
-    let messages = [read.reply.id, current.writer.request.id, request.id];
-    let step = Step::remark(sentence).at(*at_us).on(node).with(messages);
-    Some(Finding::new(FindingKind::LostUpdate, call, current.writer, step))
-}
-
-/// A blind write that a node sent when it had received nothing but `init`, over the value of another node.
-fn init_race(evidence: &Evidence<'_>, call: &Call<'_>, value: &Json, current: &State<'_>) -> Option<Finding> {
-    if current.value == *value {
-        return None;
-    }
-    let Call { node, service, key, at_us, request, .. } = call;
-    let requests = evidence.journal.passages().iter();
-    let requests = requests.filter(|passage| &*passage.dest == *node && evidence.is_client(&passage.src));
-    let latest = requests
-        .filter_map(|passage| Some((passage.arrivals().filter(|at| *at <= request.sent).last()?, passage)))
-        .max_by_key(|(at, passage)| (*at, passage.id));
-    let (_, init) = latest.filter(|(_, passage)| passage.kind().as_deref() == Some("init"))?;
-    let sentence = format!(
-        "{node} sent {service} a write of {} to {key} when it was initialized (messages {} and {}); it took effect at \
-         {}, over {}, which {} had written at {} (message {}).",
-        short(value),
-        init.id,
-        request.id,
-        seconds(*at_us),
-        short(&current.value),
-        current.writer.node,
-        seconds(current.writer.at_us),
-        current.writer.request.id
-    );
-    let step = Step::remark(sentence).at(*at_us).on(node).with([init.id, request.id, current.writer.request.id]);
-    Some(Finding::new(FindingKind::InitRace, call, current.writer, step))
+    let falls = only_adds && value.as_i64()? < old.as_i64()?;
+    falls.then(|| finding(FindingKind::Fall, "the number fell".to_owned(), None))?
 }
 
 /// A hint for each kind of finding.
 pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
-    let of = |kind: FindingKind, what: &str, advice: &str| {
+    let of = |kind: FindingKind, pattern, what: &str, advice: &str| {
         let count = findings.iter().filter(|finding| finding.kind == kind).count();
-        (count > 0).then(|| Hint { pattern: kind.pattern(), sentence: format!("{} {advice}", counted(count, what)) })
+        (count > 0).then(|| Hint { pattern, sentence: format!("{} {advice}", counted(count, what)) })
     };
+    let lost = "overwrote what another node had written in between: use cas, and try again when it fails.";
+    let init = "overwrote another node's value: create the key with a cas from the initial value and \
+                create_if_not_exists, and answer init when that is done.";
+    let stale = "of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with what is \
+                 current after a write that changes something.";
     let hints = [
-        of(
-            FindingKind::LostUpdate,
-            "write",
-            "overwrote what another node had written in between: use cas, and try again when it fails.",
-        ),
-        of(
-            FindingKind::InitRace,
-            "initial write",
-            "overwrote another node's value: create the key with a cas from the initial value and \
-             create_if_not_exists, and answer init when that is done.",
-        ),
-        of(
-            FindingKind::StaleRead,
-            "answer",
-            "of a service came from the past, as seq-kv and lww-kv may answer: write another value first to read what \
-             is current.",
-        ),
+        of(FindingKind::LostUpdate, "read-modify-write race", "write", lost),
+        of(FindingKind::StaleSwap, "cas on an old state", "call", "of cas succeeded from a value that was replaced."),
+        of(FindingKind::InitRace, "init race", "initial write", init),
+        of(FindingKind::Fall, "a register that falls", "write", "made a number smaller, though no add is negative."),
+        of(FindingKind::StaleRead, "stale answer of a service", "answer", stale),
     ];
     hints.into_iter().flatten().collect()
 }

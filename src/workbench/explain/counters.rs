@@ -12,7 +12,6 @@ use crate::explain::evidence::Evidence;
 use crate::explain::words::{counted, list, seconds};
 use crate::explain::{Cases, Explanation, Hint, Step, acknowledged, calls};
 use crate::history::{Op, OpKind};
-use crate::network::Passage;
 
 /// The maximum number of findings about services.
 const MAX_FINDINGS: usize = 3;
@@ -65,14 +64,11 @@ fn explain(evidence: &Evidence<'_>, read: &Op) -> Explanation {
     if unsure > 0 {
         steps.push(Step::remark(format!("{} of unknown outcome may count or not.", counted(unsure, "further add"))));
     }
-    if evidence.server_messages().next().is_none() {
+    if evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty() {
         steps.push(Step::remark("No node sent a message to another node or to a service."));
     }
-    let ignored = Ignored::of(evidence);
-    let is_all = ignored.as_ref().is_some_and(|ignored| ignored.sum == sum - value);
-    let findings = if is_all { Vec::new() } else { findings(evidence, read) };
-    let (ignored, hint) = ignored.map(|ignored| (ignored.step, ignored.hint)).unzip();
-    steps.extend(ignored);
+    let ignored = ignored(evidence, sum - value);
+    let findings = if ignored.is_some() { Vec::new() } else { findings(evidence, read) };
     steps.extend(findings.iter().take(MAX_FINDINGS).map(|finding| finding.step.clone()));
     let finals = evidence.history.ops().iter().filter(|op| op.f == "read" && op.kind == OpKind::Ok && op.is_final());
     for op in finals {
@@ -80,26 +76,28 @@ fn explain(evidence: &Evidence<'_>, read: &Op) -> Explanation {
         let sentence = format!("{node}'s final read at {at} is {} (operation {}).", op.value.to_json(), op.index);
         steps.push(Step::operation(op, node, sentence));
     }
-    let mut hints: Vec<_> = hint.into_iter().chain(calls::hints(&findings)).collect();
-    if let Some(stale) = hints.iter_mut().find(|hint| hint.pattern == FindingKind::StaleRead.pattern())
+    let mut hints: Vec<_> = ignored.into_iter().chain(calls::hints(&findings)).collect();
+    if findings.iter().any(|finding| finding.kind == FindingKind::StaleRead)
         && let Some(idle) = idle_swap(evidence, node, read)
     {
-        *stale = idle;
+        hints.insert(0, idle);
     }
     Explanation { anomaly: "wrong sum", title, key: None, value: None, steps, hints }
 }
 
-/// What services did wrong: lost updates, and the last answer that the node was given before its read, if it was old.
+/// What went wrong with the keys that the node read: with the one that held its sum, if there is one. Of answers from
+/// the past only the last ones count.
 fn findings(evidence: &Evidence<'_>, read: &Op) -> Vec<Finding> {
-    let (node, until) = (evidence.node_of(read), read.time / 1_000);
-    let is_answer = |passage: &&Passage| {
-        let is_known = passage.arrivals().any(|at| evidence.us(at) <= until);
-        is_known && &*passage.dest == node && passage.kind().as_deref() == Some("read_ok")
-    };
-    let last = evidence.server_messages().filter(is_answer).last().map(|answer| answer.id);
+    let mut answers = calls::last_answers(evidence, evidence.node_of(read), read.time / 1_000);
+    let sum = read.value.as_int().map(Json::from);
+    if answers.values().any(|(_, value)| *value == sum) {
+        // A key that is missing, or has fallen to nothing, may be a part of the sum.
+        answers.retain(|_, (_, value)| *value == sum || value.as_ref().is_none_or(|value| value == 0));
+    }
     let mut findings = calls::findings(evidence);
-    findings.retain(|finding| {
-        finding.kind != FindingKind::StaleRead || last.is_some_and(|last| finding.step.messages.contains(&last))
+    findings.retain(|Finding { kind, key, step, .. }| {
+        let is_last = |id| step.messages.contains(id) && evidence.kept_until().is_none();
+        answers.get(key).is_some_and(|(id, _)| *kind != FindingKind::StaleRead || is_last(id))
     });
     findings
 }
@@ -122,30 +120,17 @@ fn idle_swap(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
     (kind? == "cas" && from == to).then_some(Hint { pattern: "cas to the same value", sentence })
 }
 
-/// Adds that were acknowledged although the compare-and-set for them had failed.
-struct Ignored {
-    sum: i64,
-    step: Step,
-    hint: Hint,
-}
-
-impl Ignored {
-    fn of(evidence: &Evidence<'_>) -> Option<Self> {
-        let adds = evidence.history.pairs().filter_map(|(begin, end)| Some((begin, end?)));
-        let adds = adds.filter(|(begin, end)| begin.f == "add" && end.kind == OpKind::Ok);
-        let ignored = calls::unchanged(evidence, adds);
-        let (add, answer) = ignored.first()?;
-        let sum: i64 = ignored.iter().filter_map(|(add, _)| add.value.as_int()).sum();
-        let (node, count) = (evidence.node_of(add), counted(ignored.len(), "acknowledged add"));
-        let sentence = format!(
-            "The last compare-and-set of {count} had failed, so that {sum} in all was never added; the first was \
-             acknowledged by {node} at {} (operation {}, message {}).",
-            seconds(add.time / 1_000),
-            add.index,
-            answer.id
-        );
-        let advice = format!("{count} changed nothing: when a cas fails, read again and try again before the reply.");
-        let step = Step::remark(sentence).at(add.time / 1_000).on(node).by(add).with([answer.id]);
-        Some(Self { sum, step, hint: Hint { pattern: "failed cas ignored", sentence: advice } })
-    }
+/// Adds that were acknowledged after a compare-and-set had failed, if they are just what is missing: a node may also
+/// keep them for later.
+fn ignored(evidence: &Evidence<'_>, missing: i64) -> Option<Hint> {
+    let adds = evidence.history.pairs().filter_map(|(begin, end)| Some((begin, end?)));
+    let ignored = calls::unchanged(evidence, adds.filter(|(begin, end)| begin.f == "add" && end.kind == OpKind::Ok));
+    let ((add, answer), count) = (ignored.first()?, counted(ignored.len(), "add"));
+    let sum: i64 = ignored.iter().filter_map(|(add, _)| add.value.as_int()).sum();
+    let sentence = format!(
+        "the read lacks {sum}, the sum of {count} acknowledged right after a cas had failed; the first is operation {} \
+         (message {}).",
+        add.index, answer.id
+    );
+    (sum == missing).then_some(Hint { pattern: "failed cas ignored", sentence })
 }

@@ -1,24 +1,27 @@
 //! What explanations are made of, and how its parts belong together: which messages an operation sent, and to whom.
 
+use std::borrow::Borrow;
 use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::check::sent_values;
 use crate::edn::Value;
 use crate::explain::bodies::{Given, Item, ValuePaths};
 use crate::explain::faults::Faults;
 use crate::history::{History, Op, Process};
+use crate::json;
 use crate::network::{Journal, Passage, client_number};
 use crate::workload::WorkloadKind;
-use crate::workload::roles::Roles;
+use crate::workload::roles::{ENVELOPE, Roles};
 use gossip_gloomers_runtime::time::Time;
 
 /// What explanations need to know of the configuration.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setting {
     /// The workload.
+    #[serde(serialize_with = "name", deserialize_with = "named")]
     pub workload: WorkloadKind,
     /// The names of the nodes.
     pub nodes: Vec<String>,
@@ -27,22 +30,19 @@ pub struct Setting {
     /// The consistency models that transactions must satisfy.
     pub models: Vec<String>,
     /// Whether every operation must succeed.
+    #[serde(default)]
     pub is_total: bool,
     /// Whose nodes were tested, in words; empty if that is not known.
+    #[serde(default)]
     pub tested: String,
 }
 
-/// [`Setting`] in a file.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct StoredSetting {
-    pub(super) workload: String,
-    pub(super) nodes: Vec<String>,
-    pub(super) concurrency: usize,
-    pub(super) models: Vec<String>,
-    #[serde(default)]
-    pub(super) is_total: bool,
-    #[serde(default)]
-    pub(super) tested: String,
+fn name<S: Serializer>(workload: impl Borrow<WorkloadKind>, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(workload.borrow().name())
+}
+
+fn named<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadKind, D::Error> {
+    WorkloadKind::named(&String::deserialize(from)?).map_err(serde::de::Error::custom)
 }
 
 /// The evidence of one run.
@@ -58,6 +58,8 @@ pub struct Evidence<'a> {
     faults: OnceCell<Faults>,
     by_thread: OnceCell<Vec<Vec<usize>>>,
     paths: OnceCell<ValuePaths>,
+    /// By receiver and type, when servers last sent a message with more than its type and numbers.
+    latest: OnceCell<HashMap<(String, Option<String>), Time>>,
 }
 
 /// The messages of an operation.
@@ -72,7 +74,7 @@ impl<'a> Evidence<'a> {
     #[must_use]
     pub fn new(setting: &'a Setting, history: &'a History, journal: &'a Journal) -> Self {
         let (faults, by_thread) = (OnceCell::new(), OnceCell::new());
-        Self { setting, history, journal, faults, by_thread, paths: OnceCell::new() }
+        Self { setting, history, journal, faults, by_thread, paths: OnceCell::new(), latest: OnceCell::new() }
     }
 
     /// The faults.
@@ -118,6 +120,28 @@ impl<'a> Evidence<'a> {
         node.map_or("?", String::as_str)
     }
 
+    /// From when on the journal of a long run lacks messages. What was not sent after that, nobody knows.
+    pub(super) fn kept_until(&self) -> Option<i64> {
+        self.journal.ends().into_iter().flatten().min().map(|end| self.us(end))
+    }
+
+    /// Whether a node was sent messages of other types than these from some time on. They may hold a value in a form
+    /// that nobody else can read: as a range, as a difference, packed.
+    pub(super) fn has_other_mail(&self, node: &str, since: i64, known: &[Option<String>]) -> bool {
+        let latest = self.latest.get_or_init(|| {
+            let has_content = |passage: &&Passage| {
+                json::members(&passage.body).is_ok_and(|all| all.iter().any(|(name, _)| !ENVELOPE.contains(&&**name)))
+            };
+            self.server_messages().filter(has_content).map(|it| ((it.dest.to_string(), it.kind()), it.sent)).collect()
+        });
+        latest.iter().any(|((dest, kind), at)| dest == node && self.us(*at) >= since && !known.contains(kind))
+    }
+
+    /// Whether a name is that of a node.
+    pub(super) fn is_node(&self, name: &str) -> bool {
+        self.setting.nodes.iter().any(|node| node == name)
+    }
+
     /// Whether a node has ended by itself, or was muted.
     pub(super) fn is_gone(&self, node: &str) -> bool {
         let Self { journal, .. } = self;
@@ -159,7 +183,7 @@ impl<'a> Evidence<'a> {
 
     /// Whether a name is that of a client.
     pub(super) fn is_client(&self, name: &str) -> bool {
-        client_number(name).is_some() && !self.setting.nodes.iter().any(|node| node == name)
+        client_number(name).is_some() && !self.is_node(name)
     }
 
     /// Whether a message is from a node or a service to another.
@@ -219,15 +243,8 @@ impl<'a> Evidence<'a> {
 
     /// For each node that answered a read, the last one.
     pub(super) fn last_reads(&self) -> Vec<(&'a str, &'a Op)> {
-        let mut last: Vec<(&str, &Op)> = Vec::new();
-        for op in self.history.ops().iter().filter(|op| op.is_client() && op.f == "read" && op.kind.name() == "ok") {
-            let node = self.node_of(op);
-            match last.iter_mut().find(|(known, _)| *known == node) {
-                Some((_, latest)) => *latest = op,
-                None => last.push((node, op)),
-            }
-        }
-        last.sort_by_key(|(node, _)| self.setting.nodes.iter().position(|known| known == node));
-        last
+        let reads = self.history.ops().iter().filter(|op| op.is_client() && op.f == "read" && op.kind.name() == "ok");
+        let last: HashMap<_, _> = reads.map(|op| (self.node_of(op), op)).collect();
+        self.setting.nodes.iter().filter_map(|node| Some((&**node, *last.get(&**node)?))).collect()
     }
 }

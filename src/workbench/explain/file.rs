@@ -16,10 +16,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::edn::Ints;
-use crate::explain::evidence::{Setting, StoredSetting};
+use crate::explain::evidence::Setting;
 use crate::format::{self, Version};
 use crate::network::{Array, Death, Fate, Journal, Mute, Passage, Stderr};
-use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Time;
 
 /// The name of the file in the folder of a run.
@@ -33,7 +32,7 @@ struct Head {
     #[serde(default)]
     version: Version<1>,
     #[serde(flatten)]
-    setting: StoredSetting,
+    setting: Setting,
     zero_ns: u64,
     /// The clients that perform operations, each with its thread.
     threads: Vec<(usize, usize)>,
@@ -108,20 +107,15 @@ struct StoredMessage<'a> {
     sent: u64,
     #[serde(borrow)]
     fates: Vec<(u64, Cow<'a, str>)>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     twice: bool,
     /// Whether this is data that a node sent over a socket of its own, of which only the amount is known.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_transfer: bool,
     #[serde(borrow)]
     body: &'a RawValue,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     list: Option<StoredList>,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
-const fn is_false(flag: &bool) -> bool {
-    !*flag
 }
 
 /// Long lists as what each adds to the last one of its sender: lists of one sender often grow.
@@ -174,10 +168,9 @@ pub fn write(setting: &Setting, journal: &Journal, mut to: impl Write) -> io::Re
         status: status.clone(),
         wrote: wrote.clone(),
     });
-    let Setting { workload, nodes, concurrency, models, is_total, tested } = setting.clone();
     let head = Head {
         version: Version,
-        setting: StoredSetting { workload: workload.name().to_owned(), nodes, concurrency, models, is_total, tested },
+        setting: setting.clone(),
         zero_ns: journal.zero_ns(),
         threads: journal.threads().to_vec(),
         missing_from_ns: journal.ends().map(|end| end.map(Time::as_nanos)),
@@ -260,8 +253,6 @@ pub fn read(from: impl Read) -> io::Result<Stored> {
     lines.read_line(&mut line)?;
     let head: Head = serde_json::from_str(&line)?;
     let ignored_keys = format::ignored(&serde_json::from_str(&line)?, &head);
-    let StoredSetting { workload, nodes, concurrency, models, is_total, tested } = head.setting;
-    let workload = WorkloadKind::named(&workload).map_err(io::Error::other)?;
     let (mut passages, mut ignored, mut transfers) = (Vec::new(), Vec::new(), Vec::new());
     let mut lists: HashMap<Rc<str>, Ints> = HashMap::new();
     let mut names: HashMap<String, Rc<str>> = HashMap::new();
@@ -305,7 +296,7 @@ pub fn read(from: impl Read) -> io::Result<Stored> {
     let ends = head.missing_from_ns.map(|end| end.map(Time::from_nanos));
     let journal = Journal::stored(Time::from_nanos(head.zero_ns), passages, ignored, mutes, head.threads, ends);
     let journal = journal.with_stored_transfers(transfers);
-    let setting = Setting { workload, nodes, concurrency, models, is_total, tested };
+    let setting = head.setting;
     let stderr = head.stderr.into_iter().map(StoredStderr::restored).collect();
     Ok(Stored { setting, journal: journal.with_deaths(deaths).with_stderr(stderr), ignored: ignored_keys })
 }
@@ -344,7 +335,7 @@ mod tests {
         let traces = vec![(times[1], vec!["  File \"n.py\", line 4".into(), "KeyError: 4".into()])];
         let stderr = Stderr { text: "<a>\n\nKeyError: 4\n".into(), times, left: 1, traces };
         let journal = journal.with_deaths(vec![death]).with_stderr(vec![("n1".into(), stderr)]);
-        let workload = WorkloadKind::Broadcast;
+        let workload = crate::workload::WorkloadKind::Broadcast;
         let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);
         let setting = Setting { workload, nodes, concurrency: 4, models, is_total: true, tested: "./node".into() };
         let mut file = Vec::new();

@@ -4,7 +4,7 @@ use crate::check::unique_ids::UniqueIdsReport;
 use crate::edn::Value;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Stop;
-use crate::explain::words::{counted, duration, list, seconds, times};
+use crate::explain::words::{counted, list, seconds, times};
 use crate::explain::{Cases, Explanation, Hint, Step};
 use crate::history::{Op, OpKind};
 
@@ -13,7 +13,7 @@ const MAX_REQUESTS: usize = 4;
 
 /// The greatest number up to which a float holds every integer, 2^53.
 const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
-/// How many ids above that must be as a float holds them to be sure that they were floats.
+/// How many ids above that must be as a float holds them to rule out chance.
 const MIN_LARGE: usize = 20;
 
 /// The duplicated ids.
@@ -47,44 +47,30 @@ fn explain(evidence: &Evidence<'_>, id: &Value) -> Explanation {
             format!("{node} gave {name} at {ended} to a request of {began} (operation {}{message}).", end.index);
         steps.push(Step::operation(end, node, sentence).with(reply));
     }
-    let mut hints: Vec<Hint> = rounded(evidence).into_iter().collect();
-    let (first, last) = (given.first().map_or(0, |(_, end)| end.time), given.last().map_or(0, |(_, end)| end.time));
-    if !hints.is_empty() {
-        // Whatever the nodes made, this is not it.
-    } else if let [node] = nodes[..] {
-        let deaths = evidence.faults().outages_of(node, first / 1_000, last / 1_000);
-        if let Some(death) = deaths.into_iter().find(|outage| outage.stop == Stop::Killed) {
-            let words = death.in_words();
-            steps.insert(1, Step::outage(death));
-            let sentence = format!("{words}, and began its ids anew: put something into them that no restart repeats.");
-            hints.push(Hint { pattern: "ids repeat after a restart", sentence });
-        } else if given.len() > 1 {
-            let apart = duration((last - first) / 1_000);
-            let sentence = format!(
-                "{node} gave the same id again within {apart}, and was not started in between: a time or a random \
-                 number alone can repeat, a count of its own cannot."
-            );
-            hints.push(Hint { pattern: "ids without a count", sentence });
-        }
-    } else {
-        let sentence = format!("{} made the same id: put the name of the node into it.", list(&nodes));
-        hints.push(Hint { pattern: "ids without a node", sentence });
+    let mut hints: Vec<Hint> = Vec::new();
+    if let ([node], [(_, first), (_, second), ..]) = (&nodes[..], &given[..])
+        && let mut outages = evidence.faults().outages_of(node, first.time / 1_000, second.time / 1_000)
+        && let Some(death) = outages.find(|outage| outage.stop == Stop::Killed && outage.from_us >= first.time / 1_000)
+    {
+        steps.insert(1, Step::outage(death));
+        let sentence = format!("{}, between the two.", death.in_words());
+        hints.push(Hint { pattern: "ids repeat after a restart", sentence });
     }
+    hints.extend(rounded(evidence));
     Explanation { anomaly: "duplicate id", title, key: None, value: Some(name), steps, hints }
 }
 
-/// That ids lost their last digits, if all that are too large for a float are numbers that a float can hold. Of exact
-/// ones, half would not be.
+/// That all ids that are too large for a float are as a float is printed. A coarse clock makes such ids, too.
 fn rounded(evidence: &Evidence<'_>) -> Option<Hint> {
     let given = evidence.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).map(|(_, op)| op.value.to_json());
     let large: Vec<_> = given.filter(|id| id.parse().is_ok_and(|id: f64| id.abs() > MAX_EXACT)).collect();
     let is_rounded =
         |id: &String| id.parse().is_ok_and(|float: f64| float.to_string() == *id || id.contains(['.', 'e']));
     let sentence = format!(
-        "{} above 2^53 lost the last digits, as numbers do that are kept as floats (in JavaScript, or in Go without a \
-         type): send such ids as strings.",
+        "all {} above 2^53 have no more digits than a float keeps. If they were made with more, they lost them as \
+         floats (in JavaScript, or in Go without a type): send such ids as strings.",
         counted(large.len(), "id")
     );
-    let is_certain = large.len() >= MIN_LARGE && large.iter().all(is_rounded);
-    is_certain.then_some(Hint { pattern: "ids rounded to floats", sentence })
+    let is_so = large.len() >= MIN_LARGE && large.iter().all(is_rounded);
+    is_so.then_some(Hint { pattern: "ids that look rounded to floats", sentence })
 }

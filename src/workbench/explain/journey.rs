@@ -7,7 +7,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::faults::{Cut, Stop};
 use crate::explain::requests::end_of;
 use crate::explain::words::{counted, duration, list, of_all, seconds, times};
-use crate::explain::{Claim, Explanation, Step, acknowledged};
+use crate::explain::{Claim, Explanation, NOT_KEPT, Step, acknowledged};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, Passage};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -17,7 +17,7 @@ const SILENCE: Duration = Duration::from_secs(1);
 
 /// The maximum number of steps about nodes that had the value, and about messages that carried it.
 const MAX_HOLDERS: usize = 4;
-pub(super) const MAX_GROUPS: usize = 4;
+const MAX_GROUPS: usize = 4;
 
 /// The journey of a value.
 #[derive(Debug)]
@@ -179,21 +179,38 @@ impl<'a> Journey<'a> {
             .filter_map(|group| group.passages.last())
             .max_by_key(|passage| (passage.sent, passage.id));
         let is_later = |passage: &&&Passage| last.is_none_or(|last| (passage.sent, passage.id) > (last.sent, last.id));
-        let later = self.carriers.iter().filter(|passage| &*passage.dest == node).find(is_later);
+        let later = self
+            .carriers
+            .iter()
+            .filter(|passage| &*passage.dest == node)
+            .find(|it| is_later(it) || it.arrivals().next().is_some());
         steps.push(if let Some(later) = later {
             too_late(evidence, later)
         } else if let Some(last) = last {
-            not_sent_again(evidence, node, last, &failures)
+            let group = failures.iter().rfind(|group| group.passages.iter().any(|passage| passage.id == last.id));
+            let (sent, healed) = (evidence.us(last.sent), group.and_then(|group| group.cut?.to_us));
+            let sentence = format!("Nobody sent it to {node} again{}.", healed.map_or("", |_| " after the heal"));
+            self.not_sent(evidence, node, sent, sentence).at(healed.unwrap_or(sent))
         } else {
             self.silence(evidence, node).unwrap_or_else(|| {
-                let is_node = |name: &&&str| evidence.setting.nodes.iter().any(|node| node == **name);
-                let holders: Vec<_> = self.holders.keys().filter(is_node).collect();
-                let verb = if holders.len() == 1 { "alone had it" } else { "had it" };
-                let sentence = format!("Nobody ever sent it to {node}; {} {verb}.", list(holders));
-                Step::of(Claim::NotSent, sentence).on(node).at(0)
+                let since = self.holders.values().map(|(at, _)| evidence.us(*at)).min().unwrap_or_default();
+                let holders = list(self.holders.keys().filter(|name| evidence.is_node(name)));
+                self.not_sent(evidence, node, since, format!("Nobody ever sent it to {node}; {holders} had it.")).at(0)
             })
         });
         steps
+    }
+
+    /// That nobody sent it to a node from some time on, or as much of that as the journal proves.
+    fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since: i64, sentence: String) -> Step {
+        let kinds: Vec<_> = self.carriers.iter().filter(|it| &*it.dest == node).map(|it| it.kind()).collect();
+        if evidence.kept_until().is_some() {
+            Step::remark(NOT_KEPT)
+        } else if evidence.has_other_mail(node, since, &kinds) {
+            Step::remark(format!("{node} was sent other messages after that; none that arrived shows the value."))
+        } else {
+            Step::of(Claim::NotSent, sentence).on(node)
+        }
     }
 
     /// What is known where nodes talk over sockets of their own: when something next got to a node from the only one
@@ -305,7 +322,9 @@ impl<'a> Journey<'a> {
         });
         match (revived, again) {
             (None, _) => {
-                steps.push(Step::remark(format!("{node} was not killed after that: it had the value and lost it.")));
+                steps.push(Step::remark(format!(
+                    "{node} was not killed after that: it did not keep the value, or does not return it."
+                )));
             }
             (Some(revived), None) => {
                 let later = self.carriers.iter().filter(|passage| &*passage.dest == node);
@@ -313,7 +332,7 @@ impl<'a> Journey<'a> {
                     0 => format!("After that nobody sent it to {node} again."),
                     count => format!("After that it was in {} to {node}, but none arrived.", counted(count, "message")),
                 };
-                steps.push(Step::of(Claim::NotSent, sentence).at(revived).on(node));
+                steps.push(self.not_sent(evidence, node, revived, sentence).at(revived));
                 steps.extend(self.others(evidence, node, until));
             }
             (Some(_), Some(passage)) => {
@@ -327,7 +346,7 @@ impl<'a> Journey<'a> {
 
     /// Which other nodes had the value, and what became of them.
     fn others(&self, evidence: &Evidence<'_>, node: &str, until: i64) -> Option<Step> {
-        let is_node = |name: &str| name != node && evidence.setting.nodes.iter().any(|node| node == name);
+        let is_node = |name: &str| name != node && evidence.is_node(name);
         let holders = self.holders.iter().filter(|(name, (at, _))| is_node(name) && evidence.us(*at) <= until);
         let was_killed = |name: &str, at: Time| {
             let mut outages = evidence.faults().outages_of(name, evidence.us(at), until);
@@ -338,7 +357,7 @@ impl<'a> Journey<'a> {
         let sentence = match (killed.is_empty(), alive.is_empty()) {
             (true, true) => return None,
             (false, true) => format!("The same happened to {}, which had it, too.", names(killed)),
-            (_, false) => format!("{} had it all the time.", names(alive)),
+            (_, false) => format!("It had also reached {}, where no kill followed.", names(alive)),
         };
         Some(Step::remark(sentence))
     }
@@ -352,17 +371,6 @@ fn too_late(evidence: &Evidence<'_>, passage: &Passage) -> Step {
     let end = arrival.unwrap_or_else(|| "too late for this".to_owned());
     let sentence = format!("{src} sent it to {dest} at {} (message {id}), {end}.", seconds(sent));
     Step::sent(evidence, passage, sentence).on(src)
-}
-
-fn not_sent_again(evidence: &Evidence<'_>, node: &str, last: &Passage, failures: &[Group<'_>]) -> Step {
-    let sent = evidence.us(last.sent);
-    let cut = failures.iter().rfind(|group| group.passages.iter().any(|passage| passage.id == last.id));
-    let healed = cut.and_then(|group| group.cut).and_then(|cut| cut.to_us);
-    let sentence = match healed {
-        Some(_) => format!("Nobody sent it to {node} again after the heal."),
-        None => format!("Nobody sent it to {node} again."),
-    };
-    Step::of(Claim::NotSent, sentence).at(healed.unwrap_or(sent)).on(node)
 }
 
 impl Group<'_> {

@@ -142,7 +142,7 @@ fn told_sends(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Vec<Step
             }
             (OpKind::Ok, None) => format!("{node} acknowledged {name} for log {log} at {at} (operation {}).", op.index),
             (kind, _) => {
-                let kind = if kind == OpKind::Fail { "refused" } else { "did not answer for" };
+                let kind = if kind == OpKind::Fail { "refused" } else { "gave no clear answer to" };
                 format!("{node} {kind} {name} for log {log} at {at} (operation {}).", op.index)
             }
         };
@@ -170,7 +170,8 @@ fn told_polls(evidence: &Evidence<'_>, key: &Value, message: &Value, offset: Opt
         steps.push(Step::operation(op, node, sentence));
     }
     if steps.is_empty() {
-        steps.push(Step::remark(format!("No poll brought {}.", text(message))));
+        let place = offset.map_or_else(String::new, |offset| format!(" at offset {offset}"));
+        steps.push(Step::remark(format!("No poll brought {}{place}.", text(message))));
     }
     steps
 }

@@ -116,7 +116,7 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
     pairs.extend(denied);
     pairs.sort_by_key(|(begin, end)| (is(*end, culprit), begin.index));
     let mut what = String::new();
-    let (mut stale, mut early) = (None, None);
+    let (mut stale, mut early, mut is_elsewhere) = (None, None, false);
     for (begin, end) in pairs {
         let is_culprit = is(end, culprit);
         let suffix = match denied {
@@ -133,9 +133,14 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
         // The operation that no order explains is the last; what it contradicts is before it.
         let alone = || alone(evidence, (begin, end)).filter(|_| end.is_some_and(|end| end.kind == OpKind::Ok));
         if begin.f == "read" {
-            stale = alone().or(stale);
-        } else if evidence.node_of(begin) != node {
-            early = alone().or(early);
+            stale = alone().filter(|_| is_elsewhere).or(stale);
+        } else {
+            // A node that took a write, or had a say in it, is no replica that lags behind.
+            let (writer, during) = (evidence.node_of(begin), begin.time / 1_000..=end.unwrap_or(begin).time / 1_000);
+            let is_say =
+                |it: &Passage| (&*it.src, &*it.dest) == (node, writer) && during.contains(&evidence.us(it.sent));
+            is_elsewhere |= writer != node && !evidence.server_messages().any(is_say);
+            early = alone().filter(|_| writer != node).or(early);
         }
     }
     let begun = shown.iter().map(|index| ops[*index].time / 1_000).min().unwrap_or_default();
@@ -174,9 +179,10 @@ fn alone(evidence: &Evidence<'_>, (begin, end): Pair<'_>) -> Option<String> {
     let is_during = |passage: &Passage| {
         passage.dest == *node && passage.sent >= from && passage.arrivals().any(|arrived| arrived <= to)
     };
-    let was_told = evidence.server_messages().any(is_during);
+    let was_told = evidence.server_messages().chain(evidence.journal.transfers()).any(is_during);
+    let is_kept = evidence.kept_until().is_none_or(|end| evidence.us(to) < end);
     let took = duration(evidence.us(to) - evidence.us(from));
-    (!was_told && evidence.setting.nodes.len() > 1).then(|| {
+    (is_kept && !was_told && evidence.setting.nodes.len() > 1).then(|| {
         format!(
             "{node} answered {took} after the request came (messages {} and {}), before anyone could tell it anything",
             request.id, reply.id

@@ -9,8 +9,9 @@ use crate::check::stats;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Outage;
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Claim, Explanation, MAX_EXPLAINED, Step, deaths};
+use crate::explain::{Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, deaths};
 use crate::history::{Op, OpKind};
+use crate::json;
 use crate::network::{Fate, Passage};
 use crate::quote::cut;
 
@@ -67,7 +68,8 @@ fn is_ordinary(error: &str) -> bool {
 
 /// A member of a body.
 pub(super) fn member(passage: &Passage, name: &str) -> Option<Json> {
-    serde_json::from_str::<Json>(&passage.body).ok()?.get(name).cloned()
+    let members = json::members(&passage.body).ok()?;
+    serde_json::from_str(members.iter().rfind(|(key, _)| key == name)?.1.get()).ok()
 }
 
 /// What became of an operation; `None` if no client performed it. `index` is that of its invocation or its completion.
@@ -82,7 +84,9 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     let what = if begin.value.is_nil() { begin.f.to_string() } else { format!("{} {what}", begin.f) };
     let sentence = format!("A client began {what} at {} on {node} (operation {}).", seconds(from), begin.index);
     let mut steps = vec![Step::operation(begin, node, sentence)];
-    for request in &exchange.requests {
+    let is_kept = evidence.kept_until().is_none_or(|end| until < end);
+    steps.extend((!is_kept).then(|| Step::remark(NOT_KEPT)));
+    for request in exchange.requests.iter().filter(|_| is_kept) {
         let kind = request.kind().unwrap_or_else(|| "request".to_owned());
         let Some(at) = request.arrivals().next() else {
             steps.push(unreached(evidence, request, node, &kind, until));
@@ -148,7 +152,7 @@ fn meanwhile(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Ste
     for passage in sent.iter().take(MAX_LISTED) {
         let Some(reply) = reply_to(evidence, &passages[first..], passage) else {
             let came = passage.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
-            let is_ignored = came && member(passage, "msg_id").is_some();
+            let is_ignored = came && evidence.kept_until().is_none() && member(passage, "msg_id").is_some();
             steps.push(sending(evidence, passage, if is_ignored { " and was never answered" } else { "" }));
             continue;
         };
@@ -235,6 +239,7 @@ fn unanswered(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, u
                 format!("{node} answered only at {}, too late for its client (message {}).", seconds(sent), answer.id);
             vec![Step::sent(evidence, answer, sentence).on(node)]
         }
+        _ if evidence.journal.ends()[0].is_some() => vec![Step::remark(NOT_KEPT)],
         _ => vec![
             misdirected(evidence, request, node, at, until)
                 .unwrap_or_else(|| Step::remark(format!("{node} never answered it."))),
@@ -299,6 +304,7 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
             counted(all, &format!("{kind} message"))
         )));
     }
+    steps.extend(evidence.kept_until().map(|_| Step::remark(NOT_KEPT)));
     let ends = evidence.history.pairs().filter(|(begin, _)| evidence.node_of(begin) == node.as_str());
     let mut outcomes: std::collections::BTreeMap<String, usize> = std::collections::BTreeMap::new();
     for (begin, end) in ends {

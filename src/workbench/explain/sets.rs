@@ -1,18 +1,25 @@
 //! Explains what is wrong with a growing set: broadcast and g-set.
 
+use std::collections::HashMap;
+use std::rc::Rc;
+
 use crate::check::set_full::{self, SetAnomaly, SetCase, SetReport};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Stop;
-use crate::explain::journey::{MAX_GROUPS, Subject};
+use crate::explain::journey::Subject;
 use crate::explain::words::{counted, duration, list, seconds, times};
-use crate::explain::{Cases, Claim, Explanation, Hint, MAX_EXPLAINED, Step, acknowledged};
+use crate::explain::{Cases, Claim, Explanation, Hint, MAX_EXPLAINED, NOT_KEPT, Step, acknowledged, stuck};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, Passage};
+use gossip_gloomers_runtime::time::Time;
 
 /// The maximum number of messages that are named where only their number matters.
 const MAX_FAILED: usize = 5;
+
+/// A sender that is silent for less than so many times its longest pause may only be backing off.
+const BACKOFF: i64 = 4;
 
 /// What is wrong with a value that is not lost.
 type Extended<'r> = Option<(SetAnomaly, &'r SetCase)>;
@@ -138,7 +145,7 @@ impl Element<'_, '_> {
             steps.extend(self.unseen(node, until));
         } else {
             let why = self.subject.journey.why_without(evidence, node, "it", until);
-            hints.extend(in_vain(evidence, node, &why));
+            hints.extend(in_vain(evidence, node, &self.subject.journey.carriers, &why));
             steps.extend(why);
             steps.extend(self.subject.journey.hidden_ways(evidence));
         }
@@ -157,6 +164,9 @@ impl Element<'_, '_> {
     /// What can be said of messages that do not show values.
     fn unseen(&self, node: &str, until: i64) -> Vec<Step> {
         let evidence = self.evidence;
+        if evidence.kept_until().is_some() {
+            return vec![Step::remark(NOT_KEPT)];
+        }
         let from = self.subject.acknowledgement().map_or(0, |end| end.time / 1_000);
         let mut steps = vec![Step::remark(
             "No message between nodes shows the values in its body (the program may send differences, or encode its \
@@ -193,11 +203,12 @@ impl Element<'_, '_> {
         let is_out = |passage: &&Passage| {
             &*passage.src == node && passage.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us)
         };
-        if self.subject.journey.carriers.iter().any(is_out) || !self.subject.is_shown {
+        if self.subject.journey.carriers.iter().any(is_out) || !self.subject.is_shown || evidence.kept_until().is_some()
+        {
             return None;
         }
         let sentence = format!(
-            "{node} replied at {}, before anyone else had the value, and was killed at {}.",
+            "{node} replied at {}, before any message with the value had reached another node, and was killed at {}.",
             seconds(at),
             seconds(death.from_us)
         );
@@ -265,24 +276,28 @@ impl Element<'_, '_> {
     }
 }
 
-/// What was tried in vain to bring the value to a node, by the steps that say so.
-fn in_vain(evidence: &Evidence<'_>, node: &str, steps: &[Step]) -> Option<Hint> {
-    // Of more groups of messages, some are left out.
-    let groups = steps.iter().filter(|step| matches!(step.claim, Claim::Sent { .. })).count();
-    let none_followed = steps.iter().find(|step| step.claim == Claim::NotSent).filter(|_| groups < MAX_GROUPS)?;
-    let failed = steps.iter().filter(
-        |step| matches!(&step.claim, Claim::Sent { to, fate: Some(fate) } if to == node && *fate != Fate::Delivered),
-    );
-    let ids: Vec<u64> = failed.flat_map(|step| step.messages.iter().copied()).collect();
-    if let [_] = ids[..] {
-        let sentence = format!("the one message that carried it to {node} did not arrive, and no other followed.");
-        return Some(Hint { pattern: "no retry after a drop", sentence });
+/// What was tried in vain to bring the value to a node, if the steps say that nothing followed, and the senders could
+/// have tried again.
+fn in_vain(evidence: &Evidence<'_>, node: &str, carriers: &[&Passage], steps: &[Step]) -> Option<Hint> {
+    let none_followed = steps.iter().find(|step| step.claim == Claim::NotSent)?;
+    let failed: Vec<_> = carriers.iter().filter(|passage| &*passage.dest == node).collect();
+    let (count, last) = (failed.len(), evidence.us(failed.last()?.sent));
+    let mut senders = HashMap::new();
+    let pause = |it: &&&Passage| Some(evidence.us(it.sent) - evidence.us(senders.insert(it.src.clone(), it.sent)?));
+    let longest = failed.iter().filter_map(pause).max();
+    let could = |(src, at): (&Rc<str>, &Time)| evidence.is_node(src) && stuck::is_well(evidence, src, *at);
+    if failed.iter().any(|passage| passage.fates.is_empty()) || !senders.iter().all(could) {
+        return None;
     }
-    let messages = evidence.journal.passages().iter().filter(|passage| ids.contains(&passage.id));
-    let last = messages.map(|passage| evidence.us(passage.sent)).max()?;
+    let Some(longest) = longest else {
+        let sentence = match count {
+            1 => format!("the one message that carried it to {node} did not arrive, and no other followed."),
+            _ => format!("{count} nodes sent it to {node} once each, in vain, and no other message followed."),
+        };
+        return Some(Hint { pattern: "no retry after a drop", sentence });
+    };
     let before = none_followed.time_us.filter(|healed| *healed > last);
     let before = before.map_or_else(String::new, |healed| format!(", {} before the heal", duration(healed - last)));
-    let sentence =
-        format!("{} messages to {node} failed, the last at {}{before}; none followed.", ids.len(), seconds(last));
-    Some(Hint { pattern: "gave up", sentence })
+    let sentence = format!("{count} messages to {node} failed, the last at {}{before}; none followed.", seconds(last));
+    (last + BACKOFF * longest < evidence.end_us()).then_some(Hint { pattern: "gave up", sentence })
 }

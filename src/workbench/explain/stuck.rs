@@ -1,24 +1,22 @@
-//! Nodes that live on and no longer do their part: an exception left requests without an answer, each waits for
+//! Nodes that live on and no longer do their part: a thread met an exception, each waits for
 //! another, or the others are told nothing any more. Data races are reported here, too.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-use crate::cluster::last_words::{DataRace, cause, data_races, kind_of_cause};
+use crate::cluster::last_words::{DataRace, cause, data_races, kind_of_cause, race};
 use crate::explain::deaths::wrote;
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::{member, sending};
-use crate::explain::words::{of_nodes, seconds};
-use crate::explain::{Explanation, Step};
-use crate::history::OpKind;
+use crate::explain::words::{counted, of_nodes, seconds};
+use crate::explain::{Explanation, Step, Stop};
+use crate::history::{Op, OpKind};
 use crate::network::Passage;
+use crate::workload::Data;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// How long after a request came the exception that it caused may be read, in real time.
 const REACTION: Duration = Duration::from_millis(100);
-
-/// How many requests must have come to a node after the last that it sent; fewer may be on their way.
-const LEFT: usize = 3;
 
 /// How many operations a node must have acknowledged without a word to the others, and how long before the end: a node
 /// may gather what it has to say.
@@ -30,15 +28,12 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Vec<Explanation> {
     let races = data_races(evidence.journal.stderr());
     let races = races.iter().map(|race| of_race(evidence, race));
     let mut all: Vec<_> = races.chain(Failure::all(evidence).iter().map(|all| all.explain(evidence))).collect();
-    let [_, missing_from] = evidence.journal.ends();
-    if missing_from.is_none() {
-        all.extend(waiting(evidence).into_iter().chain(silent(evidence)));
+    if evidence.kept_until().is_none() {
+        // Who waits has stopped, too.
+        let stopped = || evidence.setting.nodes.iter().filter_map(|node| stopped(evidence, node)).collect();
+        all.extend(waiting(evidence).map_or_else(stopped, |waiting| vec![waiting]));
     }
     all
-}
-
-fn of(anomaly: &'static str, title: String, steps: Vec<Step>) -> Explanation {
-    Explanation::new(anomaly, title, steps)
 }
 
 fn of_race(evidence: &Evidence<'_>, DataRace { race, nodes, at }: &DataRace) -> Explanation {
@@ -47,41 +42,54 @@ fn of_race(evidence: &Evidence<'_>, DataRace { race, nodes, at }: &DataRace) -> 
     let (at, first) = (evidence.us(*at), &nodes[0]);
     let reported =
         format!("{first} reported it at {}; both stacks are in the run's node-logs/{first}.log.", seconds(at));
-    of("data-race", title, vec![Step::remark(reported).at(at).on(first)])
+    Explanation::new("data-race", title, vec![Step::remark(reported).at(at).on(first)])
 }
 
-/// Nodes that did not answer requests because of the same exception.
+/// Nodes that wrote about the same exception, and lived on.
 struct Failure<'a> {
     nodes: Vec<&'a str>,
-    /// Of the first of them: when it wrote about the exception, what, and how many requests it never answered.
+    /// Of the first of them: when it last wrote about the exception, what, and how many requests it never answered.
     since: Time,
     wrote: &'a [String],
     requests: usize,
-    /// Whether it answered nobody from then on, since the thread that answers had died.
-    is_silent: bool,
+    effect: Effect,
+}
+
+/// What clients saw of an exception.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Effect {
+    /// The node answered nobody from then on.
+    Silence,
+    /// A request that had just come was never answered.
+    Unanswered,
+    Unknown,
 }
 
 impl<'a> Failure<'a> {
     fn all(evidence: &Evidence<'a>) -> Vec<Self> {
         let journal = evidence.journal;
         let mut alone = Vec::new();
-        // Of a long run, answers are missing.
         for (node, stderr) in journal.stderr().iter().filter(|(node, _)| !evidence.is_gone(node)) {
-            if stderr.traces.is_empty() || journal.ends()[0].is_some() {
-                continue;
-            }
-            let (unanswered, last) = unanswered(evidence, node);
-            for (since, wrote) in &stderr.traces {
-                if unanswered.iter().any(|came| came <= since && *since <= *came + REACTION) {
-                    let (requests, is_silent) = (unanswered.len(), last.is_none_or(|last| last <= *since));
-                    alone.push(Self { nodes: vec![node], since: *since, wrote, requests, is_silent });
-                }
+            // Of a long run, answers are missing.
+            let is_known = !stderr.traces.is_empty() && journal.ends()[0].is_none();
+            let (unanswered, last) = if is_known { unanswered(evidence, node) } else { (Vec::new(), None) };
+            for (since, wrote) in stderr.traces.iter().filter(|(_, wrote)| race(wrote).is_none()) {
+                let is_last = last.is_none_or(|last| last <= *since) && lives(evidence, node, *since);
+                let effect = match unanswered.iter().find(|came| *since <= **came + REACTION) {
+                    Some(_) if is_last => Effect::Silence,
+                    Some(came) if came <= since => Effect::Unanswered,
+                    // Without a place in the source it may be any line of a log.
+                    _ if wrote.len() < 2 => continue,
+                    _ => Effect::Unknown,
+                };
+                alone.push(Self { nodes: vec![node], since: *since, wrote, requests: unanswered.len(), effect });
             }
         }
-        alone.sort_by_key(|failure| failure.since);
+        alone.sort_by_key(|failure| (failure.effect, failure.since));
         let mut all: Vec<Self> = Vec::new();
         for failure in alone {
-            match all.iter_mut().find(|known| kind_of_cause(known.wrote) == kind_of_cause(failure.wrote)) {
+            let mut alike = all.iter_mut().filter(|known| kind_of_cause(known.wrote) == kind_of_cause(failure.wrote));
+            match alike.find(|known| known.effect == failure.effect || known.nodes.contains(&failure.nodes[0])) {
                 Some(known) if known.nodes.contains(&failure.nodes[0]) => {}
                 Some(known) => known.nodes.extend(failure.nodes),
                 None => all.push(failure),
@@ -94,11 +102,14 @@ impl<'a> Failure<'a> {
     fn in_words(&self, evidence: &Evidence<'_>) -> String {
         let nodes = of_nodes(&self.nodes, &evidence.setting.nodes);
         let (since, words) = (seconds(evidence.us(self.since)), cause(self.wrote).unwrap_or_default());
-        if self.is_silent {
-            let first = if self.nodes.len() > 1 { ", the first" } else { "" };
-            format!("{nodes} answered nobody{first} from {since} on; last words: {words}")
-        } else {
-            format!("{nodes} left requests without an answer, and wrote at {since}: {words}")
+        let first = if self.nodes.len() > 1 { ", the first" } else { "" };
+        let one = if self.nodes.len() > 1 { format!("{} ", self.nodes[0]) } else { String::new() };
+        match self.effect {
+            Effect::Silence => format!("{nodes} answered nobody{first} from {since} on; last words: {words}"),
+            Effect::Unanswered => {
+                format!("{nodes} left requests without an answer, and {one}wrote at {since}: {words}")
+            }
+            Effect::Unknown => format!("{nodes} wrote to stderr, {one}last at {since}: {words}"),
         }
     }
 
@@ -106,8 +117,12 @@ impl<'a> Failure<'a> {
         let (node, at) = (self.nodes[0], evidence.us(self.since));
         let left = format!("Requests of clients that {node} never answered: {}.", self.requests);
         let wrote = wrote(node, self.wrote).map(|line| Step::remark(line).on(node));
-        let steps = wrote.chain([Step::remark(left).at(at).on(node)]).collect();
-        of("silent", self.in_words(evidence), steps)
+        let steps = wrote.chain((self.requests > 0).then(|| Step::remark(left).at(at).on(node))).collect();
+        Explanation::new(
+            if self.effect == Effect::Unknown { "exception" } else { "silent" },
+            self.in_words(evidence),
+            steps,
+        )
     }
 }
 
@@ -126,18 +141,15 @@ fn unanswered(evidence: &Evidence<'_>, node: &str) -> (Vec<Time>, Option<Time>) 
 /// What is to be said of nodes that an exception kept from answering, a sentence each.
 #[must_use]
 pub fn silent_nodes(evidence: &Evidence<'_>) -> Vec<String> {
-    Failure::all(evidence).iter().map(|failure| failure.in_words(evidence)).collect()
+    let felt = Failure::all(evidence).into_iter().filter(|failure| failure.effect != Effect::Unknown);
+    felt.map(|failure| failure.in_words(evidence)).collect()
 }
 
-/// A node that sent nothing more after a request, which was never answered, and those for which it waits, if they do
+/// A node that answered nobody after a request that was never answered, and those for which it waits, if they do
 /// the same: a lock held across a call makes a circle of them.
 fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
-    let mut last: HashMap<&str, usize> = HashMap::new();
-    for (place, passage) in evidence.journal.passages().iter().enumerate() {
-        last.insert(&passage.src, place);
-    }
     let nodes = || evidence.setting.nodes.iter().map(String::as_str);
-    let waiting = nodes().filter_map(|node| Some((node, last_request(evidence, node, *last.get(node)?)?)));
+    let waiting = nodes().filter_map(|node| Some((node, last_request(evidence, node)?)));
     let waiting: HashMap<&str, &Passage> = waiting.collect();
     let chain = |first: &str| {
         let mut chain = vec![*waiting.get(first)?];
@@ -160,58 +172,61 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     let title = format!("{} {waits}, since {}", chain[0].src, seconds(since));
     let mut steps: Vec<_> = chain.iter().map(|call| sending(evidence, call, " and was never answered")).collect();
     let names: Vec<&str> = chain.iter().map(|call| &*call.src).collect();
-    steps.push(Step::remark(format!("{} sent nothing after that.", of_nodes(&names, &evidence.setting.nodes))));
-    Some(of("waiting", title, steps))
+    steps.push(Step::remark(format!("{} answered nobody after that.", of_nodes(&names, &evidence.setting.nodes))));
+    Some(Explanation::new("waiting", title, steps))
 }
 
-/// The last message of a node, which is at this place, if it is a request to another one that was never answered,
-/// though the node lives and was asked more.
-fn last_request<'a>(evidence: &Evidence<'a>, node: &str, place: usize) -> Option<&'a Passage> {
-    let later = &evidence.journal.passages()[place..];
-    let last = &later[0];
-    let is_node = evidence.setting.nodes.iter().any(|other| *other == *last.dest);
-    let number = member(last, "msg_id").filter(|_| is_node && member(last, "in_reply_to").is_none())?;
-    let is_answer = |reply: &Passage| {
-        reply.src == last.dest && reply.dest == last.src && member(reply, "in_reply_to").as_ref() == Some(&number)
-    };
-    // Of gossip nobody expects an answer, and a node that waits for one leaves its clients waiting, too.
-    let came = later.iter().filter(|passage| {
-        &*passage.dest == node && evidence.is_client(&passage.src) && passage.arrivals().next().is_some()
-    });
-    (came.count() >= LEFT && lives(evidence, node, last) && !later.iter().any(is_answer)).then_some(last)
+/// The first request of a node that another one no longer answered, if the node sent nothing but such requests from
+/// then on, and left its clients waiting. After gossip, of which nobody expects an answer, it would have gone on.
+fn last_request<'a>(evidence: &Evidence<'a>, node: &str) -> Option<&'a Passage> {
+    let passages = evidence.journal.passages();
+    let is_reply = |passage: &Passage| member(passage, "in_reply_to").is_some();
+    let last = passages.iter().rfind(|passage| &*passage.src == node).filter(|last| evidence.is_node(&last.dest))?;
+    let answered = passages.iter().rposition(|it| it.src == last.dest && it.dest == last.src && is_reply(it));
+    let own = passages[answered.unwrap_or_default()..].iter().filter(|passage| passage.src == last.src);
+    let is_alike = |it: &Passage| it.kind() == last.kind() && member(it, "msg_id").is_some() && !is_reply(it);
+    let mut own = own.skip_while(|passage| passage.dest != last.dest || !is_alike(passage));
+    let first = own.next().filter(|first| lives(evidence, node, first.sent) && !has_traces(evidence, node))?;
+    (own.all(is_alike) && unanswered(evidence, node).0.iter().any(|came| *came > first.sent)).then_some(first)
 }
 
-/// Whether nothing was done to a node after it had sent this message, and it did not end.
-fn lives(evidence: &Evidence<'_>, node: &str, since: &Passage) -> bool {
-    let is_out = evidence.faults().outages_of(node, evidence.us(since.sent), i64::MAX).next().is_some();
-    !is_out && !evidence.is_gone(node)
+/// Whether a node was not killed from some time on, nor paused for good, and did not end.
+fn lives(evidence: &Evidence<'_>, node: &str, since: Time) -> bool {
+    let mut outages = evidence.faults().outages_of(node, evidence.us(since), i64::MAX);
+    outages.all(|outage| outage.stop == Stop::Paused && outage.to_us.is_some()) && !evidence.is_gone(node)
 }
 
-/// Nodes that acknowledged more and more, and sent no other node anything.
-fn silent(evidence: &Evidence<'_>) -> Vec<Explanation> {
-    let mut last: HashMap<&str, &Passage> = HashMap::new();
-    for passage in evidence.journal.passages().iter().filter(|passage| evidence.is_between_servers(passage)) {
-        last.insert(&passage.src, passage);
-    }
-    // When each node acknowledged something after that.
-    let mut untold: HashMap<&str, Vec<i64>> = HashMap::new();
-    for (begin, end) in evidence.history.pairs().filter_map(|(begin, end)| Some((begin, end?))) {
-        let (node, at) = (evidence.node_of(begin), end.time / 1_000);
-        let is_new = end.kind == OpKind::Ok && !matches!(&*begin.f, "read" | "poll" | "list");
-        if is_new && last.get(node).is_some_and(|last| evidence.us(last.sent) < at) {
-            untold.entry(node).or_default().push(at);
-        }
-    }
-    let of_node = |node: &String| {
-        let (last, untold) = (*last.get(node.as_str())?, untold.get(node.as_str())?);
-        let is_overdue = untold.get(UNTOLD - 1).is_some_and(|at| at + PATIENCE_US < evidence.end_us());
-        let title = format!(
-            "{node} sent no other node anything after {}, though it acknowledged {} more operations",
-            seconds(evidence.us(last.sent)),
-            untold.len()
-        );
-        let steps = || vec![sending(evidence, last, "")];
-        (is_overdue && lives(evidence, node, last)).then(|| of("stopped", title, steps()))
-    };
-    evidence.setting.nodes.iter().filter_map(of_node).collect()
+fn has_traces(evidence: &Evidence<'_>, node: &str) -> bool {
+    evidence
+        .journal
+        .stderr()
+        .iter()
+        .any(|(name, stderr)| &**name == node && stderr.traces.iter().any(|(_, it)| it.len() > 1))
+}
+
+/// Whether nothing is known that kept a node from sending, from some time on.
+pub(super) fn is_well(evidence: &Evidence<'_>, node: &str, since: Time) -> bool {
+    lives(evidence, node, since) && !has_traces(evidence, node) && stopped(evidence, node).is_none()
+}
+
+/// A node that told the others nothing more, though it acknowledged more and more, or left a client waiting.
+fn stopped(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
+    // Where nodes have a leader, that may well do nothing but answer.
+    let is_set = evidence.setting.workload.descriptor().data == Data::Set;
+    let mut own = evidence.journal.passages().iter().filter(|it| &*it.src == node && evidence.is_between_servers(it));
+    let last = own.rfind(|passage| !is_set || member(passage, "in_reply_to").is_none())?;
+    let since = evidence.us(last.sent);
+    let ends = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > since).filter_map(|(_, end)| end);
+    let is_change =
+        |end: &&Op| evidence.node_of(end) == node && !matches!(&*end.f, "read" | "poll" | "assign" | "crash");
+    let changes: Vec<_> = ends.filter(is_change).filter(|end| end.kind != OpKind::Fail).collect();
+    let sign = changes.get(UNTOLD - 1).or_else(|| changes.iter().find(|end| is_set && end.kind == OpKind::Info))?;
+    let (but, more) = (if is_set { " but answers" } else { "" }, counted(changes.len(), "more operation"));
+    let title = format!(
+        "{node} sent other servers nothing{but} after {}, though clients asked it for {more} besides reads",
+        seconds(since)
+    );
+    let is_out = evidence.faults().outages_of(node, since, i64::MAX).next().is_some() || evidence.is_gone(node);
+    let is_overdue = sign.time / 1_000 + PATIENCE_US < evidence.end_us();
+    (is_overdue && !is_out).then(|| Explanation::new("stopped", title, vec![sending(evidence, last, "")]))
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::*;
 use crate::history::History;
-use crate::network::{Conditions, Delivery, Latency, Network, Shape};
+use crate::network::{Conditions, Delivery, Journal, Latency, Network, Shape};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Time;
 
@@ -15,6 +15,8 @@ struct Run {
     network: Network,
     history: String,
     ops: usize,
+    /// From when on the journal is said to lack messages.
+    kept_until: Option<Time>,
 }
 
 impl Run {
@@ -29,7 +31,7 @@ impl Run {
             let client = network.open_client();
             network.assign(client, thread);
         }
-        Self { network, history: String::new(), ops: 0 }
+        Self { network, history: String::new(), ops: 0, kept_until: None }
     }
 
     fn send(&mut self, src: &str, dest: &str, body: &str, ms: u64) {
@@ -78,7 +80,9 @@ impl Run {
     }
 
     fn asked(mut self, question: Option<&Question>) -> Result<Vec<Explanation>, String> {
-        let journal = self.network.take_journal(Time::ZERO);
+        let all = self.network.take_journal(Time::ZERO);
+        let (passages, unheard, ends) = (all.passages().to_vec(), all.unheard().to_vec(), [self.kept_until; 2]);
+        let journal = Journal::stored(Time::ZERO, passages, unheard, all.mutes().into(), all.threads().into(), ends);
         let history: History = self.history.parse().expect("a history");
         let nodes = NODES.map(str::to_owned).to_vec();
         let setting = Setting {
@@ -148,7 +152,10 @@ fn a_value_that_nobody_passed_on_is_told_by_who_had_it() {
     run.deliver(1_110);
     run.read(0, "[3]", 21_000);
     let explanations = run.explained(None);
-    let expected = ["n1 had it from 1.11 s on, from n2 (message 4).", "Nobody ever sent it to n0; n1 and n2 had it."];
+    let expected = [
+        "n1 had it from 1.11 s on, from n2 (message 4).",
+        "n0 was sent other messages after that; none that arrived shows the value.",
+    ];
     let four = explanations.iter().find(|explanation| explanation.value.as_deref() == Some("4")).expect("it is lost");
     assert_eq!(sentences(four)[1..3], expected);
 }
@@ -249,5 +256,19 @@ fn what_is_asked_for_in_vain_is_said() {
         let mut run = Run::new(0.0);
         run.broadcast(2, 4, 1_000);
         assert_eq!(run.asked(Some(&question)), Err(why.to_owned()));
+    }
+}
+
+#[test]
+fn nobody_gave_up_who_may_be_backing_off_or_whose_messages_were_not_kept() {
+    for (ms, kept_until, hints) in [(2_000, None, 1), (9_000, None, 0), (2_000, Some(Time::from_millis(3_000)), 0)] {
+        let mut run = Run { kept_until, ..Run::new(1.0) };
+        run.broadcast(2, 4, 1_000);
+        for ms in [1_000, ms] {
+            run.send("n2", "n0", r#"{"type":"gossip","values":[4]}"#, ms);
+        }
+        run.read(0, "[]", 21_000);
+        let lost = run.explained(None).remove(0);
+        assert_eq!((lost.hints.len(), sentences(&lost)[2] == NOT_KEPT), (hints, kept_until.is_some()), "{lost:?}");
     }
 }

@@ -80,6 +80,9 @@ fn edge(names: [&str; 2], ops: [&Op; 2], edge: &CycleEdge) -> Step {
             match label {
                 WW => format!("{a} wrote {value} to {key}{ours}, and {b} wrote {next} after it{theirs}."),
                 WR => format!("{a} wrote {value} to {key}{ours}, and {b} read it{theirs}."),
+                _ if value == next => {
+                    format!("{a} read {value} at {key}{ours}, which {b} read, too, before it wrote it.")
+                }
                 _ if reason.value.is_none() => {
                     format!("{a} read {key} when it had no value{ours}, and {b} wrote {next} to it{theirs}.")
                 }
@@ -102,11 +105,9 @@ fn explain(
     lines: &[String],
 ) -> Explanation {
     let mut steps = Vec::new();
-    let mut overwritten = Vec::new();
     let title = if let TxnCase::Cycle(cycle) = case {
         let count = cycle.transactions.len();
         let names: Vec<String> = (1..=count).map(|number| format!("T{number}")).collect();
-        overwritten = lost_updates(evidence, &cycle.transactions);
         steps.extend(names.iter().zip(&cycle.transactions).map(|(name, op)| transaction(evidence, name, op)));
         for (index, shown) in cycle.edges.iter().enumerate() {
             let next = (index + 1) % count;
@@ -146,16 +147,17 @@ fn explain(
         steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op)));
         meaning
     };
+    let overwritten = lost_updates(evidence, &steps);
     steps.extend(overwritten.iter().take(1).map(|finding| finding.step.clone()));
     Explanation { anomaly, title, key: None, value: None, steps, hints: calls::hints(&overwritten) }
 }
 
-/// Calls to services in which the nodes overwrote each other while they carried out these transactions.
-fn lost_updates(evidence: &Evidence<'_>, ends: &[Op]) -> Vec<Finding> {
-    let is_one = |end: &Op| ends.iter().any(|other| other.index == end.index);
+/// Calls to services in which the nodes overwrote each other while they carried out the transactions of these steps.
+fn lost_updates(evidence: &Evidence<'_>, steps: &[Step]) -> Vec<Finding> {
+    let is_one = |end: &Op| steps.iter().any(|step| step.op == Some(end.index));
     let pairs: Vec<_> = evidence.history.pairs().filter(|(_, end)| end.is_some_and(is_one)).collect();
     let mut findings = calls::findings(evidence);
-    findings.retain(|finding| finding.kind == FindingKind::LostUpdate && finding.is_part_of(evidence, &pairs));
+    findings.retain(|finding| finding.kind != FindingKind::StaleRead && finding.is_part_of(evidence, &pairs));
     findings
 }
 

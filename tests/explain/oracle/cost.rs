@@ -51,7 +51,7 @@ impl Oracle {
 
     /// All ids that are too large for a float are as a float holds them.
     pub(super) fn were_rounded(&self, sentence: &str) -> Option<bool> {
-        let (count, _) = sentence.split_once(" above 2^53 lost the last digits")?;
+        let (count, _) = sentence.strip_prefix("all ")?.split_once(" above 2^53 have no more digits")?;
         let given = self.ops.iter().filter(|op| op.kind == "ok").map(super::Op::json);
         let large: Vec<i64> = given.filter_map(|id| Value::as_i64(&id)).filter(|id| *id > 1 << 53).collect();
         let is_float = |id: &i64| id.to_string().parse().is_ok_and(|float: f64| float.to_string() == id.to_string());

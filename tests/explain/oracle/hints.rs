@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::bodies::SERVICES;
-use super::remarks::{Context, id_of, names, number, parsed, parts, seconds};
+use super::remarks::{Context, id_of, number, parsed, parts, seconds};
 use super::{Op, Oracle};
 
 /// Whether a time in words, such as `430 ms`, `0.2 ms` or `1.31 s`, is this one, to its last digit.
@@ -34,12 +34,15 @@ impl Oracle {
             "reply before replication" => self.was_acknowledged_early(sentence, context),
             "cas to the same value" => Some(self.idle_remark(sentence)),
             "reply after the time-out" => self.was_late(sentence),
-            "ids repeat after a restart" | "ids without a count" | "ids without a node" => self.gave(sentence, context),
-            "ids rounded to floats" => self.were_rounded(sentence),
+            "ids repeat after a restart" => self.gave(sentence, context),
+            "ids that look rounded to floats" => self.were_rounded(sentence),
             "read served by a stale replica" | "write acknowledged by one node alone" => self.answered_alone(sentence),
-            "read-modify-write race" | "init race" | "stale answer of a service" | "failed cas ignored" => {
-                self.services_did(sentence)
-            }
+            "read-modify-write race"
+            | "init race"
+            | "stale answer of a service"
+            | "a register that falls"
+            | "cas on an old state" => self.services_did(sentence),
+            "failed cas ignored" => self.ignored(sentence),
             "an offset left out" => self.left_out(sentence),
             other => panic!("an unknown pattern: {other}"),
         };
@@ -64,6 +67,10 @@ impl Oracle {
         let once = parts(sentence, "the one message that carried it to {} did not arrive, and no other followed.");
         let [count, node] = if let Some([node]) = once {
             ["1", node]
+        } else if let Some(each) =
+            parts(sentence, "{} sent it to {} once each, in vain, and no other message followed.")
+        {
+            each
         } else {
             let [count, node, _] = parts(sentence, "{} messages to {} failed, the last at {}; none followed.")?;
             [count, node]
@@ -77,8 +84,9 @@ impl Oracle {
     }
 
     fn was_acknowledged_early(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
-        let [node, replied, killed] =
-            parts(sentence, "{} replied at {}, before anyone else had the value, and was killed at {}.")?;
+        let pattern =
+            "{} replied at {}, before any message with the value had reached another node, and was killed at {}.";
+        let [node, replied, killed] = parts(sentence, pattern)?;
         let op = context.steps.iter().find(|step| step["claim"] == "operation" && step["kind"] == "ok")?;
         let op = self.op(op);
         let mut own = self.between_servers().filter(|message| message["src"] == *node);
@@ -127,23 +135,20 @@ impl Oracle {
         let (first, last) = (given.first()?.1, given.last()?.1);
         let by_one = |node: &str| given.len() > 1 && given.iter().all(|(other, _)| *other == node);
         let starts = |node: &str| self.outages(node, "started").filter(|us| (first..=last).contains(us)).count();
-        if let Some([node, killed, started]) = parts(
-            sentence,
-            "{} was killed at {} and started again at {}, and began its ids anew: put something into them that no \
-             restart repeats.",
-        ) {
-            let is_at = |what: &str, at: &str| self.outages(node, what).any(|us| seconds(us) == at);
-            return Some(by_one(node) && starts(node) > 0 && is_at("killed", killed) && is_at("started", started));
-        }
-        if let Some([node, apart]) = parts(
-            sentence,
-            "{} gave the same id again within {}, and was not started in between: a time or a random number alone can \
-             repeat, a count of its own cannot.",
-        ) {
-            return Some(by_one(node) && starts(node) == 0 && is_time(apart, last - first));
-        }
-        let [nodes] = parts(sentence, "{} made the same id: put the name of the node into it.")?;
-        Some(names(nodes).count() > 1 && names(nodes).all(|node| given.iter().any(|(other, _)| *other == node)))
+        let [node, killed, started] = parts(sentence, "{} was killed at {} and started again at {}, between the two.")?;
+        let is_at = |what: &str, at: &str| self.outages(node, what).any(|us| seconds(us) == at);
+        Some(by_one(node) && starts(node) > 0 && is_at("killed", killed) && is_at("started", started))
+    }
+
+    fn ignored(&self, sentence: &str) -> Option<bool> {
+        let pattern = "the read lacks {}, the sum of {} acknowledged right after a cas had failed; the first is \
+                       operation {} (message {}).";
+        let [sum, _, op, id] = parts(sentence, pattern)?;
+        let done = |f| self.ops.iter().filter(move |op| op.f == f && op.kind == "ok");
+        let all: i64 = done("add").map(|add| number(&add.value)).sum();
+        let (add, answer) = (done("add").find(|add| add.index.to_string() == op)?, self.message(&parsed(id)));
+        let is_lacking = done("read").any(|read| number(&read.value) + number(sum) == all);
+        Some(is_lacking && answer["dest"] == *self.node_of(add) && answer["body"]["code"] == 22)
     }
 
     fn answered_alone(&self, sentence: &str) -> Option<bool> {
@@ -168,7 +173,7 @@ impl Oracle {
         let to_services = self.messages.iter().filter(|message| SERVICES.iter().any(|name| message["dest"] == **name));
         for request in to_services {
             let (Some(at), Some(reply)) = (self.deliveries(request).next(), self.reply_to(request)) else { continue };
-            if reply["body"]["type"] != "error" {
+            if reply["body"]["type"] != "error" || request["body"]["type"] == "read" {
                 let key = format!("{} {}", request["dest"], request["body"]["key"]);
                 calls.entry(key).or_default().push(Call { at, request, reply });
             }
@@ -179,15 +184,19 @@ impl Oracle {
         calls
     }
 
+    /// Whether a node wrote to a key of a service when that had this value.
+    pub(super) fn replaced(&self, key: &str, value: &str, node: &str) -> bool {
+        let mut held = "nothing".to_owned();
+        self.calls()[key].iter().any(|Call { request, .. }| {
+            let body = &request["body"];
+            let new = body.get("to").or_else(|| body.get("value")).filter(|new| **new != body["from"]);
+            new.is_some_and(|new| std::mem::replace(&mut held, new.to_string()) == value && request["src"] == *node)
+        })
+    }
+
     /// Counts the updates that overwrote another node's, and the reads that returned what had been replaced.
     fn services_did(&self, sentence: &str) -> Option<bool> {
-        if let Some([count]) =
-            parts(sentence, "{} changed nothing: when a cas fails, read again and try again before the reply.")
-        {
-            let refused = self.messages.iter().filter(|message| message["body"]["code"] == 22);
-            return Some((1..=refused.count()).contains(&usize::try_from(number(count)).expect("small")));
-        }
-        let (mut overwritten, mut initial, mut stale) = (0, 0, 0);
+        let (mut overwritten, mut initial, mut stale, mut fallen) = (0, 0, 0, 0);
         for calls in self.calls().values() {
             // Who made the key what it was, the latest last.
             let mut values: Vec<(&Value, &Value)> = Vec::new();
@@ -197,13 +206,14 @@ impl Oracle {
                 if body["type"] == "read" {
                     let read = &reply["body"]["value"];
                     let is_old = last.is_some_and(|(_, value)| value != read);
-                    stale += i64::from(is_old && values.iter().any(|(_, value)| *value == read));
+                    stale += i64::from(is_old && (read.is_null() || values.iter().any(|(_, value)| *value == read)));
                     continue;
                 }
                 let is_swap = body["type"] == "cas";
                 let value = &body[if is_swap { "to" } else { "value" }];
                 if let Some((writer, over)) = last {
                     overwritten += i64::from(if is_swap { body["from"] != *over } else { writer != src });
+                    fallen += i64::from(value.as_i64() < over.as_i64());
                     initial += i64::from(writer != src && over != value && self.was_only_initialized(request));
                 }
                 if !is_swap || body["from"] != *value {
@@ -223,10 +233,12 @@ impl Oracle {
             is_within(advice, initial)
         })
         .or_else(|| {
-            let advice = "{} of a service came from the past, as seq-kv and lww-kv may answer: write another value \
-                              first to read what is current.";
+            let advice = "{} of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with \
+                              what is current after a write that changes something.";
             is_within(advice, stale)
         })
+        .or_else(|| is_within("{} made a number smaller, though no add is negative.", fallen))
+        .or_else(|| is_within("{} of cas succeeded from a value that was replaced.", overwritten))
     }
 
     /// Whether a node had heard nothing from clients since `init` when it sent this.

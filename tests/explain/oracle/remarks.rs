@@ -10,6 +10,7 @@ use super::{Op, Oracle};
 /// Nobody else's steps but those of the same explanation.
 pub(super) struct Context<'a> {
     pub(super) wanted: Option<&'a Wanted>,
+    pub(super) key: Option<&'a str>,
     pub(super) steps: &'a [Value],
     /// The place of the remark among them.
     pub(super) place: usize,
@@ -62,6 +63,7 @@ impl Oracle {
         let found = self.stderr_remark(step, sentence)
             || self.silence_remark(step, sentence, context)
             || self.journey_remark(step, sentence, context)
+            || self.mail_remark(step, sentence, context)
             || self.type_remark(sentence, context)
             || self.log_remark(sentence, context)
             || self.counter_remark(sentence)
@@ -71,6 +73,7 @@ impl Oracle {
             || self.transaction_remark(sentence, context);
         // The rule for lines, groups that are left out, and what the checker says, which has oracles of its own.
         let is_comment = sentence.starts_with("Every line on stdout must be one message")
+            || sentence.starts_with("The run is too long for all messages to be kept")
             || sentence.ends_with("that failed are not shown.")
             || sentence.starts_with("Whatever the order, key ")
             || sentence.starts_with("If it did happen, an order explains all operations until then.")
@@ -83,11 +86,12 @@ impl Oracle {
 
     /// The requests that a node never answered, and nodes that wait for each other.
     fn silence_remark(&self, step: &Value, sentence: &str, context: &Context<'_>) -> bool {
-        if sentence.ends_with(" sent nothing after that.") {
+        if sentence.ends_with(" answered nobody after that.") {
             for waiting in &context.steps[..context.place] {
-                let last = self.messages.iter().rfind(|message| message["src"] == waiting["node"]).expect("a message");
-                assert_eq!(last["id"], waiting["messages"][0], "{sentence}");
-                assert!(self.reply_to(last).is_none(), "{sentence}: {last}");
+                let call = self.message(&waiting["messages"][0]);
+                let mut later = self.messages.iter().filter(|it| it["src"] == call["src"] && id_of(it) > id_of(call));
+                assert!(later.all(|message| message["body"]["in_reply_to"].is_null()), "{sentence}");
+                assert!(self.reply_to(call).is_none(), "{sentence}: {call}");
             }
             return true;
         }
@@ -118,6 +122,16 @@ impl Oracle {
             None => return false,
         };
         assert!(is_true, "{sentence}: {log}");
+        true
+    }
+
+    /// Messages that may hold a value, and do not show it.
+    fn mail_remark(&self, step: &Value, sentence: &str, context: &Context<'_>) -> bool {
+        let pattern = "{} was sent other messages after that; none that arrived shows the value.";
+        let Some([node]) = parts(sentence, pattern) else { return false };
+        let mail: Vec<_> = self.between_servers().filter(|message| message["dest"] == *node).collect();
+        let mut later = mail.iter().filter(|message| self.deliveries(message).any(|at| at > Context::time(step)));
+        assert!(!mail.is_empty() && !later.any(|it| self.carries(it, context.wanted.expect("a value"))), "{sentence}");
         true
     }
 
@@ -152,7 +166,9 @@ impl Oracle {
                 let shown = self.between_servers().find(|message| self.carries(message, wanted));
                 assert!(shown.is_none(), "{sentence}: {shown:?}");
             }
-        } else if let Some([node]) = parts(sentence, "{} was not killed after that: it had the value and lost it.") {
+        } else if let Some([node]) =
+            parts(sentence, "{} was not killed after that: it did not keep the value, or does not return it.")
+        {
             let (from, until) = (context.last_time("had"), context.next_time("lacks"));
             let named = format!("\"{node}\" :killed");
             let kill = self.ops.iter().find(|op| op.value.contains(&named) && (from..=until).contains(&op.us));
@@ -163,7 +179,7 @@ impl Oracle {
                 let named = format!("\"{node}\" :killed");
                 assert!(self.ops.iter().any(|op| op.value.contains(&named) && op.us >= had), "{sentence}: {node}");
             }
-        } else if let Some([nodes]) = parts(sentence, "{} had it all the time.") {
+        } else if let Some([nodes]) = parts(sentence, "It had also reached {}, where no kill followed.") {
             let until = context.next_time("lacks");
             for node in self.nodes.iter().filter(|node| names(nodes).any(|name| name == **node)) {
                 let had = self.first_had(node, context).unwrap_or_else(|| panic!("{sentence}: {node}"));
@@ -256,6 +272,14 @@ impl Oracle {
             assert_eq!(brought().count(), 0, "{sentence}");
             return true;
         }
+        if let Some([message, offset]) = parts(sentence, "No poll brought {} at offset {}.") {
+            let pair = parsed(&format!("[{offset},{message}]"));
+            let has = |step: &Value| {
+                step[1][context.key.unwrap_or_default()].as_array().is_some_and(|all| all.contains(&pair))
+            };
+            assert!(!polls().any(|op| op.json().as_array().is_some_and(|steps| steps.iter().any(has))), "{sentence}");
+            return true;
+        }
         let message = if let Some([message]) = parts(sentence, "No poll brought {}.") {
             message
         } else if let Some([count, message]) = parts(sentence, "None of the {} that brought something brought {}.") {
@@ -268,7 +292,7 @@ impl Oracle {
         let is_it = |(log, other): &(String, Value)| {
             key.as_ref().is_none_or(|key| key == log) && other.to_string().trim_matches('"') == message
         };
-        assert!(!brought().any(|all| all.iter().any(is_it)) || context.is_of_one_offset(), "{sentence}");
+        assert!(!brought().any(|all| all.iter().any(is_it)), "{sentence}");
         true
     }
 
@@ -291,16 +315,6 @@ impl Oracle {
             let of_kind = |kind: &str| adds().filter(|op| op.kind == kind).count();
             let unsure = of_kind("invoke") - of_kind("ok") - of_kind("fail");
             assert_eq!(usize::try_from(number(count)), Ok(unsure), "{sentence}");
-        } else if let Some([count, sum, node, _, op, id]) = parts(
-            sentence,
-            "The last compare-and-set of {} had failed, so that {} in all was never added; the first was acknowledged \
-             by {} at {} (operation {}, message {}).",
-        ) {
-            let answer = self.message(&parsed(id));
-            assert!(answer["dest"] == *node && answer["body"]["code"] == 22, "{sentence}: {answer}");
-            let add = adds().find(|add| add.index.to_string() == op).expect("an operation");
-            assert!(add.kind == "ok" && self.node_of(add) == node && number(count) >= 1, "{sentence}");
-            assert!(number(count) > 1 || add.value == sum, "{sentence}");
         } else if sentence == "No add was acknowledged." {
             assert!(!adds().any(|add| add.kind == "ok"), "{sentence}");
         } else if sentence == "No node sent a message to another node or to a service." {
@@ -434,6 +448,13 @@ impl Oracle {
                 assert_eq!(message["body"][*name], parsed(value), "{sentence}: {message}");
             }
         };
+        let answered = |number: &str, node: &str, value: &str| {
+            assert_eq!(id(number)["dest"], *node, "{sentence}");
+            match value {
+                "nothing" => body(number, "error", &[("code", "20")]),
+                _ => body(number, "read_ok", &[("value", value)]),
+            }
+        };
         // A write or the end of a compare-and-set.
         let written = |number: &str, node: &str, value: &str| {
             let message = id(number);
@@ -444,45 +465,34 @@ impl Oracle {
             let message = id(number);
             self.deliveries(message).next().unwrap_or_else(|| panic!("{sentence}: {message} did not arrive"))
         };
-        if let Some([node, value, key, service, _, write, over, other, _, before, _, seen, _, read]) = parts(
+        if let Some([node, value, key, service, _, write, over, other, _, before, why]) = parts(
             sentence,
-            "{} wrote {} to {} of {} at {} (message {}) over {}, which {} had written at {} (message {}): {} had \
-             read {} at {} (message {}).",
+            "{} wrote {} to {} of {} at {} (message {}) over {}, which {} had written at {} (message {}): {}.",
         ) {
-            body(write, "write", &[("key", key), ("value", value)]);
+            written(write, node, value);
             written(before, other, over);
-            if seen == "nothing" {
-                body(read, "error", &[("code", "20")]);
+            let is_there = |number| id(number)["dest"] == *service && id(number)["body"]["key"] == parsed(key);
+            assert!(is_there(write) && is_there(before) && arrived(before) <= arrived(write), "{sentence}");
+            if let Some([_, seen, _, read]) = parts(why, "{} had read {} at {} (message {})") {
+                answered(read, node, seen);
+                // The read may be older than the write before, or seq-kv may have answered from the past.
+                assert!(arrived(read) <= self.us(&id(write)["sent"]) && seen != over && other != node, "{sentence}");
+            } else if let Some([from]) = parts(why, "its cas from {} succeeded") {
+                body(write, "cas", &[("from", from)]);
+                assert_ne!(over, from, "{sentence}");
+            } else if let Some([_, init]) = parts(why, "{} had been asked nothing since init (message {})") {
+                body(init, "init", &[]);
+                assert_eq!(id(init)["dest"], *node, "{sentence}");
             } else {
-                body(read, "read_ok", &[("value", seen)]);
+                assert!(why == "the number fell" && number(value) < number(over), "{sentence}");
             }
-            assert!(id(write)["src"] == *node && id(write)["dest"] == *service, "{sentence}");
-            assert!(id(read)["dest"] == *node && id(read)["src"] == *service, "{sentence}");
-            assert!(arrived(before) <= arrived(write) && seen != over && other != node, "{sentence}");
-            // The read may be older than the write before, or seq-kv may have answered from the past.
-            assert!(arrived(read) <= self.us(&id(write)["sent"]), "{sentence}");
-        } else if let Some([service, node, from, to, key, _, swap, other, over, _]) =
-            parts(sentence, "{} let {} replace {} by {} in {} at {} (message {}), though {} had made it {} at {}.")
-        {
-            body(swap, "cas", &[("key", key), ("from", from), ("to", to)]);
-            assert!(id(swap)["src"] == *node && id(swap)["dest"] == *service && over != from, "{sentence}");
-            written(&step["messages"][0].to_string(), other, over);
-        } else if let Some([service, node, key, _, value, reply, _, _]) =
+        } else if let Some([service, node, key, _, value, reply, writer, _]) =
             parts(sentence, "{} answered {}'s read of {} at {} with {} (message {}), which {} had replaced {} before.")
         {
-            body(reply, "read_ok", &[("value", value)]);
+            answered(reply, node, value);
             body(&step["messages"][0].to_string(), "read", &[("key", key)]);
-            assert!(id(reply)["src"] == *service && id(reply)["dest"] == *node, "{sentence}");
-        } else if let Some([node, service, value, key, init, write, _, over, other, _, before]) = parts(
-            sentence,
-            "{} sent {} a write of {} to {} when it was initialized (messages {} and {}); it took effect at {}, over \
-             {}, which {} had written at {} (message {}).",
-        ) {
-            body(init, "init", &[]);
-            body(write, "write", &[("key", key), ("value", value)]);
-            written(before, other, over);
-            assert!(id(write)["src"] == *node && id(write)["dest"] == *service, "{sentence}");
-            assert!(arrived(before) <= arrived(write) && id(init)["dest"] == *node, "{sentence}");
+            assert_eq!(id(reply)["src"], *service, "{sentence}");
+            assert!(self.replaced(&format!("\"{service}\" {key}"), value, writer), "{sentence}");
         } else {
             return false;
         }
@@ -515,11 +525,6 @@ impl Context<'_> {
 
     pub(super) fn next_time(&self, claim: &str) -> i64 {
         self.steps[self.place..].iter().find(|step| step["claim"] == *claim).map_or(i64::MAX, Self::time)
-    }
-
-    /// Whether the polls are those that brought something at one offset.
-    fn is_of_one_offset(&self) -> bool {
-        self.wanted.is_none_or(|wanted| wanted.value.is_null())
     }
 
     /// Whether nothing but remarks came before.
