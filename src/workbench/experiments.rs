@@ -109,7 +109,8 @@ pub fn find(
             && let Ok(Some(_)) = search.first_failing(std::slice::from_ref(&messages))
         {
             let single = search.minimise(messages);
-            if single.is_complete && single.things.len() <= found.things.len().max(MOST_MESSAGES) {
+            let before: usize = found.things.iter().map(Thing::count).sum();
+            if single.is_complete && single.things.len() <= before.max(MOST_MESSAGES) {
                 found = single;
             }
         }

@@ -115,3 +115,13 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_and_the_latency_t
     let never = |config: &TestConfig| Some(trial(false, Course::of(&outcome(config), config)));
     assert_eq!(find(&config, &first, &[], &never, (MOST_RUNS, 2), &|| false), None);
 }
+
+#[test]
+fn four_needed_losses_are_not_told_as_all_losses() {
+    let config = config(3, &[], 0.1);
+    let first = outcome(&config);
+    let course = Course::of(&first, &config);
+    let run = |config: &TestConfig| Some(trial(lost(config).len() >= 4, course.clone()));
+    let cause = find(&config, &first, &[], &run, (MOST_RUNS, 2), &|| false).expect("it has one");
+    assert_eq!((lost(&cause.config).len(), cause.needs.len()), (4, 4));
+}

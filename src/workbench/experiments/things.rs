@@ -33,6 +33,11 @@ impl Thing {
         Some(Self { words, at: first.at, steps: self.steps.clone() })
     }
 
+    /// How many things it is for a reader: a partition is one, random losses are as many as they are.
+    pub(super) fn count(&self) -> usize {
+        self.steps.iter().filter(|step| matches!(step.action, Action::Message { .. })).count().max(1)
+    }
+
     /// Whether it may have touched more than one message.
     pub(super) fn is_several(&self) -> bool {
         self.steps.len() > 1 || !matches!(self.steps[0].action, Action::Message { .. })
