@@ -222,17 +222,17 @@ fn claims_hold_on_many_seeds() {
     assert!(checked >= runs.len(), "only {checked} claims");
 }
 
-/// `SEEDS=1000 cargo test --release --test workbench causes_of_all -- --ignored --nocapture`: every fourth test is of a
+/// `SEEDS=1000 cargo test --release --test workbench causes_of_all -- --ignored --nocapture`: every tenth test is of a
 /// broken program, with each in turn.
 #[test]
 #[ignore = "takes long: .ci/thorough"]
 fn causes_of_all_workloads_and_broken_programs_hold() {
     let test = |seed: usize| {
-        if !seed.is_multiple_of(4) {
-            return of_builtin(seed - seed / 4);
+        if !seed.is_multiple_of(10) {
+            return of_builtin(seed - seed / 10);
         }
         // Few seeds, too, reach all workloads.
-        let Broken { program, options, .. } = &BROKEN[seed / 4 * 5 % BROKEN.len()];
+        let Broken { program, options, .. } = &BROKEN[seed / 10 * 5 % BROKEN.len()];
         format!("test {options} --bin {SOURCES}/{program} --virtual-time --quiet --seed {seed}")
     };
     if is_possible() {
