@@ -80,3 +80,12 @@ fn a_message_that_was_polled_at_another_offset_was_polled() {
     let options = "-w kafka --node-count 1 --concurrency 2n --rate 10 --time-limit 1";
     says("offsets", options, "No poll brought 1 at offset 1.", &["No poll brought 1."]);
 }
+
+#[test]
+fn an_exception_comes_before_the_experiments() {
+    if is_possible() {
+        let run = Run::proven("lookalikes.py", &format!("{SET} --virtual-time -- misspelt"), 1, 20);
+        let (before, _) = run.printed.split_once("\ncause: ").expect(&run.printed);
+        assert!(before.contains("KeyError: 'elemnet'"), "{before}");
+    }
+}

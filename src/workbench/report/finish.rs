@@ -389,15 +389,18 @@ impl Why {
         let shown = if self.decisive > 0 { self.decisive } else { self.explanations.len() };
         // When a node is dead, all else that went wrong may follow from that.
         let is_dead = self.explanations.first().is_some_and(|first| first.anomaly == CRASHED);
+        // What the failure needs is the first thing to know, unless nodes died, threw or wait for each other.
+        let mut place = 0;
         let shown = self.explanations[..shown].iter();
         for explanation in shown.take_while(|next| !is_dead || next.anomaly == CRASHED) {
             if kinds.len() < MAX_EXPLAINED && kinds.insert(explanation.kind()) {
                 lines.push(String::new());
                 lines.extend(explanation.lines(MAX_LINES));
+                if [CRASHED, "silent", "exception", "waiting"].contains(&explanation.anomaly) {
+                    place = lines.len();
+                }
             }
         }
-        // What the failure needs is the first thing to know, unless nodes say of what they died.
-        let place = if is_dead { lines.len() } else { 0 };
         let blank = self.cause.first().map(|_| String::new());
         lines.splice(place..place, blank.into_iter().chain(self.cause.iter().cloned()));
         let left = self.explanations.len() + self.left - kinds.len();
