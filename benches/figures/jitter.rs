@@ -1,4 +1,4 @@
-//! The cost of jitter: challenge 3d without it, and with that of a quiet and of a busy machine; and whether
+//! The cost of jitter: challenges 3d and 3e without it, and with that of a quiet and of a busy machine; and whether
 //! `--max-staleness` is kept then.
 
 use super::measure::{Error, Metrics, average, measure, median, total, worst};
@@ -11,26 +11,27 @@ const FEWER_SEEDS: u64 = 10;
 const BASE: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100";
 const JITTERS: [&str; 3] = ["none", "quiet", "busy"];
 
-/// The limits of challenge 3d: messages per operation, and the median and maximum stable latency.
-const LIMITS: (f64, f64, f64) = (30.0, 400.0, 600.0);
+/// The arguments of the nodes for each challenge, and its limits: messages per operation, median and maximum latency.
+const CHALLENGES: [(&str, &str, [f64; 3]); 2] =
+    [("3d", "", [30.0, 400.0, 600.0]), ("3e", " -- --max-staleness 1700ms", [20.0, 1000.0, 2000.0])];
 
 /// Measures each jitter.
 pub(crate) fn jitter() -> Result<String, Error> {
     let mut table = Table::new(&[
-        "`--jitter`",
+        "challenge, `--jitter`",
         "within the limits",
         "msgs/op, average / worst",
         "median ms, median / worst",
         "maximum ms, median / worst",
     ]);
-    for jitter in JITTERS {
-        let runs = measure(&format!("{BASE} --jitter {jitter}"), SEEDS)?;
+    for ((name, arguments, limits), jitter) in CHALLENGES.iter().flat_map(|row| JITTERS.map(|jitter| (row, jitter))) {
+        let runs = measure(&format!("{BASE} --jitter {jitter}{arguments}"), SEEDS)?;
         let latency = |of: fn(&Metrics) -> f64| format!("{:.0} / {:.0}", median(&runs, of), worst(&runs, of));
         let messages = |run: &Metrics| run.messages_per_op;
         table.row(vec![
-            jitter.to_owned(),
-            format!("{} of {SEEDS}", runs.iter().filter(|run| is_within(run)).count()),
-            format!("{:.2} / {:.2}", average(&runs, messages), worst(&runs, messages)),
+            format!("{name}, {jitter}"),
+            format!("{} of {SEEDS}", runs.iter().filter(|run| is_within(run, *limits)).count()),
+            format!("{:.3} / {:.3}", average(&runs, messages), worst(&runs, messages)),
             latency(|run| run.median_ms),
             latency(|run| run.maximum_ms),
         ]);
@@ -64,8 +65,7 @@ fn share_in_time(runs: &[Metrics], limit_ms: u64) -> String {
     format!("{at_most}{:.2} %", 100.0 * (1.0 - all_late / total(runs, |run| run.stable)))
 }
 
-fn is_within(run: &Metrics) -> bool {
-    let (messages, median_ms, maximum_ms) = LIMITS;
+fn is_within(run: &Metrics, [messages, median_ms, maximum_ms]: [f64; 3]) -> bool {
     run.messages_per_op < messages && run.median_ms < median_ms && run.maximum_ms < maximum_ms
 }
 
@@ -86,6 +86,7 @@ mod tests {
             lost: 0.0,
             never_read: 0.0,
         };
+        let is_within = |run: &Metrics| is_within(run, CHALLENGES[0].2);
         assert!(is_within(&good));
         assert_eq!(share_in_time(&[good.clone(), good.clone()], 499), "99.50 %");
         assert_eq!(share_in_time(&[good.clone(), good.clone()], 498), "at most 99.00 %");

@@ -29,7 +29,7 @@ cargo bench --bench figures -- all                   writes docs/figures.md and 
 cargo bench --bench figures -- staleness [FILE.svg]  prints and plots the trade-off between messages and staleness
 cargo bench --bench figures -- growth                prints the cost of 5 to 100 nodes
 cargo bench --bench figures -- faults                prints the cost of partitions, losses and variable latencies
-cargo bench --bench figures -- jitter                prints how often challenge 3d's limits are met with jitter
+cargo bench --bench figures -- jitter                prints how often 3d and 3e meet their limits with jitter
 cargo bench --bench figures -- punctuality           prints how many values keep --max-staleness with jitter
 ";
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/figures.md");

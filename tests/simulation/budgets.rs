@@ -33,7 +33,7 @@ fn a_staleness_of_1700_ms_meets_3e_with_a_third_of_a_message_per_operation() {
 fn the_limits_of_3d_and_3e_hold_on_machines_that_are_late() {
     for jitter in [Jitter::Quiet, Jitter::Busy] {
         // Nodes start one after the other. A hub that does not allow for that needs 0.4 messages for the second.
-        for (fixture, longest, cost) in [(Fixture::new(25), 600, 1.1), (Fixture::new(25).stale(1700), 2000, 0.38)] {
+        for (fixture, longest, cost) in [(Fixture::new(25), 600, 1.1), (Fixture::new(25).stale(1700), 2000, 0.35)] {
             for outcome in outcomes(&fixture.with(|simulation| simulation.jitter(jitter)), 6) {
                 assert!(outcome.stable(1.0) <= longest && outcome.per_op <= cost, "{}", outcome.replay());
             }

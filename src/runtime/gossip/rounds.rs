@@ -16,8 +16,9 @@ const MAX_DEFAULT_PERIOD: Duration = Duration::from_secs(2);
 /// Lower bound of the period, but for the margin.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 
-/// All nodes of a cluster start within this time, usually; see [`Rounds::head_start`].
-const START_SPREAD: Duration = Duration::from_millis(100);
+/// Followers send this much earlier for the first round, since nodes do not start at once; and a tenth of it for the
+/// second, since many have not measured their round trip by then.
+const HEAD_START: Duration = Duration::from_millis(100);
 
 /// A sample has one part in this many of the average latency.
 const WEIGHT: u32 = 16;
@@ -73,6 +74,9 @@ pub(super) struct Rounds {
     grid: Grid,
     /// When the last regular one was, if there was any.
     last: Option<Time>,
+    /// How much earlier than necessary followers send for the next one. The one after it is as much earlier, for what
+    /// was made in between.
+    head_start: Duration,
     /// When a catch-up round starts.
     catch_up: Option<Time>,
     /// The number of regular rounds not yet spent on catch-up rounds (token bucket).
@@ -91,6 +95,7 @@ impl Rounds {
             margin: max_staleness.map_or(FIRST_MARGIN, first),
             grid: Grid::default(),
             last: None,
+            head_start: Duration::ZERO,
             catch_up: None,
             tokens: MAX_CATCH_UPS * ROUNDS_PER_CATCH_UP,
         };
@@ -137,13 +142,8 @@ impl Rounds {
     /// know when it is. Returns their first slot.
     pub(super) fn start(&mut self, now: Time) -> Grid {
         self.grid.at = now + self.latency() + self.margin + self.period();
-        Grid { at: now + self.period() - self.head_start(), period: self.period() }
-    }
-
-    /// How much earlier than necessary followers send for the first round, of which each knows only when it has started
-    /// itself. So all are in time for it. The second round is as much earlier, for what was made in between.
-    fn head_start(&self) -> Duration {
-        START_SPREAD.min(self.period() / 4)
+        self.head_start = HEAD_START.min(self.period() / 4);
+        Grid { at: now + self.period() - self.head_start, period: self.period() }
     }
 
     /// When the next round may start: at once after idle time, otherwise a whole number of periods after the last one,
@@ -167,10 +167,15 @@ impl Rounds {
         if now.since(at) > period * 2 { now } else { self.grid.next(now - period / 4) }
     }
 
+    /// When followers' operations are due for the next regular round; those for the first may come at any time.
+    fn next_due(&self, now: Time) -> Time {
+        self.next_regular(now) - self.margin - self.last.map_or(Duration::ZERO, |_| self.head_start)
+    }
+
     /// The time until followers' operations are due for the next regular round, and the period; zero if they are to be
     /// sent at once.
     pub(super) fn stated(&self, now: Time) -> (Duration, Duration) {
-        let due = (self.next_regular(now) - self.margin).since(now);
+        let due = self.next_due(now).since(now);
         (due, if due.is_zero() { Duration::ZERO } else { self.period() })
     }
 
@@ -178,13 +183,13 @@ impl Rounds {
     /// their lateness. If the next regular round would exceed the staleness and an immediate one would not, schedules a
     /// catch-up round.
     pub(super) fn on_arrival(&mut self, waited: Duration, now: Time) {
-        let next = self.next_regular(now);
-        let due = if now >= next - self.margin { next } else { self.last.unwrap_or_default() } - self.margin;
-        let late = now.since(due);
+        let (next, due) = (self.next_regular(now), self.next_due(now));
+        let late = now.since(if now >= due { due } else { self.last.unwrap_or_default() - self.margin });
         self.margin = self.margin.saturating_sub(self.margin / MARGIN_DECAY).max(MIN_MARGIN);
         // What did not wait was not sent in a slot.
         if !waited.is_zero() && late <= MAX_MARGIN.min(self.period() / 8) {
-            self.margin = self.margin.max(late);
+            // The next ones may be later still.
+            self.margin = self.margin.max(late + (self.period() / 400).min(late / 2));
         }
         self.adapt();
         let limit = self.period() + (self.latency() + self.margin) * 2;
@@ -203,11 +208,14 @@ impl Rounds {
             return;
         }
         self.tokens = (self.tokens + 1).min(MAX_CATCH_UPS * ROUNDS_PER_CATCH_UP);
-        let is_first = self.last.replace(now).is_none() && regular == self.grid.at;
-        self.grid.at = match self.grid.at + self.period() {
-            next if self.is_short() => next.max(now),
-            _ if is_first => regular + self.period() - self.head_start(),
-            _ => regular + self.period(),
+        let head_start = if regular == self.grid.at && !self.is_short() { self.head_start } else { Duration::ZERO };
+        // Followers must hear of the second round before they send for it.
+        let is_heard = self.period() > head_start + head_start / 10 + (self.latency() + self.margin) * 2;
+        self.head_start = if self.last.replace(now).is_none() && is_heard { head_start / 10 } else { Duration::ZERO };
+        self.grid.at = if self.is_short() {
+            (self.grid.at + self.period()).max(now)
+        } else {
+            regular + self.period() - head_start
         };
     }
 }
