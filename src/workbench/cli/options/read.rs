@@ -162,8 +162,8 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
     }
     let count = config.nodes.len();
     // A bare `gloomers test` stays an error, as in Maelstrom.
-    let needs_two = subject.workload.is_some() && config.workload == WorkloadKind::LinKv;
-    config.concurrency = if needs_two { 2 * count } else { count };
+    let fits = |threads| config.workload.begin(&config.workload_options()).fits(count, threads).is_ok();
+    config.concurrency = if subject.workload.is_none() || fits(count) { count } else { 2 * count };
     reader.number(&mut config.concurrency, "concurrency", subject.concurrency.as_ref(), |text| {
         let (digits, each) = text.strip_suffix('n').map_or((text, 1), |digits| (digits, count));
         let threads = digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse::<usize>().ok())??;
