@@ -62,7 +62,7 @@ pub fn serve<R: Requests>(handler: impl FnMut(R::Of<'_>, &mut Handle<'_>)) -> Ex
 ///
 /// use gossip_gloomers::{Handle, requests, serve_with};
 ///
-/// requests! { enum Request { "generate" => Generate {} } }
+/// requests! { enum Request<'a> { "generate" => Generate {} } }
 ///
 /// #[derive(Default)]
 /// struct Ids {
