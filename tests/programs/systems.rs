@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Run, SAME, is_permitted, run};
+use super::{Run, SAME, is_permitted, program, run};
+
+const SYSTEMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/systems");
+const FAULTS: &str = "--time-limit 15 --nemesis partition,kill,pause --nemesis-interval 4";
 
 /// The adapter of this name, if the server that it starts is installed: as this program, or as a variable says.
 fn adapter(name: &str, variable: &str, server: &str) -> Option<PathBuf> {
@@ -12,7 +15,7 @@ fn adapter(name: &str, variable: &str, server: &str) -> Option<PathBuf> {
         eprintln!("skipped: {name}: {} is not installed", server.display());
         return None;
     }
-    is_permitted().then(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/systems").join(name))
+    is_permitted().then(|| Path::new(SYSTEMS).join(name))
 }
 
 /// Runs etcd as the book does.
@@ -20,6 +23,12 @@ fn etcd(seed: u64, options: &str, arguments: &[&Path]) -> Option<Run> {
     let adapter = adapter("etcd.py", "ETCD", "etcd")?;
     let options = format!("-w lin-kv --node-count 3 --durable --latency 5 --rate 20 --concurrency 6 {options}");
     Some(run(&adapter, seed, &options, arguments))
+}
+
+/// Under many faults every operation of some kind may fail, which is invalid for Maelstrom but breaks no promise.
+fn assert_linearizable(run: &Run) {
+    let is_judged = matches!(run.status, 0 | 1) && run.printed.contains(SAME);
+    assert!(is_judged && !run.printed.contains(" workload: "), "{}", run.printed);
 }
 
 #[test]
@@ -33,10 +42,9 @@ fn etcd_gives_the_same_history_from_the_same_seed() {
 #[test]
 #[ignore = "takes long: .ci/thorough"]
 fn etcd_is_linearizable_under_faults_unless_any_member_may_answer_reads() {
-    let faults = "--time-limit 15 --nemesis partition,kill,pause --nemesis-interval 4";
-    for seed in 1..=20 {
-        let Some(run) = etcd(seed, faults, &[]) else { return };
-        assert!(!run.printed.contains(" workload: ") && run.printed.contains(SAME), "{seed}: {}", run.printed);
+    for seed in 1..=200 {
+        let Some(run) = etcd(seed, FAULTS, &[]) else { return };
+        assert_linearizable(&run);
     }
     let is_stale = |seed| {
         let run = etcd(seed, "--time-limit 20 --nemesis partition --nemesis-interval 4", &["--serializable".as_ref()]);
@@ -52,4 +60,83 @@ fn redis_loses_acknowledged_writes_in_a_failover() {
     let options = "-w g-set --node-count 3 --durable --latency 5 --rate 20 --time-limit 30 --nemesis partition \
                    --nemesis-interval 8";
     assert!((1..=50).any(|seed| run(&adapter, seed, options, &[]).printed.contains("values lost, acknowledged")));
+}
+
+#[test]
+#[ignore = "takes long: .ci/thorough"]
+fn transactions_of_etcd_are_strictly_serializable_under_faults() {
+    let Some(adapter) = adapter("etcd.py", "ETCD", "etcd") else { return };
+    let options = format!("-w txn-list-append --node-count 3 --latency 5 --rate 20 {FAULTS}");
+    (1..=200).for_each(|seed| assert_linearizable(&run(&adapter, seed, &options, &[])));
+}
+
+#[test]
+#[ignore = "takes long: .ci/thorough"]
+fn etcd_gives_the_same_history_a_hundred_times_two_at_once() {
+    let history = || etcd(7, FAULTS, &[]).map(|run| run.history);
+    let Some(first) = history() else { return };
+    std::thread::scope(|scope| {
+        for _ in 0..2 {
+            scope.spawn(|| (0..50).for_each(|_| assert!(history().as_ref() == Some(&first))));
+        }
+    });
+}
+
+#[test]
+#[ignore = "takes long: .ci/thorough"]
+fn etcd_survives_power_failures_behind_a_description_and_an_adapter_in_go() {
+    let Some(described) = adapter("etcd.toml", "ETCD", "etcd") else { return };
+    let Some((_folder, go)) = program("node.go") else { return };
+    let mut build = Command::new("go");
+    build.args(["build", "-o"]).arg(&go).args(["adapter.go", "etcd.go"]).current_dir(SYSTEMS);
+    assert!(build.status().expect("it is installed").success());
+    let options = format!("-w lin-kv --node-count 3 --latency 5 --rate 20 --power-loss {FAULTS}");
+    for node in [described, go] {
+        let runs: Vec<_> = (1..=10).map(|seed| run(&node, seed, &options, &[])).inspect(assert_linearizable).collect();
+        assert!(runs.iter().any(|run| run.status == 0 && run.printed.contains("a power failure undid")));
+    }
+}
+
+/// Whether `described.py` runs here; a line says so if it does not.
+fn reads_toml() -> bool {
+    let reads = Command::new("python3").args(["-c", "import tomllib"]).output().is_ok_and(|ran| ran.status.success());
+    if !reads {
+        eprintln!("skipped: descriptions of servers: Python 3.11 is not installed");
+    }
+    reads
+}
+
+#[test]
+#[ignore = "takes long: .ci/thorough"]
+fn redis_loses_its_last_second_in_a_power_failure_and_not_in_a_kill() {
+    let Some(redis) = adapter("redis.toml", "REDIS", "redis-server").filter(|_| reads_toml()) else { return };
+    let options =
+        "-w lin-kv --node-count 1 --rate 20 --time-limit 10 --nemesis kill --nemesis-interval 2 --experiments 0";
+    let loses =
+        |seed: &u64| run(&redis, *seed, &format!("{options} --power-loss"), &[]).printed.contains(" workload: ");
+    let killed = run(&redis, (1..=30).find(loses).expect("a seed that shows it"), options, &[]);
+    assert_eq!(killed.status, 0, "{}", killed.printed);
+}
+
+#[test]
+fn a_mistake_in_a_description_is_named() {
+    if !reads_toml() {
+        return;
+    }
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    for (right, wrong, told) in [
+        ("port =", "prot =", "prot is unknown; there are command, protocol, port"),
+        ("port =", "# ", "port is missing"),
+        ("6379", "'6379'", "port must be of type int"),
+        ("\"resp\"", "'grpc'", "protocol must be http or resp"),
+        ("GET $key", "GET $kye", "read.send must have the variables ['key']"),
+        ("(.*)", ".*", "read.ok must have one group"),
+        ("PONG", "(", "healthy.ok is no regular expression"),
+    ] {
+        std::fs::write(&file, include_str!("../../examples/systems/redis.toml").replace(right, wrong))
+            .expect("written");
+        let output = Command::new(Path::new(SYSTEMS).join("described.py")).arg(file.path()).output().expect("it runs");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && said.contains(told), "{said}");
+    }
 }
