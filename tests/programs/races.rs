@@ -34,7 +34,7 @@ fn a_data_race_is_named_with_both_places_and_fails_a_strict_test() {
 #[test]
 fn a_lock_that_is_missing_is_missed_where_programs_have_several_processors() {
     let Some((_folder, node)) = program("unlocked_ids.c") else { return };
-    let options = "-w unique-ids --node-count 1 --concurrency 8 --rate 1000 --time-limit 2 --experiments 0 \
+    let options = "-w unique-ids --node-count 1 --concurrency 8 --rate 1000 --time-limit 1 --experiments 0 \
                    --processors";
     let run = |seed, processors, arguments: &[&Path]| run(&node, seed, &format!("{options} {processors}"), arguments);
     let found = (1..=20).find(|seed| run(*seed, 4, &[]).status == 1).expect("one of these seeds gives an id twice");

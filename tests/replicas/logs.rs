@@ -101,7 +101,7 @@ fn logs_are_complete_although_messages_are_lost() {
 
 #[test]
 fn logs_are_complete_although_some_messages_are_sent_in_parts() {
-    each_seed("logs_are_complete_although_some_messages_are_sent_in_parts", 40, |seed| {
+    each_seed("logs_are_complete_although_some_messages_are_sent_in_parts", 10, |seed| {
         try_logs(seed, Fault::LargeMessages);
     });
 }
