@@ -16,3 +16,12 @@ jobs:
         with:
           persist-credentials: false
       - run: .ci/thorough
+  emulated-arm:
+    runs-on: ubuntu-24.04
+    container: rust:1-bookworm # zizmor: ignore[unpinned-images] it only runs tests, with the newest compiler
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .ci/arm
