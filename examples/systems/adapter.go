@@ -155,7 +155,11 @@ func (server Server) perform(message request) Object {
 func Run(describe func(name string, names []string) Server) {
 	// Servers see relative paths only, which are the same in each run.
 	folder := os.Getenv("GLOOMERS_NODE_DIR")
-	must(os.MkdirAll(folder, 0o700))
+	if folder == "" {
+		var err error
+		folder, err = os.MkdirTemp("", "node")
+		must(err)
+	}
 	must(os.Chdir(folder))
 	var server Server
 	var lock sync.Mutex

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::swarm::shell;
 use super::{program, run};
 
 const KILLS: &str = "-w unique-ids --node-count 1 --rate 20 --time-limit 30 --nemesis kill --nemesis-interval 3";
@@ -24,4 +25,12 @@ fn a_power_failure_loses_only_what_was_not_synced() {
     for synced in ["fdatasync", "O_SYNC"].map(run) {
         assert!(synced.status == 0 && !synced.printed.contains("undid"), "{}", synced.printed);
     }
+}
+
+#[test]
+fn a_swarm_with_power_failures_excuses_no_loss() {
+    let Some((folder, node)) = program("../explain/programs/broadcast_local.py") else { return };
+    let swarm = "gloomers swarm -w broadcast --node-count 1 --nemesis kill --first-seed 2 --seeds 1 --time-limit 10";
+    let status = |option| shell(folder.path(), &format!("{swarm} --bin '{}' {option}", node.display())).status.code();
+    assert_eq!((status(""), status("--power-loss")), (Some(0), Some(1)));
 }

@@ -27,8 +27,11 @@ fn etcd(seed: u64, options: &str, arguments: &[&Path]) -> Option<Run> {
 
 /// Under many faults every operation of some kind may fail, which is invalid for Maelstrom but breaks no promise.
 fn assert_linearizable(run: &Run) {
-    let is_judged = matches!(run.status, 0 | 1) && run.printed.contains(SAME);
-    assert!(is_judged && !run.printed.contains(" workload: "), "{}", run.printed);
+    let was_unavailable = run.printed.contains(" stats: ") && !run.printed.contains(" workload: ");
+    assert!((run.status == 0 || was_unavailable) && run.printed.contains(SAME), "{}", run.printed);
+    if was_unavailable {
+        eprintln!("linearizable, but some kind of operation never succeeded");
+    }
 }
 
 #[test]

@@ -64,7 +64,7 @@ pub(super) struct SwarmArguments {
     #[arg(long)]
     durable: bool,
     /// Make each kill a power failure: a program may lose what it wrote to its folder and did not sync
-    #[arg(long)]
+    #[arg(long, requires = "bin")]
     power_loss: bool,
     /// Processors that programs see; from two on, threads also switch while they compute [default: drawn, 1 or 4]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64))]

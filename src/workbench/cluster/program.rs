@@ -60,6 +60,8 @@ impl Launch {
 
     fn prepare(&self, name: &str, command: &mut Command) {
         let folder = self.folders.of(name);
+        // Most nodes never use it; the others will say what is wrong.
+        std::fs::create_dir_all(&folder).ok();
         command.args(&self.arguments);
         if self.durable {
             command.arg("--data-dir").arg(&folder);

@@ -112,7 +112,7 @@ fn last_words(output_tail: &OutputTail) -> String {
 fn checked(outcome: Outcome, options: &TestConfig) -> CaseOutcome {
     let Outcome { history, counts, crashes, extended: Extended { muted, races, convergence, .. }, .. } = outcome;
     let models = options.consistency_models.clone();
-    let killed = options.nemesis.contains(&Fault::Kill) && !options.durable;
+    let killed = options.nemesis.contains(&Fault::Kill) && !options.durable && !options.power_loss;
     let loss = if killed { options.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
     let discounted = match loss {
         LossOnKill::Nothing => None,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 /// The variable by which a node finds its folder.
 pub(super) const VARIABLE: &str = "GLOOMERS_NODE_DIR";
 
-/// Where the folders of one test are. A node that needs its folder makes it.
+/// Where the folders of one test are.
 #[derive(Debug)]
 pub enum Folders {
     /// They stay after the test.
