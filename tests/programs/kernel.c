@@ -108,6 +108,12 @@ static void signals(void) {
         size = read(descriptor, records, sizeof records);
         SAY("signalfd for SIGCHLD: status %d, the child %d\n", records[0].ssi_status, (pid_t)records[0].ssi_pid == wait(0));
     }
+    for (int once = 0; once < 2; once++) {
+        epoll_ctl(queue, EPOLL_CTL_MOD, descriptor, &(struct epoll_event){.events = EPOLLIN | (once ? EPOLLONESHOT : EPOLLET)});
+        raise(SIGCHLD);
+        for (int i = 0; i < 2; i++) SAY("a signal that is reported once: %d\n", epoll_wait(queue, &event, 1, 10));
+        size = read(descriptor, records, sizeof records);
+    }
     close(queue); close(descriptor); sigprocmask(SIG_UNBLOCK, &set, 0);
 }
 
@@ -176,6 +182,9 @@ static void numbers(void) {
     char target[256];
     snprintf(path, sizeof path, "/proc/%d/exe", getpid());
     SAY("/proc: stat %d, access %d, readlink %d\n", stat(path, &file), access(path, X_OK), readlink(path, target, sizeof target) > 0);
+    char self[16] = "";
+    snprintf(path, sizeof path, "/proc/%d", getppid());
+    SAY("/proc: self %d, the parent %d\n", readlink("/proc/self", self, 15) > 0 && atoi(self) == getpid(), stat(path, &file));
     glob_t tasks;
     SAY("/proc: a listed thread can be opened %d\n", !glob("/proc/self/task/*/stat", 0, 0, &tasks) && fopen(tasks.gl_pathv[0], "r"));
 

@@ -164,6 +164,10 @@ static void ends(void) {
     settle();
     SAY("closed without lingering: %s\n", TRY(read(side[0], bytes, 8)));
     pair(side);
+    setsockopt(side[1], SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
+    shutdown(side[1], SHUT_RDWR);
+    SAY("shut down without lingering: %s\n", TRY(read(side[0], bytes, 8)));
+    pair(side);
     shutdown(side[1], SHUT_RD);
     write(side[0], "g", 1);
     settle();

@@ -199,7 +199,7 @@ impl Network {
             let Some(end) = side.end.as_ref().filter(|_| side.under_way < WINDOW) else { return };
             let resets = || side.place.and_then(|place| self.sockets.get(&place.cookie)).is_some_and(Socket::resets);
             let read = match recv(end, &mut self.chunk[..], RecvFlags::DONTWAIT) {
-                Ok((0, _)) if resets() && is_closed(end) => Err(Errno::CONNRESET),
+                Ok((0, _)) if resets() => Err(Errno::CONNRESET),
                 read => read,
             };
             let segment = match read {

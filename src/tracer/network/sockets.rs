@@ -33,6 +33,8 @@ pub(crate) struct Socket {
     /// Options that mean nothing to a Unix socket, by level and name.
     options: Vec<((i32, i32), Vec<u8>)>,
     pub(super) state: State,
+    /// Whether its program has said that it sends nothing more.
+    pub(crate) has_shut_down: bool,
 }
 
 /// What a socket is used for.
@@ -53,7 +55,7 @@ pub(super) enum State {
 impl Socket {
     /// A new socket.
     pub(crate) const fn new(node: usize, family: Family, kind: SocketType) -> Self {
-        Self { node, family, kind, local: None, options: Vec::new(), state: State::Idle }
+        Self { node, family, kind, local: None, options: Vec::new(), state: State::Idle, has_shut_down: false }
     }
 
     /// Its family.
@@ -79,7 +81,7 @@ impl Socket {
     /// Whether closing it resets its connection: it lingers for no time.
     pub(super) fn resets(&self) -> bool {
         let linger = self.option((libc::SOL_SOCKET, libc::SO_LINGER)).and_then(|value| value.split_at_checked(4));
-        linger.is_some_and(|(is_on, seconds)| is_on != [0; 4] && seconds == [0; 4])
+        !self.has_shut_down && linger.is_some_and(|(is_on, seconds)| is_on != [0; 4] && seconds == [0; 4])
     }
 
     /// The error of its connection, which is told once.
@@ -187,11 +189,12 @@ impl Network {
     /// A program has accepted a connection at a socket, which it has at this place; returns the other side's address
     /// and the family in which the program reads it.
     pub(crate) fn accept(&mut self, listener: Cookie, place: Place) -> Option<(Family, SocketAddr)> {
-        let Socket { node, family, state: State::Listening(waiting), .. } = self.sockets.get_mut(&listener)? else {
+        let Socket { node, family, options, state: State::Listening(waiting), .. } = self.sockets.get_mut(&listener)?
+        else {
             return None;
         };
         let (node, family, id) = (*node, *family, waiting.pop_front()?);
-        let mut socket = Socket::new(node, family, SocketType::STREAM);
+        let mut socket = Socket { options: options.clone(), ..Socket::new(node, family, SocketType::STREAM) };
         // It may have been reset before it was accepted.
         let mut peer = SocketAddr::new(family.unspecified(), 0);
         if let Some(Connection { sides: [client, server] }) = self.connections.get_mut(&id) {

@@ -50,7 +50,7 @@ const CLASSES: [(Class, &str); 9] = [
         readlinkat"),
     (Class::Machine, "\
         getcpu sched_getaffinity sched_setaffinity ptrace io_uring_setup socket bind getsockname getpeername \
-        getsockopt setsockopt sendmsg sendmmsg"),
+        getsockopt setsockopt sendmsg sendmmsg shutdown"),
     (Class::Unseen, "\
         sendto sendfile splice tee vmsplice copy_file_range flock sync_file_range msgsnd msgrcv semop semtimedop \
         mq_timedsend mq_timedreceive io_getevents io_pgetevents"),
@@ -61,29 +61,29 @@ const CLASSES: [(Class, &str); 9] = [
         kcmp recvmmsg"),
     (Class::Harmless, "\
         close fstat lseek mmap mprotect munmap brk rt_sigaction rt_sigprocmask rt_sigreturn ioctl pipe mremap \
-        mincore madvise shmget shmat shmctl dup dup2 shutdown socketpair clone fork vfork execve exit uname \
-        semget semctl shmdt msgget msgctl truncate ftruncate getdents getcwd chdir fchdir rename mkdir rmdir \
-        creat link unlink symlink chmod fchmod chown fchown lchown umask getrlimit getuid syslog getgid setuid \
-        setgid geteuid getegid setreuid setregid getgroups setgroups setresuid getresuid setresgid getresgid \
-        setfsuid setfsgid capget capset rt_sigpending sigaltstack utime mknod uselib personality ustat statfs \
-        fstatfs sysfs sched_get_priority_max sched_get_priority_min mlock munlock mlockall munlockall vhangup \
-        modify_ldt pivot_root _sysctl prctl arch_prctl setrlimit chroot acct mount umount2 swapon swapoff reboot \
-        sethostname setdomainname iopl ioperm create_module init_module delete_module get_kernel_syms \
-        query_module quotactl nfsservctl getpmsg putpmsg afs_syscall tuxcall security readahead setxattr \
-        lsetxattr fsetxattr getxattr lgetxattr fgetxattr listxattr llistxattr flistxattr removexattr lremovexattr \
-        fremovexattr set_thread_area io_setup io_destroy io_submit io_cancel get_thread_area lookup_dcookie \
-        epoll_create epoll_ctl_old epoll_wait_old remap_file_pages getdents64 fadvise64 clock_getres exit_group \
-        epoll_ctl utimes vserver mbind set_mempolicy get_mempolicy mq_open mq_unlink mq_notify mq_getsetattr \
-        kexec_load add_key request_key keyctl inotify_init inotify_add_watch inotify_rm_watch mkdirat mknodat \
-        fchownat futimesat unlinkat renameat linkat symlinkat fchmodat unshare set_robust_list utimensat \
-        timerfd_create eventfd fallocate eventfd2 epoll_create1 dup3 pipe2 inotify_init1 fanotify_init \
-        fanotify_mark name_to_handle_at open_by_handle_at setns finit_module renameat2 seccomp memfd_create \
-        kexec_file_load bpf execveat userfaultfd membarrier mlock2 pkey_mprotect pkey_alloc pkey_free open_tree \
-        move_mount fsopen fsconfig fsmount fspick clone3 close_range pidfd_getfd process_madvise mount_setattr \
-        quotactl_fd landlock_create_ruleset landlock_add_rule landlock_restrict_self memfd_secret \
-        process_mrelease set_mempolicy_home_node cachestat fchmodat2 map_shadow_stack statmount listmount \
-        lsm_get_self_attr lsm_set_self_attr lsm_list_modules mseal setxattrat getxattrat listxattrat \
-        removexattrat open_tree_attr file_getattr file_setattr uretprobe"),
+        mincore madvise shmget shmat shmctl dup dup2 socketpair clone fork vfork execve exit uname semget semctl \
+        shmdt msgget msgctl truncate ftruncate getdents getcwd chdir fchdir rename mkdir rmdir creat link unlink \
+        symlink chmod fchmod chown fchown lchown umask getrlimit getuid syslog getgid setuid setgid geteuid \
+        getegid setreuid setregid getgroups setgroups setresuid getresuid setresgid getresgid setfsuid setfsgid \
+        capget capset rt_sigpending sigaltstack utime mknod uselib personality ustat statfs fstatfs sysfs \
+        sched_get_priority_max sched_get_priority_min mlock munlock mlockall munlockall vhangup modify_ldt \
+        pivot_root _sysctl prctl arch_prctl setrlimit chroot acct mount umount2 swapon swapoff reboot sethostname \
+        setdomainname iopl ioperm create_module init_module delete_module get_kernel_syms query_module quotactl \
+        nfsservctl getpmsg putpmsg afs_syscall tuxcall security readahead setxattr lsetxattr fsetxattr getxattr \
+        lgetxattr fgetxattr listxattr llistxattr flistxattr removexattr lremovexattr fremovexattr set_thread_area \
+        io_setup io_destroy io_submit io_cancel get_thread_area lookup_dcookie epoll_create epoll_ctl_old \
+        epoll_wait_old remap_file_pages getdents64 fadvise64 clock_getres exit_group epoll_ctl utimes vserver \
+        mbind set_mempolicy get_mempolicy mq_open mq_unlink mq_notify mq_getsetattr kexec_load add_key \
+        request_key keyctl inotify_init inotify_add_watch inotify_rm_watch mkdirat mknodat fchownat futimesat \
+        unlinkat renameat linkat symlinkat fchmodat unshare set_robust_list utimensat timerfd_create eventfd \
+        fallocate eventfd2 epoll_create1 dup3 pipe2 inotify_init1 fanotify_init fanotify_mark name_to_handle_at \
+        open_by_handle_at setns finit_module renameat2 seccomp memfd_create kexec_file_load bpf execveat \
+        userfaultfd membarrier mlock2 pkey_mprotect pkey_alloc pkey_free open_tree move_mount fsopen fsconfig \
+        fsmount fspick clone3 close_range pidfd_getfd process_madvise mount_setattr quotactl_fd \
+        landlock_create_ruleset landlock_add_rule landlock_restrict_self memfd_secret process_mrelease \
+        set_mempolicy_home_node cachestat fchmodat2 map_shadow_stack statmount listmount lsm_get_self_attr \
+        lsm_set_self_attr lsm_list_modules mseal setxattrat getxattrat listxattrat removexattrat open_tree_attr \
+        file_getattr file_setattr uretprobe"),
 ];
 
 /// The calls that have the same number on all processors, and the first of these numbers.

@@ -56,6 +56,7 @@ impl Tracer {
             libc::SYS_socket
             | libc::SYS_bind
             | libc::SYS_listen
+            | libc::SYS_shutdown
             | libc::SYS_connect
             | libc::SYS_getsockname
             | libc::SYS_getpeername
@@ -109,15 +110,12 @@ impl Tracer {
             | libc::SYS_faccessat
             | libc::SYS_faccessat2
             | libc::SYS_readlinkat => return self.path_call(thread, call, 1),
-            libc::SYS_write
-            | libc::SYS_writev
-            | libc::SYS_pwrite64
-            | libc::SYS_pwritev
-            | libc::SYS_pwritev2
-            | libc::SYS_sync
-            | libc::SYS_syncfs
-            | libc::SYS_msync => return self.disk_call(thread, call),
-            libc::SYS_fsync | libc::SYS_fdatasync => return self.sync_call(thread, call),
+            libc::SYS_write | libc::SYS_writev | libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2 => {
+                return self.write_call(thread, call);
+            }
+            libc::SYS_sync | libc::SYS_syncfs | libc::SYS_msync | libc::SYS_fsync | libc::SYS_fdatasync => {
+                return self.sync_call(thread, call);
+            }
             libc::SYS_fcntl => return self.fcntl_call(thread, call),
             calls::SYS_signalfd | libc::SYS_signalfd4 => {
                 self.nodes[node].reads_signals = true;

@@ -14,6 +14,7 @@ use rustix::fs::fcntl_getfl;
 use super::process::{Decision, Thread, ThreadId};
 use super::registers::Call;
 use super::{Purpose, Tracer, stream};
+use crate::kernel::futexes::Word;
 use crate::kernel::unsynced::{Unsynced, Write};
 
 /// Of a node with more files that are not synced, the oldest reaches the disk by itself: each takes a descriptor.
@@ -45,10 +46,6 @@ impl Disk {
     /// The path of a file within the folder, if it is there.
     fn name(&self, file: &File) -> Option<PathBuf> {
         Some(fs::read_link(link(file)).ok()?.strip_prefix(&self.folder).ok()?.to_owned())
-    }
-
-    fn on_sync(&mut self, inode: u64) {
-        self.files.retain(|dirty| dirty.inode != inode);
     }
 
     /// So many bytes are about to be written at an offset of a file.
@@ -95,29 +92,33 @@ impl Tracer {
         Ok(torn)
     }
 
-    /// `fsync` and `fdatasync`. Nobody waits for the real disk, which loses nothing when a node is killed.
+    /// `fsync` and its relatives. Nobody waits for the real disk, which loses nothing when a node is killed.
     pub(super) fn sync_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let descriptor = self.processes[process].descriptor(call.arguments[0] as i32)?;
-        let found = descriptor.and_then(|descriptor| File::from(descriptor).metadata().ok());
-        let Some(found) = found.filter(|found| found.is_file() || found.is_dir()) else { return Ok(Decision::Pass) };
+        let [first, _, flags, ..] = call.arguments;
+        let only = match call.number {
+            libc::SYS_sync | libc::SYS_syncfs => None,
+            libc::SYS_msync => match self.word_at(process, first) {
+                Word::Shared { file, .. } if flags as i32 & libc::MS_SYNC != 0 => Some(file),
+                Word::Shared { .. } | Word::Own(..) => return Ok(Decision::Pass),
+            },
+            _ => match self.processes[process].descriptor(first as i32)?.map(|found| File::from(found).metadata()) {
+                Some(Ok(found)) if found.is_file() || found.is_dir() => Some(found.ino()),
+                _ => return Ok(Decision::Pass),
+            },
+        };
         if let Some(disk) = &mut self.nodes[node].disk {
-            disk.on_sync(found.ino());
+            disk.files.retain(|dirty| only.is_some_and(|inode| dirty.inode != inode));
         }
         Ok(Decision::Return(0))
     }
 
-    /// A call that writes to a descriptor, or syncs all files.
-    pub(super) fn disk_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+    /// `write` and its relatives.
+    pub(super) fn write_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let [number, _, _, offset, _, options] = call.arguments;
-        let is_for_all = matches!(call.number, libc::SYS_sync | libc::SYS_syncfs | libc::SYS_msync);
-        let buffers = if is_for_all { Vec::new() } else { self.buffers(thread, call)? };
+        let buffers = self.buffers(thread, call)?;
         let Some(disk) = &mut self.nodes[node].disk else { return Ok(Decision::Pass) };
-        if is_for_all {
-            disk.files.clear();
-            return Ok(Decision::Pass);
-        }
         let Some(mut file) = self.processes[process].descriptor(number as i32)?.map(File::from) else {
             return Ok(Decision::Pass);
         };
@@ -138,7 +139,7 @@ impl Tracer {
         let syncs = flags & libc::O_DSYNC != 0 || options & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0;
         // What cannot be remembered is not lost either.
         if syncs || count > 0 && disk.on_write(&file, start, count).is_err() {
-            disk.on_sync(found.ino());
+            disk.files.retain(|dirty| dirty.inode != found.ino());
         }
         Ok(Decision::Pass)
     }

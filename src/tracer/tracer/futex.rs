@@ -77,6 +77,11 @@ impl Tracer {
         waiter.is_in_time(&Owned(process, &self.processes[process]))
     }
 
+    /// What a process has mapped at an address.
+    pub(super) fn word_at(&self, process: ProcessId, address: u64) -> Word {
+        Owned(process, &self.processes[process]).word(address)
+    }
+
     /// The waits of these threads have succeeded.
     fn let_go_on(&mut self, woken: Vec<ThreadId>) {
         for thread in woken {

@@ -21,10 +21,16 @@ impl Tracer {
         let mut bytes = [0; LONGEST];
         let real = match process.memory.read_string(call.arguments[index], &mut bytes)? {
             Some("/etc/hosts") if opens => Some(self.network.hosts_file()),
-            // A listing of a folder has real numbers.
+            Some("/proc/self") if matches!(call.number, calls::SYS_readlink | libc::SYS_readlinkat) => {
+                let mut number = process.virtual_pid.to_string();
+                number.truncate(call.arguments[index + 2] as usize);
+                process.memory.write(call.arguments[index + 1], number.as_bytes())?;
+                return Ok(Decision::Return(number.len().cast_signed() as i64));
+            }
+            // A listing of a folder has real numbers, and the parent of a node is process 1.
             Some(path) if path.starts_with("/proc/") => renumbered(path, |number| {
                 let is_own = self.by_tid.get(&number).is_some_and(|thread| self.threads[*thread].node == node);
-                self.real_number(node, number).or(is_own.then_some(number))
+                self.real_number(node, number).or((is_own || number == 1).then_some(number))
             }),
             _ => return Ok(Decision::Pass),
         };

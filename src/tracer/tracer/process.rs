@@ -39,6 +39,8 @@ pub(super) struct Process {
     pub(super) table: [u64; 4],
     /// How often it has read the clock beyond its budget.
     pub(super) slow_readings: u32,
+    /// The pending signals that an edge-triggered `epoll` has reported since it last read any.
+    pub(super) reported: u64,
     pub(super) threads: Vec<ThreadId>,
     /// The functions of its program, and where its threads stop to be switched.
     pub(super) functions: Functions,
@@ -73,6 +75,7 @@ impl Process {
             clock_table: ClockTable::None,
             table: [u64::MAX; 4],
             slow_readings: 0,
+            reported: 0,
             threads: Vec::new(),
             functions: Functions::default(),
             breakpoints: Vec::new(),

@@ -26,7 +26,14 @@ impl Tracer {
             libc::SYS_waitid => (AtExit::Awaited { info: Some(third) }, self.outside_number(thread, call)),
             libc::SYS_rt_sigtimedwait if second != 0 => (AtExit::Told { address: second, at: SIGINFO }, None),
             libc::SYS_read if self.nodes[node].reads_signals && self.is_signalfd(process, first as i32) => {
+                self.processes[process].reported = 0;
                 (AtExit::Told { address: second, at: RECORD }, None)
+            }
+            calls::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2
+                if self.nodes[node].reads_signals =>
+            {
+                self.on_epoll(thread, first as i32)?;
+                return Ok(());
             }
             // The C libraries hide what `ppoll` leaves of its time-out.
             calls::SYS_select | libc::SYS_pselect6 => match self.timeout_of(thread, call)? {

@@ -8,7 +8,9 @@ use std::sync::Mutex;
 use libc::{c_int, pid_t};
 use rustix::event::PollFlags;
 
-use super::process::{Decision, OnTimeout, Parked, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting};
+use super::process::{
+    Decision, OnTimeout, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting,
+};
 use super::registers::{Call, CycleCounter, calls};
 use super::siginfo::SignalInfo;
 use super::system;
@@ -187,7 +189,8 @@ impl Tracer {
 }
 
 /// The signals that can be read from these descriptors of a process, and from those that they watch.
-fn read_as_signals(pid: pid_t, descriptors: &[(OwnedFd, PollFlags)]) -> u64 {
+fn read_as_signals(process: &Process, descriptors: &[(OwnedFd, PollFlags)]) -> u64 {
+    let Process { pid, reported, .. } = *process;
     let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
     let signals = |text: &str| {
         let mask = text.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("sigmask:\t")?, 16).ok());
@@ -195,8 +198,14 @@ fn read_as_signals(pid: pid_t, descriptors: &[(OwnedFd, PollFlags)]) -> u64 {
     };
     let own = descriptors.iter().map(|(descriptor, _)| read(format!("/proc/self/fdinfo/{}", descriptor.as_raw_fd())));
     own.fold(0, |set, text| {
-        let watched = text.lines().filter_map(|line| line.strip_prefix("tfd:")?.split_ascii_whitespace().next());
-        watched.fold(set | signals(&text), |set, number| set | signals(&read(format!("/proc/{pid}/fdinfo/{number}"))))
+        // Each line of an epoll is `tfd: 5 events: 80000019 ...`.
+        let watched = text.lines().filter_map(|line| {
+            let mut words = line.strip_prefix("tfd:")?.split_ascii_whitespace();
+            let (number, events) = (words.next()?, u32::from_str_radix(words.nth(1)?, 16).ok()?.cast_signed());
+            let old = if events & libc::EPOLLET == 0 { 0 } else { reported };
+            (events & libc::EPOLLIN != 0).then(|| signals(&read(format!("/proc/{pid}/fdinfo/{number}"))) & !old)
+        });
+        watched.fold(set | signals(&text), |set, more| set | more)
     })
 }
 
@@ -228,7 +237,7 @@ impl Tracer {
             return waits::is_ready(wanted);
         }
         let pending = self.signals(thread).map_or(0, |signals| signals.pending());
-        if pending != 0 && pending & read_as_signals(self.processes[process].pid, wanted) != 0 {
+        if pending != 0 && pending & read_as_signals(&self.processes[process], wanted) != 0 {
             return Ok(true);
         }
         // Tracers on other threads share that signal.
@@ -239,6 +248,18 @@ impl Tracer {
             }
         }
         Ok(false)
+    }
+
+    /// A thread is about to get the events of an `epoll`.
+    pub(super) fn on_epoll(&mut self, thread: ThreadId, number: i32) -> io::Result<()> {
+        let pending = self.signals(thread).map_or(0, |signals| signals.pending());
+        let process = &mut self.processes[self.threads[thread].process];
+        if pending != 0
+            && let Some(queue) = process.descriptor(number)?
+        {
+            process.reported |= pending & read_as_signals(process, &[(queue, PollFlags::IN)]);
+        }
+        Ok(())
     }
 
     /// Whether a descriptor is read for signals.

@@ -131,6 +131,12 @@ impl Tracer {
             libc::SYS_listen if is_datagram => Ok(failed(Errno::OPNOTSUPP)),
             libc::SYS_connect => self.connect_call(thread, call, &socket, family, Place { process, number, cookie }),
             libc::SYS_listen => Ok(outcome(self.network.listen(cookie, &socket, second as i32))),
+            libc::SYS_shutdown => {
+                if let Some(state) = self.network.socket(cookie) {
+                    state.has_shut_down |= second as i32 != libc::SHUT_RD;
+                }
+                Ok(Decision::Pass)
+            }
             libc::SYS_bind => {
                 let address = family.decode(&self.passed(process, second, third)?);
                 Ok(outcome(address.and_then(|address| self.network.bind(cookie, &socket, address))))
