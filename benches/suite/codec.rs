@@ -1,9 +1,7 @@
 //! Parsing lines into typed requests and writing values, compared with serde on either parser and untyped values.
 //!
 //! simd-json parses in place and so overwrites its input: the times of contenders that use it, ours among them, include
-//! copying the line into the buffer, which a host does not do. The workbench's features of `serde_json`
-//! (`arbitrary_precision`) slow it down; for a fair comparison run `cargo bench --no-default-features --features
-//! nodes`.
+//! copying the line into the buffer, which a host does not do.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;

@@ -50,7 +50,7 @@ pub trait StateMachine {
         None
     }
 
-    /// Handles that what it wanted to store could not be written. The output from `start` on depends on that, and must
+    /// Called when the commit failed. The output from `start` on depends on it, and must
     /// not leave; the process ends once the rest is written.
     fn on_unstored(&mut self, start: usize) {
         self.output().truncate(start);

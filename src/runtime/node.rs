@@ -72,7 +72,7 @@ pub trait Node: Sized + fmt::Debug {
         let _ = (timer, out);
     }
 
-    /// Handles that the disk has failed: the process ends after this. Clients whose reply depended on what could not be
+    /// Called when the disk has failed: the process ends after this. Clients whose reply depended on what could not be
     /// stored get an error instead; others that still wait for one can be told here. Nothing else must be sent.
     fn on_unstored(&mut self, out: &mut Outbox<Self>) {
         let _ = out;

@@ -152,7 +152,7 @@ impl Replica {
         }
     }
 
-    /// Handles that this replica's followers must know of its new place.
+    /// Called when this replica's followers must know of its new place.
     fn on_moved(&mut self, now: Time) {
         for peer in self.peers() {
             if self.is_follower(peer) {
@@ -200,7 +200,7 @@ impl Replica {
         self.follow(best, now);
     }
 
-    /// Handles that a peer has not acknowledged anything in time.
+    /// Called when a peer has not acknowledged anything in time.
     pub(super) fn on_timeout(&mut self, peer: Peer, now: Time) {
         let is_first = self.links[peer].timeouts == 0;
         if self.links[peer].on_timeout(now) {

@@ -209,7 +209,7 @@ impl Link {
         !matches!(self.state, State::Suspected { .. })
     }
 
-    /// Handles that the peer has heard a message sent at this time.
+    /// Called when the peer has heard a message sent at this time.
     pub(super) fn on_echo(&mut self, sent: Time) {
         if sent > self.echoed {
             // One that hears nothing any more repeats its last echo.
@@ -220,7 +220,7 @@ impl Link {
         }
     }
 
-    /// Handles that it is known what the peer holds.
+    /// Called when it is known what the peer holds.
     pub(super) fn on_synced(&mut self) {
         if self.is_trusted() {
             self.state = State::Synced;
@@ -237,7 +237,7 @@ impl Link {
         !self.outbound.is_unacked() && self.spoke.is_none_or(|spoke| spoke <= self.echoed)
     }
 
-    /// Handles that another node does not hear the peer: one time-out less shows that it is lost.
+    /// Called when another node does not hear the peer: one time-out less shows that it is lost.
     pub(super) fn on_doubt(&mut self) {
         self.timeouts = (self.timeouts + 1).min(MAX_TIMEOUTS - 1);
     }

@@ -278,7 +278,7 @@ impl Replica {
         }
     }
 
-    /// Handles that a peer lacks something.
+    /// Called when a peer lacks something.
     pub(super) fn on_lacking(&mut self, peer: Peer, now: Time) {
         if self.parent == Some(peer) {
             self.waiting.get_or_insert(now);
@@ -304,7 +304,7 @@ impl Replica {
         slots.next(now.max(link.spoke.unwrap_or_default() + slots.period / 2))
     }
 
-    /// Handles that a message to or from a peer was lost.
+    /// Called when a message to or from a peer was lost.
     fn on_missing(&mut self, peer: Peer, now: Time) {
         if self.rounds.is_direct {
             self.deadlines.by(Event::Send(peer), now);

@@ -182,7 +182,7 @@ impl Replica {
         }
     }
 
-    /// Handles that a message was sent; `told` is the part of the log that is new with it.
+    /// Called when a message was sent; `told` is the part of the log that is new with it.
     fn on_sent(&mut self, to: Peer, content: Content, told: Option<Told>, is_news: bool, now: Time) {
         let (is_neighbour, is_parent) = (self.is_neighbour(to), self.parent == Some(to));
         if let Some(source) = self.sources.iter_mut().find(|source| source.peer == to && content.digest) {

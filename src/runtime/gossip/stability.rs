@@ -143,7 +143,7 @@ impl Replica {
         }
     }
 
-    /// Handles that this replica holds everything that a peer has held. The hub finds out what is stable now.
+    /// Called when this replica holds everything that a peer has held. The hub finds out what is stable now.
     pub(super) fn on_complete(&mut self, peer: Peer, now: Time) {
         if self.stability.is_tracked() {
             self.links[peer].common = self.links[peer].outbound.acked.watermark();
