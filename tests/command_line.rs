@@ -2,6 +2,7 @@
 
 pub(crate) mod cause;
 mod check;
+mod earlier;
 mod scenario;
 mod schema;
 mod swarm;
