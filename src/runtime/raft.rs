@@ -45,6 +45,7 @@ pub use settings::{MAX_DELAY, Settings};
 
 use election::{Learner, Votes};
 use leader::Leader;
+use message::Piece;
 use requests::{Expired, Requests};
 use timers::Timer;
 
@@ -278,7 +279,7 @@ impl Raft {
         from: usize,
         message: &Message,
         entries: impl Iterator<Item = Entry<'a>>,
-        data: &str,
+        piece: Piece<'_>,
         now: Time,
     ) {
         let (epoch, mine) = message.memories;
@@ -309,8 +310,8 @@ impl Raft {
         let is_current = message.term == self.term;
         match &message.body {
             Body::Append(append) if is_current => self.on_append(append, entries, now),
-            Body::Snapshot { at, sum, offset, is_last, .. } if is_current => {
-                self.on_snapshot(from, (*at, *sum), *offset, *is_last, data, now);
+            Body::Snapshot { at, offset, is_last, .. } if is_current => {
+                self.on_snapshot(from, (*at, piece.sum), *offset, *is_last, piece.data, now);
             }
             Body::Report(report) if is_current => self.on_report(from, report, entries, now),
             Body::Hello { answers, founded: first_term } => self.on_hello(from, *answers, *first_term, now),

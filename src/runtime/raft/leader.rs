@@ -442,8 +442,8 @@ impl Raft {
             while !text.is_char_boundary(end) {
                 end -= 1;
             }
-            let (is_last, at, sum) = (end == text.len(), self.snapshot.at, self.snapshot.sum);
-            self.send(node, Body::Snapshot { at, sum, offset: offset as u64, end: end as u64, is_last });
+            let (is_last, at) = (end == text.len(), self.snapshot.at);
+            self.send(node, Body::Snapshot { at, offset: offset as u64, end: end as u64, is_last });
             return false;
         }
         follower.spoken_to = now;

@@ -25,6 +25,7 @@
 
 use smallvec::SmallVec;
 
+use super::Snapshot;
 use super::log::{Command, Entry, Position, Source};
 use crate::wire::{Array, Field, Items, Json, Line, Malformed, missing, write_int, write_str};
 
@@ -74,8 +75,6 @@ pub enum Body {
     Snapshot {
         /// The position that it replaces.
         at: Position,
-        /// The checksum of the whole text.
-        sum: u32,
         /// Where the piece begins, in bytes.
         offset: u64,
         /// Where it ends.
@@ -177,7 +176,14 @@ pub struct Hop {
 pub struct Received<'a> {
     pub(super) message: Message,
     entries: Items<'a>,
-    data: &'a str,
+    pub(super) piece: Piece<'a>,
+}
+
+/// The text of a piece of a snapshot, and the checksum of the whole.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Piece<'a> {
+    pub(super) data: &'a str,
+    pub(super) sum: u32,
 }
 
 impl<'a> Received<'a> {
@@ -190,11 +196,6 @@ impl<'a> Received<'a> {
             let source = Source { node: u32::try_from(node).ok()?, process, number };
             Some(Entry { term, source, command: Command::Value(items.next()?) })
         })
-    }
-
-    /// The piece of a snapshot.
-    pub(super) const fn data(&self) -> &'a str {
-        self.data
     }
 }
 
@@ -222,14 +223,14 @@ impl<'a> Field<'a> for Received<'a> {
 
 fn read(body: Json<'_>) -> Option<Received<'_>> {
     let (mut term, mut memories, mut is_learning, mut what) = (None, None, false, None);
-    let (mut entries, mut data, mut route) = (Items::default(), "", Route::default());
+    let (mut entries, mut piece, mut route) = (Items::default(), Piece::default(), Route::default());
     for (key, value) in body.entries()? {
         match key {
             "term" => term = number(value),
             "memory" => memories = value.numbers(number).map(|[from, to]| (from, to)),
             "learning" => is_learning = value.as_bool()?,
             "entries" => entries = value.items()?,
-            "data" => data = value.as_str()?,
+            "data" => piece.data = value.as_str()?,
             "route" => route = read_route(value)?,
             "append" | "report" | "vote" | "voted" | "hello" | "snapshot" => what = Some((key, value)),
             _ => {}
@@ -269,12 +270,13 @@ fn read(body: Json<'_>) -> Option<Received<'_>> {
         }
         (_, value) => {
             let [index, term, offset, is_last, sum] = value.numbers(number)?;
-            let (at, sum) = (Position { term, index }, u32::try_from(sum).ok()?);
-            Body::Snapshot { at, sum, offset, end: offset + data.len() as u64, is_last: is_last != 0 }
+            piece.sum = u32::try_from(sum).ok()?;
+            let end = offset + piece.data.len() as u64;
+            Body::Snapshot { at: Position { term, index }, offset, end, is_last: is_last != 0 }
         }
     };
     let message = Message { term: term?, memories: memories?, is_learning, body };
-    Some(Received { message, entries, data })
+    Some(Received { message, entries, piece })
 }
 
 fn read_route(value: Json<'_>) -> Option<Route> {
@@ -291,7 +293,7 @@ fn read_route(value: Json<'_>) -> Option<Route> {
 
 impl Message {
     /// Writes it, with the texts of its entries and the snapshot of which it has a piece.
-    pub(super) fn write<'e>(&self, line: Line<'_>, entries: impl Iterator<Item = Entry<'e>>, snapshot: &str) {
+    pub(super) fn write<'e>(&self, line: Line<'_>, entries: impl Iterator<Item = Entry<'e>>, snapshot: &Snapshot) {
         let (from, to) = self.memories;
         let mut line = line.field_of("term", |out| write_int(out, self.term)).field_of("memory", list(&[from, to]));
         if self.is_learning {
@@ -318,10 +320,10 @@ impl Message {
                 array.end();
             }),
             Body::Hello { answers, founded } => line.field_of("hello", list(&[(*answers).into(), *founded])),
-            Body::Snapshot { at, sum, offset, end, is_last } => {
+            Body::Snapshot { at, offset, end, is_last } => {
                 let piece = usize::try_from(*offset).ok().zip(usize::try_from(*end).ok());
-                let piece = piece.and_then(|(start, end)| snapshot.get(start..end)).unwrap_or_default();
-                line.field_of("snapshot", list(&[at.index, at.term, *offset, (*is_last).into(), (*sum).into()]))
+                let piece = piece.and_then(|(start, end)| snapshot.text.get(start..end)).unwrap_or_default();
+                line.field_of("snapshot", list(&[at.index, at.term, *offset, (*is_last).into(), snapshot.sum.into()]))
                     .field_of("data", |out| write_str(out, piece))
             }
         };

@@ -136,7 +136,7 @@ impl<S: State> Replicated<S> {
     ) {
         self.start(out);
         if let Some(peer) = from.peer().map(Peer::index).filter(|peer| *peer != self.raft.me) {
-            self.raft.on_message(peer, &received.message, received.entries(), received.data(), out.now());
+            self.raft.on_message(peer, &received.message, received.entries(), received.piece, out.now());
             self.finish(out);
         }
     }
@@ -206,7 +206,7 @@ impl<S: State> Replicated<S> {
         }
         let mut outgoing = std::mem::take(&mut raft.outgoing);
         for (to, message) in outgoing.drain(..) {
-            message.write(out.send(Peer::at(to), "raft"), raft.entries_of(&message), &raft.snapshot.text);
+            message.write(out.send(Peer::at(to), "raft"), raft.entries_of(&message), &raft.snapshot);
         }
         raft.outgoing = outgoing;
         if raft.is_long(now) {

@@ -7,7 +7,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use crate::node::{Addressee, ReplyTo};
 use crate::raft::invariants::Invariants;
-use crate::raft::{Command, Entry, Message, Raft, Role, Source, Timer};
+use crate::raft::{Command, Entry, Message, Piece, Raft, Role, Source, Timer};
 use crate::storage::{Batch, MemoryLog};
 use crate::time::{Duration, Time};
 
@@ -19,6 +19,7 @@ pub(super) struct Letter {
     pub(super) message: Message,
     pub(super) entries: Vec<(u64, Source, Vec<u8>)>,
     pub(super) data: String,
+    pub(super) sum: u32,
 }
 
 impl Letter {
@@ -41,7 +42,8 @@ impl Letter {
             } else {
                 String::new()
             };
-            Self { from: raft.me, to, message, entries, data }
+            let sum = if data.is_empty() { 0 } else { raft.snapshot.sum };
+            Self { from: raft.me, to, message, entries, data, sum }
         };
         outgoing.into_iter().map(letter).collect()
     }
@@ -54,7 +56,7 @@ impl Letter {
             source: *source,
             command: Command::Text(text),
         });
-        raft.on_message(self.from, &self.message, entries, &self.data, now);
+        raft.on_message(self.from, &self.message, entries, Piece { data: &self.data, sum: self.sum }, now);
     }
 }
 

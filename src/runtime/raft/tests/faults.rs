@@ -4,7 +4,7 @@ use rand::RngExt as _;
 
 use super::cluster::{Cluster, Conditions, Haste, Mutant};
 use crate::raft::message::{Ballot, Body};
-use crate::raft::{ELECTION_TIMEOUT, Message, Position, Raft, Role};
+use crate::raft::{ELECTION_TIMEOUT, Message, Piece, Position, Raft, Role};
 use crate::time::{Duration, Time};
 
 /// The conditions of a seed.
@@ -128,7 +128,7 @@ fn a_vote_for_a_founder_counts_only_if_a_cluster_began_with_it() {
     let mut raft = Raft::new(3, 4, 30, 1, Duration::ZERO);
     let mut hear = |from: usize, term: u64, is_learning: bool, body: Body| {
         let message = Message { term, memories: (10 + from as u64, 0), is_learning, body };
-        raft.on_message(from, &message, std::iter::empty(), "", Time::ZERO);
+        raft.on_message(from, &message, std::iter::empty(), Piece::default(), Time::ZERO);
         raft.is_learning()
     };
     assert!(hear(0, 4, true, Body::Vote(Ballot::Founding, Position::default())));

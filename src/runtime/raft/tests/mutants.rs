@@ -137,9 +137,9 @@ fn a_founder_that_does_not_wait_for_all_votes_is_found() {
 #[test]
 fn a_follower_that_joins_pieces_of_two_snapshots_is_found() {
     assert_found(on_message(|raft, letter| {
-        if let Body::Snapshot { at, sum, .. } = &mut letter.message.body {
-            *sum = crc32fast::hash([&*raft.partial.text, &letter.data].concat().as_bytes());
-            (raft.partial.at, raft.partial.sum) = (*at, *sum);
+        if let Body::Snapshot { at, .. } = letter.message.body {
+            letter.sum = crc32fast::hash([&*raft.partial.text, &letter.data].concat().as_bytes());
+            (raft.partial.at, raft.partial.sum) = (at, letter.sum);
         }
     }));
 }
