@@ -110,7 +110,7 @@ fn each_recorded_request_gets_one_well_formed_reply() {
     // Nodes mostly wait, so all runs are replayed at once.
     thread::scope(|scope| {
         for run in runs().into_iter().filter(|run| !needs_others(run)) {
-            let named = thread::Builder::new().name(run.name().to_string());
+            let named = thread::Builder::new().name(run.name());
             named.spawn_scoped(scope, move || run.nodes().iter().for_each(|me| replay(&run, me))).expect("a thread");
         }
     });

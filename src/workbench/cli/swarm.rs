@@ -42,6 +42,7 @@ const DEFAULT_SEEDS: u64 = 1000;
 #[derive(Debug, Args)]
 #[command(after_help = AFTER, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(disable_help_flag = true, next_help_heading = "What to test")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub(super) struct SwarmArguments {
     #[command(subcommand)]
     command: Option<SwarmCommand>,

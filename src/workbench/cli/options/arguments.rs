@@ -126,6 +126,9 @@ pub(super) struct FaultArguments {
     /// A file of faults and requests, each with its time
     #[arg(long, value_name = "FILE")]
     pub(super) scenario: Option<String>,
+    /// Make each kill a power failure: a program may lose what it wrote to its folder and did not sync
+    #[arg(long)]
+    pub(super) power_loss: bool,
 }
 
 /// A simulated clock, and what only that allows.
@@ -149,9 +152,6 @@ pub(super) struct TimeArguments {
     /// Processors that programs see; from two on, threads are also switched while they compute [default: 1]
     #[arg(long, value_name = "N")]
     pub(super) processors: Option<String>,
-    /// Make each kill a power failure: a program may lose what it wrote to its folder and did not sync
-    #[arg(long)]
-    pub(super) power_loss: bool,
     /// Run each test twice, and compare messages, history, results and logs byte for byte
     #[arg(long)]
     pub(super) check_determinism: bool,

@@ -262,7 +262,7 @@ fn read_machine<'a>(arguments: &'a TestArguments, config: &mut TestConfig, reade
     if config.processors != 1 && subject.bin.is_none() {
         reader.notes.push("--processors changes nothing for built-in nodes, which have one thread".to_owned());
     }
-    config.power_loss = time.power_loss;
+    config.power_loss = arguments.faults.power_loss;
     if config.power_loss && subject.bin.is_none() {
         reader.notes.push("--power-loss changes nothing for built-in nodes, whose disks always lose power".to_owned());
     }
