@@ -51,7 +51,7 @@ fn a_broadcast_that_sends_nothing_twice_is_found_shrunk_and_replayed() {
 #[test]
 #[ignore = "takes long: .ci/thorough"]
 fn ids_from_the_clock_are_found_shrunk_and_replayed() {
-    let options = "-w unique-ids --seeds 2 --time-limit 5 --node-count 2 --nemesis partition,one-way,slow,skew";
+    let options = "-w unique-ids --seeds 8 --time-limit 5 --node-count 2 --nemesis partition,one-way,slow,skew";
     is_found("broken_unique_ids.py", options, "values given more than once", "random");
 }
 
