@@ -30,6 +30,9 @@ const MAX_MARGIN: Duration = Duration::from_millis(20);
 /// Upper bound of the margin before anything is measured.
 const FIRST_MARGIN: Duration = Duration::from_micros(2500);
 
+/// It exceeds the lateness that was seen by up to this fraction of what is left of a period after a round trip.
+const HEADROOM: u32 = 200;
+
 /// With each message the margin decays by this fraction, so that about one message in a thousand exceeds it.
 const MARGIN_DECAY: u32 = 1024;
 
@@ -72,7 +75,7 @@ pub(super) struct Rounds {
     pub margin: Duration,
     /// The next regular round, and the time between two under load.
     grid: Grid,
-    /// When the last regular one was, if there was any.
+    /// When operations were due for the last regular one, if there was any.
     last: Option<Time>,
     /// How much earlier than necessary followers send for the next one. The one after it is as much earlier, for what
     /// was made in between.
@@ -184,12 +187,13 @@ impl Rounds {
     /// catch-up round.
     pub(super) fn on_arrival(&mut self, waited: Duration, now: Time) {
         let (next, due) = (self.next_regular(now), self.next_due(now));
-        let late = now.since(if now >= due { due } else { self.last.unwrap_or_default() - self.margin });
+        let late = now.since(if now >= due { due } else { self.last.unwrap_or_default() });
         self.margin = self.margin.saturating_sub(self.margin / MARGIN_DECAY).max(MIN_MARGIN);
         // What did not wait was not sent in a slot.
         if !waited.is_zero() && late <= MAX_MARGIN.min(self.period() / 8) {
-            // The next ones may be later still.
-            self.margin = self.margin.max(late + (self.period() / 400).min(late / 2));
+            // The next ones may be later still, and a long period can afford to wait for them.
+            let headroom = self.period().saturating_sub(self.latency() * 2) / HEADROOM;
+            self.margin = self.margin.max(late + headroom.min(late / 2));
         }
         self.adapt();
         let limit = self.period() + (self.latency() + self.margin) * 2;
@@ -211,7 +215,8 @@ impl Rounds {
         let head_start = if regular == self.grid.at && !self.is_short() { self.head_start } else { Duration::ZERO };
         // Followers must hear of the second round before they send for it.
         let is_heard = self.period() > head_start + head_start / 10 + (self.latency() + self.margin) * 2;
-        self.head_start = if self.last.replace(now).is_none() && is_heard { head_start / 10 } else { Duration::ZERO };
+        self.head_start =
+            if self.last.replace(now - self.margin).is_none() && is_heard { head_start / 10 } else { Duration::ZERO };
         self.grid.at = if self.is_short() {
             (self.grid.at + self.period()).max(now)
         } else {
