@@ -7,13 +7,9 @@ use flate2::write::DeflateEncoder;
 
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// More data than this is packed quickly rather than well.
-const THOROUGH: usize = 4 << 20;
-
 /// Writes the packed data.
 pub(super) fn write(data: &[u8], file: &mut impl Write) -> io::Result<()> {
-    let level = if data.len() > THOROUGH { 2 } else { 7 };
-    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::new(level));
+    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::new(7));
     encoder.write_all(data)?;
     file.write_all(&base64(&encoder.finish()?))
 }
