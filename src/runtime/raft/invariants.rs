@@ -15,8 +15,9 @@ pub struct Invariants {
     leaders: BTreeMap<u64, (usize, u64)>,
     /// The term before each entry, and its source.
     entries: BTreeMap<Position, (u64, Source)>,
-    /// The term and source of each committed entry, from index 1, and the term in which it was seen to be committed.
-    committed: Vec<(u64, Source, u64)>,
+    /// The term and source of each committed entry, by index, and the term in which it was seen to be committed. There
+    /// may be gaps: a snapshot can replace entries within the step that commits them.
+    committed: BTreeMap<u64, (u64, Source, u64)>,
 }
 
 /// A replica at its latest step.
@@ -83,7 +84,7 @@ impl Invariants {
         }
         let leader = *self.leaders.entry(term).or_insert((me, seen.epoch));
         demand(leader == (me, seen.epoch), || format!("n{me} and n{} both lead term {term}", leader.0))?;
-        for (index, (committed, _, when)) in (1..).zip(&self.committed) {
+        for (&index, (committed, _, when)) in &self.committed {
             let holds = index <= raft.log.base().index || *when >= term || raft.log.term_at(index) == Some(*committed);
             demand(holds, || format!("n{me} leads term {term} without entry {index}, which is committed"))?;
         }
@@ -107,11 +108,8 @@ impl Invariants {
         demand(commit >= after, || format!("n{me} goes back from commit index {after} to {commit}"))?;
         for index in after.max(raft.log.base().index) + 1..=commit {
             let Some(entry) = raft.log.get(index) else { continue };
-            if index == self.committed.len() as u64 + 1 {
-                self.committed.push((entry.term, entry.source, raft.term));
-            }
-            let known = usize::try_from(index - 1).ok().and_then(|offset| self.committed.get(offset));
-            let is_same = known.is_some_and(|(term, source, _)| (*term, *source) == (entry.term, entry.source));
+            let (term, source, _) = *self.committed.entry(index).or_insert((entry.term, entry.source, raft.term));
+            let is_same = (term, source) == (entry.term, entry.source);
             demand(is_same, || format!("n{me} commits another entry {index} than others"))?;
         }
         Ok(())
