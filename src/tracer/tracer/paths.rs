@@ -19,7 +19,8 @@ impl Tracer {
         let process = &self.processes[process];
         let opens = matches!(call.number, calls::SYS_open | libc::SYS_openat | libc::SYS_openat2);
         let mut bytes = [0; LONGEST];
-        let real = match process.memory.read_string(call.arguments[index], &mut bytes)? {
+        let path = process.memory.read_string(call.arguments[index], &mut bytes)?;
+        let real = match path {
             Some("/etc/hosts") if opens => Some(self.network.hosts_file()),
             Some("/proc/self") if matches!(call.number, calls::SYS_readlink | libc::SYS_readlinkat) => {
                 let mut number = process.virtual_pid.to_string();
@@ -35,6 +36,9 @@ impl Tracer {
             _ => return Ok(Decision::Pass),
         };
         let Some(real) = real else { return Ok(Decision::Return(-i64::from(libc::ENOENT))) };
+        if path == Some(&real) {
+            return Ok(Decision::Pass);
+        }
         let Some(scratch) = process.clock_table.scratch() else { return Ok(Decision::Pass) };
         process.memory.write(scratch, &[real.as_bytes(), &[0]].concat())?;
         Ok(Decision::PassUntilExit(AtExit::Nothing, Some((index, scratch))))
