@@ -294,7 +294,7 @@ fn run_test(
     };
     let status = match ran {
         Ok(mut outcome) => {
-            // The second run will tell.
+            // The second run will tell. This also rules out experiments: two searches may end at different places.
             outcome.extended.is_repeatable &= !options.check_determinism;
             let find = |failed: &Failed<'_>| laboratory::cause(options, &program, interrupts, failed);
             finish(outcome, config, report, &mut store, (output.page, output.screen), &find)?.status

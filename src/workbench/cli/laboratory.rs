@@ -26,8 +26,7 @@ use crate::workers::IsCancelled;
 
 /// What a failed test needs in order to fail, if experiments can show it.
 pub(super) fn cause(options: &Options, program: &Path, interrupts: &Interrupts, failed: &Failed<'_>) -> Option<Cause> {
-    // Two searches may end at different places.
-    if options.experiments == 0 || options.check_determinism || !failed.outcome.extended.is_repeatable {
+    if options.experiments == 0 || !failed.outcome.extended.is_repeatable {
         return None;
     }
     let begun = Instant::now();
