@@ -477,7 +477,7 @@ impl Replica {
             return;
         }
         let now = whole_micros(out.now());
-        while let Some(event) = self.deadlines.pop(out.now()) {
+        while let Some(event) = self.deadlines.pop(now) {
             match event {
                 Event::Flood => self.flood(now, out),
                 Event::Round => self.start_round(now, out),
@@ -493,7 +493,8 @@ impl Replica {
     /// Sets a timer for the next deadline.
     fn wake<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         let latest = out.now() + IDLE;
-        let next = self.deadlines.next().map_or(latest, |next| next.min(latest));
+        let next =
+            self.deadlines.next().map_or(latest, |next| whole_micros(next + Duration::from_nanos(999)).min(latest));
         if self.settled.is_some()
             && let Some(delay) = self.timers.arm(next, out.now())
         {

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use gossip_gloomers::nodes::{Broadcast, GSet};
-use gossip_gloomers::simulation::{Delivery, Fault, History, Report, Shape, Simulation, Unwatched, Value, Workload};
+use gossip_gloomers::simulation::{
+    Delivery, Fault, History, Report, Shape, Simulation, Unwatched, Value, Watch, Workload,
+};
 
 use crate::simulation::recording_cluster::RecordingCluster;
 
@@ -70,6 +72,13 @@ impl Fixture {
     pub(crate) fn run(&self, seed: u64) -> Outcome {
         let simulation = self.simulation.clone().seed(seed);
         self.outcome(simulation.run(self.workload).unwrap_or_else(|failure| panic!("{simulation:?}: {failure}")))
+    }
+
+    /// Runs it for the sake of somebody who watches.
+    pub(crate) fn watch(&self, seed: u64, watch: &mut impl Watch) {
+        let simulation = self.simulation.clone().seed(seed);
+        let mut cluster = simulation.cluster().expect("the arguments are good");
+        simulation.run_on(&mut cluster, self.workload, watch).expect("it runs");
     }
 
     /// Runs it, and records which node holds which values.

@@ -232,9 +232,11 @@ impl Replica {
     }
 
     /// How long after its start a replica speaks even if it has nothing to tell: in a new cluster, the first round
-    /// should be earlier, but one that was restarted lacks everything until then.
+    /// should be earlier, but one that was restarted lacks everything until then. Where operations go to all nodes,
+    /// no round is earlier, so a hub lets its followers speak first.
     pub(super) fn first_audit(&self) -> Duration {
-        (self.rounds.period() * 2).clamp(FIRST_AUDIT.0, FIRST_AUDIT.1)
+        let later = if self.is_hub() && self.rounds.is_direct { self.reply_timeout() } else { Duration::ZERO };
+        (self.rounds.period() * 2).clamp(FIRST_AUDIT.0, FIRST_AUDIT.1) + later
     }
 
     /// Makes sure that this replica is connected, and gets what others hold.

@@ -333,7 +333,7 @@ impl Replica {
             if has_gap {
                 self.on_missing(from, now);
             } else if message.must_be_acknowledged() && !(acknowledges && self.omits_last_acknowledgements()) {
-                let within = now + ACKNOWLEDGE_WITHIN;
+                let within = now + if self.rounds.is_direct { COMPARED_WITHIN } else { ACKNOWLEDGE_WITHIN };
                 self.deadlines.by(Event::Send(from), self.slots.map_or(within, |slots| slots.next(within)));
             }
         } else if self.is_follower(from) && (is_owed || has_gap) {

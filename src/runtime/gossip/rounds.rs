@@ -1,14 +1,14 @@
 //! When rounds start, and when followers send for them.
 //!
 //! An operation waits for the slot of its node, travels to the hub, and from there to everyone: at most a period and
-//! two latencies. Arrivals that are late by a few milliseconds widen the *margin* between slot and round; those that
-//! are later cause a catch-up round, so that one late message does not cost a whole period.
+//! two latencies. A round starts a *margin* after messages are due, as much as they have been late, and waits while
+//! they are still arriving. One that is later still causes a catch-up round, so that it does not wait a whole period.
 
 use crate::round_trip::ASSUMED;
 use crate::time::{Duration, Time};
 
-/// The default bound on staleness, in tenths of the one-way latency.
-const DEFAULT_STALENESS: u32 = 59;
+/// The period by default, in hundredths of the one-way latency: with two hops, less than six latencies.
+const DEFAULT_PERIOD: u32 = 393;
 
 /// Upper bound of the period by default: where a message takes seconds, operations do not wait for long besides.
 const MAX_DEFAULT_PERIOD: Duration = Duration::from_secs(2);
@@ -31,12 +31,12 @@ const MAX_MARGIN: Duration = Duration::from_millis(20);
 const FIRST_MARGIN: Duration = Duration::from_micros(2500);
 
 /// It exceeds the lateness that was seen by up to this fraction of what is left of a period after a round trip.
-const HEADROOM: u32 = 200;
+const HEADROOM: u32 = 20;
 
-/// With each message the margin decays by this fraction, so that about one message in a thousand exceeds it.
-const MARGIN_DECAY: u32 = 1024;
+/// With each round the margin decays by this fraction.
+const MARGIN_DECAY: u32 = 64;
 
-/// A catch-up round waits this long, since late operations tend to arrive together.
+/// Late messages tend to arrive together: a round waits this long for the next one.
 const COALESCING: Duration = Duration::from_millis(2);
 
 /// A catch-up round costs as much as a regular one, so there is at most one in this many rounds on average, and at most
@@ -71,15 +71,18 @@ pub(super) struct Rounds {
     pub is_direct: bool,
     /// The average one-way latency, once it is measured.
     latency: Option<Duration>,
-    /// How long before a round its followers' operations are due.
+    /// How long a round waits for late messages.
     pub margin: Duration,
     /// The next regular round, and the time between two under load.
     grid: Grid,
-    /// When operations were due for the last regular one, if there was any.
+    /// How long before it operations are due: the margin, but more at the start.
+    lead: Duration,
+    /// When they were due for the last one, if there was any.
     last: Option<Time>,
-    /// How much earlier than necessary followers send for the next one. The one after it is as much earlier, for what
-    /// was made in between.
-    head_start: Duration,
+    /// How late messages have been since that round. The margin does not change meanwhile: followers were told it.
+    lateness: Duration,
+    /// When operations last arrived from a follower.
+    arrived: Time,
     /// When a catch-up round starts.
     catch_up: Option<Time>,
     /// The number of regular rounds not yet spent on catch-up rounds (token bucket).
@@ -91,14 +94,17 @@ impl Rounds {
     pub(super) fn new(max_staleness: Option<Duration>) -> Self {
         // Before anything is measured, at most an eightieth of the period.
         let first = |limit: Duration| (limit.saturating_sub(ASSUMED) / 80).clamp(MIN_MARGIN, FIRST_MARGIN);
+        let margin = max_staleness.map_or(FIRST_MARGIN, first);
         let mut rounds = Self {
             max_staleness,
             is_direct: max_staleness.is_some_and(|limit| limit < ASSUMED + MIN_PERIOD),
             latency: None,
-            margin: max_staleness.map_or(FIRST_MARGIN, first),
+            margin,
             grid: Grid::default(),
+            lead: margin,
             last: None,
-            head_start: Duration::ZERO,
+            lateness: Duration::ZERO,
+            arrived: Time::ZERO,
             catch_up: None,
             tokens: MAX_CATCH_UPS * ROUNDS_PER_CATCH_UP,
         };
@@ -133,27 +139,34 @@ impl Rounds {
     /// Calculates the period anew, after a change of the latency or the margin.
     fn adapt(&mut self) {
         let latency = self.latency();
-        let default = (latency * DEFAULT_STALENESS / 10).min(latency * 2 + MAX_DEFAULT_PERIOD);
-        let limit = self.max_staleness.unwrap_or(default);
-        // With a bound on staleness the period may be shorter, so that the margin does not exceed the bound.
-        let shortest =
-            if self.max_staleness.is_some() { MIN_PERIOD * 3 / 4 } else { MIN_PERIOD.saturating_sub(MIN_MARGIN) };
-        self.grid.period = limit.saturating_sub((latency + self.margin) * 2).max(shortest);
+        self.grid.period = match self.max_staleness {
+            // Each hop may be late. The period may be shorter than otherwise, so that this does not exceed the bound.
+            Some(limit) => limit.saturating_sub((latency + self.margin) * 2).max(MIN_PERIOD * 3 / 4),
+            // Only a wide margin shortens it.
+            None => (latency * DEFAULT_PERIOD / 100)
+                .saturating_sub(self.margin.saturating_sub(latency / 7))
+                .clamp(MIN_PERIOD.saturating_sub(MIN_MARGIN), MAX_DEFAULT_PERIOD),
+        };
     }
 
     /// Schedules the first round as late as the bound on staleness allows: nothing has been sent yet, so its followers
     /// know when it is. Returns their first slot.
     pub(super) fn start(&mut self, now: Time) -> Grid {
+        let head_start = HEAD_START.min(self.period() / 4);
         self.grid.at = now + self.latency() + self.margin + self.period();
-        self.head_start = HEAD_START.min(self.period() / 4);
-        Grid { at: now + self.period() - self.head_start, period: self.period() }
+        self.lead = self.margin + head_start;
+        Grid { at: now + self.period() - head_start, period: self.period() }
     }
 
     /// When the next round may start: at once after idle time, otherwise a whole number of periods after the last one,
     /// so that the slots of followers stay in time if a round is left out.
     pub(super) fn next(&self, now: Time) -> Time {
+        self.scheduled(now).max(now)
+    }
+
+    fn scheduled(&self, now: Time) -> Time {
         let regular = self.next_regular(now);
-        self.catch_up.map_or(regular, |catch_up| catch_up.min(regular)).max(now)
+        self.catch_up.map_or(regular, |catch_up| catch_up.min(regular))
     }
 
     /// Whether rounds start at once, and are only not more frequent on average: the shortest period saves little.
@@ -172,7 +185,7 @@ impl Rounds {
 
     /// When followers' operations are due for the next regular round; those for the first may come at any time.
     fn next_due(&self, now: Time) -> Time {
-        self.next_regular(now) - self.margin - self.last.map_or(Duration::ZERO, |_| self.head_start)
+        self.next_regular(now) - self.last.map_or(self.margin, |_| self.lead)
     }
 
     /// The time until followers' operations are due for the next regular round, and the period; zero if they are to be
@@ -182,26 +195,32 @@ impl Rounds {
         (due, if due.is_zero() { Duration::ZERO } else { self.period() })
     }
 
-    /// Handles operations that arrive from a follower, where the oldest had waited for so long. The margin grows with
-    /// their lateness. If the next regular round would exceed the staleness and an immediate one would not, schedules a
-    /// catch-up round.
+    /// Handles operations that arrive from a follower, where the oldest had waited for so long. If the next regular
+    /// round would exceed the staleness and an immediate one would not, schedules a catch-up round.
     pub(super) fn on_arrival(&mut self, waited: Duration, now: Time) {
         let (next, due) = (self.next_regular(now), self.next_due(now));
         let late = now.since(if now >= due { due } else { self.last.unwrap_or_default() });
-        self.margin = self.margin.saturating_sub(self.margin / MARGIN_DECAY).max(MIN_MARGIN);
         // What did not wait was not sent in a slot.
         if !waited.is_zero() && late <= MAX_MARGIN.min(self.period() / 8) {
-            // The next ones may be later still, and a long period can afford to wait for them.
-            let headroom = self.period().saturating_sub(self.latency() * 2) / HEADROOM;
-            self.margin = self.margin.max(late + headroom.min(late / 2));
+            self.lateness = self.lateness.max(late);
         }
-        self.adapt();
+        self.arrived = now;
         let limit = self.period() + (self.latency() + self.margin) * 2;
         let (earliest, until_next) = (waited + self.latency() * 2, next.since(now));
         let is_late = earliest + until_next > limit + COALESCING && until_next > self.period() / 2;
         if is_late && earliest <= limit + MAX_MARGIN * 2 && self.tokens >= ROUNDS_PER_CATCH_UP {
             self.catch_up.get_or_insert(now + COALESCING);
         }
+    }
+
+    /// Until when a round that is due waits, for two margins at most: while messages are still arriving, or if none
+    /// has, unlike for the last one. Then the machine has probably stalled, and all are late.
+    pub(super) fn postponed(&self, now: Time) -> Option<Time> {
+        let (silence, period) = (now.since(self.arrived), self.period());
+        let are_missing = (period / 2..period * 3 / 2).contains(&silence);
+        let latest = self.scheduled(now) + (self.margin * 2).min(period / 8).min(self.latency() / 2);
+        let until = latest.min(if are_missing { now } else { self.arrived } + COALESCING);
+        (until > now && !self.is_short()).then_some(until)
     }
 
     /// Starts a round.
@@ -212,15 +231,21 @@ impl Rounds {
             return;
         }
         self.tokens = (self.tokens + 1).min(MAX_CATCH_UPS * ROUNDS_PER_CATCH_UP);
-        let head_start = if regular == self.grid.at && !self.is_short() { self.head_start } else { Duration::ZERO };
+        let lead = if regular == self.grid.at { self.lead } else { self.margin };
+        let is_first = self.last.replace(self.next_due(now)).is_none();
+        // The next ones may be later still, and a long period can afford to wait for them.
+        let late = std::mem::take(&mut self.lateness);
+        let headroom = (self.period().saturating_sub(self.latency() * 2) / HEADROOM).min(late * 3 / 2);
+        let decayed = self.margin.saturating_sub(self.margin / MARGIN_DECAY);
+        self.margin = decayed.max(late + headroom).clamp(MIN_MARGIN, MAX_MARGIN);
+        self.adapt();
         // Followers must hear of the second round before they send for it.
-        let is_heard = self.period() > head_start + head_start / 10 + (self.latency() + self.margin) * 2;
-        self.head_start =
-            if self.last.replace(now - self.margin).is_none() && is_heard { head_start / 10 } else { Duration::ZERO };
+        let is_heard = self.period() > lead + lead / 10 + self.latency() * 2;
+        self.lead = self.margin + if is_first && is_heard { lead / 10 } else { Duration::ZERO };
         self.grid.at = if self.is_short() {
             (self.grid.at + self.period()).max(now)
         } else {
-            regular + self.period() - head_start
+            regular - lead + self.period() + self.margin
         };
     }
 }
@@ -235,15 +260,62 @@ mod tests {
             let mut rounds = Rounds::new(Some(Duration::from_millis(600)));
             let mut now = Time::from_millis(1000);
             rounds.on_round(now);
-            let start = now;
+            let (start, mut expected) = (now, Duration::ZERO);
             for _ in 0..100 {
+                expected += rounds.period();
                 now = rounds.next(now + Duration::from_micros(1)) + late;
                 rounds.on_round(now);
             }
-            let expected = rounds.period() * 100;
             let took = now.since(start);
             assert!(took.abs_diff(expected) <= MIN_PERIOD + late, "{took:?} instead of {expected:?}, {late:?} late");
         }
+    }
+
+    /// Rounds that have run for a while, and the time at which operations are due for the next one.
+    fn running() -> (Rounds, Time) {
+        let (mut rounds, mut now) = (Rounds::new(Some(Duration::from_millis(1700))), Time::from_millis(1000));
+        rounds.start(now);
+        for _ in 0..3 {
+            now = rounds.next(now + COALESCING);
+            rounds.on_round(now);
+        }
+        let due = now + rounds.stated(now).0;
+        (rounds, due)
+    }
+
+    #[test]
+    fn the_margin_depends_on_how_late_messages_are_and_not_on_how_many() {
+        let margin = |messages: usize| {
+            let (mut rounds, due) = running();
+            (0..messages).for_each(|_| rounds.on_arrival(MIN_PERIOD, due + Duration::from_millis(2)));
+            rounds.on_round(rounds.next(due));
+            rounds.margin
+        };
+        assert!(margin(1) > margin(0));
+        assert_eq!(margin(24), margin(1));
+    }
+
+    #[test]
+    fn a_round_waits_while_messages_arrive_but_for_two_margins_at_most() {
+        let (mut rounds, due) = running();
+        let start = rounds.next(due);
+        rounds.on_arrival(MIN_PERIOD, due - COALESCING);
+        assert_eq!(rounds.postponed(start), None);
+        rounds.on_arrival(MIN_PERIOD, start);
+        assert_eq!(rounds.postponed(start), Some(start + COALESCING));
+        let latest = start + rounds.margin * 2;
+        rounds.on_arrival(MIN_PERIOD, latest);
+        assert_eq!(rounds.postponed(latest), None);
+    }
+
+    #[test]
+    fn a_round_waits_if_no_message_has_come_but_not_after_idle_time() {
+        let (mut rounds, due) = running();
+        rounds.on_arrival(MIN_PERIOD, due);
+        rounds.on_round(rounds.next(due));
+        let start = rounds.next(due + rounds.period());
+        assert_eq!(rounds.postponed(start), Some(start + COALESCING));
+        assert_eq!(rounds.postponed(start + rounds.period() * 5), None);
     }
 
     #[test]

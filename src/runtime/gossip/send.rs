@@ -40,11 +40,22 @@ impl Replica {
     /// Sends each follower what it lacks, and the acknowledgements that are owed.
     pub(super) fn start_round<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
         if self.is_hub() {
+            if let Some(until) = self.rounds.postponed(now) {
+                self.deadlines.set(Event::Round, until);
+                return;
+            }
             self.rounds.on_round(now);
         }
         self.decide_stable();
         for peer in self.peers() {
-            if self.is_follower(peer) && (self.links[peer].owes || self.lacks(peer)) {
+            if !self.is_follower(peer) || !(self.links[peer].owes || self.lacks(peer)) {
+                continue;
+            }
+            // Where operations go to all nodes, a follower is not asked again what it has just told.
+            let compared = self.links[peer].spoke.filter(|_| self.rounds.is_direct && self.is_hub());
+            if let Some(next) = compared.map(|at| self.next_round(at)).filter(|next| *next > now) {
+                self.deadlines.by(Event::Round, next);
+            } else {
                 // This is also what it was to be sent.
                 self.deadlines.clear(Event::Send(peer));
                 self.send(peer, out);
