@@ -5,13 +5,13 @@ use std::sync::LazyLock;
 use libc::sock_filter;
 
 use super::classes::{self, Class};
-use super::registers;
+use super::{numbers, registers};
 
 /// Offsets in `seccomp_data`.
 const NUMBER: u32 = 0;
 const ARCHITECTURE: u32 = 4;
-/// That of the fifth argument.
-const ADDRESS: u32 = 48;
+/// That of the first argument; each has two words, the low one first.
+const ARGUMENTS: u32 = 16;
 
 /// What a call fails with that does not exist here.
 const MISSING: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
@@ -22,30 +22,49 @@ pub(super) static WITH_DISK: LazyLock<Vec<sock_filter>> =
     LazyLock::new(|| filter(|class| if class == Class::Disk { libc::SECCOMP_RET_TRACE } else { action(class) }));
 
 fn filter(action: fn(Class) -> u32) -> Vec<sock_filter> {
-    let mut filter = vec![
-        load(ARCHITECTURE),
-        instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 1, 0, registers::ARCHITECTURE),
-        end(MISSING),
-        load(NUMBER),
-    ];
+    let mut filter = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, 1, 0), end(MISSING), load(NUMBER)];
     filter.extend(sends_to_an_address());
+    filter.extend(controls_an_owner());
+    filter.extend(asks_by_descriptor(libc::SYS_newfstatat, 3));
+    filter.extend(asks_by_descriptor(libc::SYS_statx, 2));
     filter.extend(choose(&ranges(action)));
     filter
 }
 
+/// Decides one call by its arguments: it stops if `tests` jump to their end, and runs if they jump one further.
+fn by_arguments(call: libc::c_long, tests: &[sock_filter]) -> Vec<sock_filter> {
+    let length = u8::try_from(tests.len() + 2).expect("they are few");
+    let head = [is(u32::try_from(call).unwrap_or(u32::MAX), 0, length)];
+    [&head, tests, &[end(libc::SECCOMP_RET_TRACE), end(libc::SECCOMP_RET_ALLOW)]].concat()
+}
+
 /// Stops at `sendto` if it has an address. C libraries make it of `send`, which is frequent and has none.
-fn sends_to_an_address() -> [sock_filter; 7] {
-    let is =
-        |value, if_true, if_false| instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, if_true, if_false, value);
-    [
-        is(u32::try_from(libc::SYS_sendto).unwrap_or(u32::MAX), 0, 6),
-        load(ADDRESS),
-        is(0, 0, 2),
-        load(ADDRESS + 4),
-        is(0, 1, 0),
-        end(libc::SECCOMP_RET_TRACE),
-        end(libc::SECCOMP_RET_ALLOW),
-    ]
+fn sends_to_an_address() -> Vec<sock_filter> {
+    by_arguments(libc::SYS_sendto, &[load(argument(4)), is(0, 0, 2), load(argument(4) + 4), is(0, 1, 0)])
+}
+
+/// Stops at `fcntl` if its command is about the number of a process.
+fn controls_an_owner() -> Vec<sock_filter> {
+    let commands =
+        (0..).zip(numbers::COMMANDS).map(|(left, command)| is(command.cast_unsigned(), left, u8::from(left == 0)));
+    let mut tests: Vec<_> = commands.chain([load(argument(1))]).collect();
+    tests.reverse();
+    by_arguments(libc::SYS_fcntl, &tests)
+}
+
+/// Stops at a call that asks about a file, unless it names a descriptor and has `AT_EMPTY_PATH` in this argument: C
+/// libraries make that of `fstat`, without a path.
+fn asks_by_descriptor(call: libc::c_long, flags: u32) -> Vec<sock_filter> {
+    let has_flag = instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 1, 0, libc::AT_EMPTY_PATH.cast_unsigned());
+    by_arguments(call, &[load(argument(0)), is(libc::AT_FDCWD.cast_unsigned(), 2, 0), load(argument(flags)), has_flag])
+}
+
+const fn argument(index: u32) -> u32 {
+    ARGUMENTS + 8 * index
+}
+
+fn is(value: u32, if_true: u8, if_false: u8) -> sock_filter {
+    instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, if_true, if_false, value)
 }
 
 /// What happens to a call of this class.
@@ -113,7 +132,8 @@ mod tests {
     use super::*;
 
     /// What the filter says about a call, as the kernel runs it.
-    fn run(architecture: u32, number: u32) -> u32 {
+    #[expect(clippy::cast_sign_loss, reason = "it reads the halves of arguments")]
+    fn run(architecture: u32, number: u32, arguments: [i64; 6]) -> u32 {
         let (mut at, mut value) = (0, 0);
         loop {
             let sock_filter { code, jt, jf, k } = FILTER[at];
@@ -121,15 +141,15 @@ mod tests {
             let jump = |condition| usize::from(if condition { jt } else { jf });
             match u32::from(code) {
                 code if code == libc::BPF_LD | libc::BPF_W | libc::BPF_ABS => {
-                    // It has no arguments.
                     value = match k {
                         NUMBER => number,
                         ARCHITECTURE => architecture,
-                        _ => 0,
+                        _ => (arguments[(k - ARGUMENTS) as usize / 8] >> (k % 8 * 8)) as u32,
                     };
                 }
                 code if code == libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K => at += jump(value == k),
                 code if code == libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K => at += jump(value >= k),
+                code if code == libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K => at += jump(value & k != 0),
                 code if code == libc::BPF_JMP | libc::BPF_JA => at += usize::try_from(k).expect("it fits"),
                 code if code == libc::BPF_RET | libc::BPF_K => return k,
                 code => panic!("instruction {code}"),
@@ -143,8 +163,31 @@ mod tests {
         // Those of the x32 ABI have a bit of their own.
         for number in (0..1_000).chain([0x4000_0000, 0x4000_0001, u32::MAX]) {
             let expected = classes.get(&i64::from(number)).map_or(MISSING, |class| action(*class));
-            assert_eq!(run(registers::ARCHITECTURE, number), expected, "call {number}");
+            assert_eq!(
+                run(registers::ARCHITECTURE, number, [0, libc::F_GETLK.into(), 0, 0, 0, 0]),
+                expected,
+                "call {number}"
+            );
         }
-        assert_eq!(run(registers::ARCHITECTURE ^ 1, 0), MISSING, "a call of another architecture");
+        assert_eq!(run(registers::ARCHITECTURE ^ 1, 0, [0; 6]), MISSING, "a call of another architecture");
+    }
+
+    #[test]
+    fn frequent_calls_stop_only_with_arguments_that_matter() {
+        let stops = |call: i64, arguments| {
+            run(registers::ARCHITECTURE, u32::try_from(call).expect("it fits"), arguments) == libc::SECCOMP_RET_TRACE
+        };
+        for command in 0..20 {
+            let expected = numbers::COMMANDS.contains(&command);
+            assert_eq!(stops(libc::SYS_fcntl, [3, command.into(), 0, 0, 0, 0]), expected, "command {command}");
+        }
+        for (address, expected) in [(0, false), (8, true), (1 << 32, true)] {
+            assert_eq!(stops(libc::SYS_sendto, [3, 0, 0, 0, address, 0]), expected, "address {address}");
+        }
+        let (empty, here) = (libc::AT_EMPTY_PATH.into(), libc::AT_FDCWD.into());
+        for (folder, flags, expected) in [(3, empty, false), (3, 0, true), (here, empty, true), (here, 0, true)] {
+            assert_eq!(stops(libc::SYS_newfstatat, [folder, 0, 0, flags, 0, 0]), expected, "{folder} {flags}");
+            assert_eq!(stops(libc::SYS_statx, [folder, 0, flags, 0, 0, 0]), expected, "{folder} {flags}");
+        }
     }
 }

@@ -15,6 +15,8 @@ const SET_OWNER: i32 = 8;
 const GET_OWNER: i32 = 9;
 const SET_OWNER_EX: i32 = 15;
 const GET_OWNER_EX: i32 = 16;
+/// All of these: `fcntl` stops for no other.
+pub(super) const COMMANDS: [i32; 5] = [GET_LOCK, SET_OWNER, GET_OWNER, SET_OWNER_EX, GET_OWNER_EX];
 /// Where `struct flock` and `struct f_owner_ex` have the number.
 const OF_LOCK: u64 = 24;
 const OF_OWNER: u64 = 4;
