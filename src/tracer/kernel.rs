@@ -1,10 +1,11 @@
 //! A model of what the kernel does for programs, as far as time and order matter: who runs next, clocks, timers,
-//! locks, signals, and what a power failure leaves of files.
+//! locks, signals, waits for descriptors, and what a power failure leaves of files.
 //!
-//! It knows no process and no descriptor. Time and memory are arguments, and what it returns says which threads go on;
-//! the tracer carries that out.
+//! It knows no process. Time, memory and what is ready are arguments, and what it returns says which threads go on; the
+//! tracer carries that out.
 
 pub(crate) mod clocks;
+pub(crate) mod descriptors;
 pub(crate) mod futexes;
 pub(crate) mod polling;
 pub(crate) mod schedule;

@@ -45,6 +45,7 @@ use libc::pid_t;
 use rand::{RngExt as _, SeedableRng as _};
 
 use crate::kernel::clocks::Clocks;
+use crate::kernel::descriptors::News;
 use crate::kernel::futexes::Futexes;
 use crate::kernel::schedule::Schedule;
 use crate::kernel::timers::Timers;
@@ -66,8 +67,8 @@ const TICK_MS: i64 = 20;
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 struct NodeState {
     paused: bool,
-    /// Whether anything has happened since its waiting threads were last rechecked.
-    dirty: bool,
+    /// What has happened since its waiting threads were last rechecked.
+    news: News,
     /// Whether it has run since its output was last read.
     wrote: bool,
     /// Whether a signal may have become pending since then.
@@ -84,7 +85,8 @@ struct NodeState {
     root: Option<ProcessId>,
     next_pid: pid_t,
     rng: ChaCha8Rng,
-    /// The files that are its stdout and stderr, by their device and number.
+    /// The files that are its stdin, and its stdout and stderr, by their device and number.
+    input: Option<(u64, u64)>,
     outputs: Vec<(u64, u64)>,
     /// How often its threads have stopped since all threads last waited, and how many steps of time had to pass for
     /// them.
@@ -113,7 +115,7 @@ impl NodeState {
         let before = pid_t::try_from(node).unwrap_or_default().saturating_add(drawn);
         Self {
             paused: false,
-            dirty: false,
+            news: News::Nothing,
             wrote: false,
             signalled: false,
             owns_descriptors: false,
@@ -123,6 +125,7 @@ impl NodeState {
             root: None,
             next_pid: FIRST_PID.saturating_add(before.saturating_mul(PIDS_OF_A_NODE)),
             rng,
+            input: None,
             outputs: Vec::new(),
             stops: 0,
             busy_steps: 0,
@@ -293,7 +296,8 @@ impl Tracer {
             return Ok(());
         };
         let state = &mut self.nodes[self.threads[thread].node];
-        (state.dirty, state.wrote) = (true, true);
+        state.news.add(News::Activity);
+        state.wrote = true;
         self.show_time(self.threads[thread].process)?;
         self.draw_switch(self.threads[thread].process);
         loop {

@@ -5,6 +5,7 @@ use std::io;
 use super::Tracer;
 use super::process::{Decision, OnTimeout, Parked, ProcessState, Resume, State, Thread, ThreadId, Waiting};
 use super::registers::{Call, calls};
+use crate::kernel::descriptors::News;
 use crate::kernel::polling::Polling;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
@@ -219,13 +220,14 @@ impl Tracer {
     pub(super) fn recheck(&mut self) -> io::Result<bool> {
         let mut any = false;
         for node in 0..self.nodes.len() {
-            if self.nodes[node].paused || !std::mem::take(&mut self.nodes[node].dirty) {
+            if self.nodes[node].paused || self.nodes[node].news == News::Nothing {
                 continue;
             }
+            let news = std::mem::take(&mut self.nodes[node].news);
             if std::mem::take(&mut self.nodes[node].signalled) || self.nodes[node].owns_descriptors {
                 any |= self.deliver_signals(node)?;
             }
-            any |= self.recheck_descriptors(node)?;
+            any |= self.recheck_descriptors(node, news)?;
             for thread in self.threads_of(node) {
                 let Thread { process, state: State::Parked(Parked { waiting: Waiting::Child(wanted), .. }), .. } =
                     self.threads[thread]

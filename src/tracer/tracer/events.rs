@@ -13,6 +13,7 @@ use super::registers::{CLONE_CHILD_TID, Call};
 use super::switches::Functions;
 use super::system::{self, Until, Waited};
 use super::{Tracer, ignore_no_such_thread};
+use crate::kernel::descriptors::News;
 use crate::kernel::polling::Polling;
 
 /// Flags of `clone`.
@@ -321,7 +322,8 @@ impl Tracer {
         self.processes[process].state = ProcessState::Zombie(status);
         self.timers.forget_process(process);
         let state = &mut self.nodes[node];
-        (state.dirty, state.signalled) = (true, true);
+        state.news.add(News::Activity);
+        state.signalled = true;
         if state.root == Some(process) {
             self.ended.push(node);
         }

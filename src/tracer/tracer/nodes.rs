@@ -2,13 +2,14 @@
 //! become of them.
 
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, Command, ExitStatus};
 
 use super::process::{ProcessState, Resume};
 use super::system::{self, Waited};
 use super::{Tracer, filter, signals};
+use crate::kernel::descriptors::News;
 use crate::network::{Links, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
@@ -50,9 +51,10 @@ impl Tracer {
     ///
     /// The system does not let one process control another, or this is no program that can run in virtual time.
     pub fn start(&mut self, node: usize, program: &Child) -> io::Result<()> {
+        let file = |pipe: BorrowedFd<'_>| rustix::fs::fstat(pipe).ok().map(|file| (file.st_dev, file.st_ino));
         let outputs = [program.stdout.as_ref().map(AsFd::as_fd), program.stderr.as_ref().map(AsFd::as_fd)];
-        let files = outputs.into_iter().flatten().filter_map(|pipe| rustix::fs::fstat(pipe).ok());
-        self.nodes[node].outputs = files.map(|file| (file.st_dev, file.st_ino)).collect();
+        self.nodes[node].outputs = outputs.into_iter().flatten().filter_map(file).collect();
+        self.nodes[node].input = program.stdin.as_ref().map(AsFd::as_fd).and_then(file);
         let pid = i32::try_from(program.id()).map_err(io::Error::other)?;
         while system::wait(pid, true)? == Waited::Nothing {}
         system::set_options(pid)?;
@@ -66,9 +68,9 @@ impl Tracer {
         Ok(())
     }
 
-    /// A node's stdin has new input.
+    /// A node's stdin has new input, or was closed.
     pub fn has_input(&mut self, node: usize) {
-        self.nodes[node].dirty = true;
+        self.nodes[node].news.add(News::Input);
     }
 
     /// Whether a node has run, and may have written something, since this was last asked.
@@ -97,7 +99,7 @@ impl Tracer {
     pub fn set_paused(&mut self, node: usize, paused: bool) {
         let state = &mut self.nodes[node];
         state.paused = paused;
-        state.dirty = true;
+        state.news.add(News::Activity);
         if !paused {
             self.schedule.add(std::mem::take(&mut state.held));
         }
@@ -153,7 +155,8 @@ impl Tracer {
         std::mem::take(&mut self.ended)
     }
 
-    /// Whether the real clock has decided nothing so far, so that the same seed gives the same run.
+    /// Whether neither the real clock nor the processor has decided anything so far, so that the same seed gives the
+    /// same run.
     #[must_use]
     pub fn is_exact(&self) -> bool {
         self.deviations.is_none()

@@ -16,6 +16,7 @@ use super::registers::Call;
 use super::siginfo::Layout;
 use super::switches::{Breakpoint, Functions};
 pub(super) use crate::kernel::clocks::Due;
+use crate::kernel::descriptors::Kind;
 use crate::kernel::futexes::Waiter;
 use crate::kernel::polling::Polling;
 pub(super) use crate::kernel::{ProcessId, ThreadId};
@@ -275,8 +276,8 @@ pub(super) enum Waiting {
     Time,
     /// A wake-up of a futex.
     Futex(Waiter),
-    /// Any of these events.
-    Descriptors(Vec<(OwnedFd, PollFlags)>),
+    /// Any of these events; the kind is that of the descriptor if it is read.
+    Descriptors(Vec<(OwnedFd, PollFlags)>, Kind),
     /// The answer to its request for a connection.
     Connection(ConnectionId),
     /// The end of any child, or of the one with this real number.

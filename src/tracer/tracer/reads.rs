@@ -10,9 +10,10 @@ use rustix::fs::{FileType, OFlags, major, minor};
 use rustix::net::sockopt::{Timeout, socket_timeout};
 
 use super::Tracer;
-use super::decide::FREE_POLLS;
 use super::process::{Decision, OnTimeout, Parked, State, Thread, ThreadId, Waiting};
 use super::registers::Call;
+use crate::kernel::descriptors::{self, Kind, Patience};
+use gossip_gloomers_runtime::time::Time;
 
 /// The flag of a socket call that does not block.
 const DONT_WAIT: u64 = libc::MSG_DONTWAIT as u64;
@@ -31,10 +32,11 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         let number = call.arguments[0] as i32;
         let Some(descriptor) = self.processes[process].descriptor(number)? else { return Ok(Decision::Pass) };
-        if is_read(call) {
-            if is_random_device(&descriptor) {
-                return self.read_random(thread, call);
-            }
+        let kind = self.kind_of(node, &descriptor);
+        if is_read(call) && kind == Kind::Random {
+            return self.read_random(thread, call);
+        }
+        if is_read(call) && kind == Kind::Other {
             let buffers = if self.timer_of(&descriptor).is_some() { self.buffers(thread, call)? } else { Vec::new() };
             if buffers.first().is_some_and(|(_, length)| *length >= 8)
                 && let Some(expired @ 1..) = self.read_timer(thread, &descriptor)
@@ -46,34 +48,38 @@ impl Tracer {
         }
         let wanted = vec![(descriptor, PollFlags::IN)];
         self.exchange_at_once()?;
-        if self.is_ready(thread, &wanted)? {
-            self.reset_backoff(thread);
-            return Ok(Decision::Pass);
+        let now = self.node_time(node);
+        let is_ready = kind == Kind::File || self.is_ready(thread, &wanted)?;
+        let patience = if is_ready { Patience::None } else { patience(call, &wanted[0].0, kind, now) };
+        let (waiting, on_timeout) = (Waiting::Descriptors(wanted, kind), OnTimeout::Return(-i64::from(libc::EAGAIN)));
+        Ok(self.carry_out(thread, descriptors::call(is_ready, patience, now), waiting, on_timeout, None))
+    }
+
+    /// What a descriptor of a node is open for.
+    fn kind_of(&self, node: usize, descriptor: &OwnedFd) -> Kind {
+        let Ok(file) = rustix::fs::fstat(descriptor) else { return Kind::Other };
+        let is_random = major(file.st_rdev) == 1 && matches!(minor(file.st_rdev), 8 | 9);
+        match FileType::from_raw_mode(file.st_mode) {
+            // Some kernels call timers and the like regular files, too, but without a size.
+            FileType::RegularFile | FileType::Directory if file.st_size > 0 => Kind::File,
+            FileType::CharacterDevice if is_random => Kind::Random,
+            FileType::Socket => Kind::Socket,
+            _ if self.nodes[node].input == Some((file.st_dev, file.st_ino)) => Kind::Input,
+            FileType::RegularFile
+            | FileType::Directory
+            | FileType::CharacterDevice
+            | FileType::BlockDevice
+            | FileType::Symlink
+            | FileType::Fifo
+            | FileType::Unknown => Kind::Other,
         }
-        let flags = match call.number {
-            libc::SYS_recvfrom => call.arguments[3],
-            libc::SYS_recvmsg => call.arguments[2],
-            _ => 0,
-        };
-        let status = rustix::fs::fcntl_getfl(&wanted[0].0).unwrap_or(OFlags::empty());
-        if status.contains(OFlags::NONBLOCK) || flags & DONT_WAIT != 0 {
-            return Ok(self.back_off(thread, FREE_POLLS, Decision::Pass));
-        }
-        if status & OFlags::ACCMODE == OFlags::WRONLY {
-            // The kernel knows what is wrong.
-            return Ok(Decision::Pass);
-        }
-        self.reset_backoff(thread);
-        let timeout = socket_timeout(&wanted[0].0, Timeout::Recv).ok().flatten();
-        let due = timeout.map(|timeout| self.node_time(node) + timeout);
-        let on_timeout = OnTimeout::Return(-i64::from(libc::EAGAIN));
-        Ok(Decision::Park(Waiting::Descriptors(wanted), due, on_timeout, None))
     }
 
     /// `pread64` and its relatives, which never wait.
     pub(super) fn read_at_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let descriptor = self.processes[self.threads[thread].process].descriptor(call.arguments[0] as i32)?;
-        if descriptor.is_some_and(|descriptor| is_random_device(&descriptor)) {
+        let Thread { process, node, .. } = self.threads[thread];
+        let descriptor = self.processes[process].descriptor(call.arguments[0] as i32)?;
+        if descriptor.is_some_and(|descriptor| self.kind_of(node, &descriptor) == Kind::Random) {
             return self.read_random(thread, call);
         }
         Ok(Decision::Pass)
@@ -115,7 +121,8 @@ impl Tracer {
 
     /// Resumes a thread whose descriptor is ready: its call runs, unless it reads a timer.
     pub(super) fn run_readable(&mut self, thread: ThreadId) -> io::Result<()> {
-        if let State::Parked(Parked { call, waiting: Waiting::Descriptors(wanted), .. }) = &self.threads[thread].state
+        if let State::Parked(Parked { call, waiting: Waiting::Descriptors(wanted, _), .. }) =
+            &self.threads[thread].state
             && is_read(call)
             && self.timer_of(&wanted[0].0).is_some()
         {
@@ -125,11 +132,18 @@ impl Tracer {
     }
 }
 
-/// Whether a descriptor is `/dev/random` or `/dev/urandom`.
-fn is_random_device(descriptor: &OwnedFd) -> bool {
-    let is_one = |file: rustix::fs::Stat| {
-        FileType::from_raw_mode(file.st_mode) == FileType::CharacterDevice
-            && (major(file.st_rdev) == 1 && matches!(minor(file.st_rdev), 8 | 9))
+/// How long a call waits that reads a descriptor at this time.
+fn patience(call: &Call, descriptor: &OwnedFd, kind: Kind, now: Time) -> Patience {
+    let flags = match call.number {
+        libc::SYS_recvfrom => call.arguments[3],
+        libc::SYS_recvmsg => call.arguments[2],
+        _ => 0,
     };
-    rustix::fs::fstat(descriptor).is_ok_and(is_one)
+    let status = rustix::fs::fcntl_getfl(descriptor).unwrap_or(OFlags::empty());
+    // A read of what is only open for writing fails at once.
+    if status.contains(OFlags::NONBLOCK) || flags & DONT_WAIT != 0 || status & OFlags::ACCMODE == OFlags::WRONLY {
+        return Patience::None;
+    }
+    let timeout = if kind == Kind::Socket { socket_timeout(descriptor, Timeout::Recv).ok().flatten() } else { None };
+    timeout.map_or(Patience::Endless, |timeout| Patience::Until(now + timeout))
 }

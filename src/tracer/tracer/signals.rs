@@ -16,6 +16,7 @@ use super::siginfo::SignalInfo;
 use super::system;
 use super::waits;
 use super::{Tracer, ignore_no_such_thread};
+use crate::kernel::descriptors::News;
 use crate::kernel::signals::{Signals, bit};
 
 impl Tracer {
@@ -113,7 +114,7 @@ impl Tracer {
             self.kill_process(node, process, target, signal, info)
         };
         self.nodes[node].signalled = true;
-        self.nodes[node].dirty = true;
+        self.nodes[node].news.add(News::Activity);
         let error = result.err().map(|error| -i64::from(error.raw_os_error().unwrap_or(libc::ESRCH)));
         Ok(Decision::Return(error.unwrap_or(0)))
     }

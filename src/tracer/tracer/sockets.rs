@@ -18,6 +18,7 @@ use super::process::{
 };
 use super::registers::Call;
 use super::{NodeState, Tracer};
+use crate::kernel::descriptors::News;
 use crate::network::{ConnectionId, Cookie, Family, LONGEST, Place, ROOM, Socket, sender};
 
 /// The part of a socket's type beside its flags.
@@ -75,7 +76,7 @@ impl Tracer {
         let (processes, nodes) = (&self.processes, &self.nodes);
         let done = self.network.exchange(self.now, &|place| find(processes, nodes, place))?;
         for node in done.nodes {
-            self.nodes[node].dirty = true;
+            self.nodes[node].news.add(News::Activity);
         }
         for (node, connection, result) in done.answered {
             let waits = |thread: &ThreadId| {

@@ -12,6 +12,7 @@ use super::classes;
 use super::process::{Resume, State, Thread, ThreadId};
 use super::system::{self, Waited};
 use super::{Tracer, ignore_no_such_thread};
+use crate::kernel::descriptors::News;
 use gossip_gloomers_runtime::time::Duration;
 
 /// A thread that computes this long without a trapped call is interrupted.
@@ -254,7 +255,8 @@ impl Tracer {
             let Thread { tid, process, node, state: State::Untracked, .. } = self.threads[thread] else { continue };
             // It may have run and gone to sleep again since its node's output was last read.
             let state = &mut self.nodes[node];
-            (state.dirty, state.wrote) = (true, true);
+            state.news.add(News::Activity);
+            state.wrote = true;
             if state_and_cpu_time(self.processes[process].pid, tid).is_some_and(|(state, _)| state == 'S') {
                 self.untracked.insert(thread);
                 continue;

@@ -9,6 +9,7 @@ use super::siginfo::SignalInfo;
 use super::system;
 use super::waits::microseconds;
 use super::{Tracer, ignore_no_such_thread};
+use crate::kernel::descriptors::News;
 use crate::kernel::timers::{Effect, Expired, Timer, TimerId};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -21,7 +22,8 @@ impl Tracer {
         let nodes = &self.nodes;
         for expired in self.timers.expire(self.now, &self.clocks, |node| !nodes[node].paused) {
             let state = &mut self.nodes[expired.timer.node];
-            (state.dirty, state.signalled) = (true, true);
+            state.news.add(News::Activity);
+            state.signalled = true;
             self.take_effect(expired)?;
         }
         Ok(())

@@ -9,6 +9,7 @@ use super::Tracer;
 use super::decide::FREE_POLLS;
 use super::process::{Decision, OnTimeout, Parked, State, Thread, ThreadId, Waiting};
 use super::registers::{Call, calls};
+use crate::kernel::descriptors::{self, Kind, News, Outcome, Patience};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// `FD_SETSIZE`, the limit of `select`.
@@ -93,20 +94,31 @@ impl Tracer {
     ) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         self.exchange_at_once()?;
-        if self.is_ready(thread, &wanted)? {
-            self.reset_backoff(thread);
-            return Ok(Decision::Pass);
-        }
-        let mask = if mask == 0 { None } else { Some(self.processes[process].memory.read_u64(mask)?) };
-        if mask.is_some() {
-            // A pending signal may no longer be blocked.
-            self.nodes[node].signalled = true;
-        }
-        if due.is_some_and(|due| due <= self.node_time(node)) {
-            return Ok(self.back_off(thread, FREE_POLLS, Decision::Pass));
-        }
+        let patience = due.map_or(Patience::Endless, Patience::Until);
+        let outcome = descriptors::call(self.is_ready(thread, &wanted)?, patience, self.node_time(node));
+        let has_mask = mask != 0 && outcome != Outcome::Runs;
+        let mask = if has_mask { Some(self.processes[process].memory.read_u64(mask)?) } else { None };
+        // A pending signal may no longer be blocked.
+        self.nodes[node].signalled |= has_mask;
+        Ok(self.carry_out(thread, outcome, Waiting::Descriptors(wanted, Kind::Other), on_timeout, mask))
+    }
+
+    /// The decision for a call that may wait for descriptors.
+    pub(super) fn carry_out(
+        &mut self,
+        thread: ThreadId,
+        outcome: Outcome,
+        waiting: Waiting,
+        on_timeout: OnTimeout,
+        mask: Option<u64>,
+    ) -> Decision {
+        let decision = match outcome {
+            Outcome::Polls => return self.back_off(thread, FREE_POLLS, Decision::Pass),
+            Outcome::Runs => Decision::Pass,
+            Outcome::Waits(due) => Decision::Park(waiting, due, on_timeout, mask),
+        };
         self.reset_backoff(thread);
-        Ok(Decision::Park(Waiting::Descriptors(wanted), due, on_timeout, mask))
+        decision
     }
 
     /// When a call of `select` times out, if it does.
@@ -141,10 +153,12 @@ impl Tracer {
     }
 
     /// Resumes the parked threads of a node for which a descriptor is ready; returns whether there were any.
-    pub(super) fn recheck_descriptors(&mut self, node: usize) -> io::Result<bool> {
+    pub(super) fn recheck_descriptors(&mut self, node: usize, news: News) -> io::Result<bool> {
         let mut ready = Vec::new();
         for thread in self.threads_of(node) {
-            if let State::Parked(Parked { waiting: Waiting::Descriptors(wanted), .. }) = &self.threads[thread].state
+            if let State::Parked(Parked { waiting: Waiting::Descriptors(wanted, kind), .. }) =
+                &self.threads[thread].state
+                && news.concerns(*kind)
                 && self.is_ready(thread, wanted)?
             {
                 ready.push(thread);
