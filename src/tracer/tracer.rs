@@ -21,6 +21,7 @@ mod numbers;
 mod paths;
 mod process;
 mod random_device;
+mod random_instructions;
 mod reads;
 mod registers;
 mod returns;
@@ -159,6 +160,8 @@ pub struct Tracer {
     preempted: bool,
     switches: Switches,
     devices: Derived<Option<Device>>,
+    /// Where programs may have them, from their first instruction.
+    random_instructions: Derived<Vec<u64>>,
     _ticks: Ticks,
     /// This thread and all programs run on one core.
     _core: Core,
@@ -226,6 +229,7 @@ impl Tracer {
             preempted: false,
             switches: Switches::new(seed),
             devices: Derived::new(),
+            random_instructions: Derived::new(),
             _ticks: Ticks::every_ms(TICK_MS)?,
             _core: Core::take(),
             was_sigchld_blocked: system::block_signal(libc::SIGCHLD, true),

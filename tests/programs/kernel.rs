@@ -56,6 +56,24 @@ fn the_random_device_of_cpp_draws_from_the_seed() {
 
 #[test]
 #[cfg(target_arch = "x86_64")]
+fn random_instructions_draw_from_the_seed_or_are_named() {
+    let Some((folder, echo)) = program("node_echo.c") else { return };
+    let named = "may ask the processor for random numbers (RDRAND, RDSEED)";
+    let Some(node) = compiled(folder.path(), "random_instructions.c", &["-DMORE"]) else { return };
+    let many = run(&node, 1, ECHO, &[&echo]);
+    assert!(many.printed.contains(named) && !many.printed.contains(SAME), "{}", many.printed);
+    let Some(node) = compiled(folder.path(), "random_instructions.c", &[]) else { return };
+    let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]));
+    if first.printed.contains(named) {
+        eprintln!("skipped: RDRAND from the seed: this system has no hardware breakpoints");
+        return;
+    }
+    assert_eq!(first.log.matches("drew").count(), 3, "{}", first.log);
+    assert!(first.log == again.log && first.log != other.log, "{}{}{}", first.log, again.log, other.log);
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
 fn a_runtime_that_measures_its_own_speed_needs_no_real_clock() {
     let Some(run) = trouble("calibrates", &[]) else { return };
     assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);

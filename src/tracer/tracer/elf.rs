@@ -1,4 +1,4 @@
-//! The functions of a program or library, by the table of symbols in its file (ELF, 64 bits).
+//! The functions of a program or library, by the table of symbols in its file (ELF, 64 bits), and its code.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -9,6 +9,8 @@ use std::rc::Rc;
 /// The table of all symbols, or else that of those for other files.
 const TABLES: [u32; 2] = [2, 11];
 const FUNCTION: u8 = 2;
+/// The type of a segment that is loaded into memory.
+const LOADED: u64 = 1;
 /// Of a longer table, only the beginning is read.
 const LONGEST_TABLE: u64 = 64 << 20;
 
@@ -38,10 +40,7 @@ impl Symbol<'_> {
 impl Symbols {
     /// Reads those of the image that begins at this place of a file.
     pub(super) fn read(file: &File, start: u64) -> io::Result<Self> {
-        let number = |at: u64, bytes: usize| {
-            let mut number = [0; 8];
-            file.read_exact_at(&mut number[..bytes], start.saturating_add(at)).map(|()| u64::from_le_bytes(number))
-        };
+        let number = |at: u64, bytes: usize| read_number(file, start.saturating_add(at), bytes);
         let (entry, headers, count) = (number(24, 8)?, number(40, 8)?, number(60, 2)?);
         let field = |section: u64, at: u64, bytes| number(headers.saturating_add(section * 64 + at), bytes);
         let contents = |section| {
@@ -67,7 +66,37 @@ impl Symbols {
     }
 }
 
-/// What was derived from the symbols of files, by their device and number: all nodes execute the same ones.
+fn read_number(file: &File, at: u64, bytes: usize) -> io::Result<u64> {
+    let mut number = [0; 8];
+    file.read_exact_at(&mut number[..bytes], at).map(|()| u64::from_le_bytes(number))
+}
+
+/// The instructions of a program.
+#[derive(Debug, Default)]
+pub(super) struct Code {
+    /// Where they begin, from the instruction with which the program does; negative numbers wrap.
+    pub(super) from_entry: u64,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl Code {
+    /// Reads the segment in which a program begins, unless it is longer than this.
+    pub(super) fn read(file: &File, longest: u64) -> io::Result<Self> {
+        let (entry, headers, count) = (read_number(file, 24, 8)?, read_number(file, 32, 8)?, read_number(file, 56, 2)?);
+        for segment in 0..count {
+            let field = |at: u64, bytes| read_number(file, headers.saturating_add(segment * 56 + at), bytes);
+            let (address, length) = (field(16, 8)?, field(32, 8)?);
+            if field(0, 4)? == LOADED && entry.wrapping_sub(address) < length && length <= longest {
+                let mut bytes = vec![0; length as usize];
+                file.read_exact_at(&mut bytes, field(8, 8)?)?;
+                return Ok(Self { from_entry: address.wrapping_sub(entry), bytes });
+            }
+        }
+        Ok(Self::default())
+    }
+}
+
+/// What was derived from files, by their device and number: all nodes execute the same ones.
 pub(super) struct Derived<T>(BTreeMap<(u64, u64), Rc<T>>);
 
 impl<T> Derived<T> {
@@ -76,10 +105,10 @@ impl<T> Derived<T> {
     }
 
     /// `None` if the file cannot be opened.
-    pub(super) fn of(&mut self, path: &str, derive: fn(&Symbols) -> T) -> Option<Rc<T>> {
+    pub(super) fn of(&mut self, path: &str, derive: fn(&File) -> T) -> Option<Rc<T>> {
         let file = File::open(path).ok()?;
         let which = file.metadata().ok()?;
-        let derive = || Rc::new(derive(&Symbols::read(&file, 0).unwrap_or_default()));
+        let derive = || Rc::new(derive(&file));
         Some(Rc::clone(self.0.entry((which.dev(), which.ino())).or_insert_with(derive)))
     }
 }

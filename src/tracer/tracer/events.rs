@@ -98,6 +98,7 @@ impl Tracer {
             let parent = &self.processes[parent];
             (process.clock_table, process.table) = (parent.clock_table, parent.table);
             (process.functions, process.breakpoints) = (parent.functions.clone(), parent.breakpoints.clone());
+            process.random_instructions.clone_from(&parent.random_instructions);
         }
         let id = self.processes.len();
         self.processes.push(process);
@@ -122,6 +123,7 @@ impl Tracer {
         });
         self.processes[process].threads.push(thread);
         self.by_tid.insert(tid, thread);
+        self.watch_random_instructions(thread);
         thread
     }
 

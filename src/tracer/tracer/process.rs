@@ -46,6 +46,8 @@ pub(super) struct Process {
     /// The functions of its program, and where its threads stop to be switched.
     pub(super) functions: Functions,
     pub(super) breakpoints: Vec<Breakpoint>,
+    /// Where its program may ask the processor for a random number.
+    pub(super) random_instructions: Vec<u64>,
     /// When it started; its processor time is reported as the time since then.
     pub(super) started_at: Time,
     pub(super) state: ProcessState,
@@ -80,6 +82,7 @@ impl Process {
             threads: Vec::new(),
             functions: Functions::default(),
             breakpoints: Vec::new(),
+            random_instructions: Vec::new(),
             started_at,
             state: ProcessState::Alive,
             vfork_caller: None,

@@ -1,6 +1,8 @@
 //! `std::random_device` of GCC's C++ library. On x86-64 it asks the processor (`RDRAND`), which makes no system call,
 //! and many processors cannot hide that instruction. So its function is replaced by one that calls `getrandom`.
 
+use std::fs::File;
+
 use super::Tracer;
 use super::elf::Symbols;
 use super::process::ProcessId;
@@ -16,16 +18,17 @@ pub(super) struct Device {
     entry: u64,
 }
 
-fn find(symbols: &Symbols) -> Option<Device> {
+fn find(file: &File) -> Option<Device> {
+    let symbols = Symbols::read(file, 0).ok()?;
     let function = symbols.find(FUNCTION).filter(|function| function.length >= RANDOM_NUMBER.len() as u64)?;
     Some(Device { offset: function.offset, entry: symbols.entry })
 }
 
 impl Tracer {
-    /// Replaces it in a program that has just been executed and begins here.
-    pub(super) fn replace_own_device(&mut self, process: ProcessId, entry: u64) {
+    /// Replaces it in a program that has just been executed and begins here; returns whether it has it.
+    pub(super) fn replace_own_device(&mut self, process: ProcessId, entry: u64) -> bool {
         let path = format!("/proc/{}/exe", self.processes[process].pid);
-        self.replace_device(process, &path, |device| entry.wrapping_sub(device.entry));
+        self.replace_device(process, &path, |device| entry.wrapping_sub(device.entry))
     }
 
     /// Replaces it in the library, if a process has loaded that.
@@ -39,12 +42,10 @@ impl Tracer {
         }
     }
 
-    fn replace_device(&mut self, process: ProcessId, path: &str, start: impl Fn(&Device) -> u64) {
-        if !RANDOM_NUMBER.is_empty()
-            && let Some(Some(device)) = self.devices.of(path, find).as_deref()
-        {
-            // The process may have been killed, which its end will tell.
-            self.processes[process].memory.write(start(device).wrapping_add(device.offset), RANDOM_NUMBER).ok();
-        }
+    fn replace_device(&mut self, process: ProcessId, path: &str, start: impl Fn(&Device) -> u64) -> bool {
+        let found = if RANDOM_NUMBER.is_empty() { None } else { self.devices.of(path, find) };
+        let Some(Some(device)) = found.as_deref() else { return false };
+        // The process may have been killed, which its end will tell.
+        self.processes[process].memory.write(start(device).wrapping_add(device.offset), RANDOM_NUMBER).is_ok()
     }
 }

@@ -20,7 +20,7 @@ use x86_64 as processor;
 
 pub(super) use processor::{
     AFTER_BREAKPOINT, ARCHITECTURE, BEGINNING, BREAKPOINT, CALLS, CLONE_CHILD_TID, CycleCounter, FUNCTIONS, GET_CPU,
-    OWN_REQUESTS, RANDOM_NUMBER, begin_at, budgeted, calls, read_clock,
+    OWN_REQUESTS, RANDOM_NUMBER, RandomInstruction, WATCHES, begin_at, budgeted, calls, read_clock,
 };
 
 /// The general registers, in the order of the kernel.
@@ -115,6 +115,13 @@ impl Call {
     /// The instruction pointer.
     pub(super) fn position(&self) -> u64 {
         self.registers[processor::POSITION]
+    }
+
+    /// Emulates an instruction that returns a random number, with this one.
+    pub(super) fn draw(&self, tid: pid_t, instruction: RandomInstruction, number: u64) -> io::Result<()> {
+        let mut registers = self.registers;
+        instruction.emulate(&mut registers, number);
+        system::set_registers(tid, &registers)
     }
 
     /// Emulates an instruction that reads the cycle counter, with this count.

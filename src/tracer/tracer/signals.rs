@@ -30,6 +30,7 @@ impl Tracer {
                 self.preempt(thread)?;
                 return Ok(None);
             }
+            libc::SIGTRAP if self.draw_for_instruction(thread)? => return Ok(Some(Resume::On)),
             libc::SIGTRAP => {
                 if let Some(steps) = self.on_trap(thread)? {
                     return self.step(thread, steps);

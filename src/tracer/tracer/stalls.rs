@@ -35,6 +35,11 @@ const ADDRESSES_VARY: &str = "this system does not let addresses be fixed (perso
                               is told --security-opt seccomp=unconfined: a node whose messages depend on addresses, \
                               for instance on the order of a table of pointers, may differ between runs of one seed";
 
+/// What follows where the instructions of a program that return random numbers cannot all be watched.
+const DRAWS_UNSEEN: &str = "a program may ask the processor for random numbers (RDRAND, RDSEED), in more than four \
+                            places or on a system without hardware breakpoints: these do not come from the seed, so \
+                            the same seed may not give the same test";
+
 /// No thread has this number.
 const NO_THREAD: pid_t = 0;
 
@@ -48,6 +53,8 @@ pub(super) struct Deviations {
     call: Option<i64>,
     /// Whether the system has refused fixed addresses.
     pub(super) addresses_vary: bool,
+    /// Whether a program may get random numbers from the processor.
+    pub(super) draws_unseen: bool,
     /// What nodes did that involves something outside of the run, each a sentence.
     beyond: BTreeSet<String>,
     /// Where nodes listen, and whether each has connected to itself there.
@@ -60,7 +67,7 @@ impl Deviations {
     /// Whether there are none; addresses alone decide nothing in most programs.
     pub(super) fn is_none(&self) -> bool {
         let is_alone = self.listening.values().all(|is_own| *is_own);
-        self.interrupted == 0 && self.unseen == 0 && self.beyond.is_empty() && is_alone
+        self.interrupted == 0 && self.unseen == 0 && self.beyond.is_empty() && is_alone && !self.draws_unseen
     }
 
     /// A node has done this, whose outcome may depend on what is outside of the run.
@@ -104,7 +111,8 @@ impl Deviations {
             format!("the real clock decided something, so the same seed may not give the same test: {sentences}")
         });
         let addresses = self.addresses_vary.then(|| ADDRESSES_VARY.to_owned());
-        inexact.into_iter().chain(addresses).chain(self.refused.iter().cloned()).collect()
+        let draws = self.draws_unseen.then(|| DRAWS_UNSEEN.to_owned());
+        inexact.into_iter().chain(addresses).chain(draws).chain(self.refused.iter().cloned()).collect()
     }
 }
 

@@ -5,6 +5,7 @@
 //! thread that reaches it goes some instructions further, one by one, and then waits while others run. Where that meets
 //! a call, it may go on after it: a step takes 15 us, and a function may have millions.
 
+use std::fs::File;
 use std::io;
 use std::rc::Rc;
 
@@ -72,7 +73,8 @@ struct Offsets {
 }
 
 impl Offsets {
-    fn of(symbols: &Symbols) -> Self {
+    fn of(file: &File) -> Self {
+        let symbols = Symbols::read(file, 0).unwrap_or_default();
         let is_among = |function: &Symbol<'_>, names: &[&str]| names.iter().any(|name| function.starts_with(name));
         let is_wanted = |function: &Symbol<'_>| is_among(function, &LIKELY) || !is_among(function, &SPARED);
         let functions = || symbols.functions().filter(|function| function.length > 0 && is_wanted(function));

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use libc::{c_int, c_long, c_ulong, iovec, pid_t, sock_filter, sock_fprog};
 
-use super::registers::{NO_REGISTERS, OWN_REQUESTS, Registers};
+use super::registers::{NO_REGISTERS, OWN_REQUESTS, Registers, WATCHES};
 
 /// How a wait ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,6 +151,24 @@ pub(super) fn set_registers_of(set: usize, tid: pid_t, registers: &[u64]) -> io:
     let mut place = iovec { iov_base: registers.as_ptr().cast_mut().cast(), iov_len: size_of_val(registers) };
     // SAFETY: the kernel only reads the slice, which lives.
     check(unsafe { libc::ptrace(libc::PTRACE_SETREGSET, tid, set, &raw mut place) }).map(drop)
+}
+
+/// Makes a stopped thread stop before the instructions at these addresses. If they are more than the processor can
+/// watch, that is an error, and it stops at the first ones.
+pub(super) fn stop_at(tid: pid_t, addresses: &[u64]) -> io::Result<()> {
+    /// The debug register that enables the others, with every second bit.
+    const CONTROL: usize = 7;
+    let (first, count) = WATCHES;
+    // SAFETY: the address is an offset in the kernel's record of the thread, and the data is a number.
+    let set =
+        |register: usize, value: u64| unsafe { libc::ptrace(libc::PTRACE_POKEUSER, tid, first + 8 * register, value) };
+    let mut enabled = 0;
+    for (register, address) in addresses.iter().take(count).enumerate() {
+        check(set(register, *address))?;
+        enabled |= 1 << (2 * register);
+    }
+    check(set(CONTROL, enabled))?;
+    if addresses.len() <= count { Ok(()) } else { Err(io::ErrorKind::QuotaExceeded.into()) }
 }
 
 /// What the event is about at which a thread is stopped: the new thread, or the status of its end.

@@ -81,6 +81,27 @@ pub(in crate::tracer) fn begin_at(tid: pid_t, address: u64) -> io::Result<()> {
 /// Nothing has to replace `std::random_device`, which asks the kernel here.
 pub(in crate::tracer) const RANDOM_NUMBER: &[u8] = &[];
 
+/// No instruction is watched here.
+pub(in crate::tracer) const WATCHES: (usize, usize) = (0, 0);
+
+/// An instruction that returns a random number: few of these processors have one, and none is looked for.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::tracer) enum RandomInstruction {}
+
+impl RandomInstruction {
+    pub(in crate::tracer) fn find(_: &[u8]) -> impl Iterator<Item = usize> {
+        std::iter::empty()
+    }
+
+    pub(in crate::tracer) fn decode(_: [u8; 4]) -> Option<Self> {
+        None
+    }
+
+    pub(super) fn emulate(self, _: &mut Registers, _: u64) {
+        match self {}
+    }
+}
+
 /// The instruction `brk #0`, and how far the instruction pointer is behind its address afterwards.
 pub(in crate::tracer) const BREAKPOINT: [u8; 4] = [0x00, 0x00, 0x20, 0xd4];
 pub(in crate::tracer) const AFTER_BREAKPOINT: u64 = 0;

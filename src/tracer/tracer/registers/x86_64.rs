@@ -27,6 +27,7 @@ const RSI: usize = 13;
 const RDI: usize = 14;
 const ORIG_RAX: usize = 15;
 const RIP: usize = 16;
+const FLAGS: usize = 18;
 const RSP: usize = 19;
 
 /// The places of what a system call consists of, and of the instruction pointer.
@@ -71,6 +72,55 @@ pub(in crate::tracer) const RANDOM_NUMBER: &[u8] = &[
     0xc3, // ret
 ];
 
+/// Where `PTRACE_POKEUSER` finds the debug registers, and how many of them hold addresses.
+pub(in crate::tracer) const WATCHES: (usize, usize) = (848, 4);
+
+/// `RDRAND` or `RDSEED`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::tracer) struct RandomInstruction {
+    /// The place of its register, and how many bits it draws.
+    register: usize,
+    bits: u32,
+    length: u64,
+}
+
+impl RandomInstruction {
+    /// Where code may have one. What looks like a prefix is taken for one, and the distance of a call or jump for none.
+    pub(in crate::tracer) fn find(code: &[u8]) -> impl Iterator<Item = usize> {
+        memchr::memmem::find_iter(code, &[0x0f, 0xc7]).filter_map(|at| match code[..at] {
+            _ if code.get(at + 2).is_none_or(|operand| *operand < 0xf0) => None,
+            [.., 0xe8 | 0xe9 | 0xf3] | [.., 0x0f, 0x80..=0x8f] => None,
+            [.., 0x66, 0x41] => Some(at - 2),
+            [.., 0x41 | 0x48 | 0x49 | 0x66] => Some(at - 1),
+            _ => Some(at),
+        })
+    }
+
+    /// The one with which these bytes begin.
+    pub(in crate::tracer) fn decode(bytes: [u8; 5]) -> Option<Self> {
+        /// The places of the registers, in the order in which instructions number them.
+        const PLACES: [usize; 16] = [RAX, RCX, RDX, 5, RSP, 4, RSI, RDI, R8, R9, R10, 6, 3, 2, 1, 0];
+        let (bits, rest) = bytes.strip_prefix(&[0x66]).map_or((32, &bytes[..]), |rest| (16, rest));
+        let (extension, rest) = if rest[0] >> 4 == 4 { (rest[0], &rest[1..]) } else { (0, rest) };
+        let [0x0f, 0xc7, operand @ 0xf0..=0xff, ..] = *rest else { return None };
+        Some(Self {
+            register: PLACES[usize::from((extension & 1) << 3 | operand & 7)],
+            bits: if extension & 8 == 0 { bits } else { 64 },
+            length: (bytes.len() - rest.len() + 3) as u64,
+        })
+    }
+
+    /// What it does to the registers: it succeeds, which the carry flag says.
+    pub(super) fn emulate(self, registers: &mut Registers, number: u64) {
+        /// The arithmetic flags, and that by which the next instruction would pass its breakpoint.
+        const CLEARED: u64 = 0x1_08d5;
+        let kept = if self.bits == 16 { registers[self.register] & !0xffff } else { 0 };
+        registers[self.register] = kept | number >> (64 - self.bits);
+        registers[FLAGS] = registers[FLAGS] & !CLEARED | 1;
+        registers[RIP] += self.length;
+    }
+}
+
 /// The instruction `int3`, and how far the instruction pointer is behind its address afterwards.
 pub(in crate::tracer) const BREAKPOINT: [u8; 1] = [0xcc];
 pub(in crate::tracer) const AFTER_BREAKPOINT: u64 = 1;
@@ -85,9 +135,10 @@ const PUSH_FLAGS: [u8; 1] = [0x9c];
 /// goes on stepping for ever.
 const POP_FLAGS: [u8; 1] = [0x9d];
 
-/// Whether the next instruction of a thread can be stepped.
+/// Whether the next instruction of a thread can be stepped; one that draws a number must reach its breakpoint.
 pub(super) fn can_step(registers: &Registers, memory: &Memory) -> bool {
-    memory.read(registers[RIP]).is_ok_and(|instruction| instruction != POP_FLAGS)
+    let is_plain = |bytes: [u8; 5]| !bytes.starts_with(&POP_FLAGS) && RandomInstruction::decode(bytes).is_none();
+    memory.read(registers[RIP]).is_ok_and(is_plain)
 }
 
 /// Hides from a program that it was stepped between these two: it would stop again when it restores its flags.
