@@ -112,6 +112,23 @@ fn a_click_on_a_message_shows_its_body() {
 }
 
 #[test]
+fn long_bodies_that_share_pieces_are_as_they_were_sent() {
+    let ran =
+        Ran::of("-w g-set --node-count 4 --time-limit 6 --rate 3000 --nemesis partition --nemesis-interval 4 --seed 1");
+    let Some(mut browser) = opened(&ran) else { return };
+    let file = std::fs::File::open(ran.latest().join("messages.jsonl.zst")).expect("a journal");
+    let journal =
+        std::io::read_to_string(ruzstd::decoding::StreamingDecoder::new(file).expect("packed")).expect("text");
+    let long = journal.lines().skip(1).filter(|line| line.len() > 10_000 && !line.contains("\"list\":"));
+    let long: Vec<serde_json::Value> = long.map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    assert!(long.len() > 2, "{}", long.len());
+    for message in long {
+        let body = browser.evaluate(&format!("bodyOf(messages.id.indexOf({})).then(JSON.parse)", message["id"]));
+        assert!(body == message["body"], "message {}", message["id"]);
+    }
+}
+
+#[test]
 fn a_long_body_is_whole_says_that_it_is_shortened_and_is_found_by_its_last_value() {
     let ran = Ran::of("-w g-set --node-count 2 --time-limit 10 --rate 600 --latency 10 --seed 1");
     let Some(mut browser) = opened(&ran) else { return };

@@ -5,8 +5,16 @@ let unpacking = null;
 /** Fulfilled with the texts of all bodies, and with the long lists that are left out of them, by message. */
 function bodies() {
   unpacking ??= Promise.all([unpack("bodies"), unpack("lists")])
-    .then(([texts, lists]) => ({ texts: texts.split("\n"), lists: linked(JSON.parse(lists)) }));
+    .then(([texts, lists]) => ({ texts: joined(texts.split("\n")), lists: linked(JSON.parse(lists)) }));
   return unpacking;
+}
+
+/** The texts, of which long ones are stored as pieces: a new one, or the distance from the last that was known. */
+function joined(lines) {
+  const known = [];
+  let last = 0;
+  const text = (piece) => (piece[0] === "\x02" ? known[(last += Number(piece.slice(1)))] : known[known.push(piece) - 1]);
+  return lines.map((line) => (line[0] === "\x01" ? line.slice(1).split("\x01").map(text).join("") : line));
 }
 
 /** Lists by message, each with the one before, of which it keeps the first elements. */

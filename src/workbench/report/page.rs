@@ -5,6 +5,7 @@
 
 mod messages;
 mod pack;
+mod pieces;
 
 use std::collections::HashMap;
 use std::io::{self, Write};

@@ -301,7 +301,7 @@ fn a_long_body_is_whole() {
     let body = format!("{{\"value\":\"{}\",\"type\":\"long\"}}", "é".repeat(5_000));
     let page = written(network(std::slice::from_ref(&body)), HISTORY, &[])("report.html");
     let messages = messages(&page);
-    assert_eq!(unpacked(&page, "bodies").trim_end(), body);
+    assert_eq!(unpacked(&page, "bodies").trim_end().replace('\u{1}', ""), body, "in pieces");
     assert_eq!(messages["types"][0], "long");
 }
 

@@ -6,6 +6,7 @@ use std::hash::Hash;
 use serde::Serialize;
 
 use super::MAX_VALUE_CHARS;
+use super::pieces::Pieces;
 use crate::edn::Ints;
 use crate::explain::file::Growth;
 use crate::network::{Fate, Passage};
@@ -101,10 +102,9 @@ impl<'a> Messages<'a> {
 impl Bodies {
     fn of(passages: &[&Passage]) -> Self {
         let (mut as_sent, mut sorted) = (Growth::up_to(MAX_ELEMENTS), Growth::up_to(MAX_ELEMENTS));
-        let (mut texts, mut lists) = (String::new(), Vec::new());
+        let (mut texts, mut lists, mut pieces) = (String::new(), Vec::new(), Pieces::default());
         for (message, passage) in passages.iter().enumerate() {
-            // In JSON a line break is only space.
-            texts.push_str(&passage.body.replace('\n', " "));
+            pieces.write(&passage.body, &mut texts);
             texts.push('\n');
             let Some(array) = passage.array.as_deref() else { continue };
             let (list, (at, _)) = (array.list(), array.place());
