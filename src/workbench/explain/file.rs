@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::io::{self, BufRead as _, Read, Write};
+use std::io::{self, BufRead as _, Read};
 use std::rc::Rc;
 
 use ruzstd::decoding::StreamingDecoder;
@@ -150,11 +150,11 @@ struct StoredList {
     new: Vec<i64>,
 }
 
-/// Writes the journal.
+/// The text of the file.
 ///
 /// # Errors
-/// Whatever `to` reports.
-pub fn write(setting: &Setting, journal: &Journal, mut to: impl Write) -> io::Result<()> {
+/// A body is no JSON.
+pub fn text(setting: &Setting, journal: &Journal) -> io::Result<Vec<u8>> {
     let muted = journal.mutes().iter().map(|mute| StoredMute {
         at_ns: mute.at.as_nanos(),
         node: mute.node.to_string(),
@@ -178,49 +178,32 @@ pub fn write(setting: &Setting, journal: &Journal, mut to: impl Write) -> io::Re
         died: died.collect(),
         stderr: journal.stderr().iter().map(StoredStderr::of).collect(),
     };
-    let mut buffer = serde_json::to_vec(&head)?;
-    buffer.push(b'\n');
+    let mut text = serde_json::to_vec(&head)?;
+    text.push(b'\n');
+    let mut lists = Growth::up_to(MAX_ELEMENTS);
     let messages = journal.passages().iter().chain(journal.unheard()).map(|passage| (passage, false));
-    let passages = messages.chain(journal.transfers().iter().map(|passage| (passage, true)));
-    let lines = Lines { passages, lists: Growth::up_to(MAX_ELEMENTS), buffer, read: 0 };
-    to.write_all(&compress_to_vec(lines, CompressionLevel::Fastest))
-}
-
-/// The text of the file, written as it is read.
-struct Lines<'a, I> {
-    passages: I,
-    lists: Growth<'a>,
-    buffer: Vec<u8>,
-    read: usize,
-}
-
-impl<'a, I: Iterator<Item = (&'a Passage, bool)>> Read for Lines<'a, I> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.read == self.buffer.len() {
-            self.buffer.clear();
-            self.read = 0;
-            if let Some((passage, is_transfer)) = self.passages.next() {
-                let stored = StoredMessage { is_transfer, ..self.stored(passage)? };
-                serde_json::to_writer(&mut self.buffer, &stored)?;
-                self.buffer.push(b'\n');
-            }
-        }
-        let count = into.len().min(self.buffer.len() - self.read);
-        into[..count].copy_from_slice(&self.buffer[self.read..self.read + count]);
-        self.read += count;
-        Ok(count)
+    for (passage, is_transfer) in messages.chain(journal.transfers().iter().map(|passage| (passage, true))) {
+        serde_json::to_writer(&mut text, &StoredMessage { is_transfer, ..StoredMessage::of(passage, &mut lists)? })?;
+        text.push(b'\n');
     }
+    Ok(text)
 }
 
-impl<'a, I> Lines<'a, I> {
-    fn stored(&mut self, passage: &'a Passage) -> io::Result<StoredMessage<'a>> {
+/// The file that has this text.
+#[must_use]
+pub fn compress(text: &[u8]) -> Vec<u8> {
+    compress_to_vec(text, CompressionLevel::Fastest)
+}
+
+impl<'a> StoredMessage<'a> {
+    fn of(passage: &'a Passage, lists: &mut Growth<'a>) -> io::Result<Self> {
         let list = passage.array.as_deref().and_then(|array| {
-            let (keep, new) = self.lists.of(&passage.src, array.list())?;
+            let (keep, new) = lists.of(&passage.src, array.list())?;
             let (at, length) = array.place();
             Some(StoredList { at, length, keep, new })
         });
         let fates = passage.fates.iter().map(|(at, fate)| (at.as_nanos(), fate.name().into())).collect();
-        Ok(StoredMessage {
+        Ok(Self {
             id: passage.id,
             src: (&*passage.src).into(),
             dest: (&*passage.dest).into(),
@@ -243,7 +226,7 @@ pub struct Stored {
     pub ignored: Option<String>,
 }
 
-/// Reads a file that [`write`] wrote, now or in an earlier release.
+/// Reads a file of a journal, written now or in an earlier release.
 ///
 /// # Errors
 /// When it cannot be read or is no such file.
@@ -338,8 +321,7 @@ mod tests {
         let workload = crate::workload::WorkloadKind::Broadcast;
         let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);
         let setting = Setting { workload, nodes, concurrency: 4, models, is_total: true, tested: "./node".into() };
-        let mut file = Vec::new();
-        write(&setting, &journal, &mut file).expect("memory");
+        let file = compress(&text(&setting, &journal).expect("all is JSON"));
         let stored = read(&*file).expect("what was written");
         assert_eq!((stored.setting, stored.ignored), (setting, None));
         assert_eq!(format!("{:?}", stored.journal), format!("{journal:?}"));

@@ -169,7 +169,7 @@ pub fn finish(
     let seconds = ops.last().map_or(0.0, |op| Duration::from_nanos(op.time.unsigned_abs()).as_secs_f64());
     outcome.extended.remarks.extend(store.write_history(&outcome.history));
     let setting = setting(config, report);
-    store.write(explain::file::NAME, |file| explain::file::write(&setting, &outcome.journal, file));
+    store.write_journal(explain::file::text(&setting, &outcome.journal));
     if !outcome.crashes.is_empty() {
         return without_verdict(&outcome, &setting, config, report, store, (page, screen), find);
     }

@@ -11,6 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::thread::{self, JoinHandle};
 
 use thiserror::Error;
 use tz::{DateTime, TimeZone};
@@ -44,6 +45,8 @@ pub struct RunFolder {
     workload: String,
     folder: PathBuf,
     missing: Missing,
+    /// The thread that writes the journal.
+    journal: Option<JoinHandle<Result<(), RunFolderError>>>,
 }
 
 /// The errors of the store.
@@ -75,7 +78,7 @@ impl RunFolder {
             Ok(folder) => (folder, Missing::These(Vec::new())),
             Err(error) => (runs.join(folder_name(start)), Missing::Everything(format!("no file of this run: {error}"))),
         };
-        let mut store = Self { root: root.to_owned(), workload: workload.to_owned(), folder, missing };
+        let mut store = Self { root: root.to_owned(), workload: workload.to_owned(), folder, missing, journal: None };
         let logs = store.node_logs();
         store.attempt(|_| fs::create_dir(&logs).map_err(because("create", &logs)));
         store.point("current");
@@ -160,19 +163,20 @@ impl RunFolder {
 
     /// Writes a file of the run; a partial file is removed.
     pub fn write(&mut self, name: &str, contents: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) {
-        self.attempt(|store| {
-            let path = store.path(name);
-            let write = || {
-                let mut file = BufWriter::new(File::create(&path)?);
-                contents(&mut file)?;
-                file.flush()
-            };
-            write().map_err(|error| {
-                // A partial file could be mistaken for a complete one, and takes space that other files need.
-                fs::remove_file(&path).ok();
-                because("write", &path)(error)
-            })
-        });
+        self.attempt(|store| write_whole(&store.path(name), contents));
+    }
+
+    /// Writes the journal that has this text, on another thread until the page is written: to compress it takes as long
+    /// as all else.
+    pub fn write_journal(&mut self, text: io::Result<Vec<u8>>) {
+        if let Missing::These(_) = self.missing {
+            let path = self.path(explain::file::NAME);
+            let write = move || write_whole(&path, |file| file.write_all(&explain::file::compress(&text?)));
+            match thread::Builder::new().spawn(write) {
+                Ok(writing) => self.journal = Some(writing),
+                Err(error) => self.miss(because("write", &self.path(explain::file::NAME))(error).to_string()),
+            }
+        }
     }
 
     /// The files for people in the folder, of which some may be missing.
@@ -181,13 +185,18 @@ impl RunFolder {
         let histories = histories.flat_map(|name| [name.to_owned(), format!("{name}{COMPRESSED}")]);
         let others = ["results.edn", "results.json", explain::file::NAME].into_iter().map(str::to_owned);
         let logs = nodes.iter().map(|node| format!("node-logs/{node}.log"));
-        histories.chain(others).chain(logs).filter(|name| self.path(name).is_file()).collect()
+        let is_there =
+            |name: &String| self.path(name).is_file() || name == explain::file::NAME && self.journal.is_some();
+        histories.chain(others).chain(logs).filter(is_there).collect()
     }
 
     /// Writes the page of the run, and its row in the list of all runs.
     pub fn write_page(&mut self, run: &Run<'_>) {
         let files = self.files(&run.config.nodes);
         self.write("report.html", |file| page::write(run, &files, file));
+        if let Some(writing) = self.journal.take() {
+            self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        }
         self.write(index::ROW, |file| Ok(serde_json::to_writer(file, &Row::of(run))?));
         self.attempt(|store| {
             index::update(&store.root, &store.folder).map_err(because("write", &store.root.join("index.html")))
@@ -205,6 +214,22 @@ impl RunFolder {
             fs::rename(&fresh, &link).map_err(because("replace", &link))
         });
     }
+}
+
+/// Writes a file; a partial one could be mistaken for a complete one, and takes space that other files need.
+fn write_whole(
+    path: &Path,
+    contents: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
+) -> Result<(), RunFolderError> {
+    let write = || {
+        let mut file = BufWriter::new(File::create(path)?);
+        contents(&mut file)?;
+        file.flush()
+    };
+    write().map_err(|error| {
+        fs::remove_file(path).ok();
+        because("write", path)(error)
+    })
 }
 
 /// A new folder for a run that begins now, below the folder of its workload.
