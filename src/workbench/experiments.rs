@@ -5,10 +5,13 @@
 //! of those faults that drop or repeat them. What is left is a smallest set: with it the test fails, and without any
 //! one of its members it is valid. It is a scenario, so anybody can repeat the last experiment.
 //!
-//! A test that needs no fault is tried with fewer operations and nodes instead, the fewest first.
+//! A test that needs no fault is tried with fewer operations and nodes instead, the fewest first, and then with
+//! other latencies.
 
 mod course;
+mod delays;
 mod minimise;
+mod sequels;
 mod smaller;
 mod things;
 
@@ -16,6 +19,7 @@ use crate::scenario::Scenario;
 use crate::test::{Outcome, TestConfig};
 use crate::workers::{IsCancelled, parallel_map};
 pub use course::{Course, Deed};
+pub use delays::NeededLatency;
 use gossip_gloomers_runtime::time::Duration;
 use minimise::{Over, Smallest, smallest};
 pub use things::Thing;
@@ -29,6 +33,12 @@ pub const MOST_RUNS: usize = 200;
 
 /// More single messages than this explain less than the partition that dropped them.
 const MOST_MESSAGES: usize = 3;
+
+/// With more single messages than this, it pays to look for a shorter test first.
+const MANY: usize = 32;
+
+/// By how many places a message is looked for whose number another one has changed.
+const SHIFTS: [i32; 4] = [-1, 1, -2, 2];
 
 /// More single messages than this are not told apart: it would take too long.
 const MOST_TOLD_APART: usize = 2_000;
@@ -52,7 +62,8 @@ pub type Run<'a> = dyn Fn(&TestConfig) -> Option<Trial> + Sync + 'a;
 pub struct Cause {
     /// By time. Nothing if the test fails without any fault, or if [nothing is known](Self::is_known).
     pub needs: Vec<Thing>,
-    /// Whether the test does not fail like this without any one of them.
+    /// Whether the test does not fail like this without any one of them; if there are none, whether any test without
+    /// faults was seen to fail.
     pub is_smallest: bool,
     /// Whether every test that did not fail like this was valid.
     pub else_valid: bool,
@@ -60,12 +71,25 @@ pub struct Cause {
     pub config: TestConfig,
     /// What happened in it.
     pub course: Course,
-    /// A latency with which it does not fail like this, and its own, in milliseconds; only if no fault is needed.
-    pub latency_ms: Option<[u64; 2]>,
+    /// What it needs of the latency; only if no fault is needed.
+    pub latency: Option<NeededLatency>,
+    /// How that test differs from the one that was asked for, beside its faults and its end.
+    pub differs: Difference,
     /// Whether the time or the runs were used up before all had been tried.
     pub is_cut_short: bool,
     /// How often the test was run.
     pub runs: usize,
+}
+
+/// How the test that shows a cause differs from the one that failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Difference {
+    /// In nothing that its cause names.
+    None,
+    /// A message that it needs is sent at another time, or is of another type.
+    Messages,
+    /// It has fewer operations.
+    Operations,
 }
 
 impl Cause {
@@ -78,7 +102,7 @@ impl Cause {
 
 /// Finds what a failed test needs in order to fail, with at most so many runs on this many threads, and until
 /// `is_over`. Of the `suspects`, which are numbers of messages, those that did not arrive are tried first. `None` if
-/// it does not fail again when the same happens at the same times, or without any fault in a smaller test.
+/// it does not fail again when the same happens at the same times.
 pub fn find(
     config: &TestConfig,
     outcome: &Outcome,
@@ -91,7 +115,7 @@ pub fn find(
     let incidents = Incident::all(&outcome.journal);
     let faults = whole_faults(config, outcome, &incidents);
     if faults.is_empty() {
-        return search.smallest_test();
+        return Some(search.smallest_test(Course::of(outcome, config)));
     }
     let suspects = suspected(suspects, outcome, &incidents, &config.nodes);
     let mut sets = vec![Vec::new(), suspects, faults];
@@ -99,19 +123,23 @@ pub fn find(
     let Ok(place) = search.first_failing(&sets) else { return Some(search.cause(&[], false)) };
     let place = place?;
     if place == 0 {
-        return search.smallest_test().or_else(|| Some(search.cause(&[], true)));
+        return Some(search.smallest_test(search.course(&[])));
     }
-    let mut found = search.minimise(sets.swap_remove(place));
+    let mut found = search.fewest_messages(sets.swap_remove(place));
     // What a fault did to messages, message by message.
     if found.is_complete && found.things.iter().any(Thing::is_several) {
         let messages = single_messages(&found.things, &search.course(&found.things).incidents, &config.nodes);
         if messages.len() <= MOST_TOLD_APART
             && let Ok(Some(_)) = search.first_failing(std::slice::from_ref(&messages))
         {
-            let single = search.minimise(messages);
+            let whole = search.base.time_limit;
+            let messages = search.of_the_beginning(messages);
+            let single = search.fewest_messages(messages);
             let before: usize = found.things.iter().map(Thing::count).sum();
             if single.is_complete && single.things.len() <= before.max(MOST_MESSAGES) {
                 found = single;
+            } else {
+                search.base.time_limit = whole;
             }
         }
     }
@@ -212,6 +240,46 @@ impl<'a> Search<'a> {
         smallest(things, &mut |sets| self.first_failing(sets))
     }
 
+    /// Goes on with an eighth, a quarter or half of the test, if that needs some of these things, and returns them:
+    /// they are fewer, and each experiment is shorter.
+    fn of_the_beginning(&mut self, things: Vec<Thing>) -> Vec<Thing> {
+        let whole = self.base.time_limit;
+        if things.len() <= MANY || !self.base.scenario.steps().is_empty() {
+            return things;
+        }
+        for limit in [8, 4, 2].map(|parts| Duration::from_secs(whole.as_secs().div_ceil(parts))) {
+            let is_within = |thing: &&Thing| thing.steps.iter().all(|step| step.at < limit);
+            let mut sets = [Vec::new(), things.iter().filter(is_within).cloned().collect()];
+            self.base.time_limit = limit;
+            let else_valid = self.else_valid;
+            if limit < whole && self.first_failing(&sets) == Ok(Some(1)) {
+                return std::mem::take(&mut sets[1]);
+            }
+            self.else_valid = else_valid;
+        }
+        self.base.time_limit = whole;
+        things
+    }
+
+    /// As [`Self::minimise`]. One message may be needed only since it changes the numbers of others, which are then
+    /// enough without it, by other numbers.
+    fn fewest_messages(&mut self, things: Vec<Thing>) -> Smallest<Thing> {
+        let found = self.minimise(things);
+        let count = found.things.len();
+        if !found.is_complete || !(2..=MOST_MESSAGES).contains(&count) || self.is_over() {
+            return found;
+        }
+        let without = |(by, out): (i32, usize)| {
+            let others = found.things.iter().enumerate().filter(|(place, _)| *place != out);
+            others.map(|(_, thing)| thing.shifted(by, &self.base.nodes)).collect::<Option<Vec<_>>>()
+        };
+        let choices = SHIFTS.into_iter().flat_map(|by| (0..count).map(move |out| (by, out)));
+        let (mut sets, else_valid): (Vec<_>, _) = (choices.filter_map(without).collect(), self.else_valid);
+        let place = self.first_failing(&sets);
+        self.else_valid = else_valid;
+        if let Ok(Some(place)) = place { self.fewest_messages(sets.swap_remove(place)) } else { found }
+    }
+
     /// Ends the test sooner, if it then fails in the same way.
     fn shorten(&mut self, things: &[Thing]) {
         let steps = things.iter().flat_map(|thing| &thing.steps).chain(self.base.scenario.steps());
@@ -228,10 +296,15 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The smallest test that fails without any fault; `None` if no smaller one does.
-    fn smallest_test(&mut self) -> Option<Cause> {
-        let latency_ms = self.reduce().then(|| self.least_latency())?;
-        Some(Cause { latency_ms, ..self.cause(&[], true) })
+    /// The smallest test that fails without any fault, and what it needs of the latency; `whole` is the course of
+    /// the whole one.
+    fn smallest_test(&mut self, whole: Course) -> Cause {
+        self.failed.push((self.base.clone(), whole));
+        let known = self.failed.len();
+        self.reduce();
+        let differs = if self.failed.len() > known { Difference::Operations } else { Difference::None };
+        let (latency, late) = self.needed_latency(&self.course(&[]).delays);
+        Cause { latency, differs, ..self.cause(&late, true) }
     }
 
     /// What happened in the test with these things, which has failed.
@@ -242,11 +315,14 @@ impl<'a> Search<'a> {
 
     fn cause(&self, things: &[Thing], is_smallest: bool) -> Cause {
         let (config, course) = (self.with(things), self.course(things));
-        let told = |thing: &Thing| thing.as_in(&course.incidents, &config.nodes).unwrap_or_else(|| thing.clone());
+        let happened = [&course.incidents[..], &course.delays].concat();
+        let told = |thing: &Thing| thing.as_in(&happened, &config.nodes).unwrap_or_else(|| thing.clone());
         let mut needs: Vec<_> = things.iter().map(told).collect();
+        let is_retold = things.iter().zip(&needs).any(|(thing, need)| thing.at != need.at || thing.kind != need.kind);
+        let differs = if is_retold { Difference::Messages } else { Difference::None };
         needs.sort_by_key(|need| need.at);
         let &Self { runs, else_valid, is_cut_short, .. } = self;
-        Cause { needs, is_smallest, else_valid, config, course, latency_ms: None, is_cut_short, runs }
+        Cause { needs, is_smallest, else_valid, config, course, latency: None, differs, is_cut_short, runs }
     }
 }
 

@@ -9,6 +9,7 @@ pub mod jitter;
 mod journal;
 mod latency;
 mod line;
+mod mishaps;
 mod wires;
 
 use std::collections::{HashMap, VecDeque};
@@ -16,7 +17,6 @@ use std::io::Write as _;
 use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
-use rand::RngExt as _;
 use smallvec::SmallVec;
 
 use crate::edn::Lists;
@@ -29,9 +29,10 @@ use journal::Slot;
 pub use counts::{Counts, Traffic};
 pub use inbox::Delivery;
 pub use journal::{Death, End, Fate, Journal, Mute, Passage, Stderr, Transfer};
-pub use latency::{Latency, Shape};
+pub use latency::{Latencies, Latency, Shape};
 pub(crate) use line::LONGEST_LINE;
 pub use line::{Array, BadLine, Lines};
+pub use mishaps::Mishap;
 pub use wires::Wires;
 
 /// A message in flight.
@@ -86,15 +87,6 @@ pub struct Conditions {
     pub loss: f64,
     /// Probability that a message between servers arrives twice, until then; 0 in Maelstrom.
     pub duplication: f64,
-}
-
-/// What can happen to one message between servers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mishap {
-    /// It never arrives.
-    Lost,
-    /// It arrives twice.
-    Repeated,
 }
 
 /// A node whose output is discarded, and why (protocol §1.7).
@@ -190,8 +182,7 @@ impl Trace {
 pub struct Network {
     conditions: Conditions,
     wires: Wires,
-    /// Draws latencies.
-    rng: ChaCha8Rng,
+    latencies: Latencies,
     /// Draws mishaps: latencies are the same with and without them.
     chance: ChaCha8Rng,
     /// Mishaps of single messages, by sender, receiver and the number of the message on that link, from 1.
@@ -224,7 +215,7 @@ impl Network {
         Self {
             wires: Wires::new(conditions.latency, stream(seed, WIRES)),
             conditions,
-            rng: stream(seed, 0),
+            latencies: Latencies::new(conditions.latency, seed),
             chance: stream(seed, MISHAPS),
             planned: HashMap::new(),
             delays: Delays::default(),
@@ -349,7 +340,7 @@ impl Network {
             Place::Client(_) => None,
         };
         let client = touches_client(&src, &dest);
-        let deadline = if client { now } else { now + self.conditions.latency.draw(&mut self.rng) };
+        let deadline = if client { now } else { now + self.latencies.draw() };
         if *self.latest_body != *body {
             self.latest_body = body.into();
         }
@@ -370,7 +361,7 @@ impl Network {
             twice: false,
         };
         let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, client, passage));
-        let message = Message { id, src, dest, body, array, client: addressee, deadline, from, slot };
+        let mut message = Message { id, src, dest, body, array, client: addressee, deadline, from, slot };
         let sent = message.clone();
         self.next_id += 1;
         self.counts.sent(client);
@@ -381,6 +372,9 @@ impl Network {
         if mishap == Some(Mishap::Lost) {
             self.settle(slot, now, Fate::Lost);
             return Ok(sent);
+        }
+        if let Some(Mishap::Takes(latency)) = mishap {
+            message.deadline = now + latency;
         }
         match to {
             Place::Client(number) => self.mail[number].push_back(message),
@@ -435,33 +429,6 @@ impl Network {
         for (index, receiver) in self.receivers.iter_mut().enumerate() {
             receiver.inbox.refuse(grudges.get(index).map_or(&[], Vec::as_slice));
         }
-    }
-
-    /// Lets this happen to a message from one receiver to another: to the one with this number among all that go there,
-    /// counted from 1, or to the next one.
-    pub fn plan(&mut self, [from, to]: [usize; 2], number: Option<u32>, mishap: Mishap) {
-        let sent = self.journal.as_ref().map_or(0, |journal| journal.count([from, to].map(End::Receiver)));
-        self.planned.insert((from, to, number.unwrap_or(sent + 1)), mishap);
-    }
-
-    /// What happens to the message that was just sent.
-    fn mishap(&mut self, ends: [End; 2]) -> Option<Mishap> {
-        if let [End::Receiver(from), End::Receiver(to)] = ends
-            && !self.planned.is_empty()
-            && let Some(journal) = &self.journal
-            && let Some(planned) = self.planned.get(&(from, to, journal.count(ends)))
-        {
-            return Some(*planned);
-        }
-        let Conditions { loss, duplication, .. } = self.conditions;
-        let mut happens = |probability: f64| probability > 0.0 && self.chance.random_bool(probability);
-        if happens(loss) { Some(Mishap::Lost) } else { happens(duplication).then_some(Mishap::Repeated) }
-    }
-
-    /// Ends random loss and duplication.
-    pub fn end_random_faults(&mut self) {
-        (self.conditions.loss, self.conditions.duplication) = (0.0, 0.0);
-        self.wires.lose(0.0);
     }
 
     /// The counts so far.

@@ -38,6 +38,8 @@ skew A 1.05 +60s  this node's clock runs at this rate, and its time of day is ah
 end-skew          all clocks run at their true rate
 lose A > B 59     the 59th message from A to B is lost; without a number, the next one
 repeat A > B 59   it arrives twice
+delay A > B 59 by 1s   it takes this long, whatever the latency is
+loss 0.1          this share of what servers send each other is lost at random; loss 0 ends that
 send A {\"type\": ...}   a client of its own sends this request, and the reply is shown";
 
 /// The greatest deviation of a clock's rate that a scenario may ask for.
@@ -60,6 +62,8 @@ pub enum Action {
         /// What happens.
         mishap: Mishap,
     },
+    /// From now on this share of what servers send each other is lost at random.
+    Loss(f64),
     /// A client sends a request that is not in the history.
     Send {
         /// The node's index.
@@ -204,6 +208,17 @@ impl Action {
             "end-skew" => ends(Fault::Skew)?,
             "lose" => return message(rest, nodes, Mishap::Lost),
             "repeat" => return message(rest, nodes, Mishap::Repeated),
+            "delay" => {
+                let usage = "delay needs a message and how long it takes, such as delay n0 > n1 59 by 200ms";
+                let (which, time) = rest.split_once(" by ").ok_or(usage)?;
+                return message(which, nodes, Mishap::Takes(duration(time).ok_or_else(|| not_a_duration(time))?));
+            }
+            "loss" => {
+                let share = rest.parse().ok().filter(|share| (0.0..=1.0).contains(share));
+                return share
+                    .map(Self::Loss)
+                    .ok_or_else(|| format!("{rest:?} is not a share from 0 to 1, such as 0.1"));
+            }
             "send" => {
                 let (node, body) = node_and(rest, nodes, "send", "{\"type\": \"read\"}")?;
                 return Ok(Self::Send { node, body: request(body)? });
@@ -217,7 +232,7 @@ impl Action {
     pub const fn fault(&self) -> Option<Fault> {
         match self {
             Self::Fault(action) => Some(action.turn.fault()),
-            Self::Message { .. } | Self::Send { .. } => None,
+            Self::Message { .. } | Self::Loss(_) | Self::Send { .. } => None,
         }
     }
 }

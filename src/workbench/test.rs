@@ -266,7 +266,7 @@ pub fn run_as_far_as_possible<C: Cluster>(
     test.plan_messages();
     test.start()?;
     test.set_up()?;
-    test.router.network.wires().lose(config.loss);
+    test.router.network.lose(config.loss);
     let pause = test.delays.beginning();
     test.rest(pause)?;
     let ended = test.main().and_then(|()| test.finish());
@@ -431,7 +431,7 @@ impl<C: Cluster> Test<'_, C> {
                         self.throughput.on_busy(due.max(now), self.router.cluster.now());
                     }
                 }
-                Step::Over => match self.stepping.due() {
+                Step::Over => match self.stepping.awaited() {
                     Some(due) => self.turn(Some(self.recorder.zero + due))?,
                     None => return Ok(()),
                 },

@@ -178,7 +178,8 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_that_has_it() {
     assert!(cause.contains(" on 2 nodes fails in the same way\n") && cause.contains(" s  add -"), "{cause}");
     let options = "-w g-counter --node-count 2 --rate 10 --time-limit 4 --latency 40 --virtual-time";
     let run = Run::proven("counter_hasty.py", options, 1, 50);
-    let is_named = run.printed.contains(" ms, and so a round trip of ") && run.printed.contains(" ms it does not.\n");
+    let is_named =
+        run.printed.contains("This test is valid with a latency of ") && run.printed.contains("a round trip of ");
     assert!(is_named, "{}", run.printed);
 }
 

@@ -2,11 +2,13 @@
 """Nodes of echo that reach each other by name, each at the same port. The first tells on stderr how long that takes.
 
 Each connection and datagram is answered with its first bytes. With an argument, the first node asks the second over one
-connection every 100 ms, and tells how long the longest answer took.
+connection every 100 ms, and tells how long the longest answer took; if the argument is "insists", it ends with an error
+when one takes long.
 """
 
 import ctypes
 import json
+import os
 import signal
 import socket
 import struct
@@ -95,6 +97,8 @@ def ask(other):
         stream.recv(1)
         longest = max(longest, time.monotonic() - begun)
         time.sleep(0.1)
+    if sys.argv[1] == "insists" and longest > 0.1:
+        os._exit(1)
     print(f"the longest answer took {longest * 1000:.0f} ms", file=sys.stderr, flush=True)
 
 

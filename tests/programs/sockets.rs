@@ -57,3 +57,12 @@ fn a_loss_is_a_delay_for_a_connection() {
     let possible = [200, 400, 600].map(|ms| format!("the longest answer took {ms} ms\n"));
     assert!(possible.contains(&run.log), "{}{}", run.log, run.printed);
 }
+
+#[test]
+fn a_failure_that_needs_segments_to_be_lost_is_said_to() {
+    let Some((_folder, peers)) = program("peers.py") else { return };
+    let run =
+        run(&peers, 2, "-w echo --node-count 2 --time-limit 30 --loss 0.05 --experiments 4", &["insists".as_ref()]);
+    let told = "what servers send each other is lost at random (--loss 0.05)";
+    assert!(run.printed.contains("cause: it takes one thing") && run.printed.contains(told), "{}", run.printed);
+}

@@ -90,7 +90,10 @@ impl Laboratory<'_> {
     }
 
     fn judged<C: Cluster>(&self, config: &TestConfig, mut cluster: C) -> Option<Trial> {
-        let outcome = run(config, &mut cluster, &mut CancelWatch(self.is_over)).ok()?;
+        let Ok(outcome) = run(config, &mut cluster, &mut CancelWatch(self.is_over)) else {
+            // A node may be unable to begin at all in a smaller cluster.
+            return (!(self.is_over)()).then_some(Trial::Otherwise);
+        };
         let report = &self.options.report;
         let budget = report.check_timeout.min(MOST_TIME.saturating_sub(self.begun.elapsed()));
         let fails = |is_alike| if is_alike { Trial::Fails(Course::of(&outcome, config)) } else { Trial::Otherwise };

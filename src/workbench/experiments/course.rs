@@ -1,4 +1,5 @@
-//! What is kept of a test that failed: the messages that did not arrive once, and what clients did, if that is little.
+//! What is kept of a test that failed: the messages that did not arrive once or in the usual time, and what clients
+//! did, if that is little.
 
 use std::fmt::Write as _;
 
@@ -19,6 +20,7 @@ const MOST_CHARS: usize = 160;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Course {
     pub(super) incidents: Vec<Incident>,
+    pub(super) delays: Vec<Incident>,
     /// How many operations clients began.
     pub operations: usize,
     /// Each of them that changed or brought anything, unless they are many.
@@ -44,7 +46,8 @@ impl Course {
         if deeds.len() > MOST_DEEDS {
             deeds.clear();
         }
-        Self { incidents: Incident::all(&outcome.journal), operations: outcome.history.invocation_count(), deeds }
+        let (incidents, delays) = (Incident::all(&outcome.journal), Incident::delays(&outcome.journal, config));
+        Self { incidents, delays, operations: outcome.history.invocation_count(), deeds }
     }
 }
 

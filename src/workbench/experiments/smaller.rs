@@ -1,7 +1,6 @@
 //! The smallest test that fails without any fault: few operations, on few nodes.
 
 use super::Search;
-use crate::network::{Latency, Shape};
 use crate::test::TestConfig;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -10,9 +9,6 @@ const SEEDS: u64 = 2;
 
 /// How many nodes are tried before all of them.
 const FEW: [usize; 3] = [1, 2, 3];
-
-/// Latencies that differ by less than one in so many are not told apart.
-const PRECISION: u64 = 16;
 
 /// Tests of a second: with two operations, with four and so on, each with few nodes first.
 fn smaller(whole: &TestConfig) -> Vec<TestConfig> {
@@ -36,47 +32,15 @@ fn smaller(whole: &TestConfig) -> Vec<TestConfig> {
 }
 
 impl Search<'_> {
-    /// Goes on with the smallest test that fails without any fault; false if there is none.
-    pub(super) fn reduce(&mut self) -> bool {
+    /// Goes on with the smallest test that fails without any fault, if there is one.
+    pub(super) fn reduce(&mut self) {
         // What a scenario asks for, it asks for at its time.
         if !self.base.scenario.steps().is_empty() {
-            return false;
+            return;
         }
         let mut tests = smaller(&self.base);
-        let Ok(Some(place)) = self.first(&tests) else { return false };
-        self.base = tests.swap_remove(place);
-        true
-    }
-
-    /// The latency with which the test no longer fails like this, and a little more, with which it does, both in
-    /// milliseconds: a time-out that is shorter than the round trip shows itself in that. Nothing if it fails without
-    /// any, too.
-    pub(super) fn least_latency(&mut self) -> Option<[u64; 2]> {
-        let with = |base: &TestConfig, mean_ms: u64| {
-            let shape = if mean_ms == 0 { Shape::Constant } else { base.latency.shape };
-            TestConfig { latency: Latency { shape, mean_ms }, ..base.clone() }
-        };
-        let (mut passes, mut fails) = (0, self.base.latency.mean_ms);
-        if fails == 0 {
-            return None;
+        if let Ok(Some(place)) = self.first(&tests) {
+            self.base = tests.swap_remove(place);
         }
-        match self.first(&[with(&self.base, 0)]) {
-            Ok(None) => {}
-            Ok(Some(_)) => {
-                self.base = with(&self.base, 0);
-                return None;
-            }
-            Err(_) => return None,
-        }
-        while fails - passes > 1 + fails / PRECISION {
-            let middle = passes.midpoint(fails);
-            match self.first(&[with(&self.base, middle)]) {
-                Ok(Some(_)) => fails = middle,
-                Ok(None) => passes = middle,
-                Err(_) => break,
-            }
-        }
-        self.base = with(&self.base, fails);
-        Some([passes, fails])
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::cluster::builtin::engines;
 use crate::history::Process;
 use crate::nemesis::Fault;
-use crate::network::{Latency, Shape};
+use crate::network::{Latency, Mishap, Shape};
 use crate::scenario::Action;
 use crate::test::{Unwatched, run};
 use crate::workload::WorkloadKind;
@@ -59,7 +59,7 @@ fn what_went_wrong_goes_wrong_again_at_the_same_times_as_a_scenario() {
 fn lost(config: &TestConfig) -> Vec<([usize; 2], u32)> {
     let lost = |step: &crate::scenario::ScenarioStep| {
         let Action::Message { ends, number, mishap } = step.action else { return None };
-        Some((ends, number?)).filter(|_| mishap == crate::network::Mishap::Lost)
+        Some((ends, number?)).filter(|_| mishap == Mishap::Lost)
     };
     config.scenario.steps().iter().filter_map(lost).collect()
 }
@@ -107,13 +107,74 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_and_the_latency_t
     let fails = |config: &TestConfig| config.nodes.len() >= 2 && config.rate >= 4.0 && config.latency.mean_ms >= 7;
     let run = |config: &TestConfig| Some(trial(fails(config), Course::of(&outcome(config), config)));
     let cause = find(&config, &first, &[], &run, (MOST_RUNS, 2), &|| false).expect("a smaller one fails");
-    let Cause { needs, config, course, latency_ms, .. } = cause;
-    assert_eq!((needs.len(), config.nodes.len(), config.rate, latency_ms), (0, 2, 4.0, Some([6, 7])));
+    let Cause { needs, config, course, latency, .. } = cause;
+    assert_eq!(
+        (needs.len(), config.nodes.len(), config.rate, latency),
+        (0, 2, 4.0, Some(NeededLatency::Between([6, 7])))
+    );
     assert_eq!(course.operations, course.deeds.len());
     let is_told = |words: &str| course.deeds.iter().any(|deed| deed.words.starts_with(words));
     assert!(is_told("broadcast 0 on n") && is_told("read on n1: [0"), "{course:?}");
     let never = |config: &TestConfig| Some(trial(false, Course::of(&outcome(config), config)));
-    assert_eq!(find(&config, &first, &[], &never, (MOST_RUNS, 2), &|| false), None);
+    let whole = find(&config, &first, &[], &never, (MOST_RUNS, 2), &|| false).expect("it has failed without a fault");
+    assert_eq!((whole.differs, whole.config), (Difference::None, config));
+}
+
+#[test]
+fn no_latency_is_called_short_enough_with_which_the_test_fails_in_another_way() {
+    let config = config(4, &[], 0.0);
+    let run = |config: &TestConfig| {
+        Some(if config.latency.mean_ms < 7 { Trial::Otherwise } else { Trial::Fails(Course::default()) })
+    };
+    let cause = find(&config, &outcome(&config), &[], &run, (MOST_RUNS, 2), &|| false).expect("a smaller one fails");
+    assert!(cause.latency.is_none() && cause.config.latency.mean_ms >= 7, "{cause:?}");
+}
+
+#[test]
+fn latencies_that_were_drawn_are_the_same_again_as_a_scenario() {
+    for shape in [Shape::Uniform, Shape::Exponential] {
+        let config = TestConfig { latency: Latency { shape, mean_ms: 20 }, ..config(5, &[], 0.0) };
+        let first = outcome(&config);
+        let mut search = Search::new(&config, &|_| None, (0, 1), &|| false);
+        search.base.latency.shape = Shape::Constant;
+        assert_ne!(operations(&outcome(&search.with(&[]))), operations(&first), "{shape:?}");
+        let delays = single_messages(&[], &Incident::delays(&first.journal, &config), &config.nodes);
+        assert_eq!(operations(&outcome(&search.with(&delays))), operations(&first), "{shape:?}");
+    }
+}
+
+#[test]
+fn a_failure_that_needs_a_late_message_is_traced_to_it() {
+    let config = TestConfig { latency: Latency { shape: Shape::Exponential, mean_ms: 20 }, ..config(4, &[], 0.0) };
+    let run = |config: &TestConfig| {
+        let course = Course::of(&outcome(config), config);
+        let delays = single_messages(&[], &course.delays, &config.nodes);
+        let is_late = |thing: &Thing| {
+            let Action::Message { mishap: Mishap::Takes(time), .. } = thing.steps[0].action else { return false };
+            time.as_millis() > 50
+        };
+        Some(trial(delays.iter().any(is_late), course))
+    };
+    let cause = find(&config, &outcome(&config), &[], &run, (MOST_RUNS, 2), &|| false).expect("it has one");
+    assert_eq!((cause.needs.len(), cause.latency), (1, Some(NeededLatency::Varying)), "{cause:?}");
+    assert!(cause.config.latency.shape == Shape::Constant && cause.needs[0].words.contains(" takes "), "{cause:?}");
+}
+
+#[test]
+fn a_message_that_only_changes_the_number_of_another_one_is_not_needed() {
+    let config = config(3, &[], 0.1);
+    let first = outcome(&config);
+    let search = Search::new(&config, &|_| None, (0, 1), &|| false);
+    let all = lost(&search.with(&single_messages(&[], &Incident::all(&first.journal), &config.nodes)));
+    let is_apart = |(ends, number): &&([usize; 2], u32)| *number > 1 && !all.contains(&(*ends, number - 1));
+    let (shifts, (ends, number)) = (all[0], *all[1..].iter().find(is_apart).expect("there are many"));
+    let course = Course::of(&first, &config);
+    let run = |config: &TestConfig| {
+        let lost = lost(config);
+        Some(trial(lost.contains(&(ends, number - u32::from(!lost.contains(&shifts)))), course.clone()))
+    };
+    let cause = find(&config, &first, &[], &run, (MOST_RUNS, 2), &|| false).expect("it has one");
+    assert_eq!(lost(&cause.config), [(ends, number - 1)]);
 }
 
 #[test]

@@ -2,9 +2,11 @@
 
 use std::collections::{HashMap, HashSet};
 
+use super::MOST_TOLD_APART;
+use super::sequels::{content, sequel};
 use crate::nemesis::{Fault, NemesisAction, Turn};
-use crate::network::{Fate, Journal, Mishap, Passage};
-use crate::scenario::{Action, ScenarioStep, lines};
+use crate::network::{Fate, Journal, Latencies, Mishap, Passage};
+use crate::scenario::{Action, ScenarioStep, in_words, lines};
 use crate::services::Services;
 use crate::test::{Outcome, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
@@ -18,6 +20,8 @@ pub struct Thing {
     pub words: String,
     /// When it begins, in the time of the history.
     pub at: Duration,
+    /// The `type` of the message, if it is about one of which that is known.
+    pub(super) kind: Option<String>,
 }
 
 impl Thing {
@@ -30,11 +34,22 @@ impl Thing {
         let mut own = happened.filter(|thing| self.steps.iter().any(|step| step.action == thing.steps[0].action));
         let (first, more) = (own.next()?, own.count());
         let words = if more == 0 { first.words } else { several(more + 1, mishap) };
-        Some(Self { words, at: first.at, steps: self.steps.clone() })
+        Some(Self { words, at: first.at, steps: self.steps.clone(), kind: self.kind.as_ref().and(first.kind) })
+    }
+
+    /// The same for the message that is so many later on its link; `None` if it is no single message.
+    pub(super) fn shifted(&self, by: i32, nodes: &[String]) -> Option<Self> {
+        let [ScenarioStep { at, action: Action::Message { ends, number, mishap }, .. }] = self.steps[..] else {
+            return None;
+        };
+        let name = |end: usize| nodes.iter().map(String::as_str).chain(Services::NAMES).nth(end);
+        let number = number?.checked_add_signed(by).filter(|number| *number > 0)?;
+        let step = step(at, [name(ends[0])?, name(ends[1])?], ends, number, mishap);
+        Some(Self { words: step.text.clone(), steps: vec![step], at, kind: None })
     }
 
     /// How many things it is for a reader: a partition is one, random losses are as many as they are.
-    pub(super) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.steps.iter().filter(|step| matches!(step.action, Action::Message { .. })).count().max(1)
     }
 
@@ -44,7 +59,7 @@ impl Thing {
     }
 }
 
-/// A message between servers that did not arrive exactly once, but for nodes that were dead.
+/// A message between servers that did not arrive exactly once, but for nodes that were dead, or that took its own time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Incident {
     /// Its number among all messages.
@@ -60,44 +75,88 @@ pub struct Incident {
     mishap: Mishap,
     /// Whether a partition dropped it.
     is_refused: bool,
+    /// What followed, as the end of a sentence.
+    sequel: String,
 }
 
+/// Of more incidents than this in a run, nobody is told what followed.
+const MOST_FOLLOWED: usize = 12;
+
 impl Incident {
-    /// All of a run, in the order of sending.
+    /// The messages of a run that did not arrive once, in the order of sending.
     pub fn all(journal: &Journal) -> Vec<Self> {
+        Self::among(journal, |passage, _| mishap(passage))
+    }
+
+    /// Those that took another time than the mean latency, by chance or by the scenario; none if they are too many to
+    /// be told apart.
+    pub(super) fn delays(journal: &Journal, config: &TestConfig) -> Vec<Self> {
+        let (names, mut latencies) = (names(&config.nodes), Latencies::new(config.latency, config.seed));
+        let planned = config.scenario.steps().iter().filter_map(|step| match step.action {
+            Action::Message { ends, number: Some(number), mishap: Mishap::Takes(time) } => Some(((ends, number), time)),
+            Action::Message { .. } | Action::Fault(_) | Action::Loss(_) | Action::Send { .. } => None,
+        });
+        let (planned, mean) = (planned.collect::<HashMap<_, _>>(), Duration::from_millis(config.latency.mean_ms));
+        let all = Self::among(journal, |passage, number| {
+            let ends = [*names.get(&*passage.src)?, *names.get(&*passage.dest)?];
+            let drawn = latencies.draw();
+            let time = planned.get(&(ends, number)).copied().unwrap_or(drawn);
+            (time != mean).then_some((Mishap::Takes(time), false))
+        });
+        if all.len() <= MOST_TOLD_APART { all } else { Vec::new() }
+    }
+
+    /// Those for which `happened` says what did, given the number of each on its link, and whether by a partition.
+    fn among(journal: &Journal, mut happened: impl FnMut(&Passage, u32) -> Option<(Mishap, bool)>) -> Vec<Self> {
         let mut numbers: HashMap<(&str, &str), u32> = HashMap::new();
-        let mut incidents = Vec::new();
-        for passage in journal.passages() {
+        let found = journal.passages().iter().enumerate().filter_map(|(place, passage)| {
             let number = numbers.entry((&passage.src, &passage.dest)).or_default();
             *number += 1;
-            let Some((mishap, is_refused)) = mishap(passage) else { continue };
-            incidents.push(Self {
-                id: passage.id,
-                at: Duration::from_micros(u64::try_from(journal.us(passage.sent)).unwrap_or_default()),
-                src: passage.src.to_string(),
-                dest: passage.dest.to_string(),
-                number: *number,
-                kind: passage.kind().unwrap_or_default(),
-                mishap,
-                is_refused,
-            });
-        }
-        incidents
+            Some((place, passage, *number, happened(passage, *number)?))
+        });
+        let found: Vec<_> = found.collect();
+        let are_few = found.len() <= MOST_FOLLOWED;
+        let incident = |(place, passage, number, (mishap, is_refused)): (usize, &Passage, u32, _)| Self {
+            id: passage.id,
+            at: Duration::from_micros(u64::try_from(journal.us(passage.sent)).unwrap_or_default()),
+            src: passage.src.to_string(),
+            dest: passage.dest.to_string(),
+            number,
+            kind: passage.kind().unwrap_or_default(),
+            mishap,
+            is_refused,
+            sequel: are_few.then(|| sequel(journal.passages(), place, mishap)).flatten().unwrap_or_default(),
+        };
+        found.into_iter().map(incident).collect()
     }
 
     pub(super) fn thing(&self, names: &Names<'_>) -> Option<Thing> {
-        let Self { at, src, dest, number, kind, mishap, .. } = self;
+        let Self { at, src, dest, number, kind, mishap, sequel, .. } = self;
         let ends = [*names.get(&**src)?, *names.get(&**dest)?];
-        let (word, fate) = match mishap {
-            Mishap::Lost => ("lose", "is lost"),
-            Mishap::Repeated => ("repeat", "arrives twice"),
+        let fate = match mishap {
+            Mishap::Lost => "is lost".to_owned(),
+            Mishap::Repeated => "arrives twice".to_owned(),
+            Mishap::Takes(time) => format!("takes {} ms", time.as_millis()),
         };
         let kind = if kind.is_empty() { String::new() } else { format!(" ({kind})") };
-        let words = format!("the {} message from {src} to {dest}{kind} {fate}", ordinal(*number));
-        let action = Action::Message { ends, number: Some(*number), mishap: *mishap };
-        let text = format!("{word} {src} > {dest} {number}");
-        Some(Thing { steps: vec![ScenarioStep { at: *at, text, action }], words, at: *at })
+        let words = format!("the {} message from {src} to {dest}{kind} {fate}{sequel}", ordinal(*number));
+        Some(Thing {
+            steps: vec![step(*at, [src, dest], ends, *number, *mishap)],
+            words,
+            at: *at,
+            kind: Some(self.kind.clone()),
+        })
     }
+}
+
+/// The step by which something happens to a message; its ends by name, and by index.
+fn step(at: Duration, [src, dest]: [&str; 2], ends: [usize; 2], number: u32, mishap: Mishap) -> ScenarioStep {
+    let text = match mishap {
+        Mishap::Lost => format!("lose {src} > {dest} {number}"),
+        Mishap::Repeated => format!("repeat {src} > {dest} {number}"),
+        Mishap::Takes(time) => format!("delay {src} > {dest} {number} by {}", in_words(time)),
+    };
+    ScenarioStep { at, text, action: Action::Message { ends, number: Some(number), mishap } }
 }
 
 /// The index of each receiver.
@@ -136,17 +195,6 @@ fn mishap(passage: &Passage) -> Option<(Mishap, bool)> {
     }
 }
 
-/// A body without the number of its message.
-fn content(passage: &Passage) -> String {
-    match serde_json::from_str(&passage.body) {
-        Ok(serde_json::Value::Object(mut members)) => {
-            members.remove("msg_id");
-            serde_json::Value::Object(members).to_string()
-        }
-        _ => passage.body.to_string(),
-    }
-}
-
 /// The most messages that are tried before all faults: more are a fault of the network.
 const MOST_SUSPECTS: usize = 12;
 
@@ -182,7 +230,7 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
         match turn {
             Turn::Begins(fault) => {
                 open.push((fault, things.len()));
-                things.push(Thing { at: first.at, steps, words: begins });
+                things.push(Thing { at: first.at, steps, words: begins, kind: None });
             }
             Turn::Ends(fault) => {
                 for (_, place) in open.extract_if(.., |(other, _)| *other == fault || other.cuts() && fault.cuts()) {
@@ -206,21 +254,34 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
     for step in config.scenario.steps() {
         match &step.action {
             Action::Fault(action) => add(action.turn, vec![step.clone()]),
-            Action::Message { .. } => {
-                messages.push(Thing { steps: vec![step.clone()], words: step.text.clone(), at: step.at });
+            Action::Message { .. } | Action::Loss(_) => {
+                messages.push(Thing { steps: vec![step.clone()], words: step.text.clone(), at: step.at, kind: None });
             }
             Action::Send { .. } => {}
         }
     }
     things.extend(messages);
     let names = names(&config.nodes);
-    for (mishap, share) in [(Mishap::Lost, config.loss), (Mishap::Repeated, config.duplication)] {
+    // What sockets send has no numbers.
+    let has_sockets = config.loss > 0.0 && !outcome.journal.transfers().is_empty();
+    if has_sockets {
+        let (at, share) = (Duration::ZERO, config.loss);
+        let steps = vec![ScenarioStep { at, text: format!("loss {share}"), action: Action::Loss(share) }];
+        things.push(Thing {
+            steps,
+            words: format!("what servers send each other is lost at random (--loss {share})"),
+            at,
+            kind: None,
+        });
+    }
+    let loss = if has_sockets { 0.0 } else { config.loss };
+    for (mishap, share) in [(Mishap::Lost, loss), (Mishap::Repeated, config.duplication)] {
         let random =
             incidents.iter().filter(|incident| share > 0.0 && incident.mishap == mishap && !incident.is_refused);
         let steps: Vec<_> =
             random.filter_map(|incident| incident.thing(&names)).flat_map(|thing| thing.steps).collect();
         if !steps.is_empty() {
-            things.push(Thing { words: several(steps.len(), mishap), at: steps[0].at, steps });
+            things.push(Thing { words: several(steps.len(), mishap), at: steps[0].at, steps, kind: None });
         }
     }
     things
@@ -233,7 +294,7 @@ pub(super) fn single_messages(things: &[Thing], incidents: &[Incident], nodes: &
         let touches = |step: &ScenarioStep| match &step.action {
             Action::Fault(action) => matches!(action.turn.fault(), Fault::Partition | Fault::OneWay),
             Action::Message { .. } => true,
-            Action::Send { .. } => false,
+            Action::Loss(_) | Action::Send { .. } => false,
         };
         thing.steps.iter().all(touches)
     };

@@ -3,6 +3,7 @@
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 
+use super::jitter::stream;
 use gossip_gloomers_runtime::time::Duration;
 
 /// The shape of the distribution.
@@ -43,6 +44,23 @@ impl Latency {
                 (-(1.0 - uniform).ln() * self.mean_ms as f64) as u64
             }
         })
+    }
+}
+
+/// The latencies of the messages between servers, in the order in which they are sent.
+#[derive(Debug)]
+pub struct Latencies(Latency, ChaCha8Rng);
+
+impl Latencies {
+    /// Those of a test with this seed.
+    #[must_use]
+    pub fn new(latency: Latency, seed: u64) -> Self {
+        Self(latency, stream(seed, 0))
+    }
+
+    /// That of the next message.
+    pub fn draw(&mut self) -> Duration {
+        self.0.draw(&mut self.1)
     }
 }
 

@@ -33,7 +33,7 @@ impl Wires {
     }
 
     /// Loses this share from now on. At first they lose nothing: servers must find each other to answer `init`.
-    pub fn lose(&self, share: f64) {
+    pub(super) fn lose(&self, share: f64) {
         self.0.borrow_mut().loss = share;
     }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::finish::ReportOptions;
 use super::store::RunFolder;
 use crate::edn::Value;
-use crate::experiments::{Cause, Deed, Thing};
+use crate::experiments::{Cause, Deed, Difference, NeededLatency, Thing};
 use crate::explain::text::INDENT;
 use crate::explain::words::counted;
 use crate::explain::{Explanation, Step};
@@ -48,23 +48,20 @@ pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> 
 }
 
 fn explanation(cause: &Cause) -> Explanation {
-    let Cause { needs, is_smallest, else_valid, config, course, latency_ms, is_cut_short, runs } = cause;
+    let Cause { needs, is_smallest, else_valid, config, course, latency, differs, is_cut_short, runs } = cause;
     let passes = if *else_valid { "is valid" } else { "does not fail like this" };
-    let title = match (needs.len(), is_smallest, course.operations) {
-        (0, false, _) => "not found".to_owned(),
-        (0, _, 0) => "the same test fails without any fault, too".to_owned(),
-        (0, _, count) => format!(
-            "it takes no fault: a test of {} on {} fails in the same way",
-            counted(count, "operation"),
-            counted(config.nodes.len(), "node")
-        ),
-        (1, true, _) => format!("it takes one thing; without it, the same test {passes}"),
-        (count, true, _) => {
-            format!("it takes {count} things together; without any one of them, the same test {passes}")
+    let test =
+        format!("a test of {} on {}", counted(course.operations, "operation"), counted(config.nodes.len(), "node"));
+    let title = match (needs.len(), is_smallest) {
+        (0, false) => "not found".to_owned(),
+        (0, true) if *differs == Difference::Operations => format!("it takes no fault: {test} fails in the same way"),
+        (0, true) => "it takes no fault; no smaller test was found that fails in the same way".to_owned(),
+        (1, true) if needs[0].count() > 1 => {
+            format!("it takes some of these messages, which were not told apart; without them, the same test {passes}")
         }
-        (count, false, _) => {
-            format!("of all that went wrong, this is enough ({count}); less may do")
-        }
+        (1, true) => format!("it takes one thing; without it, the same test {passes}"),
+        (count, true) => format!("it takes {count} things together; without any one of them, the same test {passes}"),
+        (count, false) => format!("of all that went wrong, this is enough ({count}); less may do"),
     };
     let step = |at: Duration, words: &str| Step::remark(words).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX));
     let mut steps: Vec<_> = needs.iter().map(|need| step(need.at, &need.words)).collect();
@@ -74,13 +71,22 @@ fn explanation(cause: &Cause) -> Explanation {
         if idle > 0 && !steps.is_empty() {
             steps.push(Step::remark(format!("{} brought nothing.", counted(idle, "further operation"))));
         }
-        steps.extend(latency_ms.map(|[passes, fails]| {
-            let trip = 2 * fails;
-            Step::remark(format!(
-                "With a mean latency of {fails} ms, and so a round trip of some {trip} ms, it fails like this; with \
-                 {passes} ms it does not."
-            ))
-        }));
+    }
+    let mean = config.latency.mean_ms;
+    steps.extend(latency.map(|latency| {
+        Step::remark(match latency {
+            NeededLatency::Between([passes, fails]) => format!(
+                "This test is valid with a latency of {passes} ms, and fails with {fails} ms, a round trip of {} ms.",
+                2 * fails
+            ),
+            NeededLatency::Varying if needs.is_empty() => {
+                format!("If all messages take {mean} ms, it does not fail like this.")
+            }
+            NeededLatency::Varying => format!("That is in {test}, in which all other messages take {mean} ms."),
+        })
+    }));
+    if *differs == Difference::Messages {
+        steps.push(Step::remark("Times and types are those of the test below, in which nothing else goes wrong."));
     }
     if *is_cut_short {
         steps

@@ -9,7 +9,7 @@ fn nodes() -> Vec<String> {
 fn effect(line: &str) -> (Turn, Effect) {
     match Action::parse(line, &nodes()).unwrap_or_else(|why| panic!("{line}: {why}")) {
         Action::Fault(NemesisAction { turn, effect, .. }) => (turn, effect),
-        Action::Message { .. } | Action::Send { .. } => panic!("{line} is no fault"),
+        Action::Message { .. } | Action::Loss(_) | Action::Send { .. } => panic!("{line} is no fault"),
     }
 }
 
@@ -52,13 +52,21 @@ fn every_fault_can_be_begun_and_ended() {
 }
 
 #[test]
-fn a_single_message_is_lost_or_repeated_by_its_number_or_as_the_next_one() {
+fn a_single_message_is_lost_repeated_or_delayed_by_its_number_or_as_the_next_one() {
     for (line, ends, number, mishap) in [
         ("lose n0 > n1 59", [0, 1], Some(59), Mishap::Lost),
         ("repeat n3>n2", [3, 2], None, Mishap::Repeated),
         ("lose lin-kv > n2 1", [4, 2], Some(1), Mishap::Lost),
+        ("delay n0 > n1 7 by 200ms", [0, 1], Some(7), Mishap::Takes(Duration::from_millis(200))),
+        ("delay n0 > n1 by 0s", [0, 1], None, Mishap::Takes(Duration::ZERO)),
     ] {
         assert_eq!(Action::parse(line, &nodes()), Ok(Action::Message { ends, number, mishap }), "{line}");
+    }
+    assert_eq!(Action::parse("loss 0.25", &nodes()), Ok(Action::Loss(0.25)));
+    for (line, told) in
+        [("delay n0 > n1 7", "how long it takes"), ("loss 2", "from 0 to 1"), ("loss NaN", "from 0 to 1")]
+    {
+        assert!(Action::parse(line, &nodes()).is_err_and(|error| error.contains(told)), "{line}");
     }
 }
 

@@ -67,7 +67,7 @@ impl Stepping {
     pub(super) fn sent(&self) -> impl Iterator<Item = &str> {
         self.scenario.steps()[..self.done].iter().filter_map(|step| match &step.action {
             Action::Send { body, .. } => Some(&**body),
-            Action::Fault(_) | Action::Message { .. } => None,
+            Action::Fault(_) | Action::Message { .. } | Action::Loss(_) => None,
         })
     }
 
@@ -79,6 +79,12 @@ impl Stepping {
     /// When the next step of the scenario is due.
     pub(super) fn due(&self) -> Option<Duration> {
         self.scenario.steps().get(self.done).map(|step| step.at)
+    }
+
+    /// When the next step is due for which the main phase goes on: a message is known by its number, at any time.
+    pub(super) fn awaited(&self) -> Option<Duration> {
+        let is_timed = |step: &&ScenarioStep| !matches!(step.action, Action::Message { number: Some(_), .. });
+        self.scenario.steps()[self.done..].iter().find(is_timed).map(|step| step.at)
     }
 
     /// Whether a step has begun this fault.
@@ -150,6 +156,7 @@ impl<C: Cluster> Test<'_, C> {
             match action {
                 Action::Fault(action) => self.inject(action)?,
                 Action::Message { ends, number, mishap } => self.router.network.plan(ends, number, mishap),
+                Action::Loss(share) => self.router.network.lose(share),
                 Action::Send { node, body } => {
                     let client = self.router.open_client(node, node);
                     self.stepping.asking.push(client);
