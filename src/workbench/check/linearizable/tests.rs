@@ -97,6 +97,8 @@ fn a_key_that_is_missing_after_an_acknowledged_write_counts_only_if_strict() {
     assert_eq!((missing.verdict(), missing.extended_verdict()), (Verdict::True, Some(Verdict::False)));
     let [violation] = &missing.extended_violations()[..] else { panic!("one") };
     assert!(violation.sentence.ends_with("the first: key 0, written by operation 3, missing for operation 5"));
+    let zero = report(&["0 ok write [0 1]", "0 ok write [0 0]", "1 ok read [0 nil]", "0 ok write [0 2]"]);
+    assert!(zero.extended_violations()[0].sentence.ends_with("written by operation 3, missing for operation 5"));
     let legal: [&[&str]; 4] = [
         &["0 ok write [0 1]", "1 ok write [0 nil]", "1 ok read [0 nil]"],
         &["0 info write [0 1]", "1 ok read [0 nil]"],

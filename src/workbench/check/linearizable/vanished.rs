@@ -14,7 +14,7 @@ const MISSING: &str = "key-does-not-exist";
 pub struct Vanished {
     /// The key.
     pub key: Value,
-    /// The index of the first acknowledgement of a write.
+    /// The index of the last acknowledgement of a write before the first of the following began.
     pub written: u64,
     /// The indices of the operations that began later and found nothing.
     pub missing: Vec<u64>,
@@ -23,7 +23,8 @@ pub struct Vanished {
 /// What is known of a key.
 #[derive(Default)]
 struct Known {
-    /// The position of the first acknowledgement of a write.
+    /// The positions of the acknowledgements of writes, and the last of them before the key was missing.
+    writes: Vec<usize>,
     written: Option<usize>,
     missing: Vec<u64>,
     /// Whether nil may have been written, too.
@@ -46,10 +47,11 @@ pub(super) fn find(history: &History) -> Vec<Vanished> {
         known.is_cleared |= sets == Some(true);
         let Some(begin) = history.partner(position).filter(|_| op.kind != OpKind::Invoke) else { continue };
         if op.kind == OpKind::Ok && sets == Some(false) {
-            known.written.get_or_insert(position);
+            known.writes.push(position);
         }
         let is_missing = op.f == "read" && op.kind == OpKind::Ok && value.is_nil() || is_of_missing_key(op);
-        if is_missing && known.written.is_some_and(|written| written < begin) {
+        if is_missing && let Some(written) = known.writes.iter().rfind(|written| **written < begin) {
+            known.written.get_or_insert(*written);
             known.missing.push(op.index);
         }
     }
