@@ -6,7 +6,8 @@ use std::process::Command;
 use super::{Run, SAME, is_permitted, program, run};
 
 const SYSTEMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/systems");
-const FAULTS: &str = "--time-limit 15 --nemesis partition,kill,pause --nemesis-interval 4 --experiments 0";
+/// In a shorter test, or one with fewer turns, a majority may be down all the time: without any success it is invalid.
+const FAULTS: &str = "--rate 10 --time-limit 60 --nemesis partition,kill,pause --nemesis-interval 5 --experiments 0";
 
 /// The adapter of this name, if the server that it starts is installed: as this program, or as a variable says.
 fn adapter(name: &str, variable: &str, server: &str) -> Option<PathBuf> {
@@ -21,25 +22,17 @@ fn adapter(name: &str, variable: &str, server: &str) -> Option<PathBuf> {
 /// Runs etcd as the book does.
 fn etcd(seed: u64, options: &str, arguments: &[&Path]) -> Option<Run> {
     let adapter = adapter("etcd.py", "ETCD", "etcd")?;
-    let options = format!("-w lin-kv --node-count 3 --durable --latency 5 --rate 20 --concurrency 6 {options}");
+    let options = format!("-w lin-kv --node-count 3 --durable --latency 5 --concurrency 6 {options}");
     Some(run(&adapter, seed, &options, arguments))
 }
 
-/// Under many faults every operation of some kind may fail, which is invalid for Maelstrom but breaks no promise.
-fn assert_linearizable(run: &Run) {
-    let anomalies = run.printed.lines().find_map(|line| line.trim().strip_prefix("workload: "));
-    let is_empty =
-        |found: &str| found.starts_with("1 × empty-transaction-graph") && found.ends_with("nothing to judge");
-    let was_unavailable = anomalies.map_or_else(|| run.printed.contains(" stats: "), is_empty);
-    assert!((run.status == 0 || was_unavailable) && run.printed.contains(SAME), "{}", run.printed);
-    if was_unavailable {
-        eprintln!("linearizable, but some kind of operation never succeeded");
-    }
+fn assert_valid(run: &Run) {
+    assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
 }
 
 #[test]
 fn etcd_gives_the_same_history_from_the_same_seed() {
-    let options = "--time-limit 5 --nemesis kill --nemesis-interval 2";
+    let options = "--rate 20 --time-limit 5 --nemesis kill --nemesis-interval 2";
     let Some(first) = etcd(1, options, &[]) else { return };
     assert!(first.status == 0 && first.printed.contains(SAME), "{}", first.printed);
     assert_eq!(etcd(1, options, &[]).map(|run| run.history), Some(first.history));
@@ -50,10 +43,14 @@ fn etcd_gives_the_same_history_from_the_same_seed() {
 fn etcd_is_linearizable_under_faults_unless_any_member_may_answer_reads() {
     for seed in 1..=200 {
         let Some(run) = etcd(seed, FAULTS, &[]) else { return };
-        assert_linearizable(&run);
+        assert_valid(&run);
     }
     let is_stale = |seed| {
-        let run = etcd(seed, "--time-limit 20 --nemesis partition --nemesis-interval 4", &["--serializable".as_ref()]);
+        let run = etcd(
+            seed,
+            "--rate 20 --time-limit 20 --nemesis partition --nemesis-interval 4",
+            &["--serializable".as_ref()],
+        );
         run.is_some_and(|run| run.printed.contains("read served by a stale replica"))
     };
     assert!((1..=20).any(is_stale));
@@ -72,8 +69,8 @@ fn redis_loses_acknowledged_writes_in_a_failover() {
 #[ignore = "takes long: .ci/thorough"]
 fn transactions_of_etcd_are_strictly_serializable_under_faults() {
     let Some(adapter) = adapter("etcd.py", "ETCD", "etcd") else { return };
-    let options = format!("-w txn-list-append --node-count 3 --latency 5 --rate 20 {FAULTS}");
-    (1..=200).for_each(|seed| assert_linearizable(&run(&adapter, seed, &options, &[])));
+    let options = format!("-w txn-list-append --node-count 3 --latency 5 {FAULTS}");
+    (1..=200).for_each(|seed| assert_valid(&run(&adapter, seed, &options, &[])));
 }
 
 #[test]
@@ -96,10 +93,9 @@ fn etcd_survives_power_failures_behind_a_description_and_an_adapter_in_go() {
     let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(&go).args(["adapter.go", "etcd.go"]).current_dir(SYSTEMS);
     assert!(build.status().expect("it is installed").success());
-    let options = format!("-w lin-kv --node-count 3 --latency 5 --rate 20 --power-loss {FAULTS}");
+    let options = format!("-w lin-kv --node-count 3 --latency 5 --power-loss {FAULTS}");
     for node in [described, go] {
-        let runs: Vec<_> = (1..=10).map(|seed| run(&node, seed, &options, &[])).inspect(assert_linearizable).collect();
-        assert!(runs.iter().any(|run| run.status == 0));
+        (1..=10).for_each(|seed| assert_valid(&run(&node, seed, &options, &[])));
     }
 }
 
