@@ -52,3 +52,17 @@ fn operations_that_miss_their_round_do_not_wait_for_the_next() {
         assert_spread(&mut cluster, nodes, PERIOD, at_best + 2 * delay, &mut rng);
     });
 }
+
+#[test]
+fn a_burst_after_idle_time_does_not_put_the_round_off() {
+    let bound = Duration::from_millis(600);
+    let settings = Settings { max_staleness: Some(bound) };
+    let mut cluster = Cluster::new(5, Network::constant(LATENCY), settings, Rng::new(1));
+    cluster.pass(Duration::from_secs(10));
+    let first = cluster.append(1);
+    for count in 0..bound.as_millis() {
+        cluster.pass(Duration::from_millis(1));
+        cluster.append(1 + usize::from(count % 2 == 0));
+    }
+    assert!((0..5).all(|node| cluster.holds(node, first)));
+}

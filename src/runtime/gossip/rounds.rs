@@ -174,13 +174,18 @@ impl Rounds {
         self.period() <= MIN_PERIOD && self.max_staleness.is_none()
     }
 
+    /// Whether rounds have been left out for so long that followers send at once, and the next one starts at once.
+    fn is_idle(&self, now: Time) -> bool {
+        now.since(self.grid.at) > self.period() * 2
+    }
+
     fn next_regular(&self, now: Time) -> Time {
         let Grid { at, period } = self.grid;
         if self.is_short() {
             return at.max(now);
         }
         // Timers are never exact: a round that is a little late is still that round.
-        if now.since(at) > period * 2 { now } else { self.grid.next(now - period / 4) }
+        if self.is_idle(now) { now } else { self.grid.next(now - period / 4) }
     }
 
     /// When followers' operations are due for the next regular round; those for the first may come at any time.
@@ -220,7 +225,7 @@ impl Rounds {
         let are_missing = (period / 2..period * 3 / 2).contains(&silence);
         let latest = self.scheduled(now) + (self.margin * 2).min(period / 8).min(self.latency() / 2);
         let until = latest.min(if are_missing { now } else { self.arrived } + COALESCING);
-        (until > now && !self.is_short()).then_some(until)
+        (until > now && !self.is_short() && !self.is_idle(now)).then_some(until)
     }
 
     /// Starts a round.
@@ -315,7 +320,9 @@ mod tests {
         rounds.on_round(rounds.next(due));
         let start = rounds.next(due + rounds.period());
         assert_eq!(rounds.postponed(start), Some(start + COALESCING));
-        assert_eq!(rounds.postponed(start + rounds.period() * 5), None);
+        let later = start + rounds.period() * 5;
+        rounds.on_arrival(Duration::ZERO, later);
+        assert_eq!(rounds.postponed(later), None);
     }
 
     #[test]
