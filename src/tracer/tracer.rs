@@ -57,6 +57,7 @@ use elf::Derived;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use process::{Due, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting};
 use random_device::Device;
+use random_instructions::Places;
 use stalls::Deviations;
 use switches::Switches;
 use system::{Ticks, Until};
@@ -160,8 +161,7 @@ pub struct Tracer {
     preempted: bool,
     switches: Switches,
     devices: Derived<Option<Device>>,
-    /// Where programs may have them, from their first instruction.
-    random_instructions: Derived<Vec<u64>>,
+    random_instructions: Derived<Places>,
     _ticks: Ticks,
     /// This thread and all programs run on one core.
     _core: Core,

@@ -9,8 +9,10 @@ static __attribute__((noinline)) void *draw(void *unused) {
     unsigned long long wide, narrow = -1, half = -1;
     register unsigned long long high __asm__("r13");
     unsigned char succeeded;
-    __asm__ volatile("nop; rdrand %0; rdrand %k1; setc %2" : "=r"(high), "+a"(narrow), "=q"(succeeded)::"cc");
-    __asm__ volatile("nop; rdseed %0; nop; rdrand %w1" : "=d"(wide), "+c"(half)::"cc");
+    // After another one, after the cycle counter, and after bytes that look like the beginning of a call.
+    __asm__ volatile("nop; rdrand %0; rdrand %w1; setc %2" : "=r"(high), "+c"(half), "=q"(succeeded)::"cc");
+    __asm__ volatile("rdtsc; rdseed %0" : "=d"(wide)::"rax", "cc");
+    __asm__ volatile("mov %%ebp, %%eax; rdrand %k0; nop" : "+c"(narrow)::"rax", "cc");
 #ifdef MORE
     __asm__ volatile("nop; rdrand %0" : "=r"(wide)::"cc");
 #endif

@@ -68,7 +68,7 @@ impl Tracer {
         Ok(())
     }
 
-    /// A node's stdin has new input, or was closed.
+    /// A node's stdin has new input. Who waits for it is not looked at otherwise.
     pub fn has_input(&mut self, node: usize) {
         self.nodes[node].news.add(News::Input);
     }

@@ -12,6 +12,7 @@ use rustix::io::Errno;
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 use super::budget::ClockTable;
+use super::random_instructions::Places;
 use super::registers::Call;
 use super::siginfo::Layout;
 use super::switches::{Breakpoint, Functions};
@@ -47,7 +48,7 @@ pub(super) struct Process {
     pub(super) functions: Functions,
     pub(super) breakpoints: Vec<Breakpoint>,
     /// Where its program may ask the processor for a random number.
-    pub(super) random_instructions: Vec<u64>,
+    pub(super) random_instructions: Places,
     /// When it started; its processor time is reported as the time since then.
     pub(super) started_at: Time,
     pub(super) state: ProcessState,
@@ -82,7 +83,7 @@ impl Process {
             threads: Vec::new(),
             functions: Functions::default(),
             breakpoints: Vec::new(),
-            random_instructions: Vec::new(),
+            random_instructions: Places::default(),
             started_at,
             state: ProcessState::Alive,
             vfork_caller: None,

@@ -25,10 +25,10 @@ fn find(file: &File) -> Option<Device> {
 }
 
 impl Tracer {
-    /// Replaces it in a program that has just been executed and begins here; returns whether it has it.
-    pub(super) fn replace_own_device(&mut self, process: ProcessId, entry: u64) -> bool {
+    /// Replaces it in a program that has just been executed and begins here.
+    pub(super) fn replace_own_device(&mut self, process: ProcessId, entry: u64) {
         let path = format!("/proc/{}/exe", self.processes[process].pid);
-        self.replace_device(process, &path, |device| entry.wrapping_sub(device.entry))
+        self.replace_device(process, &path, |device| entry.wrapping_sub(device.entry));
     }
 
     /// Replaces it in the library, if a process has loaded that.
@@ -42,10 +42,12 @@ impl Tracer {
         }
     }
 
-    fn replace_device(&mut self, process: ProcessId, path: &str, start: impl Fn(&Device) -> u64) -> bool {
-        let found = if RANDOM_NUMBER.is_empty() { None } else { self.devices.of(path, find) };
-        let Some(Some(device)) = found.as_deref() else { return false };
-        // The process may have been killed, which its end will tell.
-        self.processes[process].memory.write(start(device).wrapping_add(device.offset), RANDOM_NUMBER).is_ok()
+    fn replace_device(&mut self, process: ProcessId, path: &str, start: impl Fn(&Device) -> u64) {
+        if !RANDOM_NUMBER.is_empty()
+            && let Some(Some(device)) = self.devices.of(path, find).as_deref()
+        {
+            // The process may have been killed, which its end will tell.
+            self.processes[process].memory.write(start(device).wrapping_add(device.offset), RANDOM_NUMBER).ok();
+        }
     }
 }

@@ -153,8 +153,8 @@ pub(super) fn set_registers_of(set: usize, tid: pid_t, registers: &[u64]) -> io:
     check(unsafe { libc::ptrace(libc::PTRACE_SETREGSET, tid, set, &raw mut place) }).map(drop)
 }
 
-/// Makes a stopped thread stop before the instructions at these addresses. If they are more than the processor can
-/// watch, that is an error, and it stops at the first ones.
+/// Makes a stopped thread stop before the instructions at these addresses, the first as many as the processor can
+/// watch.
 pub(super) fn stop_at(tid: pid_t, addresses: &[u64]) -> io::Result<()> {
     /// The debug register that enables the others, with every second bit.
     const CONTROL: usize = 7;
@@ -167,8 +167,7 @@ pub(super) fn stop_at(tid: pid_t, addresses: &[u64]) -> io::Result<()> {
         check(set(register, *address))?;
         enabled |= 1 << (2 * register);
     }
-    check(set(CONTROL, enabled))?;
-    if addresses.len() <= count { Ok(()) } else { Err(io::ErrorKind::QuotaExceeded.into()) }
+    check(set(CONTROL, enabled)).map(drop)
 }
 
 /// What the event is about at which a thread is stopped: the new thread, or the status of its end.

@@ -89,7 +89,7 @@ pub(in crate::tracer) const WATCHES: (usize, usize) = (0, 0);
 pub(in crate::tracer) enum RandomInstruction {}
 
 impl RandomInstruction {
-    pub(in crate::tracer) fn find(_: &[u8]) -> impl Iterator<Item = usize> {
+    pub(in crate::tracer) fn find(_: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
         std::iter::empty()
     }
 

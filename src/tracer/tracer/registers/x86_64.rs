@@ -75,6 +75,9 @@ pub(in crate::tracer) const RANDOM_NUMBER: &[u8] = &[
 /// Where `PTRACE_POKEUSER` finds the debug registers, and how many of them hold addresses.
 pub(in crate::tracer) const WATCHES: (usize, usize) = (848, 4);
 
+/// The flag by which the next instruction passes its hardware breakpoint, set whenever a thread stops before one.
+const RESUMED: u64 = 0x1_0000;
+
 /// `RDRAND` or `RDSEED`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::tracer) struct RandomInstruction {
@@ -85,14 +88,19 @@ pub(in crate::tracer) struct RandomInstruction {
 }
 
 impl RandomInstruction {
-    /// Where code may have one. What looks like a prefix is taken for one, and the distance of a call or jump for none.
-    pub(in crate::tracer) fn find(code: &[u8]) -> impl Iterator<Item = usize> {
-        memchr::memmem::find_iter(code, &[0x0f, 0xc7]).filter_map(|at| match code[..at] {
+    /// Where code may have one; and where it begins if what looks like its prefix ends the instruction before.
+    pub(in crate::tracer) fn find(code: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
+        // These bytes are also the distance of many a call or jump.
+        let leads_into_code = |at: usize| {
+            let distance = code[at..].first_chunk().map(|bytes| i32::from_le_bytes(*bytes) as isize);
+            distance.and_then(|distance| (at + 4).checked_add_signed(distance)).is_some_and(|to| to < code.len())
+        };
+        memchr::memmem::find_iter(code, &[0x0f, 0xc7]).filter_map(move |at| match code[..at] {
             _ if code.get(at + 2).is_none_or(|operand| *operand < 0xf0) => None,
-            [.., 0xe8 | 0xe9 | 0xf3] | [.., 0x0f, 0x80..=0x8f] => None,
-            [.., 0x66, 0x41] => Some(at - 2),
-            [.., 0x41 | 0x48 | 0x49 | 0x66] => Some(at - 1),
-            _ => Some(at),
+            [.., 0xe8 | 0xe9] | [.., 0x0f, 0x80..=0x8f] if leads_into_code(at) => None,
+            [.., 0x66, 0x41] => Some((at - 2, Some(at - 1))),
+            [.., 0x41 | 0x48 | 0x49 | 0x66] => Some((at - 1, Some(at))),
+            _ => Some((at, None)),
         })
     }
 
@@ -112,11 +120,10 @@ impl RandomInstruction {
 
     /// What it does to the registers: it succeeds, which the carry flag says.
     pub(super) fn emulate(self, registers: &mut Registers, number: u64) {
-        /// The arithmetic flags, and that by which the next instruction would pass its breakpoint.
-        const CLEARED: u64 = 0x1_08d5;
+        const ARITHMETIC: u64 = 0x8d5;
         let kept = if self.bits == 16 { registers[self.register] & !0xffff } else { 0 };
         registers[self.register] = kept | number >> (64 - self.bits);
-        registers[FLAGS] = registers[FLAGS] & !CLEARED | 1;
+        registers[FLAGS] = registers[FLAGS] & !(ARITHMETIC | RESUMED) | 1;
         registers[RIP] += self.length;
     }
 }
@@ -180,6 +187,7 @@ impl CycleCounter {
 
     /// What it does to the registers.
     pub(super) fn emulate(self, registers: &mut Registers, cycles: u64) {
+        registers[FLAGS] &= !RESUMED;
         registers[RAX] = cycles & 0xffff_ffff;
         registers[RDX] = cycles >> 32;
         match self {
