@@ -216,6 +216,13 @@ impl RunFolder {
     }
 }
 
+impl Drop for RunFolder {
+    fn drop(&mut self) {
+        // Also if no page was written.
+        self.journal.take().map(JoinHandle::join);
+    }
+}
+
 /// Writes a file; a partial one could be mistaken for a complete one, and takes space that other files need.
 fn write_whole(
     path: &Path,
