@@ -38,7 +38,7 @@ skew A 1.05 +60s  this node's clock runs at this rate, and its time of day is ah
 end-skew          all clocks run at their true rate
 lose A > B 59     the 59th message from A to B is lost; without a number, the next one
 repeat A > B 59   it arrives twice
-delay A > B 59 by 1s   it takes this long, whatever the latency is
+delay A > B 59 by 1s   it has this latency
 loss 0.1          this share of what servers send each other is lost at random; loss 0 ends that
 send A {\"type\": ...}   a client of its own sends this request, and the reply is shown";
 

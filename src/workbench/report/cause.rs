@@ -80,9 +80,9 @@ fn explanation(cause: &Cause) -> Explanation {
                 2 * fails
             ),
             NeededLatency::Varying if needs.is_empty() => {
-                format!("If all messages take {mean} ms, it does not fail like this.")
+                format!("With a constant latency of {mean} ms, it does not fail like this.")
             }
-            NeededLatency::Varying => format!("That is in {test}, in which all other messages take {mean} ms."),
+            NeededLatency::Varying => format!("That is in {test}, in which all others have a latency of {mean} ms."),
         })
     }));
     if *differs == Difference::Messages {
