@@ -4,6 +4,7 @@
 //! and numbers in notations that no checker needs (ratios, decimals, hexadecimal), are kept as symbols, so that they
 //! print as they were read.
 
+mod growth;
 mod ints;
 mod json;
 mod lists;
@@ -13,6 +14,7 @@ mod write;
 
 use std::borrow::Cow;
 
+pub use growth::Growth;
 pub use ints::Ints;
 pub use lists::{Lists, Separator};
 pub use order::{Identity, Incomparable};

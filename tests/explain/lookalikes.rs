@@ -24,6 +24,17 @@ fn nodes_that_sent_a_value_once_each_did_not_give_up() {
 }
 
 #[test]
+fn a_node_that_had_a_value_and_sent_others_without_it_is_named() {
+    says("half", "-w g-set --node-count 3 --rate 40 --time-limit 1 --strict", "not passed on", &["no retry"]);
+}
+
+#[test]
+fn a_node_can_race_with_itself() {
+    let options = "-w g-counter --node-count 1 --concurrency 3 --rate 60 --time-limit 2 --latency 20";
+    says("unlocked", options, "read-modify-write race", &["another node"]);
+}
+
+#[test]
 fn nobody_knows_that_a_packed_message_lacks_a_value() {
     says("packed", &format!("{SET} --loss 0.5"), "none that arrived shows the value", &["Nobody", "no retry"]);
 }
@@ -41,6 +52,11 @@ fn a_reader_that_died_of_another_nodes_message_is_told() {
 #[test]
 fn a_node_that_only_answers_has_stopped() {
     says("blocked", SET, "n0 sent other servers nothing but answers after ", &["n1 sent other servers"]);
+}
+
+#[test]
+fn a_node_that_does_not_even_answer_hangs() {
+    says("hangs", SET, "n1 sent no message at all after ", &["n1 sent other servers"]);
 }
 
 #[test]
@@ -88,4 +104,19 @@ fn an_exception_comes_before_the_experiments() {
         let (before, _) = run.printed.split_once("\ncause: ").expect(&run.printed);
         assert!(before.contains("KeyError: 'elemnet'"), "{before}");
     }
+}
+
+#[test]
+fn a_poll_that_is_numbered_from_zero_begins_too_early() {
+    says(
+        "slices",
+        "-w kafka --node-count 1 --rate 100 --time-limit 2",
+        "offsets before the one asked for",
+        &["left out"],
+    );
+}
+
+#[test]
+fn a_key_that_vanishes_is_told_with_the_write_before() {
+    says("falsy", "-w lin-kv --node-count 1 --rate 40 --time-limit 3 --strict", "was missing after a client ", &[]);
 }

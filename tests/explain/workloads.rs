@@ -72,7 +72,7 @@ fn the_read_that_no_order_explains_is_explained_with_its_window_and_that_its_nod
             "Whatever the order, key 0 was 3 by then.",
         ]
     );
-    assert_eq!(hints(&explanations[0]), ["write acknowledged by one node alone", "read served by a stale replica"]);
+    assert_eq!(hints(&explanations[0]), ["read served by a stale replica", "write acknowledged by one node alone"]);
     let uses = run.explanations(&["--key", "0", "--value", "1"]);
     let sentences = sentences(&uses[0]);
     assert!(sentences.contains(&"A client of n1 wrote 1, from 3.80 s to 3.80 s, within 4.7 ms (operation 457)."));
@@ -91,8 +91,8 @@ fn a_cycle_is_explained_by_the_micro_operations_that_make_it() {
         [
             "T1 comes before T2: T1 read 10 when its latest value was 14 with \
              [\"r\",10,[1,2,3,4,5,6,7,10,8,9,11,12,13,14]], and T2 wrote 16 after it with [\"append\",10,16].",
-            "T2 comes before T1: T2 wrote 16 to 10 with [\"append\",10,16], and T1 wrote 15 after it with \
-             [\"append\",10,15].",
+            "T2 comes before T1: T2 wrote 16 to 10 with [\"append\",10,16], and the history implies that this \
+             precedes the 15 that T1 wrote with [\"append\",10,15].",
         ]
     );
     assert_eq!(explanations[1]["anomaly"], "incompatible-order");

@@ -254,6 +254,11 @@ impl ValuePaths {
         self.paths.is_empty()
     }
 
+    /// Whether messages of this type hold values.
+    pub(super) fn are_in(&self, kind: &str) -> bool {
+        self.paths.iter().any(|path| path.strip_prefix(kind).is_some_and(|rest| rest.starts_with('.')))
+    }
+
     /// For each of the items the messages that carry it, by their indices in `passages`, in one pass over all.
     #[must_use]
     pub fn carriers<'a>(&self, passages: impl Iterator<Item = &'a Passage>, items: &[Item]) -> Vec<Vec<usize>> {

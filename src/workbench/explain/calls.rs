@@ -21,6 +21,9 @@ const NO_SUCH_KEY: u64 = 20;
 /// That of a compare-and-set that found another value.
 const PRECONDITION_FAILED: u64 = 22;
 
+/// The maximum number of findings in an explanation.
+pub(super) const MAX_FINDINGS: usize = 3;
+
 /// The maximum length of a value in a sentence: it may be a whole database.
 const MAX_VALUE: usize = 60;
 
@@ -247,11 +250,21 @@ fn overwritten(
         let mut outages = evidence.faults().outages_of(node, read.at_us, evidence.us(request.sent));
         read.reply.arrivals().any(|at| at <= request.sent) && outages.all(|outage| outage.stop != Stop::Killed)
     };
+    // A node knows what it has written itself, unless two of its requests read before either writes.
+    let is_undone = |read: &Call<'_>| {
+        let shrinks = match (value, old) {
+            (Json::Array(new), Json::Array(old)) => new.len() <= old.len() && !old.starts_with(new),
+            _ => only_adds && value.as_i64() < old.as_i64(),
+        };
+        shrinks && read.at_us <= writer.at_us
+    };
     match (action, read.filter(is_known)) {
         (Action::Swap { from, .. }, _) if from != old => {
             return finding(FindingKind::StaleSwap, format!("its cas from {} succeeded", short(from)), None);
         }
-        (Action::Write(_), Some(read)) if writer.node != *node && read.value.as_ref() != Some(old) => {
+        (Action::Write(_), Some(read))
+            if (writer.node != *node || is_undone(read)) && read.value.as_ref() != Some(old) =>
+        {
             let seen = read.value.as_ref().map_or("nothing".to_owned(), short);
             let why = format!("{node} had read {seen} at {} (message {})", seconds(read.at_us), read.reply.id);
             return finding(FindingKind::LostUpdate, why, Some(read.reply));
@@ -274,7 +287,7 @@ pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
         let count = findings.iter().filter(|finding| finding.kind == kind).count();
         (count > 0).then(|| Hint { pattern, sentence: format!("{} {advice}", counted(count, what)) })
     };
-    let lost = "overwrote what another node had written in between: use cas, and try again when it fails.";
+    let lost = "overwrote what was written after the read: use cas, and try again when it fails.";
     let init = "overwrote another node's value: create the key with a cas from the initial value and \
                 create_if_not_exists, and answer init when that is done.";
     let stale = "of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with what is \

@@ -13,9 +13,6 @@ use crate::explain::words::{counted, list, seconds};
 use crate::explain::{Cases, Explanation, Hint, Step, acknowledged, calls};
 use crate::history::{Op, OpKind};
 
-/// The maximum number of findings about services.
-const MAX_FINDINGS: usize = 3;
-
 /// The wrong final reads, one for each value.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> Cases {
     let mut seen = HashSet::new();
@@ -69,7 +66,7 @@ fn explain(evidence: &Evidence<'_>, read: &Op) -> Explanation {
     }
     let ignored = ignored(evidence, sum - value);
     let findings = if ignored.is_some() { Vec::new() } else { findings(evidence, read) };
-    steps.extend(findings.iter().take(MAX_FINDINGS).map(|finding| finding.step.clone()));
+    steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
     let finals = evidence.history.ops().iter().filter(|op| op.f == "read" && op.kind == OpKind::Ok && op.is_final());
     for op in finals {
         let (node, at) = (evidence.node_of(op), seconds(op.time / 1_000));

@@ -207,7 +207,8 @@ impl<'a> Journey<'a> {
         if evidence.kept_until().is_some() {
             Step::remark(NOT_KEPT)
         } else if evidence.has_other_mail(node, since, &kinds) {
-            Step::remark(format!("{node} was sent other messages after that; none that arrived shows the value."))
+            let which = if self.carriers.is_empty() { "no message between servers" } else { "none that arrived" };
+            Step::remark(format!("{node} was sent other messages after that; {which} shows the value."))
         } else {
             Step::of(Claim::NotSent, sentence).on(node)
         }

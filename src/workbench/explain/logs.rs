@@ -11,6 +11,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::faults::Stop;
 use crate::explain::journey::Subject;
 use crate::explain::requests::member;
+use crate::explain::transactions::parts;
 use crate::explain::words::{counted, list, seconds};
 use crate::explain::{Cases, Explanation, Hint, Step, calls};
 use crate::history::{Op, OpKind};
@@ -49,22 +50,15 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
         let findings: Vec<_> = findings.iter().filter(is_own).cloned().collect();
         steps.extend(findings.first().map(|finding| finding.step.clone()));
         let left_out = value.and_then(|message| passed_over(evidence, key, message));
-        let hints = left_out.into_iter().chain(calls::hints(&findings)).collect();
+        let too_early = matches!(case, LogCase::Duplicate { .. }).then(|| too_early(evidence, key)).flatten();
+        let hints = left_out.into_iter().chain(too_early).chain(calls::hints(&findings)).collect();
         Some(Explanation { anomaly, title, key: Some(text(key)), value: value.map(Value::to_json), steps, hints })
     })
 }
 
-/// The micro-operations of an operation: name, key, and argument.
-fn steps_of(op: &Op) -> Vec<(String, Value, Value)> {
-    let read = |step: &Value| {
-        let mut parts = step.items()?.map(std::borrow::Cow::into_owned);
-        Some((
-            parts.next()?.as_keyword()?.to_owned(),
-            parts.next().unwrap_or_default(),
-            parts.next().unwrap_or_default(),
-        ))
-    };
-    op.value.items().into_iter().flatten().filter_map(|step| read(&step)).collect()
+/// The micro-operations of an operation that have this name: the key and the argument of each.
+fn steps_of<'a>(op: &Op, name: &'a str) -> impl Iterator<Item = (Value, Value)> + use<'a> {
+    parts(op).filter(move |[f, ..]| f.as_keyword() == Some(name)).map(|[_, key, argument]| (key, argument))
 }
 
 fn pair(value: &Value) -> Option<(i64, Value)> {
@@ -74,8 +68,7 @@ fn pair(value: &Value) -> Option<(i64, Value)> {
 
 /// What an operation sent, each message with its key, and its offset if it was acknowledged.
 fn sent(op: &Op) -> impl Iterator<Item = (Value, Option<i64>, Value)> {
-    let sends = steps_of(op).into_iter().filter(|(name, ..)| name == "send");
-    sends.map(|(_, key, argument)| match pair(&argument) {
+    steps_of(op, "send").map(|(key, argument)| match pair(&argument) {
         Some((offset, message)) => (key, Some(offset), message),
         None => (key, None, argument),
     })
@@ -84,7 +77,7 @@ fn sent(op: &Op) -> impl Iterator<Item = (Value, Option<i64>, Value)> {
 /// What an operation polled: key, offset and message.
 fn polled(op: &Op) -> Vec<(Value, i64, Value)> {
     let mut all = Vec::new();
-    for (_, logs, _) in steps_of(op).into_iter().filter(|(name, ..)| name == "poll") {
+    for (logs, _) in steps_of(op, "poll") {
         for (key, messages) in logs.entries().unwrap_or_default() {
             let messages = messages.items().into_iter().flatten().filter_map(|message| pair(&message));
             all.extend(messages.map(|(offset, message)| (key.clone(), offset, message)));
@@ -254,11 +247,14 @@ fn skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> Told<'c> {
     }
     for op in ops {
         let node = evidence.node_of(op);
-        let of_log = polled(op).into_iter().filter(|(other, ..)| other == key);
+        let of_log: Vec<_> = polled(op).into_iter().filter(|(other, ..)| other == key).collect();
+        // A long list is cut, so it begins where the gap does.
+        let gap = of_log.iter().position(|(.., message)| message == first).filter(|_| ops.len() == 1);
+        let of_log = of_log.into_iter().skip(gap.unwrap_or_default());
         let of_log: Vec<_> = of_log.map(|(_, offset, message)| format!("{} at {offset}", text(&message))).collect();
         let sends: Vec<_> = sent(op).filter(|(other, ..)| other == key).map(|(.., message)| text(&message)).collect();
         let what = match (of_log.is_empty(), sends.is_empty()) {
-            (false, _) => format!("polled {}", list(of_log)),
+            (false, _) => format!("polled {}{}", if gap > Some(0) { "others and then " } else { "" }, list(of_log)),
             (true, false) => format!("sent {}", list(sends)),
             (true, true) => "polled nothing of the log".to_owned(),
         };
@@ -276,26 +272,36 @@ fn passed_over(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Option<
     let mut sends = sends.flat_map(|op| sent(op).map(move |sent| (op, sent)));
     let (end, (_, offset, _)) = sends.find(|(_, (log, _, other))| log == key && other == message)?;
     let (offset, log) = (offset?, text(key));
-    let later = evidence.history.pairs().filter(|(begin, _)| begin.index > end.index);
-    let passes = |(begin, end): (&Op, Option<&Op>)| {
+    answers(evidence, &log, end.index).find_map(|(asked, from, brought, id)| {
+        let first = brought.iter().find(|at| **at > offset).filter(|_| from <= offset && !brought.contains(&offset))?;
+        let sentence = format!("{asked}, and answered with offset {first}, but not with {offset} (message {id}).");
+        Some(Hint { pattern: "an offset left out", sentence })
+    })
+}
+
+/// An answer to a poll that begins before the offset that was asked for.
+fn too_early(evidence: &Evidence<'_>, key: &Value) -> Option<Hint> {
+    answers(evidence, &text(key), 0).find_map(|(asked, from, brought, id)| {
+        let first = brought.first().filter(|first| **first < from)?;
+        let sentence = format!("{asked}, and its answer begins with offset {first} (message {id}).");
+        Some(Hint { pattern: "offsets before the one asked for", sentence })
+    })
+}
+
+/// The polls of a log after an operation: the request in words, its offset, those of the answer, and its number.
+fn answers(evidence: &Evidence<'_>, log: &str, after: u64) -> impl Iterator<Item = (String, i64, Vec<i64>, u64)> {
+    let later = evidence.history.pairs().filter(move |(it, _)| it.index > after && matches!(&*it.f, "poll" | "txn"));
+    later.filter_map(move |(begin, end)| {
         let exchange = evidence.exchange(begin, end);
-        let asked = |request: &Passage| member(request, "offsets")?.get(&log)?.as_i64();
-        let mut polls = exchange.requests.iter().filter_map(|request| Some((*request, asked(request)?)));
-        let (request, from) = polls.find(|(_, from)| *from <= offset)?;
+        let asked = |request: &Passage| member(request, "offsets")?.get(log)?.as_i64();
+        let (request, from) = exchange.requests.iter().find_map(|request| Some((*request, asked(request)?)))?;
         let number = member(request, "msg_id");
         let reply = exchange.replies.into_iter().find(|reply| member(reply, "in_reply_to") == number)?;
-        let brought = member(reply, "msgs")?;
-        let brought: Vec<i64> =
-            brought.get(&log)?.as_array()?.iter().filter_map(|pair| pair.get(0)?.as_i64()).collect();
-        let first = brought.iter().copied().find(|at| *at > offset).filter(|_| !brought.contains(&offset))?;
-        let sentence = format!(
-            "{} was asked for log {log} from offset {from} on (message {}), and answered with offset {first}, but not \
-             with {offset} (message {}).",
-            request.dest, request.id, reply.id
-        );
-        Some(Hint { pattern: "an offset left out", sentence })
-    };
-    later.filter(|(begin, _)| matches!(&*begin.f, "poll" | "txn")).find_map(passes)
+        let brought =
+            member(reply, "msgs")?.get(log)?.as_array()?.iter().filter_map(|it| it.get(0)?.as_i64()).collect();
+        let asked = format!("{} was asked for log {log} from offset {from} on (message {})", request.dest, request.id);
+        Some((asked, from, brought, reply.id))
+    })
 }
 
 /// The first poll that brought another message at the offset that was acknowledged.
@@ -338,7 +344,7 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
         } else {
             steps.extend(subject.journey.holder_steps(evidence, &name));
         }
-    } else if evidence.server_messages().next().is_some() {
+    } else if evidence.server_messages().any(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest)) {
         steps.push(Step::remark("No message between nodes shows the messages of logs in its body."));
     }
     if let Some(op) = max_read {

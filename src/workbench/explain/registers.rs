@@ -1,17 +1,15 @@
 //! Explains registers that are not linearizable: the window, each operation in it with its times and values, and the
 //! one that no order explains.
 
-use crate::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolation};
+use crate::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolation, Vanished};
 use crate::edn::Value;
 use crate::explain::calls;
 use crate::explain::evidence::Evidence;
+use crate::explain::requests::{member, sending};
 use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{Cases, Explanation, Hint, Step};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
-
-/// The maximum number of findings about services.
-const MAX_FINDINGS: usize = 2;
 
 /// The violations by key.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Cases {
@@ -19,7 +17,19 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Cas
         KeyOutcome::Violation(violation) => Some((&key.key, violation)),
         KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
     });
-    Cases::first(violations, |(key, violation)| Some(explain(evidence, key, violation)))
+    let mut cases = Cases::first(violations, |(key, violation)| Some(explain(evidence, key, violation)));
+    // These count only with `--strict`.
+    cases.explanations.extend(report.vanished.first().and_then(|first| vanished(evidence, first)));
+    cases
+}
+
+/// The last write before a key was first found missing.
+fn vanished(evidence: &Evidence<'_>, Vanished { key, written, missing }: &Vanished) -> Option<Explanation> {
+    let ending = |index: u64| evidence.history.pairs().find(|(_, end)| end.is_some_and(|end| end.index == index));
+    let (write, found) = (ending(*written)?, ending(*missing.first()?)?);
+    let steps = vec![performed(evidence, write, ""), performed(evidence, found, ": it found no value")];
+    let title = format!("key {} was missing after a client {}", key.to_json(), deed(write));
+    Some(Explanation::new("vanished", title, steps))
 }
 
 /// An invocation, and the completion if there is one.
@@ -68,7 +78,7 @@ fn deed((begin, end): Pair<'_>) -> String {
     let is_done = end.is_some_and(|end| end.kind == OpKind::Ok);
     match &*begin.f {
         "read" if is_done => format!("read {}", value(end.unwrap_or(begin)).to_json()),
-        "read" => "read, without an answer".to_owned(),
+        "read" => "tried to read".to_owned(),
         "write" => format!("{} {}", if is_done { "wrote" } else { "tried to write" }, value(begin).to_json()),
         _ => {
             let pair = value(begin);
@@ -127,6 +137,7 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
             _ => "",
         };
         steps.push(performed(evidence, (begin, end), suffix));
+        steps.extend(mishap(evidence, (begin, end), denied.is_some_and(|(of, _)| of.index == begin.index)));
         if is_culprit {
             what = deed((begin, end));
         }
@@ -146,7 +157,7 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
     let begun = shown.iter().map(|index| ops[*index].time / 1_000).min().unwrap_or_default();
     let mut findings = calls::findings(evidence);
     findings.retain(|finding| finding.is_about(&name, begun..=culprit.time / 1_000));
-    steps.extend(findings.iter().take(MAX_FINDINGS).map(|finding| finding.step.clone()));
+    steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
     let stale = stale.map(|alone| Hint {
         pattern: "read served by a stale replica",
         sentence: format!("{alone}: it answered from its own state, which may be old."),
@@ -155,7 +166,7 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
         pattern: "write acknowledged by one node alone",
         sentence: format!("{alone}: no other node can have confirmed it."),
     });
-    let hints = early.into_iter().chain(stale).chain(calls::hints(&findings)).collect();
+    let hints = stale.into_iter().chain(early).chain(calls::hints(&findings)).collect();
     let held: Vec<_> = values.iter().map(Value::to_json).collect();
     if denied.is_some() {
         steps.push(Step::remark(
@@ -168,6 +179,18 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
     let title =
         format!("key {name} is not linearizable: a client of {node} {what} at {}", seconds(culprit.time / 1_000));
     Explanation { anomaly: "not linearizable", title, key: None, value: None, steps, hints }
+}
+
+/// The first message of a node during a write of its client that arrived twice; or, if the node has denied that write,
+/// the first to it that did not arrive.
+fn mishap(evidence: &Evidence<'_>, (begin, end): Pair<'_>, is_denied: bool) -> Option<Step> {
+    let (node, during) = (evidence.node_of(begin), begin.time / 1_000..=end?.time / 1_000);
+    let mut all = evidence.server_messages().filter(|it| begin.f != "read" && during.contains(&evidence.us(it.sent)));
+    let is_it = |it: &&Passage| match it.arrivals().count() {
+        0 => is_denied && &*it.dest == node,
+        count => count > 1 && &*it.src == node && member(it, "in_reply_to").is_none(),
+    };
+    Some(sending(evidence, all.find(is_it)?, ""))
 }
 
 /// That a node answered before anyone could tell it anything, if it did.

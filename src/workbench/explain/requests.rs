@@ -198,8 +198,9 @@ pub(super) fn sending(evidence: &Evidence<'_>, passage: &Passage, more: &str) ->
 
 /// `which arrived at 1.31 s`
 pub(super) fn end_of(evidence: &Evidence<'_>, passage: &Passage) -> String {
-    if let Some(at) = passage.arrivals().next() {
-        return format!("which arrived at {}", seconds(evidence.us(at)));
+    if passage.arrivals().next().is_some() {
+        let times: Vec<_> = passage.arrivals().map(|at| seconds(evidence.us(at))).collect();
+        return format!("which arrived at {}", times.join(" and again at "));
     }
     match passage.fates.first() {
         Some((at, Fate::Refused)) => {

@@ -8,7 +8,7 @@ use crate::edn::Value;
 use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Stop;
-use crate::explain::journey::Subject;
+use crate::explain::journey::{Journey, Subject};
 use crate::explain::words::{counted, duration, list, seconds, times};
 use crate::explain::{Cases, Claim, Explanation, Hint, MAX_EXPLAINED, NOT_KEPT, Step, acknowledged, stuck};
 use crate::history::{Op, OpKind};
@@ -146,6 +146,7 @@ impl Element<'_, '_> {
         } else {
             let why = self.subject.journey.why_without(evidence, node, "it", until);
             hints.extend(in_vain(evidence, node, &self.subject.journey.carriers, &why));
+            hints.extend(passed_over(evidence, &self.subject.journey, origin));
             steps.extend(why);
             steps.extend(self.subject.journey.hidden_ways(evidence));
         }
@@ -274,6 +275,28 @@ impl Element<'_, '_> {
         });
         explanation
     }
+}
+
+/// A node that had the value and went on sending one that never got it messages of a type that holds values, all
+/// without it, though none that carried it failed. The `origin` comes first: others may not be meant to pass it on.
+fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
+    let is_without = |it: &&Passage| {
+        let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);
+        has_it && journey.had(&it.dest).is_none() && it.arrivals().next().is_some() && evidence.is_node(&it.dest)
+    };
+    let carrying = |it: &'a Passage| Some((it, it.kind().filter(|kind| evidence.paths(items).are_in(kind))?));
+    let all = evidence.server_messages().filter(is_without).filter_map(carrying);
+    let (Passage { id, src, dest, sent, .. }, kind) = all.min_by_key(|(it, _)| origin != Some(&*it.src))?;
+    let (since, at) = (journey.had(src)?.0, seconds(evidence.us(*sent)));
+    let is_plain = evidence.kept_until().is_none() && !evidence.has_other_mail(dest, 0, &[Some(kind.clone())]);
+    let all_arrived = journey.carriers.iter().all(|passage| passage.arrivals().next().is_some());
+    let sentence = format!(
+        "{src} had it from {} on. Its {kind} to {dest} at {at} (message {id}) does not show it, nor does any other \
+         message to {dest}.",
+        seconds(evidence.us(since))
+    );
+    (is_plain && all_arrived && evidence.is_node(src) && stuck::is_well(evidence, src, since))
+        .then_some(Hint { pattern: "not passed on", sentence })
 }
 
 /// What was tried in vain to bring the value to a node, if the steps say that nothing followed, and the senders could

@@ -30,7 +30,8 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Vec<Explanation> {
     let mut all: Vec<_> = races.chain(Failure::all(evidence).iter().map(|all| all.explain(evidence))).collect();
     if evidence.kept_until().is_none() {
         // Who waits has stopped, too.
-        let stopped = || evidence.setting.nodes.iter().filter_map(|node| stopped(evidence, node)).collect();
+        let of_node = |node: &String| hanging(evidence, node).or_else(|| stopped(evidence, node));
+        let stopped = || evidence.setting.nodes.iter().filter_map(of_node).collect();
         all.extend(waiting(evidence).map_or_else(stopped, |waiting| vec![waiting]));
     }
     all
@@ -109,7 +110,7 @@ impl<'a> Failure<'a> {
             Effect::Unanswered => {
                 format!("{nodes} left requests without an answer, and {one}wrote at {since}: {words}")
             }
-            Effect::Unknown => format!("{nodes} wrote to stderr, {one}last at {since}: {words}"),
+            Effect::Unknown => format!("{nodes} wrote to stderr, {one}at {since}: {words}"),
         }
     }
 
@@ -138,11 +139,13 @@ fn unanswered(evidence: &Evidence<'_>, node: &str) -> (Vec<Time>, Option<Time>) 
     (left.filter_map(|request| request.arrivals().next()).collect(), last)
 }
 
-/// What is to be said of nodes that an exception kept from answering, a sentence each.
+/// What is to be said of nodes that an exception kept from answering, or that wait for each other, a sentence each.
 #[must_use]
 pub fn silent_nodes(evidence: &Evidence<'_>) -> Vec<String> {
     let felt = Failure::all(evidence).into_iter().filter(|failure| failure.effect != Effect::Unknown);
-    felt.map(|failure| failure.in_words(evidence)).collect()
+    let has_timeouts = evidence.history.client_ops().any(|(_, op)| op.kind == OpKind::Info);
+    let waiting = (has_timeouts && evidence.kept_until().is_none()).then(|| waiting(evidence)).flatten();
+    felt.map(|failure| failure.in_words(evidence)).chain(waiting.map(|waiting| waiting.title)).collect()
 }
 
 /// A node that answered nobody after a request that was never answered, and those for which it waits, if they do
@@ -207,6 +210,19 @@ fn has_traces(evidence: &Evidence<'_>, node: &str) -> bool {
 /// Whether nothing is known that kept a node from sending, from some time on.
 pub(super) fn is_well(evidence: &Evidence<'_>, node: &str, since: Time) -> bool {
     lives(evidence, node, since) && !has_traces(evidence, node) && stopped(evidence, node).is_none()
+}
+
+/// A node that sent nothing at all any more, though clients asked it.
+fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
+    let passages = evidence.journal.passages();
+    let last = passages.iter().rfind(|passage| &*passage.src == node)?.sent;
+    let is_left = |it: &&Passage| &*it.dest == node && evidence.is_client(&it.src) && it.arrivals().any(|at| at > last);
+    let left: Vec<_> = passages.iter().filter(is_left).collect();
+    let is_overdue = evidence.us(left.get(1)?.sent) + PATIENCE_US <= evidence.end_us();
+    let (since, count) = (seconds(evidence.us(last)), left.len());
+    let title = format!("{node} sent no message at all after {since}, though {count} requests reached it");
+    (is_overdue && lives(evidence, node, last) && !has_traces(evidence, node))
+        .then(|| Explanation::new("stopped", title, vec![sending(evidence, left[0], " and was never answered")]))
 }
 
 /// A node that told the others nothing more, though it acknowledged more and more, or left a client waiting.

@@ -57,8 +57,8 @@ fn step(op: &Op, index: Option<usize>) -> Option<String> {
 fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op) -> Step {
     let node = evidence.node_of(op);
     let at = seconds(op.time / 1_000);
-    let sentence =
-        format!("{name} ended on {node} at {at}: {} (operation {}).", cut(&op.value.to_json(), MAX_CHARS), op.index);
+    let (steps, how) = (cut(&op.value.to_json(), MAX_CHARS), if op.kind == OpKind::Fail { ", aborted" } else { "" });
+    let sentence = format!("{name} ended on {node} at {at}{how}: {steps} (operation {}).", op.index);
     Step::operation(op, node, sentence)
 }
 
@@ -78,7 +78,10 @@ fn edge(names: [&str; 2], ops: [&Op; 2], edge: &CycleEdge) -> Step {
             let (ours, theirs) = (shown(ops[0], reason.steps[0]), shown(ops[1], reason.steps[1]));
             let (key, value, next) = (reason.key.to_json(), json(&reason.value), json(&reason.next));
             match label {
-                WW => format!("{a} wrote {value} to {key}{ours}, and {b} wrote {next} after it{theirs}."),
+                WW => format!(
+                    "{a} wrote {value} to {key}{ours}, and the history implies that this precedes the {next} that {b} \
+                     wrote{theirs}."
+                ),
                 WR => format!("{a} wrote {value} to {key}{ours}, and {b} read it{theirs}."),
                 _ if value == next => {
                     format!("{a} read {value} at {key}{ours}, which {b} read, too, before it wrote it.")
@@ -176,11 +179,11 @@ fn fork(lists: &[Value; 2]) -> Option<Step> {
     Some(Step::remark(format!("They differ where T1 has {one} and T2 has {other}.")))
 }
 
-/// The steps of a transaction: its kind, its key, and what it read or wrote.
-fn parts(op: &Op) -> impl Iterator<Item = [Value; 3]> {
+/// The micro-operations of an operation: the name of each, its key, and what it read or wrote.
+pub(super) fn parts(op: &Op) -> impl Iterator<Item = [Value; 3]> + use<> {
     let read = |step: &Value| {
         let mut parts = step.items()?.map(std::borrow::Cow::into_owned);
-        Some([parts.next()?, parts.next()?, parts.next()?])
+        Some([parts.next()?, parts.next().unwrap_or_default(), parts.next().unwrap_or_default()])
     };
     let steps: Vec<_> = op.value.items().into_iter().flatten().filter_map(|step| read(&step)).collect();
     steps.into_iter()

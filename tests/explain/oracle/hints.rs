@@ -31,6 +31,7 @@ impl Oracle {
         let [pattern, sentence] = ["pattern", "sentence"].map(|name| hint[name].as_str().expect("text"));
         let is_right = match pattern {
             "no retry after a drop" | "gave up" => self.was_sent_in_vain(sentence, context),
+            "not passed on" => self.was_passed_over(sentence, context),
             "reply before replication" => self.was_acknowledged_early(sentence, context),
             "cas to the same value" => Some(self.idle_remark(sentence)),
             "reply after the time-out" => self.was_late(sentence),
@@ -44,9 +45,21 @@ impl Oracle {
             | "cas on an old state" => self.services_did(sentence),
             "failed cas ignored" => self.ignored(sentence),
             "an offset left out" => self.left_out(sentence),
+            "offsets before the one asked for" => self.began_early(sentence),
             other => panic!("an unknown pattern: {other}"),
         };
         assert_eq!(is_right, Some(true), "{hint}");
+    }
+
+    fn began_early(&self, sentence: &str) -> Option<bool> {
+        let pattern = "{} was asked for log {} from offset {} on (message {}), and its answer begins with offset {} \
+                       (message {}).";
+        let [node, log, from, request, first, reply] = parts(sentence, pattern)?;
+        let [request, reply] = [request, reply].map(|id| self.message(&parsed(id)));
+        let is_pair = request["dest"] == *node && reply["body"]["in_reply_to"] == request["body"]["msg_id"];
+        let is_so =
+            request["body"]["offsets"][log] == parsed(from) && reply["body"]["msgs"][log][0][0] == parsed(first);
+        Some(is_pair && is_so && number(first) < number(from))
     }
 
     fn left_out(&self, sentence: &str) -> Option<bool> {
@@ -81,6 +94,17 @@ impl Oracle {
         let carried: Vec<_> = carried.filter(|message| self.us(&message["sent"]) <= until).collect();
         let arrived = carried.iter().any(|message| self.deliveries(message).any(|at| at <= until));
         Some(!arrived && number(count) == i64::try_from(carried.len()).expect("small"))
+    }
+
+    fn was_passed_over(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
+        let pattern = "{} had it from {} on. Its {} to {} at {} (message {}) does not show it, nor does any other \
+                       message to {}.";
+        let [src, since, kind, dest, _, id, _] = parts(sentence, pattern)?;
+        let (named, had) = (self.message(&parsed(id)), self.first_had(src, context)?);
+        let is_so = named["src"] == *src && named["dest"] == *dest && named["body"]["type"] == *kind;
+        let mut all = self.between_servers().filter(|message| message["dest"] == *dest);
+        let is_in_none = !all.any(|message| self.carries(message, context.wanted.expect("a value")));
+        Some(is_so && is_in_none && seconds(had) == since && had <= self.us(&named["sent"]))
     }
 
     fn was_acknowledged_early(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
@@ -212,7 +236,8 @@ impl Oracle {
                 let is_swap = body["type"] == "cas";
                 let value = &body[if is_swap { "to" } else { "value" }];
                 if let Some((writer, over)) = last {
-                    overwritten += i64::from(if is_swap { body["from"] != *over } else { writer != src });
+                    let is_undone = value.as_i64() < over.as_i64() || value.is_array() && value != over;
+                    overwritten += i64::from(if is_swap { body["from"] != *over } else { writer != src || is_undone });
                     fallen += i64::from(value.as_i64() < over.as_i64());
                     initial += i64::from(writer != src && over != value && self.was_only_initialized(request));
                 }
@@ -223,22 +248,19 @@ impl Oracle {
         }
         let counted = |pattern: &str| parts(sentence, pattern).map(|[count]: [&str; 1]| number(count));
         let is_within = |pattern: &str, most: i64| counted(pattern).map(|count| (1..=most).contains(&count));
-        is_within(
-            "{} overwrote what another node had written in between: use cas, and try again when it fails.",
-            overwritten,
-        )
-        .or_else(|| {
-            let advice = "{} overwrote another node's value: create the key with a cas from the initial value and \
+        is_within("{} overwrote what was written after the read: use cas, and try again when it fails.", overwritten)
+            .or_else(|| {
+                let advice = "{} overwrote another node's value: create the key with a cas from the initial value and \
                               create_if_not_exists, and answer init when that is done.";
-            is_within(advice, initial)
-        })
-        .or_else(|| {
-            let advice = "{} of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with \
+                is_within(advice, initial)
+            })
+            .or_else(|| {
+                let advice = "{} of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with \
                               what is current after a write that changes something.";
-            is_within(advice, stale)
-        })
-        .or_else(|| is_within("{} made a number smaller, though no add is negative.", fallen))
-        .or_else(|| is_within("{} of cas succeeded from a value that was replaced.", overwritten))
+                is_within(advice, stale)
+            })
+            .or_else(|| is_within("{} made a number smaller, though no add is negative.", fallen))
+            .or_else(|| is_within("{} of cas succeeded from a value that was replaced.", overwritten))
     }
 
     /// Whether a node had heard nothing from clients since `init` when it sent this.

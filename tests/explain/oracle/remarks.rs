@@ -127,8 +127,10 @@ impl Oracle {
 
     /// Messages that may hold a value, and do not show it.
     fn mail_remark(&self, step: &Value, sentence: &str, context: &Context<'_>) -> bool {
-        let pattern = "{} was sent other messages after that; none that arrived shows the value.";
-        let Some([node]) = parts(sentence, pattern) else { return false };
+        let pattern = "{} was sent other messages after that; {} shows the value.";
+        let Some([node, which]) = parts(sentence, pattern) else { return false };
+        let is_in_any = || self.between_servers().any(|it| self.carries(it, context.wanted.expect("a value")));
+        assert!(which == "none that arrived" || which == "no message between servers" && !is_in_any(), "{sentence}");
         let mail: Vec<_> = self.between_servers().filter(|message| message["dest"] == *node).collect();
         let mut later = mail.iter().filter(|message| self.deliveries(message).any(|at| at > Context::time(step)));
         assert!(!mail.is_empty() && !later.any(|it| self.carries(it, context.wanted.expect("a value"))), "{sentence}");
@@ -250,7 +252,7 @@ impl Oracle {
     }
 
     /// When a node was first given the value.
-    fn first_had(&self, node: &str, context: &Context<'_>) -> Option<i64> {
+    pub(super) fn first_had(&self, node: &str, context: &Context<'_>) -> Option<i64> {
         let wanted = context.wanted?;
         let brought = self.messages.iter().filter(|message| message["dest"] == *node && self.carries(message, wanted));
         brought.flat_map(|message| self.deliveries(message)).min()
@@ -476,7 +478,7 @@ impl Oracle {
             if let Some([_, seen, _, read]) = parts(why, "{} had read {} at {} (message {})") {
                 answered(read, node, seen);
                 // The read may be older than the write before, or seq-kv may have answered from the past.
-                assert!(arrived(read) <= self.us(&id(write)["sent"]) && seen != over && other != node, "{sentence}");
+                assert!(arrived(read) <= self.us(&id(write)["sent"]) && seen != over, "{sentence}");
             } else if let Some([from]) = parts(why, "its cas from {} succeeded") {
                 body(write, "cas", &[("from", from)]);
                 assert_ne!(over, from, "{sentence}");

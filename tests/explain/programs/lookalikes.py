@@ -27,6 +27,16 @@ def flood(body, ok):
     ok()
 
 
+def half(body, ok):
+    """Tells its neighbour in a line of every value from a client, and of every second one from another node."""
+    if body["type"] == "read":
+        return ok(value=list(values))
+    values.add(body["element"])
+    if node.id != "n2" and (body["type"] == "add" or body["element"] % 2):
+        node.send(f"n{int(node.id[1:]) + 1}", {"type": "news", "element": body["element"]})
+    ok()
+
+
 def packed(body, ok):
     """Sends everything again and again, in a form of its own, which the receiver forgets to read."""
     if body["type"] == "read":
@@ -60,6 +70,13 @@ def blocked(body, ok):
     ok()
 
 
+def hangs(body, ok):
+    """n1 waits for ever when it is told a value for the second time."""
+    if body["type"] == "news" and node.id == "n1" and body["element"] in values:
+        time.sleep(1000)
+    flood(body, ok)
+
+
 def insists(body, ok):
     """Handles nothing while it waits for its peer, and asks again with whatever comes from a client."""
     if body["type"] == "read" and not node.waiting:
@@ -84,6 +101,15 @@ def falls(body, ok):
         cas(old, new, ok, lambda: get(lambda now: attempt(now, new)))
 
     get(lambda old: ok(value=old) if body["type"] == "read" else attempt(old, old + body["delta"]))
+
+
+def unlocked(body, ok):
+    """Reads and then writes, for several clients at once."""
+
+    def add(old):
+        node.call("lin-kv", {"type": "write", "key": "sum", "value": old + body["delta"]}, lambda _: ok())
+
+    get(lambda old: ok(value=old) if body["type"] == "read" else add(old))
 
 
 def careless(body, ok):
@@ -135,6 +161,26 @@ def offsets(body, ok):
         ok(msgs={key: list(enumerate(state.get(key, [])))[at:] for key, at in body["offsets"].items()})
     else:
         ok() if body["type"] == "commit_offsets" else ok(offsets={})
+
+
+def slices(body, ok):
+    """Numbers what it answers to a poll from zero, wherever that begins."""
+    if body["type"] == "send":
+        state.setdefault(body["key"], []).append(body["msg"])
+        ok(offset=len(state[body["key"]]) - 1)
+    elif body["type"] == "poll":
+        ok(msgs={key: list(enumerate(state.get(key, [])[at:])) for key, at in body["offsets"].items()})
+    else:
+        offsets(body, ok)
+
+
+def falsy(body, ok):
+    """Takes a register that holds 0 for one that does not exist."""
+    if body["type"] != "write" and not state.get(body["key"]):
+        return ok(type="error", code=20)
+    leader(body, ok)
+    if body["type"] == "cas" and state[body["key"]] == body["from"]:
+        state[body["key"]] = body["to"]
 
 
 def handle(message, body):

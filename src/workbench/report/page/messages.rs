@@ -7,8 +7,7 @@ use serde::Serialize;
 
 use super::MAX_VALUE_CHARS;
 use super::pieces::Pieces;
-use crate::edn::Ints;
-use crate::explain::file::Growth;
+use crate::edn::{Growth, Ints};
 use crate::network::{Fate, Passage};
 use crate::quote::cut;
 use crate::test::Outcome;
