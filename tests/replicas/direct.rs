@@ -32,7 +32,7 @@ fn operations_pass_a_ring_of_one_way_links() {
 
 #[test]
 fn operations_that_overtake_each_other_are_not_asked_for() {
-    each_seed("operations_that_overtake_each_other_are_not_asked_for", 5, |seed| {
+    let holds = |seed| {
         let network = Network { shortest: Duration::ZERO, longest: LATENCY * 3, loss: 0, duplication: 0 };
         let mut cluster = Cluster::new(5, network, DIRECT, Rng::new(seed));
         cluster.pass(Duration::from_secs(1));
@@ -43,7 +43,10 @@ fn operations_that_overtake_each_other_are_not_asked_for() {
         }
         let messages = cluster.oracle.messages - before;
         assert!(messages * 20 <= operations * 4 * 21, "{messages} for {operations} operations");
-    });
+    };
+    each_seed("operations_that_overtake_each_other_are_not_asked_for", 5, holds);
+    // A node suspects the hub wrongly, and follows another one for a while.
+    holds(532);
 }
 
 #[test]

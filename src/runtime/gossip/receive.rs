@@ -154,7 +154,10 @@ impl Replica {
         if self.lacks(from) {
             self.on_lacking(from, now);
         }
-        self.answer(from, message, is_latest, acknowledges, now);
+        // What is sent to all nodes causes no message, however much of it comes.
+        if message.follows(from).is_some() {
+            self.answer(from, message, is_latest, acknowledges, now);
+        }
     }
 
     /// Handles how much of the sender's log this replica has with a message.
