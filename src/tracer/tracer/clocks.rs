@@ -230,8 +230,10 @@ impl Tracer {
         }
         let entry = auxiliary_entry(&auxiliary, AT_ENTRY).unwrap_or_default();
         self.find_functions(process, entry);
-        self.replace_own_device(process, entry);
-        self.find_random_instructions(process, entry);
+        // Symbols take long to read, and a program without these instructions has no such device.
+        if self.find_random_instructions(process, entry) {
+            self.replace_own_device(process, entry);
+        }
         self.processes[process].clock_table = ClockTable::None;
         self.processes[process].slow_readings = 0;
         let Some(start) = auxiliary_entry(&auxiliary, AT_SYSINFO_EHDR) else { return Ok(()) };

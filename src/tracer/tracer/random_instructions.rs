@@ -42,8 +42,8 @@ impl Places {
 }
 
 impl Tracer {
-    /// Finds them in a program that has just been executed and begins here.
-    pub(super) fn find_random_instructions(&mut self, process: ProcessId, entry: u64) {
+    /// Finds them in a program that has just been executed and begins here; returns whether it may have any.
+    pub(super) fn find_random_instructions(&mut self, process: ProcessId, entry: u64) -> bool {
         let path = format!("/proc/{}/exe", self.processes[process].pid);
         let found = self.random_instructions.of(&path, Places::of).unwrap_or_default();
         let addresses = found.addresses.iter().map(|offset| entry.wrapping_add(*offset)).collect();
@@ -51,6 +51,7 @@ impl Tracer {
         for thread in self.processes[process].threads.clone() {
             self.watch_random_instructions(thread);
         }
+        !found.addresses.is_empty()
     }
 
     /// Makes a thread that has just begun stop at them.
