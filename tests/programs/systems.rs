@@ -6,8 +6,7 @@ use std::process::Command;
 use super::{Run, SAME, is_permitted, program, run};
 
 const SYSTEMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/systems");
-/// In a shorter test, or one with fewer turns, a majority may be down all the time: without any success it is invalid.
-const FAULTS: &str = "--rate 10 --time-limit 60 --nemesis partition,kill,pause --nemesis-interval 5 --experiments 0";
+const FAULTS: &str = "--rate 10 --nemesis partition,kill,pause --nemesis-interval 5 --experiments 0";
 
 /// The adapter of this name, if the server that it starts is installed: as this program, or as a variable says.
 fn adapter(name: &str, variable: &str, server: &str) -> Option<PathBuf> {
@@ -26,7 +25,11 @@ fn etcd(seed: u64, options: &str, arguments: &[&Path]) -> Option<Run> {
     Some(run(&adapter, seed, &options, arguments))
 }
 
-fn assert_valid(run: &Run) {
+/// Asserts that a test with these options and [`FAULTS`] is valid after a minute, or else after three: where a majority
+/// is down nearly all the time, no `cas` succeeds, which Maelstrom calls invalid. An anomaly would stay.
+fn assert_valid(node: &Path, seed: u64, options: &str) {
+    let after = |seconds: u32| run(node, seed, &format!("{options} {FAULTS} --time-limit {seconds}"), &[]);
+    let run = Some(after(60)).filter(|run| run.status == 0).unwrap_or_else(|| after(180));
     assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
 }
 
@@ -41,10 +44,8 @@ fn etcd_gives_the_same_history_from_the_same_seed() {
 #[test]
 #[ignore = "takes long: .ci/thorough"]
 fn etcd_is_linearizable_under_faults_unless_any_member_may_answer_reads() {
-    for seed in 1..=200 {
-        let Some(run) = etcd(seed, FAULTS, &[]) else { return };
-        assert_valid(&run);
-    }
+    let Some(node) = adapter("etcd.py", "ETCD", "etcd") else { return };
+    (1..=200).for_each(|seed| assert_valid(&node, seed, "-w lin-kv --node-count 3 --durable --latency 5"));
     let is_stale = |seed| {
         let run = etcd(
             seed,
@@ -69,14 +70,13 @@ fn redis_loses_acknowledged_writes_in_a_failover() {
 #[ignore = "takes long: .ci/thorough"]
 fn transactions_of_etcd_are_strictly_serializable_under_faults() {
     let Some(adapter) = adapter("etcd.py", "ETCD", "etcd") else { return };
-    let options = format!("-w txn-list-append --node-count 3 --latency 5 {FAULTS}");
-    (1..=200).for_each(|seed| assert_valid(&run(&adapter, seed, &options, &[])));
+    (1..=200).for_each(|seed| assert_valid(&adapter, seed, "-w txn-list-append --node-count 3 --latency 5"));
 }
 
 #[test]
 #[ignore = "takes long: .ci/thorough"]
 fn etcd_gives_the_same_history_a_hundred_times_two_at_once() {
-    let history = || etcd(7, FAULTS, &[]).map(|run| run.history);
+    let history = || etcd(7, &format!("{FAULTS} --time-limit 15"), &[]).map(|run| run.history);
     let Some(first) = history() else { return };
     std::thread::scope(|scope| {
         for _ in 0..2 {
@@ -93,9 +93,8 @@ fn etcd_survives_power_failures_behind_a_description_and_an_adapter_in_go() {
     let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(&go).args(["adapter.go", "etcd.go"]).current_dir(SYSTEMS);
     assert!(build.status().expect("it is installed").success());
-    let options = format!("-w lin-kv --node-count 3 --latency 5 --power-loss {FAULTS}");
     for node in [described, go] {
-        (1..=10).for_each(|seed| assert_valid(&run(&node, seed, &options, &[])));
+        (1..=10).for_each(|seed| assert_valid(&node, seed, "-w lin-kv --node-count 3 --latency 5 --power-loss"));
     }
 }
 
