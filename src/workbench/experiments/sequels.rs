@@ -15,18 +15,14 @@ pub(super) fn content(passage: &Passage) -> String {
     }
 }
 
-fn member(passage: &Passage, name: &str) -> Option<Json> {
-    serde_json::from_str::<Json>(&passage.body).ok()?.get(name).cloned()
-}
-
 /// The end of a sentence about the message at this place among all; it begins with a comma.
 pub(super) fn sequel(passages: &[Passage], place: usize, mishap: Mishap) -> Option<String> {
     let (earlier, [passage, later @ ..]) = passages.split_at(place) else { return None };
     let Passage { src, dest, .. } = passage;
     let is_back = |other: &&Passage| other.src == *dest && other.dest == *src;
-    let answered = member(passage, "in_reply_to");
+    let answered = passage.member("in_reply_to");
     let request =
-        answered.and_then(|id| earlier.iter().filter(is_back).rfind(|it| member(it, "msg_id") == Some(id.clone())));
+        answered.and_then(|id| earlier.iter().filter(is_back).rfind(|it| it.member("msg_id") == Some(id.clone())));
     match mishap {
         Mishap::Lost => {
             let (kind, asked) = (request?.kind()?, content(request?));
@@ -40,7 +36,7 @@ pub(super) fn sequel(passages: &[Passage], place: usize, mishap: Mishap) -> Opti
                 later.iter().take_while(move |other| Some(other.sent) < arrived)
             };
             let is_earlier = |other: &&Passage| other.arrivals().any(|at| Some(at) < passage.arrivals().next());
-            let is_request = |other: &&Passage| member(other, "in_reply_to").is_none();
+            let is_request = |other: &&Passage| other.member("in_reply_to").is_none();
             let is_later = |other: &&Passage| passage.arrivals().any(|at| other.arrivals().next() > Some(at));
             let is_alike = |other: &&Passage| is_same_way(other) && other.kind() == passage.kind();
             if request.is_some() {
@@ -51,9 +47,9 @@ pub(super) fn sequel(passages: &[Passage], place: usize, mishap: Mishap) -> Opti
             } else if let Some(other) = before(passage).filter(is_same_way).find(is_earlier) {
                 Some(format!(", and a later {} overtakes it", other.kind()?))
             } else {
-                let id = member(passage, "msg_id")?;
+                let id = passage.member("msg_id")?;
                 let answer =
-                    later.iter().filter(is_back).find(|other| member(other, "in_reply_to").as_ref() == Some(&id))?;
+                    later.iter().filter(is_back).find(|other| other.member("in_reply_to").as_ref() == Some(&id))?;
                 let kind = before(answer).filter(is_same_way).find(is_request)?.kind()?;
                 Some(format!(", and {src} sends {dest} another request ({kind}) before the answer arrives"))
             }

@@ -10,7 +10,6 @@ use crate::explain::calls::{Finding, FindingKind};
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Stop;
 use crate::explain::journey::Subject;
-use crate::explain::requests::member;
 use crate::explain::transactions::parts;
 use crate::explain::words::{counted, list, seconds};
 use crate::explain::{Cases, Explanation, Hint, Step, calls};
@@ -293,12 +292,11 @@ fn answers(evidence: &Evidence<'_>, log: &str, after: u64) -> impl Iterator<Item
     let later = evidence.history.pairs().filter(move |(it, _)| it.index > after && matches!(&*it.f, "poll" | "txn"));
     later.filter_map(move |(begin, end)| {
         let exchange = evidence.exchange(begin, end);
-        let asked = |request: &Passage| member(request, "offsets")?.get(log)?.as_i64();
+        let asked = |request: &Passage| request.member("offsets")?.get(log)?.as_i64();
         let (request, from) = exchange.requests.iter().find_map(|request| Some((*request, asked(request)?)))?;
-        let number = member(request, "msg_id");
-        let reply = exchange.replies.into_iter().find(|reply| member(reply, "in_reply_to") == number)?;
-        let brought =
-            member(reply, "msgs")?.get(log)?.as_array()?.iter().filter_map(|it| it.get(0)?.as_i64()).collect();
+        let number = request.member("msg_id");
+        let reply = exchange.replies.into_iter().find(|reply| reply.member("in_reply_to") == number)?;
+        let brought = reply.member("msgs")?.get(log)?.as_array()?.iter().filter_map(|it| it.get(0)?.as_i64()).collect();
         let asked = format!("{} was asked for log {log} from offset {from} on (message {})", request.dest, request.id);
         Some((asked, from, brought, reply.id))
     })

@@ -5,7 +5,7 @@ use crate::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolati
 use crate::edn::Value;
 use crate::explain::calls;
 use crate::explain::evidence::Evidence;
-use crate::explain::requests::{member, sending};
+use crate::explain::requests::sending;
 use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{Cases, Explanation, Hint, Step};
 use crate::history::{Op, OpKind};
@@ -188,7 +188,7 @@ fn mishap(evidence: &Evidence<'_>, (begin, end): Pair<'_>, is_denied: bool) -> O
     let mut all = evidence.server_messages().filter(|it| begin.f != "read" && during.contains(&evidence.us(it.sent)));
     let is_it = |it: &&Passage| match it.arrivals().count() {
         0 => is_denied && &*it.dest == node,
-        count => count > 1 && &*it.src == node && member(it, "in_reply_to").is_none(),
+        count => count > 1 && &*it.src == node && it.member("in_reply_to").is_none(),
     };
     Some(sending(evidence, all.find(is_it)?, ""))
 }

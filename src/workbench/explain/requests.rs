@@ -3,15 +3,12 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value as Json;
-
 use crate::check::stats;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Outage;
 use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, deaths};
 use crate::history::{Op, OpKind};
-use crate::json;
 use crate::network::{Fate, Passage};
 use crate::quote::cut;
 
@@ -66,12 +63,6 @@ fn is_ordinary(error: &str) -> bool {
     ["key-does-not-exist", "key-already-exists", "precondition-failed", "txn-conflict"].contains(&error)
 }
 
-/// A member of a body.
-pub(super) fn member(passage: &Passage, name: &str) -> Option<Json> {
-    let members = json::members(&passage.body).ok()?;
-    serde_json::from_str(members.iter().rfind(|(key, _)| key == name)?.1.get()).ok()
-}
-
 /// What became of an operation; `None` if no client performed it. `index` is that of its invocation or its completion.
 pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanation> {
     let mut pairs = evidence.history.pairs();
@@ -99,8 +90,8 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
         steps.push(
             Step::of(Claim::Sent { to: node.to_owned(), fate: Some(Fate::Delivered) }, sentence).at(at).with([id]),
         );
-        let number = member(request, "msg_id");
-        let answers = |passage: &&&Passage| number.is_some() && member(passage, "in_reply_to") == number;
+        let number = request.member("msg_id");
+        let answers = |passage: &&&Passage| number.is_some() && passage.member("in_reply_to") == number;
         let answer = exchange.replies.iter().find(answers);
         // What it sends with the answer belongs to the request; at a time-out, the next one may have come already.
         let answered = answer.map_or(until, |answer| evidence.us(answer.sent) + 1);
@@ -147,12 +138,12 @@ fn meanwhile(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Ste
     let later = passages[first..].iter().take_while(|passage| evidence.us(passage.sent) < to);
     // What it answers others has nothing to do with the request.
     let own = later.filter(|passage| &*passage.src == node && evidence.is_between_servers(passage));
-    let sent: Vec<_> = own.filter(|passage| member(passage, "in_reply_to").is_none()).collect();
+    let sent: Vec<_> = own.filter(|passage| passage.member("in_reply_to").is_none()).collect();
     let mut steps: Vec<_> = evidence.faults().outages_of(node, from, to).map(Step::outage).collect();
     for passage in sent.iter().take(MAX_LISTED) {
         let Some(reply) = reply_to(evidence, &passages[first..], passage) else {
             let came = passage.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
-            let is_ignored = came && evidence.kept_until().is_none() && member(passage, "msg_id").is_some();
+            let is_ignored = came && evidence.kept_until().is_none() && passage.member("msg_id").is_some();
             steps.push(sending(evidence, passage, if is_ignored { " and was never answered" } else { "" }));
             continue;
         };
@@ -172,19 +163,18 @@ fn meanwhile(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Ste
 
 /// `code 20, "key does not exist"`
 fn error_text(error: &Passage) -> String {
-    let code = member(error, "code").map_or_else(|| "without a code".to_owned(), |code| format!("code {code}"));
-    member(error, "text").map_or_else(|| code.clone(), |text| cut(&format!("{code}, {text}"), MAX_BODY))
+    let code = error.member("code").map_or_else(|| "without a code".to_owned(), |code| format!("code {code}"));
+    error.member("text").map_or_else(|| code.clone(), |text| cut(&format!("{code}, {text}"), MAX_BODY))
 }
 
 /// The reply to a message of a node, if it asked for one and was given it.
 fn reply_to<'a>(evidence: &Evidence<'_>, later: &'a [Passage], call: &Passage) -> Option<&'a Passage> {
-    let number = member(call, "msg_id")?;
+    let number = call.member("msg_id")?;
     let arrived = call.arrivals().next()?;
     let from = later.partition_point(|passage| passage.sent < arrived);
     let mut replies = later[from..].iter().filter(|passage| passage.src == call.dest && passage.dest == call.src);
-    replies.find(|passage| {
-        evidence.is_between_servers(passage) && member(passage, "in_reply_to").as_ref() == Some(&number)
-    })
+    replies
+        .find(|passage| evidence.is_between_servers(passage) && passage.member("in_reply_to").as_ref() == Some(&number))
 }
 
 /// `n1 sent put to n0 at 5.98 s (message 259), which arrived at 6.03 s.`
@@ -216,10 +206,10 @@ pub(super) fn end_of(evidence: &Evidence<'_>, passage: &Passage) -> String {
 
 /// Where the answer to a request went that did not come in time.
 fn unanswered(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, until: i64) -> Vec<Step> {
-    let number = member(request, "msg_id");
+    let number = request.member("msg_id");
     let passages = evidence.journal.passages().iter().chain(evidence.journal.unheard());
     let own = passages.filter(|passage| &*passage.src == node && evidence.us(passage.sent) >= at);
-    let is_answer = |passage: &&Passage| number.is_some() && member(passage, "in_reply_to") == number;
+    let is_answer = |passage: &&Passage| number.is_some() && passage.member("in_reply_to") == number;
     let answer =
         own.filter(is_answer).find(|passage| passage.dest == request.src || !evidence.is_client(&passage.dest));
     let mute = evidence.journal.mutes().iter().find(|mute| &*mute.node == node && evidence.us(mute.at) <= until);
@@ -254,9 +244,9 @@ fn misdirected(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, 
     let asked: HashSet<String> = passages
         .iter()
         .filter(|passage| passage.src == request.src)
-        .filter_map(|passage| Some(member(passage, "msg_id")?.to_string()))
+        .filter_map(|passage| Some(passage.member("msg_id")?.to_string()))
         .collect();
-    let number = |passage: &Passage| member(passage, "in_reply_to").map(|number| number.to_string());
+    let number = |passage: &Passage| passage.member("in_reply_to").map(|number| number.to_string());
     let answer = passages.iter().find(|passage| {
         let is_within = (at..=until).contains(&evidence.us(passage.sent));
         let is_for_client = &*passage.src == node && passage.dest == request.src;
@@ -265,7 +255,7 @@ fn misdirected(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, 
     let (sent, kind) = (evidence.us(answer.sent), answer.kind().unwrap_or_else(|| "a message".to_owned()));
     let given =
         number(answer).map_or_else(|| "without in_reply_to".to_owned(), |number| format!("in reply to {number}"));
-    let expected = member(request, "msg_id").map_or_else(String::new, |number| format!(", which is {number}"));
+    let expected = request.member("msg_id").map_or_else(String::new, |number| format!(", which is {number}"));
     let sentence = format!(
         "{node} sent {kind} to the client at {} (message {}) {given}, so the client could not tell that it is the \
          answer: in_reply_to must be the msg_id of the request{expected}.",

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use crate::cluster::last_words::{DataRace, cause, data_races, kind_of_cause, race};
 use crate::explain::deaths::wrote;
 use crate::explain::evidence::Evidence;
-use crate::explain::requests::{member, sending};
+use crate::explain::requests::sending;
 use crate::explain::words::{counted, of_nodes, seconds};
 use crate::explain::{Explanation, Step, Stop};
 use crate::history::{Op, OpKind};
@@ -132,7 +132,7 @@ fn unanswered(evidence: &Evidence<'_>, node: &str) -> (Vec<Time>, Option<Time>) 
     let passages = evidence.journal.passages().iter();
     let answers = passages.clone().filter(|passage| &*passage.src == node && evidence.is_client(&passage.dest));
     let last = answers.clone().map(|answer| answer.sent).max();
-    let number = |passage: &Passage, name: &str| member(passage, name).map(|number| number.to_string());
+    let number = |passage: &Passage, name: &str| passage.member(name).map(|number| number.to_string());
     let answered: HashSet<_> = answers.map(|answer| (&*answer.dest, number(answer, "in_reply_to"))).collect();
     let requests = passages.filter(|passage| &*passage.dest == node && evidence.is_client(&passage.src));
     let left = requests.filter(|request| !answered.contains(&(&*request.src, number(request, "msg_id"))));
@@ -183,11 +183,11 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
 /// then on, and left its clients waiting. After gossip, of which nobody expects an answer, it would have gone on.
 fn last_request<'a>(evidence: &Evidence<'a>, node: &str) -> Option<&'a Passage> {
     let passages = evidence.journal.passages();
-    let is_reply = |passage: &Passage| member(passage, "in_reply_to").is_some();
+    let is_reply = |passage: &Passage| passage.member("in_reply_to").is_some();
     let last = passages.iter().rfind(|passage| &*passage.src == node).filter(|last| evidence.is_node(&last.dest))?;
     let answered = passages.iter().rposition(|it| it.src == last.dest && it.dest == last.src && is_reply(it));
     let own = passages[answered.unwrap_or_default()..].iter().filter(|passage| passage.src == last.src);
-    let is_alike = |it: &Passage| it.kind() == last.kind() && member(it, "msg_id").is_some() && !is_reply(it);
+    let is_alike = |it: &Passage| it.kind() == last.kind() && it.member("msg_id").is_some() && !is_reply(it);
     let mut own = own.skip_while(|passage| passage.dest != last.dest || !is_alike(passage));
     let first = own.next().filter(|first| lives(evidence, node, first.sent) && !has_traces(evidence, node))?;
     (own.all(is_alike) && unanswered(evidence, node).0.iter().any(|came| *came > first.sent)).then_some(first)
@@ -230,7 +230,7 @@ fn stopped(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     // Where nodes have a leader, that may well do nothing but answer.
     let is_set = evidence.setting.workload.descriptor().data == Data::Set;
     let mut own = evidence.journal.passages().iter().filter(|it| &*it.src == node && evidence.is_between_servers(it));
-    let last = own.rfind(|passage| !is_set || member(passage, "in_reply_to").is_none())?;
+    let last = own.rfind(|passage| !is_set || passage.member("in_reply_to").is_none())?;
     let since = evidence.us(last.sent);
     let ends = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > since).filter_map(|(_, end)| end);
     let is_change =

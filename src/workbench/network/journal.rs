@@ -85,6 +85,12 @@ impl Passage {
         serde_json::from_str(kind.get()).ok()
     }
 
+    /// A member of its body.
+    pub(crate) fn member(&self, name: &str) -> Option<serde_json::Value> {
+        let members = json::members(&self.body).ok()?;
+        serde_json::from_str(members.iter().rfind(|(key, _)| key == name)?.1.get()).ok()
+    }
+
     /// When it was delivered: never, once, or twice.
     pub fn arrivals(&self) -> impl Iterator<Item = Time> {
         self.fates.iter().filter(|(_, fate)| *fate == Fate::Delivered).map(|(at, _)| *at)
