@@ -120,3 +120,10 @@ fn no_placement_of_faults_breaks_three_nodes() {
 fn no_placement_of_faults_breaks_three_nodes_if_every_message_arrives_twice() {
     assert_unbreakable(3, true, 4);
 }
+
+#[test]
+fn a_node_tells_its_new_parent_again_if_the_message_is_lost() {
+    let settings = Settings { max_staleness: Some(Duration::ZERO) };
+    let scope = Scope { nodes: 3, settings, doubles: true, faults_for: Duration::from_secs(4) };
+    (15..40).for_each(|lost| _ = scope.run(&[(14, Fault::Cut(0, 1)), (14, Fault::Restart(1)), (lost, Fault::Loss)]));
+}

@@ -252,7 +252,8 @@ impl Replica {
         for peer in self.peers().filter(|peer| parent.is_none_or(|parent| parent == *peer)) {
             let link = &self.links[peer];
             // One that knows nothing of this incarnation assumes that this replica holds what the former one held.
-            if !link.has_echoed() {
+            // A parent that has stated no slots may not know that it is followed.
+            if !link.has_echoed() || parent.is_some() && self.slots.is_none() {
                 self.deadlines.by(Event::Audit, now + AUDIT);
                 // What was sent to a neighbour has a time-out, and what came from it is acknowledged soon.
                 let speaks = link.inbound.is_unacknowledged() || link.outbound.is_unacked();
