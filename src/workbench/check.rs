@@ -52,7 +52,7 @@ use thiserror::Error;
 pub use availability::Availability;
 pub use budget::Budget;
 use verdict::in_words;
-pub use verdict::{CheckReport, Quantiles, Verdict, Violation};
+pub use verdict::{CheckReport, Paragraph, Quantiles, Verdict, Violation};
 
 use crate::edn::{Incomparable, Value};
 use crate::history::{Op, Unpaired};
@@ -159,6 +159,11 @@ pub(crate) mod tests {
             all.push(line.to_owned());
         }
         read(&all)
+    }
+
+    /// The lines of all paragraphs of a report.
+    pub(super) fn lines_of(report: &impl super::CheckReport) -> Vec<String> {
+        report.paragraphs().into_iter().flat_map(|(_, lines)| lines).collect()
     }
 
     fn parts(line: &str) -> [&str; 4] {

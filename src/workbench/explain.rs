@@ -35,8 +35,8 @@ pub use evidence::{Evidence, Setting};
 pub use faults::{Cut, Faults, Outage, Stop};
 pub use stuck::silent_nodes;
 
-use crate::check::CheckReport;
 use crate::check::echo::EchoReport;
+use crate::check::{CheckReport, Paragraph, Verdict};
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, Passage};
@@ -66,6 +66,12 @@ pub struct Explanation {
     pub steps: Vec<Step>,
     /// Patterns that it shows.
     pub hints: Vec<Hint>,
+    /// Lines that are shown as they are, such as a drawing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub listing: Vec<String>,
+    /// The command that shows it again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
 }
 
 /// One step of an explanation.
@@ -138,7 +144,15 @@ pub struct Hint {
 impl Explanation {
     /// One without hints, about no single value.
     pub const fn new(anomaly: &'static str, title: String, steps: Vec<Step>) -> Self {
-        Self { anomaly, title, key: None, value: None, steps, hints: Vec::new() }
+        Self { anomaly, title, key: None, value: None, steps, hints: Vec::new(), listing: Vec::new(), command: None }
+    }
+
+    /// What a checker says of the history alone.
+    pub fn of_paragraph((anomaly, lines): Paragraph) -> Self {
+        let mut lines = lines.into_iter();
+        let first = lines.next().unwrap_or_default();
+        let title = first.split_once(&format!("{anomaly}: ")).map_or(&*first, |(_, title)| title).to_owned();
+        Self { listing: lines.collect(), ..Self::new(anomaly, title, Vec::new()) }
     }
 }
 
@@ -285,7 +299,9 @@ impl Cases {
     #[must_use]
     pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
         let report = report.filter(|_| evidence.journal.deaths().is_empty());
-        let mut cases = report.and_then(|report| Self::of_values(evidence, report)).unwrap_or_default();
+        let of_values =
+            report.and_then(|report| Self::of_values(evidence, report)).filter(|it| !it.explanations.is_empty());
+        let mut cases = of_values.or_else(|| report.map(Self::of_history)).unwrap_or_default();
         let uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, others] = requests::failures(evidence);
         let of_nodes = deaths::explain(evidence).chain(muted::explain(evidence)).chain(stuck::explain(evidence));
@@ -295,6 +311,12 @@ impl Cases {
         let left = cases.left + explanations.len().saturating_sub(MAX_EXPLAINED);
         explanations.truncate(MAX_EXPLAINED);
         Self { explanations, left, decisive, strict, have_values: cases.have_values }
+    }
+
+    /// What an invalid history shows without its messages.
+    fn of_history(report: &dyn CheckReport) -> Self {
+        let paragraphs = if report.verdict() == Verdict::True { Vec::new() } else { report.paragraphs() };
+        Self::first(paragraphs, |paragraph| Some(Explanation::of_paragraph(paragraph)))
     }
 
     /// `None` if the checker could not decide.

@@ -9,6 +9,8 @@ pub mod challenges;
 pub mod escape;
 mod faults;
 #[cfg(feature = "command")]
+pub mod findings;
+#[cfg(feature = "command")]
 pub mod finish;
 pub mod junit;
 pub mod markdown;
@@ -27,7 +29,7 @@ pub mod violations;
 
 use crate::check::Verdict;
 #[cfg(feature = "command")]
-use crate::explain::Explanation;
+use crate::report::findings::Findings;
 use crate::report::results::Results;
 use crate::test::{Outcome, TestConfig};
 
@@ -43,12 +45,10 @@ pub struct Run<'a> {
     pub config: &'a TestConfig,
     /// The verdict, in which `--strict` counts.
     pub verdict: Option<Verdict>,
-    /// Notes beside the verdict: nodes that crashed or were muted, explanations of violations.
+    /// Notes beside the verdict: nodes that crashed or were muted, and the reason of each check that failed.
     pub remarks: &'a [String],
-    /// Why it failed: the first explanations.
-    pub explanations: &'a [Explanation],
-    /// How many more there are.
-    pub unexplained: usize,
+    /// Why it failed.
+    pub findings: &'a Findings,
 }
 
 #[cfg(all(test, feature = "command"))]

@@ -3,7 +3,7 @@
 //! A definite error brings no echo back, and so invalidates. A request without an answer does not: it ends as
 //! indeterminate, or not at all, and such ends are not judged.
 
-use super::{CheckReport, Verdict, Violation, in_words};
+use super::{CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -69,10 +69,7 @@ impl CheckReport for EchoReport {
             let (expected, but) = ("Expected a message with :echo".into(), "But received".into());
             Value::Vector(vec![expected, sent.clone(), but, received.clone()])
         });
-        let words = (!self.0.is_empty()).then(|| {
-            let words = in_words(std::iter::once(("errors", self.explanation())));
-            ("gloomers", Value::record([words]))
-        });
+        let words = (!self.0.is_empty()).then(|| ("gloomers", Value::record([in_words(self)])));
         let result = [("valid?", self.verdict().to_value()), ("errors", Value::List(errors.collect()))];
         Value::record(result.into_iter().chain(words))
     }
@@ -85,8 +82,8 @@ impl CheckReport for EchoReport {
         self.0.first().map(violation).into_iter().collect()
     }
 
-    fn explanation(&self) -> Vec<Vec<String>> {
-        self.0.iter().take(MAX_TOLD).map(|wrong| vec![wrong.sentence()]).collect()
+    fn paragraphs(&self) -> Vec<Paragraph> {
+        self.0.iter().take(MAX_TOLD).map(|wrong| ("errors", vec![wrong.sentence()])).collect()
     }
 }
 

@@ -12,7 +12,7 @@ mod sequences;
 
 use std::collections::BTreeMap;
 
-use super::{CheckError, CheckReport, Verdict, Violation, in_words};
+use super::{CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 use orders::Orders;
@@ -147,9 +147,7 @@ impl CheckReport for KafkaReport {
             entries.extend(shown.map(|shown| (anomaly.name(), shown)));
         }
         if self.anomalies().next().is_some() {
-            let paragraphs = |anomaly| self.sentences(anomaly).into_iter().map(|sentence| vec![sentence]).collect();
-            let words = in_words(self.anomalies().map(|anomaly| (anomaly.name(), paragraphs(anomaly))));
-            entries.push(("gloomers", Value::record([words])));
+            entries.push(("gloomers", Value::record([in_words(self)])));
         }
         Value::record(entries)
     }
@@ -163,8 +161,9 @@ impl CheckReport for KafkaReport {
         self.bad().map(violation).collect()
     }
 
-    fn explanation(&self) -> Vec<Vec<String>> {
-        self.anomalies().flat_map(|anomaly| self.sentences(anomaly)).map(|sentence| vec![sentence]).collect()
+    fn paragraphs(&self) -> Vec<Paragraph> {
+        let of = |anomaly| self.sentences(anomaly).into_iter().map(move |line| (LogAnomaly::name(anomaly), vec![line]));
+        self.anomalies().flat_map(of).collect()
     }
 }
 

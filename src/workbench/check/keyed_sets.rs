@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use super::set_full::{self, SetReport};
-use super::{CheckError, CheckReport, Verdict, Violation};
+use super::{CheckError, CheckReport, Paragraph, Verdict, Violation};
 use crate::edn::Value;
 use crate::history::{History, Op};
 
@@ -88,8 +88,8 @@ impl CheckReport for KeyedSets {
         self.all(SetReport::extended_violations)
     }
 
-    fn explanation(&self) -> Vec<Vec<String>> {
-        self.0.iter().flat_map(|(_, report)| report.explanation()).collect()
+    fn paragraphs(&self) -> Vec<Paragraph> {
+        self.0.iter().flat_map(|(_, report)| report.paragraphs()).collect()
     }
 }
 

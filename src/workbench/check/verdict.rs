@@ -80,8 +80,8 @@ pub trait CheckReport: Any + fmt::Debug + Send + Sync {
         Vec::new()
     }
 
-    /// Explains the violations: for each case a paragraph, as lines.
-    fn explanation(&self) -> Vec<Vec<String>> {
+    /// The first cases of each anomaly in words, as far as the history alone shows them.
+    fn paragraphs(&self) -> Vec<Paragraph> {
         Vec::new()
     }
 
@@ -90,6 +90,9 @@ pub trait CheckReport: Any + fmt::Debug + Send + Sync {
         None
     }
 }
+
+/// The name of an anomaly, and one case of it as lines.
+pub type Paragraph = (&'static str, Vec<String>);
 
 /// All cases of one anomaly.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,9 +127,9 @@ impl Violation {
 }
 
 /// The entry `:in-words`: for each anomaly, by its name, the paragraphs that explain it.
-pub(super) fn in_words(anomalies: impl Iterator<Item = (&'static str, Vec<Vec<String>>)>) -> (&'static str, Value) {
-    let paragraphs = |of: Vec<Vec<String>>| Value::Vector(of.into_iter().map(Value::lines).collect());
-    ("in-words", Value::record(anomalies.map(|(name, of)| (name, paragraphs(of)))))
+pub(super) fn in_words(report: &impl CheckReport) -> (&'static str, Value) {
+    let of_one = |all: &[Paragraph]| (all[0].0, all.iter().map(|(_, lines)| Value::lines(lines.clone())).collect());
+    ("in-words", Value::record(report.paragraphs().chunk_by(|one, next| one.0 == next.0).map(of_one)))
 }
 
 /// Values joined by a separator, cut to [`MAX_LIST_CHARS`].

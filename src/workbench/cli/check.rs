@@ -14,7 +14,8 @@ use crate::cli::options::{JudgementArguments, Rejection, judgement, workload_nam
 use crate::edn;
 use crate::explain::Evidence;
 use crate::history::{History, open};
-use crate::report::finish::{Why, print_json_error, print_report, time_limit, verdict_and_status};
+use crate::report::findings::Findings;
+use crate::report::finish::{print_json_error, print_report, time_limit, verdict_and_status};
 use crate::report::results::judge;
 use crate::report::summary::{Facts, closing_line, summary};
 use crate::report::violations::outcomes;
@@ -92,12 +93,14 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
     }
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_owned();
     let outcomes = outcomes(&results, report.strict);
-    let why = messages.filter(|_| verdict != Verdict::True);
-    let why = why.map_or_else(Why::default, |(setting, journal)| {
-        Why::of(&Evidence::new(&setting, &history, &journal), Some(&results), &report)
-    });
-    let mut explained = why.lines(&folder);
-    explained.extend(why.violations(&results, workload, report.strict));
+    let explained = match &messages {
+        _ if verdict == Verdict::True => Vec::new(),
+        Some((setting, journal)) => {
+            let evidence = Evidence::new(setting, &history, journal);
+            Findings::of(&evidence, Some(&*results.workload), report.strict).briefly(&folder)
+        }
+        None => Findings::of_history(&*results.workload).in_full(),
+    };
     let summary = summary(&results, &outcomes, &Facts { folder, ..Facts::default() }, output.screen);
     let printed = report.verbose.then_some(&edn);
     print_report(output.page, output.screen, printed, &explained, &summary, closing_line(verdict))?;

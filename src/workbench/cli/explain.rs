@@ -11,11 +11,12 @@ use super::{BAD_ARGUMENTS, Output, name_tested};
 use crate::check::Options;
 use crate::edn::Value;
 use crate::explain::file::NAME;
-use crate::explain::{Cases, Evidence, Explanation, Question, Setting, cost};
+use crate::explain::{Evidence, Question, Setting};
 use crate::history::History;
 use crate::json;
 use crate::network::Journal;
 use crate::report::cause;
+use crate::report::findings::Findings;
 use crate::report::finish::{VALID, print_lines, time_limit};
 use crate::report::store::ERROR;
 use gossip_gloomers_runtime::time::Duration;
@@ -56,21 +57,18 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
         return Ok(VALID);
     }
     match explained(arguments, &folder) {
-        Ok(Answer { tested, cause, mut explanations, left }) => {
+        Ok((tested, mut findings)) => {
             if arguments.json {
-                explanations.extend(cause::of_lines(&cause));
-                writeln!(output.page, "{}", serde_json::to_string(&explanations)?)?;
+                // Programs that were written before there were experiments expect an anomaly first.
+                findings.explanations.sort_by_key(|explanation| explanation.anomaly == cause::CAUSE);
+                writeln!(output.page, "{}", serde_json::to_string(&findings.explanations)?)?;
                 return Ok(VALID);
             }
             if let Some(last) = unfinished {
                 writeln!(output.page, "The last test, {}, has not finished. Of the one before it:\n", last.display())?;
             }
             name_tested(&tested, output.page)?;
-            if !cause.is_empty() {
-                writeln!(output.page)?;
-                print_lines(output.page, output.screen, &cause)?;
-            }
-            if explanations.is_empty() && cause.is_empty() {
+            if findings.explanations.is_empty() {
                 let run = arguments.run.as_ref().or(latest.as_ref()).unwrap_or(&folder);
                 let run = run.display();
                 writeln!(
@@ -78,15 +76,8 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
                     "There is nothing to explain in {run}; results.edn has the outcome of each check."
                 )?;
             }
-            for (place, explanation) in explanations.iter().enumerate() {
-                if place > 0 || !tested.is_empty() {
-                    writeln!(output.page)?;
-                }
-                print_lines(output.page, output.screen, &explanation.lines(usize::MAX))?;
-            }
-            if left > 0 {
-                writeln!(output.page, "\n{left} more are not shown.")?;
-            }
+            let lines = findings.in_full();
+            print_lines(output.page, output.screen, lines.get(usize::from(tested.is_empty())..).unwrap_or_default())?;
             Ok(VALID)
         }
         Err(problem) => {
@@ -102,18 +93,8 @@ fn linked(store: &Path, link: &str) -> Option<PathBuf> {
     Some(store.join(run.parent()?.file_name()?).join(run.file_name()?))
 }
 
-/// What is said of a run.
-struct Answer {
-    /// Whose nodes were tested.
-    tested: String,
-    /// What the failure needs, as lines, unless something else was asked.
-    cause: Vec<String>,
-    explanations: Vec<Explanation>,
-    /// How many more there are.
-    left: usize,
-}
-
-fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<Answer, String> {
+/// Whose nodes were tested, and what is said of them.
+fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<(String, Findings), String> {
     let (setting, journal) = messages(folder)?;
     let history: History = history(&file(folder.to_owned()), setting.workload)?;
     let evidence = Evidence::new(&setting, &history, &journal);
@@ -122,13 +103,13 @@ fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<Answer, Stri
         let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
         let options = Options { availability: None, consistency_models, budget: time_limit(SEARCH), sent };
         let report = setting.workload.check(&history, &options).ok();
-        let Cases { mut explanations, left, have_values, .. } = Cases::of(&evidence, report.as_deref());
-        if !have_values && journal.deaths().is_empty() {
-            explanations.extend(cost(&evidence));
+        let mut findings = Findings::all(&evidence, report.as_deref());
+        if let Some(cause) = cause::stored(folder) {
+            findings.add_cause(cause);
         }
-        return Ok(Answer { tested, cause: cause::stored(folder), explanations, left });
+        return Ok((tested, findings));
     };
-    Ok(Answer { tested, cause: Vec::new(), explanations: question.answer(&evidence)?, left: 0 })
+    Ok((tested, question.answer(&evidence)?.into()))
 }
 
 /// The configuration and the messages of a stored run, by its folder or a file in it.

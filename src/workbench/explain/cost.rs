@@ -49,7 +49,7 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     let name = slowest.to_json();
     let took = duration(latency * 1_000);
     let title = format!("no value is lost; the slowest, {name}, was in every read {took} after it was acknowledged");
-    Some(Explanation { anomaly: "cost", title, key: None, value: Some(name), steps, hints: Vec::new() })
+    Some(Explanation { value: Some(name), ..Explanation::new("cost", title, steps) })
 }
 
 /// How a value came to the node that had it last: the time on the way, and the time that nodes held it.

@@ -79,7 +79,7 @@ fn explain(evidence: &Evidence<'_>, read: &Op) -> Explanation {
     {
         hints.insert(0, idle);
     }
-    Explanation { anomaly: "wrong sum", title, key: None, value: None, steps, hints }
+    Explanation { hints, ..Explanation::new("wrong sum", title, steps) }
 }
 
 /// What went wrong with the keys that the node read: with the one that held its sum, if there is one. Of answers from

@@ -57,7 +57,7 @@ fn explain(evidence: &Evidence<'_>, id: &Value) -> Explanation {
         hints.push(Hint { pattern: "ids repeat after a restart", sentence });
     }
     hints.extend(rounded(evidence));
-    Explanation { anomaly: "duplicate id", title, key: None, value: Some(name), steps, hints }
+    Explanation { value: Some(name), hints, ..Explanation::new("duplicate id", title, steps) }
 }
 
 /// That all ids that are too large for a float are as a float is printed. A coarse clock makes such ids, too.

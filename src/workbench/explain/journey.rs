@@ -89,7 +89,7 @@ impl<'a> Subject<'a> {
         }
         steps.sort_by_key(Step::order);
         let (title, value) = (format!("How {name} travelled"), Some(name.to_owned()));
-        Explanation { anomaly: "journey", title, key: None, value, steps, hints: Vec::new() }
+        Explanation { value, ..Explanation::new("journey", title, steps) }
     }
 }
 

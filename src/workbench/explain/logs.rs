@@ -51,7 +51,12 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
         let left_out = value.and_then(|message| passed_over(evidence, key, message));
         let too_early = matches!(case, LogCase::Duplicate { .. }).then(|| too_early(evidence, key)).flatten();
         let hints = left_out.into_iter().chain(too_early).chain(calls::hints(&findings)).collect();
-        Some(Explanation { anomaly, title, key: Some(text(key)), value: value.map(Value::to_json), steps, hints })
+        Some(Explanation {
+            key: Some(text(key)),
+            value: value.map(Value::to_json),
+            hints,
+            ..Explanation::new(anomaly, title, steps)
+        })
     })
 }
 

@@ -113,7 +113,7 @@ pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Op
 }
 
 fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) -> Explanation {
-    let RegisterViolation { op: culprit, values, shown, denied, .. } = violation;
+    let RegisterViolation { op: culprit, values, shown, denied, window, .. } = violation;
     let ops = evidence.history.ops();
     let node = evidence.node_of(culprit);
     let name = key.to_json();
@@ -178,7 +178,13 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
     }
     let title =
         format!("key {name} is not linearizable: a client of {node} {what} at {}", seconds(culprit.time / 1_000));
-    Explanation { anomaly: "not linearizable", title, key: None, value: None, steps, hints }
+    // The drawing names processes, and the steps name nodes.
+    let rows = shown.iter().map(|index| evidence.node_of(&ops[*index])).zip(&window[1..]);
+    let listing = rows.filter_map(|(node, row)| {
+        let (process, rest) = row.split_once(' ')?;
+        Some(format!("{node:<4}{}", rest.replacen("  ", &" ".repeat(process.len() + 1), 1)))
+    });
+    Explanation { hints, listing: listing.collect(), ..Explanation::new("not linearizable", title, steps) }
 }
 
 /// The first message of a node during a write of its client that arrived twice; or, if the node has denied that write,

@@ -131,7 +131,7 @@ impl Element<'_, '_> {
         let origin = self.subject.acknowledgement().map(|end| evidence.node_of(end));
         lacking.sort_by_key(|(node, _)| Some(*node) != origin);
         let Some((node, read)) = lacking.first().copied() else {
-            return Explanation { anomaly, title, key: None, value: Some(name), steps, hints: Vec::new() };
+            return Explanation { value: Some(name), ..Explanation::new(anomaly, title, steps) };
         };
         let until = read.time / 1_000;
         let mut hints = Vec::new();
@@ -159,7 +159,7 @@ impl Element<'_, '_> {
             steps.push(Step::of(Claim::Lacks, sentence).at(read.time / 1_000).on(node).by(read));
         }
         hints.extend(self.early_reply());
-        Explanation { anomaly, title, key: None, value: Some(name), steps, hints }
+        Explanation { value: Some(name), hints, ..Explanation::new(anomaly, title, steps) }
     }
 
     /// What can be said of messages that do not show values.
@@ -246,7 +246,7 @@ impl Element<'_, '_> {
             let sentence = format!("{node}'s read at {at} has it (operation {index}).");
             steps.push(Step::of(Claim::Has, sentence).at(read.time / 1_000).on(node).by(read));
         }
-        Explanation { anomaly: anomaly.name(), title, key: None, value: Some(name), steps, hints: Vec::new() }
+        Explanation { value: Some(name), ..Explanation::new(anomaly.name(), title, steps) }
     }
 
     /// How the value reached every node, and which read was the last to lack it.

@@ -24,8 +24,8 @@ impl Explanation {
         format!("{} {}", self.anomaly, words.replace(|letter: char| letter.is_ascii_digit(), ""))
     }
 
-    /// The title, a line for each hint, which says most, and one for each step; at most `most` lines, of which there
-    /// must be at least three.
+    /// The title, a line for each hint, which says most, and one for each step, at most `most`, which must be at
+    /// least three; then the listing and the command.
     #[must_use]
     pub fn lines(&self, most: usize) -> Vec<String> {
         let mut now = i64::MIN;
@@ -47,6 +47,10 @@ impl Explanation {
             lines.truncate(most - most / 2 - 1);
             lines.push(format!("{:>WIDTH$}  … {left_out} more steps", ""));
             lines.extend(ending);
+        }
+        lines.extend(self.listing.iter().map(|line| format!("{:INDENT$}{line}", "")));
+        if let Some(command) = &self.command {
+            lines.extend([format!("{:INDENT$}To see only that:", ""), command.clone()]);
         }
         lines
     }

@@ -152,7 +152,7 @@ fn explain(
     };
     let overwritten = lost_updates(evidence, &steps);
     steps.extend(overwritten.iter().take(1).map(|finding| finding.step.clone()));
-    Explanation { anomaly, title, key: None, value: None, steps, hints: calls::hints(&overwritten) }
+    Explanation { hints: calls::hints(&overwritten), ..Explanation::new(anomaly, title, steps) }
 }
 
 /// Calls to services in which the nodes overwrote each other while they carried out the transactions of these steps.

@@ -4,29 +4,31 @@ use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 
+use serde_json::Value as Json;
+
 use super::finish::ReportOptions;
 use super::store::RunFolder;
 use crate::edn::Value;
 use crate::experiments::{Cause, Deed, Difference, NeededLatency, Thing};
-use crate::explain::text::INDENT;
 use crate::explain::words::counted;
 use crate::explain::{Explanation, Step};
 use crate::quote::shell_word;
 use crate::scenario::{ScenarioStep, in_words};
 use gossip_gloomers_runtime::time::Duration;
 
-/// The file of a run with the scenario; its first lines are the explanation.
-pub const FILE: &str = "cause.toml";
+/// The name of what is explained here.
+pub const CAUSE: &str = "cause";
 
 /// How a line begins that is a command.
 pub const COMMAND: &str = "gloomers ";
 
-/// The maximum number of lines that the cause itself has.
-const MAX_LINES: usize = 16;
+/// The files of a run with the scenario, and with its explanation.
+const SCENARIO: &str = "cause.toml";
+const EXPLANATION: &str = "cause.json";
 
-/// Writes the scenario, and returns the explanation as lines, the last of which is the command that runs it.
-pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> Vec<String> {
-    let path = store.path(FILE);
+/// Writes the scenario and its explanation, which has the command that runs it, and returns that.
+pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> Explanation {
+    let path = store.path(SCENARIO);
     let words = cause.config.to_arguments(report.bin(cause.config.workload));
     // Before the arguments of the nodes.
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
@@ -36,15 +38,14 @@ pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> 
     let strict = report.strict.then(|| "--strict".to_owned());
     let words = ours.iter().chain(&strict).chain(scenario.iter().flatten()).chain(nodes).map(|word| shell_word(word));
     let command = format!("{COMMAND}test {}", words.collect::<Vec<_>>().join(" "));
-    let mut lines = explanation(cause).lines(MAX_LINES);
-    if cause.is_known() {
-        lines.extend([format!("{:INDENT$}To see only that:", ""), command]);
-    }
-    store.write(FILE, |file| {
-        lines.iter().try_for_each(|line| writeln!(file, "# {line}"))?;
+    let explanation = Explanation { command: cause.is_known().then_some(command), ..explanation(cause) };
+    store.write(SCENARIO, |file| {
+        let text = explanation.lines(usize::MAX).join("\n");
+        text.lines().try_for_each(|line| writeln!(file, "# {line}"))?;
         write!(file, "\n{}", cause.config.scenario.to_toml())
     });
-    lines
+    store.write(EXPLANATION, |file| Ok(serde_json::to_writer(file, &explanation)?));
+    explanation
 }
 
 fn explanation(cause: &Cause) -> Explanation {
@@ -92,11 +93,11 @@ fn explanation(cause: &Cause) -> Explanation {
         steps
             .push(Step::remark(format!("The search was not finished: it had to end after {}.", counted(*runs, "run"))));
     }
-    Explanation::new("cause", title, steps)
+    Explanation::new(CAUSE, title, steps)
 }
 
-/// The same for programs, in the results; `lines` are those of [`explain`].
-pub fn to_edn(Cause { needs, is_smallest, config, course, is_cut_short, runs, .. }: &Cause, lines: &[String]) -> Value {
+/// The same for programs, in the results.
+pub fn to_edn(Cause { needs, is_smallest, config, course, is_cut_short, runs, .. }: &Cause, command: &str) -> Value {
     let step = |step: &ScenarioStep| {
         Value::record([("at", Value::str(in_words(step.at))), ("do", Value::str(step.text.as_str()))])
     };
@@ -112,20 +113,16 @@ pub fn to_edn(Cause { needs, is_smallest, config, course, is_cut_short, runs, ..
         ("time-limit", Value::str(in_words(config.time_limit))),
         ("runs", Value::count(*runs)),
         ("finished", (!is_cut_short).into()),
-        ("command", lines.last().map_or(Value::Nil, |command| Value::str(command.as_str()))),
+        ("command", Value::str(command)),
     ];
     Value::record(entries.into_iter().chain(operations.map(|deeds| ("operations", Value::lines(deeds)))))
 }
 
-/// The explanation that a stored run has, as lines.
-pub fn stored(run: &Path) -> Vec<String> {
-    let text = fs::read_to_string(run.join(FILE)).unwrap_or_default();
-    text.lines().map_while(|line| line.strip_prefix("# ")).map(str::to_owned).collect()
-}
-
-/// Such lines as an explanation, with a step for each.
-pub fn of_lines(lines: &[String]) -> Option<Explanation> {
-    let (title, steps) = lines.split_first()?;
-    let steps = steps.iter().map(|line| Step::remark(line.trim())).collect();
-    Some(Explanation::new("cause", title.strip_prefix("cause: ")?.to_owned(), steps))
+/// The explanation that a stored run has, if experiments were made.
+pub fn stored(run: &Path) -> Option<Explanation> {
+    let stored: Json = serde_json::from_slice(&fs::read(run.join(EXPLANATION)).ok()?).ok()?;
+    let text = |text: &Json| text.as_str().map(str::to_owned);
+    let step = |step: &Json| Some(Step { time_us: step["time_us"].as_i64(), ..Step::remark(text(&step["sentence"])?) });
+    let steps = stored["steps"].as_array()?.iter().map(step).collect::<Option<_>>()?;
+    Some(Explanation { command: text(&stored["command"]), ..Explanation::new(CAUSE, text(&stored["title"])?, steps) })
 }

@@ -1,19 +1,19 @@
 //! Finishes a test: writes its files, prints the report, and determines the exit status.
 
-use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Instant;
 
 use crate::check::{Availability, Budget, Verdict};
 use crate::cluster::{Halt, can_trace};
 use crate::edn::{self, Value};
 use crate::experiments::Cause;
-use crate::explain::{self, CRASHED, Cases, Evidence, Explanation, Setting, deaths_in_one_line, silent_nodes};
+use crate::explain::{self, Evidence, Setting, deaths_in_one_line, silent_nodes};
 use crate::network::{Muted, Unread};
 use crate::report::Run;
 use crate::report::cause;
 use crate::report::challenges::Challenge;
+use crate::report::findings::Findings;
 use crate::report::junit::{self, Suite};
 use crate::report::markdown::RunSummary;
 use crate::report::results::{Check, Results, results};
@@ -22,7 +22,7 @@ use crate::report::store::RunFolder;
 use crate::report::summary::{Facts, abridged, closing_line, summary};
 use crate::report::violations::{CheckOutcome, outcomes, uncounted};
 use crate::test::{OperationError, Outcome, TestConfig, TestError};
-use crate::workload::{Data, WorkloadKind};
+use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Duration;
 
 /// Every test was valid.
@@ -35,10 +35,6 @@ pub const UNKNOWN: u8 = 2;
 pub const INTERRUPTED: u8 = 130;
 /// A test could not be run to its end.
 pub const BROKEN: u8 = 255;
-
-/// How many explanations the terminal has, and how many lines of each.
-const MAX_EXPLAINED: usize = 3;
-const MAX_LINES: usize = 12;
 
 /// How results are judged and reported.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -180,12 +176,12 @@ pub fn finish(
     let mut results = results(&outcome, config, time_limit(report.check_timeout));
     let (verdict, status) = verdict_and_status(&results, report.strict);
     let outcomes = outcomes(&results, report.strict);
-    let mut why = match verdict {
-        Verdict::True => Why::default(),
-        Verdict::False | Verdict::Unknown => Why::of(&evidence, Some(&results), report),
+    let findings = &mut match verdict {
+        Verdict::True => Findings::default(),
+        Verdict::False | Verdict::Unknown => Findings::of(&evidence, Some(&*results.workload), report.strict),
     };
     if verdict == Verdict::False
-        && let Some(cause) = why.find_cause(&outcome, signs(&results, &outcomes), report, store, find)
+        && let Some(cause) = find_cause(findings, (&outcome, signs(&results, &outcomes)), report, store, find)
         && let Some(extended) = &mut results.extended
     {
         extended.cause = Some(cause);
@@ -202,19 +198,12 @@ pub fn finish(
     let unread = extended.unread.iter().map(Unread::in_words);
     let is_relevant = |error: &&OperationError| verdict != Verdict::True || !error.is_ordinary;
     let errors: Vec<_> = extended.errors.iter().filter(is_relevant).map(ToString::to_string).collect();
-    let violations = why.violations(&results, config.workload, report.strict);
-    let remarks = why
-        .cause_in_words()
-        .into_iter()
-        .chain(cut_short.iter().cloned())
-        .chain(short)
-        .chain(muted)
-        .chain(unread)
-        .chain(failed);
-    let remarks = remarks.chain(errors.iter().cloned()).chain(violations.iter().cloned());
-    let remarks = remarks.chain(uncounted(&results, report.strict)).chain(extended.remarks.iter().cloned());
-    write_page(&outcome, Some((&results, verdict)), config, &why, &remarks.collect::<Vec<_>>(), store);
-    let mut explained = why.lines(&named(store, report));
+    let remarks = cut_short.iter().cloned().chain(short).chain(muted).chain(unread).chain(failed);
+    let remarks = remarks.chain(errors.iter().cloned()).chain(uncounted(&results, report.strict));
+    let remarks = &remarks.chain(extended.remarks.iter().cloned()).collect::<Vec<_>>();
+    let run = Run { outcome: &outcome, results: Some(&results), config, verdict: Some(verdict), remarks, findings };
+    store.write_page(&run);
+    let mut explained = findings.briefly(&named(store, report));
     let suite =
         Suite { output: errors, ..Suite::of_run(config, Some(seconds), &outcomes, cut_short.as_deref(), &explained) };
     if let Some(error) = junit::write(&[suite], report.junit.as_deref()) {
@@ -237,7 +226,6 @@ pub fn finish(
         }
         return Ok(Finished { status, results: Ok(results) });
     }
-    explained.extend(violations);
     if verdict == Verdict::False && !config.virtual_time && config.has_faults() && can_trace().is_ok() {
         let hint = "With --virtual-time, experiments say which fault or which message a failure needs.";
         explained.extend([String::new(), hint.to_owned()]);
@@ -273,16 +261,14 @@ fn without_verdict(
     find: &FindCause<'_>,
 ) -> io::Result<Finished> {
     let evidence = Evidence::new(setting, &outcome.history, &outcome.journal);
-    let mut why = Why::of(&evidence, None, report);
-    let found = why.find_cause(outcome, Vec::new(), report, store, find);
+    let findings = &mut Findings::of(&evidence, None, report.strict);
+    let found = find_cause(findings, (outcome, Vec::new()), report, store, find);
     let deaths = deaths_in_one_line(&evidence);
     let cut_short = outcome.cut_short.as_ref().map(|failure| format!("the test was cut short: {failure}"));
     let remarks: Vec<_> = cut_short.into_iter().chain(outcome.extended.remarks.iter().cloned()).collect();
-    let cause = why.cause_in_words();
-    let on_page = std::iter::once(format!("{deaths}.")).chain(cause).chain(remarks.iter().cloned());
-    let on_page: Vec<_> = on_page.collect();
-    write_page(outcome, None, config, &why, &on_page, store);
-    let explained = why.lines(&named(store, report));
+    let on_page: Vec<_> = std::iter::once(format!("{deaths}.")).chain(remarks.iter().cloned()).collect();
+    store.write_page(&Run { outcome, results: None, config, verdict: None, remarks: &on_page, findings });
+    let explained = findings.briefly(&named(store, report));
     report_broken(config, report, &deaths, &explained, &mut io::sink())?;
     if report.json {
         let entries = [("valid?", Value::Nil), ("error", Value::str(deaths.as_str()))];
@@ -301,114 +287,27 @@ fn without_verdict(
     Ok(Finished { status, results: Err(deaths) })
 }
 
-fn write_page(
-    outcome: &Outcome,
-    judged: Option<(&Results, Verdict)>,
-    config: &TestConfig,
-    why: &Why,
-    remarks: &[String],
-    store: &mut RunFolder,
-) {
-    let (results, verdict) = judged.unzip();
-    let Why { explanations, left: unexplained, .. } = why;
-    store.write_page(&Run { outcome, results, config, verdict, remarks, explanations, unexplained: *unexplained });
-}
-
 /// How a report names its run.
 fn named(store: &RunFolder, report: &ReportOptions) -> PathBuf {
     if report.name == NameOfRun::Folder { store.folder().to_owned() } else { store.latest() }
 }
 
-/// The first explanations of what went wrong.
-#[derive(Default)]
-pub struct Why {
-    /// What the failure needs, as experiments show.
-    cause: Vec<String>,
-    explanations: Vec<Explanation>,
-    /// How many more there are.
-    left: usize,
-    /// How many of the first decide the verdict.
-    decisive: usize,
-    /// Whether they say what is wrong with the values of the workload.
-    has_values: bool,
-}
-
-impl Why {
-    /// Explains the results, if there are any, by a history and its messages.
-    pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, report: &ReportOptions) -> Self {
-        let Cases { explanations, left, decisive, strict, have_values } =
-            Cases::of(evidence, results.map(|results| &*results.workload));
-        let decisive = explanations.len().min(if report.strict { decisive + strict } else { decisive });
-        Self { cause: Vec::new(), explanations, left, decisive, has_values: have_values }
+/// Adds what a test that ran to its end needs in order to fail, and returns it for the results.
+fn find_cause(
+    findings: &mut Findings,
+    (outcome, signs): (&Outcome, Vec<Sign>),
+    report: &ReportOptions,
+    store: &mut RunFolder,
+    find: &FindCause<'_>,
+) -> Option<Value> {
+    if outcome.cut_short.is_some() {
+        return None;
     }
-
-    /// Adds what a test that ran to its end needs in order to fail. The messages of the first explanation are suspects.
-    fn find_cause(
-        &mut self,
-        outcome: &Outcome,
-        signs: Vec<Sign>,
-        report: &ReportOptions,
-        store: &mut RunFolder,
-        find: &FindCause<'_>,
-    ) -> Option<Value> {
-        if outcome.cut_short.is_some() {
-            return None;
-        }
-        let first = self.explanations.iter().find(|it| it.value.is_some()).or_else(|| self.explanations.first());
-        let steps = first.map_or(&[][..], |first| &first.steps);
-        let suspects = steps.iter().flat_map(|step| step.messages.iter().copied()).collect();
-        let cause = find(&Failed { outcome, signs, suspects })?;
-        self.cause = cause::explain(&cause, report, store);
-        cause.is_known().then(|| cause::to_edn(&cause, &self.cause))
-    }
-
-    /// What the failure needs, as a remark.
-    fn cause_in_words(&self) -> Option<String> {
-        let lines: Vec<_> = self.cause.iter().map(|line| line.trim().trim_end_matches('.')).collect();
-        (!lines.is_empty()).then(|| lines.join("; ").replace(":; ", ": "))
-    }
-
-    /// What the workload's checker has to add, as lines: a blank one precedes each paragraph.
-    pub fn violations(&self, results: &Results, workload: WorkloadKind, strict: bool) -> Vec<String> {
-        let is_told = match workload.descriptor().data {
-            // There is a picture besides.
-            Data::Registers => false,
-            // All that it has to say of a set counts only there.
-            Data::Set => self.has_values || !strict,
-            // The reason for the verdict has the first.
-            Data::Nothing => true,
-            Data::Ids | Data::Counter | Data::Logs | Data::Lists | Data::Versions => self.has_values,
-        };
-        if is_told || verdict_and_status(results, strict).1 == VALID { Vec::new() } else { results.explanation() }
-    }
-
-    /// The first explanation of each kind, each after an empty line, and how to see the others. If some decide the
-    /// verdict, only these.
-    pub fn lines(&self, run: &Path) -> Vec<String> {
-        let (mut lines, mut kinds) = (Vec::new(), BTreeSet::new());
-        let shown = if self.decisive > 0 { self.decisive } else { self.explanations.len() };
-        // When a node is dead, all else that went wrong may follow from that.
-        let is_dead = self.explanations.first().is_some_and(|first| first.anomaly == CRASHED);
-        // What the failure needs is the first thing to know, unless nodes died, threw or wait for each other.
-        let mut place = 0;
-        let shown = self.explanations[..shown].iter();
-        for explanation in shown.take_while(|next| !is_dead || next.anomaly == CRASHED) {
-            if kinds.len() < MAX_EXPLAINED && kinds.insert(explanation.kind()) {
-                lines.push(String::new());
-                lines.extend(explanation.lines(MAX_LINES));
-                if [CRASHED, "silent", "exception", "waiting"].contains(&explanation.anomaly) {
-                    place = lines.len();
-                }
-            }
-        }
-        let blank = self.cause.first().map(|_| String::new());
-        lines.splice(place..place, blank.into_iter().chain(self.cause.iter().cloned()));
-        let left = self.explanations.len() + self.left - kinds.len();
-        if left > 0 {
-            lines.extend([String::new(), format!("{left} more: gloomers explain {}", run.display())]);
-        }
-        lines
-    }
+    let cause = find(&Failed { outcome, signs, suspects: findings.suspects() })?;
+    let explanation = cause::explain(&cause, report, store);
+    let result = explanation.command.as_ref().map(|command| cause::to_edn(&cause, command));
+    findings.add_cause(explanation);
+    result
 }
 
 /// Prints the report of a run: the whole map of `results` if given, what explains the verdict, the summary, and the

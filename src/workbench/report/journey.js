@@ -26,7 +26,7 @@ function messagesOf({ messages: ids = [], op }) {
 }
 
 /** Shows a journey: `steps` and `hints` as explanations have them, and messages that no step names. */
-function showJourney({ title, steps, hints = [], others = [] }) {
+function showJourney({ title, steps, hints = [], listing = [], others = [] }) {
   const found = new Set([...steps.flatMap(messagesOf), ...others]);
   diagram.journey = { messages: found, steps };
   diagram.selected = -1;
@@ -37,6 +37,7 @@ function showJourney({ title, steps, hints = [], others = [] }) {
   panel.querySelector("ol").replaceChildren(...steps.map(stepItem));
   const hint = ({ pattern, sentence }) => make("li", {}, make("strong", {}, pattern), `: ${sentence}`);
   panel.querySelector("ul").replaceChildren(...hints.map(hint));
+  panel.querySelector("pre").textContent = listing.join("\n");
   diagram.filter();
   showTimes(steps, [...found]);
 }
@@ -157,6 +158,14 @@ function showOperation(operation) {
 const explanationLink = (explanation) =>
   linkTo("journey", explanation.title, () => loaded.then(() => goToJourney(explanation)));
 
+/** What experiments have shown. Its steps are those of another run, so they lead to nothing in the diagram. */
+function causeItem({ title, steps, command }) {
+  const line = ({ time_us: time, sentence }) => make("li", {}, time === undefined ? sentence : `${seconds(time)}: ${sentence}`);
+  const item = make("li", { id: "cause" }, make("strong", {}, "cause"), ` ${title}`, make("ul", {}, ...steps.map(line)));
+  if (command) item.append("To see only that: ", make("code", {}, command));
+  return item;
+}
+
 /** Lists what went wrong: each cause once, and behind their number the others like it. */
 function listExplanations() {
   const causes = new Map();
@@ -165,6 +174,7 @@ function listExplanations() {
     causes.set(cause, [...(causes.get(cause) ?? []), explanation]);
   });
   const items = [...causes.values()].map(([first, ...others]) => {
+    if (first.anomaly === "cause") return causeItem(first);
     const item = make("li", {}, make("strong", {}, first.anomaly), " ", explanationLink(first));
     if (others.length === 0) return item;
     const list = make("ul", {}, ...others.map((other) => make("li", {}, explanationLink(other))));

@@ -169,7 +169,7 @@ fn written(journal: &Journal) -> Vec<Written<'_>> {
 
 /// Writes the page.
 pub(super) fn write(run: &Run<'_>, files: &[String], mut file: impl Write) -> io::Result<()> {
-    let Run { outcome, results, config, verdict, remarks, explanations, unexplained } = *run;
+    let Run { outcome, results, config, verdict, remarks, findings } = *run;
     let operations = Operations::of(&outcome.history);
     let lanes = lanes(run);
     let faults_by_node = Faults::of(&outcome.history);
@@ -178,9 +178,9 @@ pub(super) fn write(run: &Run<'_>, files: &[String], mut file: impl Write) -> io
         workload: config.workload.name(),
         verdict: verdict.map_or("none", Verdict::word),
         remarks,
-        explanations,
-        causes: explanations.iter().map(Explanation::kind).collect(),
-        unexplained,
+        explanations: &findings.explanations,
+        causes: findings.explanations.iter().map(Explanation::kind).collect(),
+        unexplained: findings.left,
         files,
         setting: setting(run),
         results: results.map(|results| abridged(&results.to_edn())),

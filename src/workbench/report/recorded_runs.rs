@@ -91,7 +91,7 @@ fn our_verdicts_and_statistics_equal_those_of_maelstrom() {
         assert_same(&ours.to_edn(), results, &place);
         let invalid = run.is_invalid();
         assert_eq!(ours.verdict(), Verdict::from(!invalid), "{place}");
-        assert!(invalid || ours.strict() != Verdict::False, "{place}: {:?}", ours.explanation());
+        assert!(invalid || ours.strict() != Verdict::False, "{place}: {:?}", ours.workload.paragraphs());
     }
 }
 

@@ -139,12 +139,6 @@ impl Results {
         self.verdict().merge(self.strict())
     }
 
-    /// The violations that the workload's checker found, as lines of text: a blank line precedes each paragraph.
-    pub fn explanation(&self) -> Vec<String> {
-        let paragraphs = self.workload.explanation().into_iter();
-        paragraphs.flat_map(|lines| std::iter::once(String::new()).chain(lines)).collect()
-    }
-
     /// The whole map of results, as in `results.edn` and `results.json`.
     pub fn to_edn(&self) -> Value {
         let parts = self.reports().map(|(check, report)| (check.name(), report.to_edn()));

@@ -211,8 +211,7 @@ fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&
         config,
         verdict: Some(Verdict::True),
         remarks,
-        explanations: &[],
-        unexplained: 0,
+        findings: &super::findings::Findings::default(),
     };
     store.write_page(&run);
     assert!(store.missing().is_empty(), "{:?}", store.missing());

@@ -2,6 +2,7 @@
 
 use super::super::tests::run;
 use super::*;
+use crate::check::tests::lines_of;
 
 fn judged<L: AsRef<str>>(lines: &[L]) -> Value {
     check(&run(lines)).expect("it can be judged").to_edn()
@@ -184,7 +185,7 @@ fn every_error_is_one_plain_sentence() {
             "empty-transaction-graph: no poll brought anything, so that nothing depends on anything",
         ),
     ] {
-        let explanation = check(&run(&lines)).expect("it can be judged").explanation().concat();
+        let explanation = lines_of(&check(&run(&lines)).expect("it can be judged"));
         assert!(explanation.iter().any(|line| line == sentence), "{sentence}: {explanation:?}");
     }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{Configuration, KeyOutcome, KeyReport, LinearizableReport, MAX_LISTED, RegisterViolation, Vanished};
-use crate::check::{CheckReport, Verdict, Violation};
+use crate::check::{CheckReport, Paragraph, Verdict, Violation};
 use crate::edn::Value;
 use crate::history::Op;
 
@@ -88,8 +88,8 @@ impl CheckReport for LinearizableReport {
         self.vanished.first().map(violation).into_iter().collect()
     }
 
-    fn explanation(&self) -> Vec<Vec<String>> {
-        self.violating().map(|(_, violation)| violation.window.clone()).collect()
+    fn paragraphs(&self) -> Vec<Paragraph> {
+        self.violating().map(|(_, violation)| ("not linearizable", violation.window.clone())).collect()
     }
 }
 

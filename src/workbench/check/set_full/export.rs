@@ -1,7 +1,7 @@
 //! The report of a set as results, violations and explanations.
 
 use super::{SetReport, SetViolation, Stale};
-use crate::check::{CheckReport, Quantiles, Verdict, Violation, in_words};
+use crate::check::{CheckReport, Paragraph, Quantiles, Verdict, Violation, in_words};
 use crate::edn::Value;
 use crate::history::Op;
 
@@ -63,8 +63,8 @@ impl CheckReport for SetReport {
         self.extended.iter().filter_map(listed).collect()
     }
 
-    fn explanation(&self) -> Vec<Vec<String>> {
-        self.extended.iter().flat_map(|violation| violation.sentences().map(|sentence| vec![sentence])).collect()
+    fn paragraphs(&self) -> Vec<Paragraph> {
+        self.extended.iter().flat_map(|of| of.sentences().map(|sentence| (of.anomaly.name(), vec![sentence]))).collect()
     }
 
     fn stable_latencies(&self) -> Option<&Quantiles> {
@@ -74,10 +74,8 @@ impl CheckReport for SetReport {
 
 impl SetReport {
     fn extended_to_edn(&self) -> Value {
-        let paragraphs = |of: &SetViolation| of.sentences().map(|sentence| vec![sentence]).collect();
-        let words = || in_words(self.extended.iter().map(|of| (of.anomaly.name(), paragraphs(of))));
         let anomalies = self.extended.iter().map(|violation| (violation.anomaly.name(), violation.to_edn()));
-        let sentences = (!self.extended.is_empty()).then(words);
+        let sentences = (!self.extended.is_empty()).then(|| in_words(self));
         let is_valid = ("valid?", self.extended.is_empty().into());
         Value::record(std::iter::once(is_valid).chain(anomalies).chain(sentences))
     }

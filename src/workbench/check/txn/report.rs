@@ -5,7 +5,7 @@ use super::case::TxnCase;
 use super::collector::{Collector, Found, MAX_EXPLAINED};
 use super::models::{ModelNames, boundary, ruled_out};
 use super::transactions::Dialect;
-use crate::check::{CheckReport, Verdict, Violation, in_words};
+use crate::check::{CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 
 /// The anomalies of a history of transactions.
@@ -77,13 +77,13 @@ impl TxnReport {
     }
 
     /// An anomaly in words: how many cases there are and what it means, followed by the first cases.
-    fn paragraphs(&self, anomaly: Anomaly) -> Vec<Vec<String>> {
+    fn paragraphs_of(&self, anomaly: Anomaly) -> Vec<Paragraph> {
         let cases = self.cases(anomaly);
         let mut heading = vec![heading(anomaly, cases.len())];
         let mut paragraphs = Vec::new();
         for case in cases.iter().take(MAX_EXPLAINED) {
             heading.extend(case.lines(anomaly, self.dialect));
-            paragraphs.push(std::mem::take(&mut heading));
+            paragraphs.push((anomaly.name(), std::mem::take(&mut heading)));
         }
         paragraphs
     }
@@ -91,11 +91,10 @@ impl TxnReport {
     fn extended_to_edn(&self, extended: &AnomalyVerdict) -> Value {
         let AnomalyVerdict { verdict, reported } = extended;
         let counts = reported.iter().map(|anomaly| (anomaly.name(), Value::count(self.cases(*anomaly).len())));
-        let words = reported.iter().map(|anomaly| (anomaly.name(), self.paragraphs(*anomaly)));
         let mut entries = vec![("valid?", verdict.to_value())];
         if !reported.is_empty() {
             let counts = ("counts", Value::record(counts));
-            entries.extend([("anomaly-types", keywords(reported)), counts, in_words(words)]);
+            entries.extend([("anomaly-types", keywords(reported)), counts, in_words(self)]);
         }
         Value::record(entries)
     }
@@ -149,12 +148,12 @@ impl CheckReport for TxnReport {
         undetected.map(|anomaly| violation(*anomaly, self.cases(*anomaly).len())).collect()
     }
 
-    fn explanation(&self) -> Vec<Vec<String>> {
+    fn paragraphs(&self) -> Vec<Paragraph> {
         let mut extended: Vec<_> = self.extended.iter().flat_map(|extended| &extended.reported).collect();
         // A transaction that contradicts itself also makes cycles with others.
         let is_alone = |case: &TxnCase| matches!(case, TxnCase::Cycle(cycle) if cycle.transactions.len() == 1);
         extended.sort_by_key(|anomaly| !self.cases(**anomaly).iter().any(is_alone));
-        extended.into_iter().flat_map(|anomaly| self.paragraphs(*anomaly)).collect()
+        extended.into_iter().flat_map(|anomaly| self.paragraphs_of(*anomaly)).collect()
     }
 }
 

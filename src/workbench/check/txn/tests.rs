@@ -6,6 +6,7 @@ mod registers;
 use super::super::CheckReport as _;
 use super::super::tests::read;
 use super::*;
+use crate::check::tests::lines_of;
 
 type Checker = fn(&History, &[String], &Budget) -> Result<TxnReport, CheckError>;
 
@@ -141,7 +142,7 @@ fn a_cycle_is_told_with_its_steps_and_in_words() {
     let expected = "({:type :rw, :key 1, :value :elle.list-append/init, :value' 7, :a-mop-index 0, :b-mop-index 0} \
                     {:type :realtime, :a' #jepsen.history.Op{:index 1, ";
     assert!(steps.starts_with(expected), "{steps}");
-    let words = append_report(&lines, "strict-serializable").explanation().concat();
+    let words = lines_of(&append_report(&lines, "strict-serializable"));
     let expected = [
         "1 × G-single-item-realtime: a transaction saw some of what another wrote or followed, and missed the rest, \
          where what ended comes before what began later",

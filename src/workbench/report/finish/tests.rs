@@ -1,5 +1,7 @@
 //! Outcomes, and what is made of them.
 
+use std::path::Path;
+
 use std::ffi::OsString;
 
 use super::*;

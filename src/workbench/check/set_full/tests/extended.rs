@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::check::set_full::extended::SetAnomaly;
+use crate::check::tests::lines_of;
 
 /// `:gloomers` in the results of a history of an acknowledged add of 7 and `more`.
 fn extended(more: &[&str]) -> Value {
@@ -74,8 +75,8 @@ fn a_value_that_one_final_read_misses_is_missing_though_a_later_one_has_it() {
     assert_eq!((result.verdict(), result.extended_verdict()), (Verdict::True, Some(Verdict::False)));
     let [SetViolation { anomaly: SetAnomaly::Missing, cases }] = &result.extended[..] else { panic!("{result:?}") };
     assert_eq!(cases.iter().map(|case| &case.value).collect::<Vec<_>>(), [&Value::Int(7)]);
-    let explanation = result.explanation();
-    assert!(explanation[0][0].contains("process 1 completed at index 4"), "{explanation:?}");
+    let explanation = lines_of(&result);
+    assert!(explanation[0].contains("process 1 completed at index 4"), "{explanation:?}");
     assert_eq!(marked(&lines, &[3, 5]).extended, [], "a read before the final ones may be stale");
 }
 

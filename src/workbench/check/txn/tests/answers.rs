@@ -2,6 +2,7 @@
 
 use super::registers::{extended, written, written_report};
 use super::*;
+use crate::check::tests::lines_of;
 
 /// A transaction of process 0 that was asked for one thing and ended with another, and beside it a read of key 1.
 fn beside_a_read(asked: &str, ended: &str, value: &str) -> Vec<String> {
@@ -31,7 +32,7 @@ fn a_read_of_ones_own_write_is_dirty_if_the_answer_leaves_the_write_out() {
     assert!(cases(&written(&whole, "read-committed"), "G1b").is_empty());
     let partial = [asked, "0 ok txn [[:r 1 1] [:w 1 2]]"];
     assert_eq!(cases(&written(&partial, "read-committed"), "G1b").len(), 1);
-    let text = written_report(&partial, "read-committed").explanation().concat();
+    let text = lines_of(&written_report(&partial, "read-committed"));
     let own =
         "step 1: read key 1 as 1, in the middle of what it was asked for itself: its reply changed what was asked";
     assert!(text.iter().any(|line| line.ends_with(own)), "{text:?}");
@@ -59,8 +60,8 @@ fn registers_whose_keys_come_back_as_strings_cannot_be_judged() {
 fn answers_that_differ_from_what_was_asked_are_told_step_by_step() {
     let text = |asked: &str, answered: &str| {
         let lines = [format!("0 invoke txn {asked}"), format!("0 ok txn {answered}")];
-        let words = append_report(&lines, "read-uncommitted").explanation();
-        let words = words.into_iter().find(|lines| lines[0].contains("× changed-answer")).unwrap_or_default();
+        let words = append_report(&lines, "read-uncommitted").paragraphs();
+        let (_, words) = words.into_iter().find(|(anomaly, _)| *anomaly == "changed-answer").unwrap_or_default();
         words.into_iter().skip(2).collect::<Vec<_>>()
     };
     assert!(text("[[:r 1 nil] [:append 2 1]]", "[[:r 1 [7]] [:append 2 1]]").is_empty());
@@ -101,7 +102,7 @@ fn every_case_is_counted_though_few_are_told() {
     assert_eq!(cases(&result, "G1b").len(), 9);
     let extended = result.get("gloomers").expect("always there");
     assert_eq!(extended.get("counts").map(ToString::to_string), Some("{:G1b 9}".to_owned()));
-    let words = written_report(&concurrent(&all), "read-committed").explanation().concat();
+    let words = lines_of(&written_report(&concurrent(&all), "read-committed"));
     assert_eq!(words[0], "9 × G1b: a read saw another transaction halfway");
     assert_eq!(words.iter().filter(|line| line.contains(", step 1: read key 1 as 1, in the middle of ")).count(), 3);
 }
@@ -110,7 +111,7 @@ fn every_case_is_counted_though_few_are_told() {
 fn nothing_in_words_is_edn_or_longer_than_a_page() {
     let list = (0..9_999).map(|element| element.to_string()).collect::<Vec<_>>().join(" ");
     let lines = concurrent(&["0 ok [[:append 1 1]]", &format!("1 ok [[:r 1 [{list} 1]]]")]);
-    let words = append_report(&lines, "serializable").explanation().concat();
+    let words = lines_of(&append_report(&lines, "serializable"));
     assert!(!words.is_empty());
     for line in words {
         assert!(line.len() < 3_000 && !line.contains("[:") && !line.contains("nil"), "{line}");
@@ -158,7 +159,7 @@ fn every_anomaly_of_the_verdict_has_a_plain_sentence() {
 #[test]
 fn a_list_that_must_end_with_something_is_told_in_words() {
     let lines = concurrent(&["0 ok [[:append 1 1] [:r 1 [5]]]", "1 ok [[:append 1 5]]"]);
-    let text = append_report(&lines, "read-atomic").explanation().concat();
+    let text = lines_of(&append_report(&lines, "read-atomic"));
     let end = "read key 1 as [5], but after its own steps before the list must end with 1";
     assert!(text.iter().any(|line| line.ends_with(end)), "{text:?}");
 }

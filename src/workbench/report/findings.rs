@@ -1,0 +1,100 @@
+//! What went wrong in a run, as one list of explanations: the terminal, the page, `JUnit`, Markdown and
+//! `gloomers explain` all show this.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::cause::CAUSE;
+use crate::check::CheckReport;
+use crate::explain::{CRASHED, Cases, Evidence, Explanation, cost};
+
+/// How many explanations a report has beside the cause, and how many lines of each.
+const MAX_SHOWN: usize = 3;
+const MAX_LINES: usize = 12;
+
+/// How many lines the cause has.
+const MAX_CAUSE_LINES: usize = 16;
+
+/// The explanations of a run, the most important first.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// The first ones.
+    pub explanations: Vec<Explanation>,
+    /// How many more there are.
+    pub left: usize,
+    /// How many of the first are worth a place in a short report: if some decide the verdict, only these.
+    important: usize,
+}
+
+impl Findings {
+    /// Explains a history and its messages, and what the checker of the workload has found, if it was asked.
+    pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, is_strict: bool) -> Self {
+        let Cases { explanations, left, decisive, strict, .. } = Cases::of(evidence, report);
+        let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
+        // When a node is dead, all else that went wrong may follow from that.
+        let dead = explanations.iter().take_while(|it| it.anomaly == CRASHED).count();
+        let important = [dead, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
+        Self { explanations, left, important }
+    }
+
+    /// All that there is to say of a run, also of a valid one.
+    pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
+        let Cases { mut explanations, left, have_values, .. } = Cases::of(evidence, report);
+        if !have_values && evidence.journal.deaths().is_empty() {
+            explanations.extend(cost(evidence));
+        }
+        Self { important: explanations.len(), explanations, left }
+    }
+
+    /// Those of a history without its messages.
+    pub fn of_history(report: &dyn CheckReport) -> Self {
+        report.paragraphs().into_iter().map(Explanation::of_paragraph).collect::<Vec<_>>().into()
+    }
+
+    /// The numbers of the messages that most likely have to do with the failure.
+    pub fn suspects(&self) -> Vec<u64> {
+        let first = self.explanations.iter().find(|it| it.value.is_some()).or_else(|| self.explanations.first());
+        first.iter().flat_map(|first| &first.steps).flat_map(|step| step.messages.iter().copied()).collect()
+    }
+
+    /// Adds what experiments have shown. That is the first thing to know, unless nodes died, threw or wait for each
+    /// other, or it names neither faults nor operations.
+    pub fn add_cause(&mut self, cause: Explanation) {
+        let is_of_nodes = |it: &&Explanation| [CRASHED, "silent", "exception", "waiting"].contains(&it.anomaly);
+        let is_vague = cause.steps.iter().all(|step| step.time_us.is_none());
+        let place = self.explanations.iter().take_while(is_of_nodes).count().max(usize::from(is_vague));
+        self.explanations.insert(place.min(self.important), cause);
+        self.important += 1;
+    }
+
+    /// The first explanation of the first kinds and the cause, each after an empty line, and how to see the others.
+    pub fn briefly(&self, run: &Path) -> Vec<String> {
+        let (mut lines, mut kinds) = (Vec::new(), BTreeSet::new());
+        let mut left = self.explanations.len() + self.left;
+        for explanation in &self.explanations[..self.important] {
+            let is_cause = explanation.anomaly == CAUSE;
+            if is_cause || kinds.len() < MAX_SHOWN && kinds.insert(explanation.kind()) {
+                lines.push(String::new());
+                lines.extend(explanation.lines(if is_cause { MAX_CAUSE_LINES } else { MAX_LINES }));
+                left -= 1;
+            }
+        }
+        if left > 0 {
+            lines.extend([String::new(), format!("{left} more: gloomers explain {}", run.display())]);
+        }
+        lines
+    }
+
+    /// Every explanation, whole, each after an empty line.
+    pub fn in_full(&self) -> Vec<String> {
+        let paragraph = |explanation: &Explanation| std::iter::once(String::new()).chain(explanation.lines(usize::MAX));
+        let left = (self.left > 0).then(|| [String::new(), format!("{} more are not shown.", self.left)]);
+        self.explanations.iter().flat_map(paragraph).chain(left.into_iter().flatten()).collect()
+    }
+}
+
+impl From<Vec<Explanation>> for Findings {
+    fn from(explanations: Vec<Explanation>) -> Self {
+        Self { important: explanations.len(), explanations, left: 0 }
+    }
+}
