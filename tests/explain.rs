@@ -5,6 +5,7 @@
 #![cfg(all(feature = "workbench", target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 
 mod lookalikes;
+mod mistakes;
 mod oracle;
 mod programs;
 pub(crate) mod run;

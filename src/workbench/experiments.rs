@@ -300,10 +300,10 @@ impl<'a> Search<'a> {
     /// the whole one.
     fn smallest_test(&mut self, whole: Course) -> Cause {
         self.failed.push((self.base.clone(), whole));
-        let known = self.failed.len();
+        let (known, whole) = (self.failed.len(), self.base.clone());
         self.reduce();
         let differs = if self.failed.len() > known { Difference::Operations } else { Difference::None };
-        let (latency, late) = self.needed_latency(&self.course(&[]).delays);
+        let (latency, late) = self.needed_latency(&whole, &self.course(&[]).delays);
         Cause { latency, differs, ..self.cause(&late, true) }
     }
 

@@ -7,6 +7,7 @@
 
 mod bodies;
 mod calls;
+mod commits;
 mod cost;
 mod counters;
 mod deaths;
@@ -16,11 +17,13 @@ pub mod file;
 mod ids;
 mod journey;
 mod logs;
+mod losses;
 mod muted;
 mod registers;
 mod requests;
 mod sets;
 mod stuck;
+mod sums;
 pub mod text;
 mod transactions;
 pub mod words;
@@ -48,6 +51,9 @@ const MAX_EXPLAINED: usize = 100;
 
 /// What stands for a claim that would need all messages.
 const NOT_KEPT: &str = "The run is too long for all messages to be kept: what else was sent is not known.";
+
+/// The name of the hint that only the value 0 is affected.
+const ZERO: &str = "only 0";
 
 /// How something went wrong, or how a value travelled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -141,6 +147,12 @@ pub struct Hint {
     pub sentence: String,
 }
 
+impl Hint {
+    const fn new(pattern: &'static str, sentence: String) -> Self {
+        Self { pattern, sentence }
+    }
+}
+
 impl Explanation {
     /// One without hints, about no single value.
     pub const fn new(anomaly: &'static str, title: String, steps: Vec<Step>) -> Self {
@@ -164,6 +176,12 @@ impl Step {
     /// About an operation, which the history records as this.
     fn operation(op: &Op, node: &str, sentence: String) -> Self {
         Self::of(Claim::Operation { kind: op.kind.name() }, sentence).at(op.time / 1_000).on(node).by(op)
+    }
+
+    /// The same, where the sentence is made of the node and the time, and ends with the index.
+    fn of_op(evidence: &Evidence<'_>, op: &Op, words: impl FnOnce(&str, &str) -> String) -> Self {
+        let node = evidence.node_of(op);
+        Self::operation(op, node, format!("{} (operation {}).", words(node, &seconds(op.time / 1_000)), op.index))
     }
 
     /// About a message, and what became of it.
@@ -219,6 +237,16 @@ fn acknowledged(node: &str, op: &Op, what: &str) -> Step {
     };
     let sentence = format!("{node} {verb} {} {what} at {} (operation {}).", op.f, seconds(op.time / 1_000), op.index);
     Step::operation(op, node, sentence)
+}
+
+/// That nodes which must agree, and are named in these steps, have never heard from each other.
+fn kept_to_themselves(evidence: &Evidence<'_>, steps: &[Step]) -> Option<Hint> {
+    let mut nodes = steps.iter().filter_map(|step| step.node.as_ref());
+    let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
+    let is_silent = evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty();
+    let sentence = "no node sent a message to another node or to a service.".to_owned();
+    (are_several && is_silent && evidence.setting.workload.descriptor().data != Data::Ids)
+        .then(|| Hint::new("each node for itself", sentence))
 }
 
 /// Something to be asked about a run, passed or failed.
@@ -302,6 +330,7 @@ impl Cases {
         let of_values =
             report.and_then(|report| Self::of_values(evidence, report)).filter(|it| !it.explanations.is_empty());
         let mut cases = of_values.or_else(|| report.map(Self::of_history)).unwrap_or_default();
+        cases.explanations.iter_mut().for_each(|it| it.hints.extend(kept_to_themselves(evidence, &it.steps)));
         let uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, others] = requests::failures(evidence);
         let of_nodes = deaths::explain(evidence).chain(muted::explain(evidence)).chain(stuck::explain(evidence));

@@ -36,6 +36,9 @@ fn a_failed_test_says_what_it_needs_and_its_command_fails_for_that_alone() {
     assert_eq!(cause["command"], format!("gloomers {command}"));
     let html = std::fs::read_to_string(folder.path().join("store/latest/report.html")).expect("a page");
     assert!(html.contains(command) && run(folder.path(), "explain --json").1.contains(command));
+    let all: Vec<Value> = serde_json::from_str(&run(folder.path(), "explain --json").1).expect("JSON");
+    let last = all.last().expect("the cause");
+    assert_eq!((&last["command"], last["steps"][0]["time_us"].is_i64()), (&cause["command"], true), "{last}");
     let (status, page) = run(folder.path(), &format!("{command} --quiet"));
     assert!(status == Some(1) && page.contains("without it, the same test is valid"), "{command}: {page}");
     let (command, _) = command.split_once(" --scenario").expect("it has one");

@@ -5,6 +5,7 @@ mod bodies;
 mod cost;
 mod edn;
 mod hints;
+mod mistakes;
 mod remarks;
 
 use std::collections::HashMap;

@@ -61,6 +61,8 @@ const CALM: &str = "-w broadcast --node-count 3 --rate 20 --time-limit 5 --laten
 const FLOOD: &str = "-w broadcast --node-count 3 --rate 10 --time-limit 2 --latency 50";
 const GROWING: &str = "-w broadcast --node-count 3 --rate 30 --time-limit 20 --latency 100";
 const STALE: &[&str] = &["read served by a stale replica", "write acknowledged by one node alone"];
+const ALONE: &str = "each node for itself";
+const SUM: &str = "what the reads add up";
 const BROKEN: [Broken; 49] = [
     broken("echo-talks", "echo_talks.py", ECHO, &[]),
     broken("echo-previous", "echo_previous.py", ECHO, &[]),
@@ -74,11 +76,11 @@ const BROKEN: [Broken; 49] = [
         "-w unique-ids --node-count 5 --rate 20 --time-limit 15 --nemesis kill --nemesis-interval 2",
         &["ids repeat after a restart"],
     ),
-    broken("ids-without-node", "ids_without_node.py", IDS, &[]),
+    broken("ids-without-node", "ids_without_node.py", IDS, &["the same ids on each node"]),
     broken("ids-as-floats", "ids_as_floats.py", IDS, &["ids that look rounded to floats"]),
-    broken("ids-from-clock", "ids_from_clock.py", IDS, &[]),
+    broken("ids-from-clock", "ids_from_clock.py", IDS, &["ids from a clock"]),
     broken("broadcast-once", "broadcast_once.py", CUT, &["no retry after a drop"]),
-    broken("broadcast-local", "broadcast_local.py", CALM, &[]),
+    broken("broadcast-local", "broadcast_local.py", CALM, &[ALONE]),
     broken("broadcast-as-text", "broadcast_as_text.py", CALM, &[]),
     broken("broadcast-encoded", "broadcast_encoded.py", CUT, &[]),
     broken("broadcast-storm", "broadcast_storm.py", CALM, &[]),
@@ -90,25 +92,25 @@ const BROKEN: [Broken; 49] = [
     broken("g-set-once", "set_once.py", SET_LOSS, &["no retry after a drop"]),
     broken("g-set-strings", "set_strings.py", SET_LOSS, &["no retry after a drop"]),
     broken("g-set-later", "set_later.py", SET_KILL, &["reply before replication"]),
-    broken("g-set-replaces", "set_replaces.py", SET_LOSS, &[]),
+    broken("g-set-replaces", "set_replaces.py", SET_LOSS, &["had it and lost it"]),
     broken("g-counter-race", "counter_race.py", COUNTER, &["read-modify-write race", "stale answer of a service"]),
     broken("g-counter-lock", "counter_lock.py", LOCK, &["stale answer of a service"]),
     broken("g-counter-ignores", "counter_ignores.py", COUNTER, &[]),
     broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init race", "a register that falls"]),
-    broken("g-counter-hasty", "counter_hasty.py", COUNTER, &[]),
+    broken("g-counter-hasty", "counter_hasty.py", COUNTER, &["added twice"]),
     broken("pn-counter-race", "counter_race.py", PN, &["read-modify-write race", "stale answer of a service"]),
-    broken("pn-counter-local", "pn_local.py", PN, &[]),
+    broken("pn-counter-local", "pn_local.py", PN, &[SUM, ALONE]),
     broken("pn-counter-greater", "pn_greater.py", PN, &[]),
-    broken("pn-counter-twice", "pn_twice.py", PN_TWICE, &[]),
-    broken("pn-counter-again", "pn_again.py", PN, &[]),
-    broken("pn-counter-overwrites", "counter_overwrites.py", PN_JITTER, &[]),
+    broken("pn-counter-twice", "pn_twice.py", PN_TWICE, &[SUM]),
+    broken("pn-counter-again", "pn_again.py", PN, &[SUM]),
+    broken("pn-counter-overwrites", "counter_overwrites.py", PN_JITTER, &[SUM]),
     broken("kafka-own-offsets", "kafka_own_offsets.py", LOGS, &[]),
     broken("kafka-race", "kafka_race.py", LOGS, &["read-modify-write race"]),
     broken("kafka-skips", "kafka_skips.py", ONE_LOG, &["an offset left out"]),
     broken("kafka-primary", "kafka_primary.py", LOGS_KILL, &[]),
     broken("lin-kv-local", "kv_local.py", REGISTERS, STALE),
     broken("lin-kv-backup", "kv_backup.py", REGISTERS, STALE),
-    broken("lin-kv-race", "kv_race.py", REGISTERS, &["read-modify-write race"]),
+    broken("lin-kv-race", "kv_race.py", REGISTERS, &["cas as a read and a write"]),
     broken("lin-kv-cache", "kv_cache.py", REGISTERS, &["read served by a stale replica"]),
     broken("txn-list-append-local", "txn_local.py", LISTS, &[]),
     broken("txn-list-append-aborted", "txn_aborted.py", ONE_LIST, &[]),
@@ -158,7 +160,6 @@ fn on_all_processors(count: usize, act: impl Fn(usize) + Sync) {
 }
 
 #[test]
-#[ignore = "takes long: .ci/thorough"]
 fn each_broken_program_is_explained_line_by_line() {
     if !is_possible() {
         return;

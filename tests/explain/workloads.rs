@@ -93,6 +93,7 @@ fn a_cycle_is_explained_by_the_micro_operations_that_make_it() {
              [\"r\",10,[1,2,3,4,5,6,7,10,8,9,11,12,13,14]], and T2 wrote 16 after it with [\"append\",10,16].",
             "T2 comes before T1: T2 wrote 16 to 10 with [\"append\",10,16], and the history implies that this \
              precedes the 15 that T1 wrote with [\"append\",10,15].",
+            "n1 was first given 16 of key 10 at 1.98 s, by n0 (appends, message 120), after it answered operation 79.",
         ]
     );
     assert_eq!(explanations[1]["anomaly"], "incompatible-order");
@@ -132,9 +133,9 @@ fn an_id_that_repeats_is_explained_with_both_requests_and_the_restart_between_th
     assert_eq!(
         sentences(&explanations[0]),
         [
-            "n0 gave \"n0-19\" at 2.69 s to a request of 2.69 s (operation 110, message 118).",
+            "n0 gave \"n0-19\" at 2.69 s, after \"n0-18\" (operation 110).",
             "n0 was killed at 5.73 s and started again at 7.38 s.",
-            "n0 gave \"n0-19\" at 13.82 s to a request of 13.82 s (operation 368, message 372).",
+            "n0 gave \"n0-19\" at 13.82 s, after \"n0-18\" (operation 368).",
         ]
     );
     assert_eq!(hints(&explanations[0]), ["ids repeat after a restart"]);

@@ -108,7 +108,7 @@ mod tests {
         let right = ["0 ok add [1 7]", "0 ok add [2 8]", "0 ok read [1 #{7}]", "1 ok read [2 #{8}]"];
         assert_eq!(violations(&right), [""; 0]);
         let wrong = [&right[..], &["0 ok add [2 9]", "1 ok read [2 #{8}]", "0 ok read [1 #{7}]"]].concat();
-        let lost = "key 2: values lost, acknowledged but missing in later reads (1): 9";
+        let lost = "key 2: values lost, acknowledged or read but missing in later reads (1): 9";
         assert_eq!(violations(&wrong), [lost]);
     }
 

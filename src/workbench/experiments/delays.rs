@@ -6,6 +6,7 @@
 use super::things::{Incident, single_messages};
 use super::{Search, Thing};
 use crate::network::{Latency, Shape};
+use crate::test::TestConfig;
 
 /// What a failure needs of the latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,10 +23,17 @@ const MOST_LATE: usize = 6;
 /// Latencies that differ by less than one in so many are not told apart.
 const PRECISION: u64 = 16;
 
+/// With how many seeds the whole test must be valid before a latency is called short enough.
+const SEEDS: u64 = 3;
+
 impl Search<'_> {
     /// What the test needs of the latency, and the messages that must be late or early if they are few; `delays` are
     /// those that it had. The search goes on with the test that shows it.
-    pub(super) fn needed_latency(&mut self, delays: &[Incident]) -> (Option<NeededLatency>, Vec<Thing>) {
+    pub(super) fn needed_latency(
+        &mut self,
+        whole: &TestConfig,
+        delays: &[Incident],
+    ) -> (Option<NeededLatency>, Vec<Thing>) {
         let drawn = self.base.latency;
         if drawn.shape != Shape::Constant {
             (self.base.latency.shape, self.else_valid) = (Shape::Constant, true);
@@ -44,7 +52,8 @@ impl Search<'_> {
                 }
             }
         }
-        (self.least_latency().map(NeededLatency::Between), Vec::new())
+        let between = self.least_latency().filter(|[passes, _]| *passes > 0 && self.is_enough(whole, passes / 2));
+        (between.map(NeededLatency::Between), Vec::new())
     }
 
     /// A smallest set of these delays with which the test fails; nothing if it is large, or was not found.
@@ -78,5 +87,14 @@ impl Search<'_> {
         };
         self.base.latency.mean_ms = fails;
         is_valid.then_some([passes, fails])
+    }
+
+    /// Whether the whole test is valid with this latency, also with other seeds. If it is not even with half of what
+    /// the smallest test can take, a short latency only makes a race less likely.
+    fn is_enough(&mut self, whole: &TestConfig, mean_ms: u64) -> bool {
+        let latency = Latency { shape: Shape::Constant, mean_ms };
+        let with = |more| TestConfig { latency, seed: whole.seed.wrapping_add(more), ..whole.clone() };
+        self.else_valid = true;
+        self.first(&(0..SEEDS).map(with).collect::<Vec<_>>()) == Ok(None) && self.else_valid
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::MOST_TOLD_APART;
 use super::sequels::{content, sequel};
 use crate::nemesis::{Fault, NemesisAction, Turn};
-use crate::network::{Fate, Journal, Latencies, Mishap, Passage};
+use crate::network::{Fate, Journal, Latencies, Mishap, Passage, Shape};
 use crate::scenario::{Action, ScenarioStep, in_words, lines};
 use crate::services::Services;
 use crate::test::{Outcome, TestConfig};
@@ -91,6 +91,9 @@ impl Incident {
     /// Those that took another time than the mean latency, by chance or by the scenario; none if they are too many to
     /// be told apart.
     pub(super) fn delays(journal: &Journal, config: &TestConfig) -> Vec<Self> {
+        if config.latency.shape == Shape::Constant && config.scenario.steps().is_empty() {
+            return Vec::new();
+        }
         let (names, mut latencies) = (names(&config.nodes), Latencies::new(config.latency, config.seed));
         let planned = config.scenario.steps().iter().filter_map(|step| match step.action {
             Action::Message { ends, number: Some(number), mishap: Mishap::Takes(time) } => Some(((ends, number), time)),

@@ -221,12 +221,10 @@ impl ValuePaths {
                     scalars.others += 1;
                     return;
                 };
-                if scalars.is_plausible() {
-                    let is_given = || given.numbers.get(&(&passage.src, number)).is_some_and(|at| *at <= sent);
-                    scalars.note(index, number, newest, is_given);
-                    if let Some(at) = arrived {
-                        given.note_number(&passage.dest, number, at);
-                    }
+                let is_given = || given.numbers.get(&(&passage.src, number)).is_some_and(|at| *at <= sent);
+                scalars.note(index, number, newest, is_given);
+                if let Some(at) = arrived.filter(|_| scalars.is_plausible()) {
+                    given.note_number(&passage.dest, number, at);
                 }
             };
             walk(&roles, has_keys, passage, &mut note);

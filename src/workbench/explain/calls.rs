@@ -2,14 +2,14 @@
 //! overwrote what their node had not read, initial writes that came late, and counts that fell.
 
 use std::collections::HashMap;
-use std::ops::RangeInclusive;
 
 use serde_json::Value as Json;
 
-use crate::explain::evidence::Evidence;
+use crate::explain::bodies::Item;
+use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{Hint, Step, Stop};
-use crate::history::Op;
+use crate::history::OpKind;
 use crate::network::Passage;
 use crate::quote::cut;
 use crate::services::Services;
@@ -29,25 +29,45 @@ const MAX_VALUE: usize = 60;
 
 /// What a node asked of a service.
 #[derive(Debug, Clone, PartialEq)]
-enum Action {
+pub(super) enum Action {
     Read,
     Write(Json),
-    Swap { from: Json, to: Json },
+    Swap {
+        from: Json,
+        to: Json,
+    },
+    /// A cas to this value that found another one than it expected.
+    Refused(Json),
 }
 
-/// A call that the service answered without an error.
+/// A call that the service understood.
 #[derive(Debug)]
-struct Call<'a> {
-    node: &'a str,
-    service: &'a str,
-    key: Json,
-    action: Action,
-    request: &'a Passage,
-    reply: &'a Passage,
+pub(super) struct Call<'a> {
+    pub(super) node: &'a str,
+    pub(super) service: &'a str,
+    pub(super) key: Json,
+    pub(super) action: Action,
+    pub(super) request: &'a Passage,
+    pub(super) reply: &'a Passage,
     /// When the service handled it.
-    at_us: i64,
+    pub(super) at_us: i64,
     /// What a read returned; nothing if there was no such key.
-    value: Option<Json>,
+    pub(super) value: Option<Json>,
+}
+
+impl Call<'_> {
+    /// The value that it stored.
+    pub(super) const fn stored(&self) -> Option<&Json> {
+        if let Action::Write(value) | Action::Swap { to: value, .. } = &self.action { Some(value) } else { None }
+    }
+
+    /// Whether it was to store a value of a key of the workload: in a key for that one, or in a map of all.
+    pub(super) fn has(&self, Item { key, value }: &Item) -> bool {
+        let new = if let Action::Refused(new) = &self.action { Some(new) } else { self.stored() };
+        let (Some(new), Some(key), Ok(value)) = (new, key, value.parse::<Json>()) else { return false };
+        let of_key = new.get(key).or_else(|| is_for(&self.key, key).then_some(new));
+        of_key.is_some_and(|new| *new == value || new.as_array().is_some_and(|list| list.contains(&value)))
+    }
 }
 
 /// A value of a key, and the call that wrote it.
@@ -59,8 +79,8 @@ pub(super) struct Finding {
     pub(super) kind: FindingKind,
     pub(super) key: Json,
     pub(super) step: Step,
-    /// The nodes whose calls it is about, and when the service handled them.
-    calls: Vec<(String, i64)>,
+    /// The nodes whose calls it is about, each with the times of its first and last one.
+    calls: Vec<(String, [i64; 2])>,
 }
 
 /// What is wrong with a call of a service.
@@ -79,26 +99,26 @@ pub(super) enum FindingKind {
 }
 
 impl Finding {
-    /// Whether it is about this key, a number or its text, within a window of time.
-    pub(super) fn is_about(&self, key: &str, window: RangeInclusive<i64>) -> bool {
-        self.key.to_string().trim_matches('"') == key.trim_matches('"')
-            && self.step.time_us.is_some_and(|us| window.contains(&us))
-    }
-
-    /// Whether one of the calls was made by a node while it carried out one of these operations.
-    pub(super) fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[(&Op, Option<&Op>)]) -> bool {
-        let has = |begin: &Op, end: Option<&Op>| {
-            let window = begin.time / 1_000..=end.map_or(i64::MAX, |end| end.time / 1_000);
-            self.calls.iter().any(|(node, us)| *node == evidence.node_of(begin) && window.contains(us))
+    /// Whether a node made one of its calls, and the read before it, while it carried out one of these operations.
+    fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[Pair<'_>]) -> bool {
+        // Where clients overwrite values, to be overwritten is nothing strange.
+        let overwrites = matches!(evidence.setting.workload.descriptor().data, Data::Registers | Data::Versions);
+        let has = |op: &Pair<'_>, (node, times): &(String, [i64; 2])| {
+            node == evidence.node_of(op.0) && times.iter().all(|us| span(*op).contains(us))
         };
-        ops.iter().any(|(begin, end)| has(begin, *end))
+        self.calls.iter().take(if overwrites { 1 } else { 2 }).any(|call| ops.iter().any(|op| has(op, call)))
     }
 
     fn new(kind: FindingKind, call: &Call<'_>, other: &Call<'_>, sentence: String, messages: &[&Passage]) -> Self {
-        let calls = [call, other].map(|call| (call.node.to_owned(), call.at_us)).to_vec();
+        let calls = [call, other].map(|call| (call.node.to_owned(), [call.at_us; 2])).to_vec();
         let step = Step::remark(sentence).at(call.at_us).on(call.node).with(messages.iter().map(|it| it.id));
         Self { kind, key: call.key.clone(), step, calls }
     }
+}
+
+/// Whether the name of a key of a service has a key of the workload as a word, as `log-9` has 9.
+pub(super) fn is_for(name: &Json, key: &str) -> bool {
+    name.to_string().split(|letter: char| !letter.is_ascii_digit()).any(|number| number == key)
 }
 
 fn short(value: &Json) -> String {
@@ -111,7 +131,8 @@ fn read<'a>(evidence: &Evidence<'_>, request: &'a Passage, reply: &'a Passage) -
     let member = |name: &str| body.get(name).cloned().unwrap_or_default();
     let action = match (body.get("type")?.as_str()?, answer.get("type")?.as_str()?) {
         ("read", "read_ok") => Action::Read,
-        ("read", "error") if answer.get("code").and_then(Json::as_u64) == Some(NO_SUCH_KEY) => Action::Read,
+        ("read", "error") if answer["code"] == NO_SUCH_KEY => Action::Read,
+        ("cas", "error") if answer["code"] == PRECONDITION_FAILED => Action::Refused(member("to")),
         ("write", "write_ok") => Action::Write(member("value")),
         ("cas", "cas_ok") => Action::Swap { from: member("from"), to: member("to") },
         _ => return None,
@@ -129,7 +150,7 @@ fn read<'a>(evidence: &Evidence<'_>, request: &'a Passage, reply: &'a Passage) -
 }
 
 /// The calls in the order in which the services handled them.
-fn calls<'a>(evidence: &Evidence<'a>) -> Vec<Call<'a>> {
+pub(super) fn all<'a>(evidence: &Evidence<'a>) -> Vec<Call<'a>> {
     let mut open: HashMap<(&str, &str, String), &Passage> = HashMap::new();
     let mut calls = Vec::new();
     let is_service = |name: &str| Services::NAMES.contains(&name);
@@ -151,15 +172,20 @@ fn calls<'a>(evidence: &Evidence<'a>) -> Vec<Call<'a>> {
     calls
 }
 
+/// The calls of a node while it carried out an operation, for that one or for others.
+pub(super) fn during<'c, 'a>(evidence: &Evidence<'_>, calls: &'c [Call<'a>], op: Pair<'_>) -> Vec<&'c Call<'a>> {
+    let later = calls[calls.partition_point(|call| call.at_us < *span(op).start())..].iter();
+    later.take_while(|call| span(op).contains(&call.at_us)).filter(|call| call.node == evidence.node_of(op.0)).collect()
+}
+
 /// Lost updates and stale answers, in the order in which they happened.
-pub(super) fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
-    let calls = calls(evidence);
+pub(super) fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>]) -> Vec<Finding> {
     let mut states: HashMap<(&str, String), Vec<State<'_>>> = HashMap::new();
     let mut last_read: HashMap<(&str, &str, String), &Call<'_>> = HashMap::new();
     let only_adds = evidence.setting.workload.descriptor().data == Data::Counter
         && evidence.history.pairs().all(|(add, _)| add.value.as_int().is_none_or(|by| by >= 0));
     let mut findings = Vec::new();
-    for call in &calls {
+    for call in calls {
         let key = call.key.to_string();
         let past = states.entry((call.service, key.clone())).or_default();
         let own = (call.node, call.service, key);
@@ -171,6 +197,7 @@ pub(super) fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
             }
             // It changed nothing, so seq-kv may have done it in the past.
             Action::Swap { from, to } if from == to => continue,
+            Action::Refused(_) => continue,
             Action::Write(value) | Action::Swap { to: value, .. } => value,
         };
         let last = past.last().map(|last| (last, last_read.get(&own).copied()));
@@ -180,32 +207,38 @@ pub(super) fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
     findings
 }
 
-/// For each key that a node had read by some time, the last answer: its number, and the value.
-pub(super) fn last_answers(evidence: &Evidence<'_>, node: &str, until: i64) -> HashMap<Json, (u64, Option<Json>)> {
-    let is_known = |call: &Call<'_>| call.reply.arrivals().any(|at| evidence.us(at) <= until);
-    let reads = calls(evidence).into_iter().filter(|it| it.node == node && it.action == Action::Read && is_known(it));
-    reads.map(|read| (read.key, (read.reply.id, read.value))).collect()
+/// The findings that have to do with these operations. An answer from the past does only if the node relied on it: it
+/// did not ask for that key again, and tried to change nothing.
+pub(super) fn about(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], ops: &[Pair<'_>]) -> Vec<Finding> {
+    let each: Vec<_> = ops.iter().map(|op| during(evidence, calls, *op)).collect();
+    let only_read = each.iter().filter(|own| own.iter().all(|call| call.action == Action::Read));
+    let relied: HashMap<_, _> = only_read.flatten().map(|call| ((call.node, &call.key), call.reply.id)).collect();
+    let is_relied_on = |finding: &Finding| relied.values().any(|id| finding.step.messages.contains(id));
+    let is_own =
+        |it: &&Finding| if it.kind == FindingKind::StaleRead { is_relied_on(it) } else { it.is_part_of(evidence, ops) };
+    all.iter().filter(is_own).cloned().collect()
 }
 
-/// Operations that a node acknowledged although its last compare-and-set for them had failed, so that nothing was
-/// changed.
-pub(super) fn unchanged<'a>(
-    evidence: &Evidence<'a>,
-    acknowledged: impl Iterator<Item = (&'a Op, &'a Op)>,
-) -> Vec<(&'a Op, &'a Passage)> {
-    let is_service = |name: &str| Services::NAMES.contains(&name);
-    let answers = evidence.journal.passages().iter().filter(|passage| is_service(&passage.src));
-    let answers: Vec<_> = answers.filter_map(|passage| Some((passage, passage.kind()?))).collect();
-    let last = |(begin, end): (&'a Op, &'a Op)| {
-        let (node, window) = (evidence.node_of(begin), begin.time / 1_000..=end.time / 1_000);
-        let first = answers.partition_point(|(passage, _)| evidence.us(passage.sent) < *window.start());
-        let own = answers[first..].iter().take_while(|(passage, _)| evidence.us(passage.sent) <= *window.end());
-        let changes = own.filter(|(passage, kind)| &*passage.dest == node && kind != "read_ok");
-        let (answer, _) = changes.last().filter(|(_, kind)| kind == "error")?;
-        let body: Json = serde_json::from_str(&answer.body).ok()?;
-        (body.get("code").and_then(Json::as_u64) == Some(PRECONDITION_FAILED)).then_some((end, *answer))
-    };
-    acknowledged.filter_map(last).collect()
+/// For each key that a node has read, the last answer: its number, and the value.
+pub(super) fn last_answers<'c>(calls: &'c [Call<'_>], node: &str) -> HashMap<&'c Json, (u64, Option<&'c Json>)> {
+    let reads = calls.iter().filter(|call| call.node == node && call.action == Action::Read);
+    let reads = reads.filter(|read| read.reply.arrivals().next().is_some());
+    reads.map(|read| (&read.key, (read.reply.id, read.value.as_ref()))).collect()
+}
+
+/// A value that was acknowledged, although the cas that was to store it had failed, and no other call ever did.
+pub(super) fn never_stored(evidence: &Evidence<'_>, calls: &[Call<'_>], op: Pair<'_>, item: &Item) -> Option<Hint> {
+    let refused = during(evidence, calls, op).into_iter().rfind(|call| call.has(item))?;
+    let is_lost = evidence.kept_until().is_none() && !calls.iter().any(|it| it.stored().is_some() && it.has(item));
+    let (node, when, end) = (refused.node, evidence.when(refused.request), op.1.filter(|it| it.kind == OpKind::Ok)?);
+    let sentence = format!(
+        "{node}'s cas with {} for key {} {when} failed, and no call stored it, but {node} acknowledged it (operation \
+         {}).",
+        item.value,
+        item.key.as_ref()?,
+        end.index
+    );
+    is_lost.then(|| Hint::new("failed cas ignored", sentence))
 }
 
 fn stale(call: &Call<'_>, past: &[State<'_>]) -> Option<Finding> {
@@ -267,7 +300,9 @@ fn overwritten(
         {
             let seen = read.value.as_ref().map_or("nothing".to_owned(), short);
             let why = format!("{node} had read {seen} at {} (message {})", seconds(read.at_us), read.reply.id);
-            return finding(FindingKind::LostUpdate, why, Some(read.reply));
+            let mut finding = finding(FindingKind::LostUpdate, why, Some(read.reply))?;
+            finding.calls[0].1[0] = read.at_us;
+            return Some(finding);
         }
         (Action::Write(_), None) if writer.node != *node && old != value => {
             if let Some(init) = init().filter(|last| last.kind().as_deref() == Some("init")) {
@@ -278,7 +313,11 @@ fn overwritten(
         _ => {}
     }
     let falls = only_adds && value.as_i64()? < old.as_i64()?;
-    falls.then(|| finding(FindingKind::Fall, "the number fell".to_owned(), None))?
+    let unread = !read.as_ref().is_some_and(is_known) && writer.node == *node;
+    let mut outages = evidence.faults().outages_of(node, writer.at_us, *at_us).filter(|_| unread);
+    let restart = outages.find(|outage| outage.stop == Stop::Killed);
+    let why = restart.map_or_else(String::new, |it| format!("; {}, and had not read it since", it.in_words()));
+    falls.then(|| finding(FindingKind::Fall, format!("the number fell{why}"), None))?
 }
 
 /// A hint for each kind of finding.

@@ -1,29 +1,25 @@
 //! Explains the final reads of a counter that are no possible sum: what was added where, who read what, and whether a
 //! service answered from the past.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::Value as Json;
 
 use crate::check::counter::CounterReport;
 use crate::edn::Value;
-use crate::explain::calls::{Finding, FindingKind};
-use crate::explain::evidence::Evidence;
-use crate::explain::words::{counted, list, seconds};
-use crate::explain::{Cases, Explanation, Hint, Step, acknowledged, calls};
+use crate::explain::calls::{Action, Call, Finding, FindingKind};
+use crate::explain::evidence::{Evidence, Pair, span};
+use crate::explain::sums::{self, adds};
+use crate::explain::words::{counted, duration, list, seconds};
+use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Step, acknowledged, calls};
 use crate::history::{Op, OpKind};
 
 /// The wrong final reads, one for each value.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> Cases {
     let mut seen = HashSet::new();
     let reads = report.wrong.iter().filter(|read| seen.insert(read.value.as_int()));
-    Cases::first(reads, |read| Some(explain(evidence, read)))
-}
-
-/// The acknowledged adds.
-fn adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = (&'a Op, i64)> {
-    let ended = evidence.history.pairs().filter_map(|(begin, end)| end.filter(|_| begin.f == "add"));
-    ended.filter(|end| end.kind == OpKind::Ok).filter_map(|end| Some((end, end.value.as_int()?)))
+    let (calls, rule) = (calls::all(evidence), sums::rule(evidence));
+    Cases::first(reads, |read| Some(explain(evidence, &calls, rule.clone(), read)))
 }
 
 /// Every add of a number.
@@ -37,14 +33,14 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Option<Explanat
     (!steps.is_empty()).then(|| Explanation::new("journey", title, steps))
 }
 
-fn explain(evidence: &Evidence<'_>, read: &Op) -> Explanation {
+fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], rule: Option<Hint>, read: &Op) -> Explanation {
     let node = evidence.node_of(read);
     let value = read.value.as_int().unwrap_or_default();
     let sum: i64 = adds(evidence).map(|(_, by)| by).sum();
     let title = format!("{node}'s final read is {value}, but the acknowledged adds come to {sum}");
     let mut by_node: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
     for (add, by) in adds(evidence) {
-        let entry = by_node.entry(evidence.node_of(add)).or_default();
+        let entry = by_node.entry(evidence.node_of(add.0)).or_default();
         *entry = (entry.0 + 1, entry.1 + by);
     }
     let shares = by_node.iter().map(|(node, (count, sum))| format!("{sum} by {} on {node}", counted(*count, "add")));
@@ -61,19 +57,15 @@ fn explain(evidence: &Evidence<'_>, read: &Op) -> Explanation {
     if unsure > 0 {
         steps.push(Step::remark(format!("{} of unknown outcome may count or not.", counted(unsure, "further add"))));
     }
-    if evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty() {
-        steps.push(Step::remark("No node sent a message to another node or to a service."));
-    }
-    let ignored = ignored(evidence, sum - value);
-    let findings = if ignored.is_some() { Vec::new() } else { findings(evidence, read) };
+    let exact = ignored(evidence, calls, sum - value)
+        .or_else(|| meanwhile(evidence, calls, sum - value))
+        .or_else(|| twice(evidence, calls, value))
+        .or(rule);
+    let findings = if exact.is_some() { Vec::new() } else { findings(evidence, calls, read) };
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
-    let finals = evidence.history.ops().iter().filter(|op| op.f == "read" && op.kind == OpKind::Ok && op.is_final());
-    for op in finals {
-        let (node, at) = (evidence.node_of(op), seconds(op.time / 1_000));
-        let sentence = format!("{node}'s final read at {at} is {} (operation {}).", op.value.to_json(), op.index);
-        steps.push(Step::operation(op, node, sentence));
-    }
-    let mut hints: Vec<_> = ignored.into_iter().chain(calls::hints(&findings)).collect();
+    let is = |op: &Op| Step::of_op(evidence, op, |node, at| format!("{node}'s final read at {at} is {}", op.value));
+    steps.extend(sums::finals(evidence).map(is));
+    let mut hints: Vec<_> = exact.into_iter().chain(calls::hints(&findings)).collect();
     if findings.iter().any(|finding| finding.kind == FindingKind::StaleRead)
         && let Some(idle) = idle_swap(evidence, node, read)
     {
@@ -84,14 +76,15 @@ fn explain(evidence: &Evidence<'_>, read: &Op) -> Explanation {
 
 /// What went wrong with the keys that the node read: with the one that held its sum, if there is one. Of answers from
 /// the past only the last ones count.
-fn findings(evidence: &Evidence<'_>, read: &Op) -> Vec<Finding> {
-    let mut answers = calls::last_answers(evidence, evidence.node_of(read), read.time / 1_000);
+fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>], read: &Op) -> Vec<Finding> {
+    let before = &calls[..calls.partition_point(|call| call.at_us <= read.time / 1_000)];
+    let mut answers = calls::last_answers(before, evidence.node_of(read));
     let sum = read.value.as_int().map(Json::from);
-    if answers.values().any(|(_, value)| *value == sum) {
+    if answers.values().any(|(_, value)| *value == sum.as_ref()) {
         // A key that is missing, or has fallen to nothing, may be a part of the sum.
-        answers.retain(|_, (_, value)| *value == sum || value.as_ref().is_none_or(|value| value == 0));
+        answers.retain(|_, (_, value)| *value == sum.as_ref() || value.is_none_or(|value| value == 0));
     }
-    let mut findings = calls::findings(evidence);
+    let mut findings = calls::findings(evidence, calls);
     findings.retain(|Finding { kind, key, step, .. }| {
         let is_last = |id| step.messages.contains(id) && evidence.kept_until().is_none();
         answers.get(key).is_some_and(|(id, _)| *kind != FindingKind::StaleRead || is_last(id))
@@ -119,15 +112,73 @@ fn idle_swap(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
 
 /// Adds that were acknowledged after a compare-and-set had failed, if they are just what is missing: a node may also
 /// keep them for later.
-fn ignored(evidence: &Evidence<'_>, missing: i64) -> Option<Hint> {
-    let adds = evidence.history.pairs().filter_map(|(begin, end)| Some((begin, end?)));
-    let ignored = calls::unchanged(evidence, adds.filter(|(begin, end)| begin.f == "add" && end.kind == OpKind::Ok));
-    let ((add, answer), count) = (ignored.first()?, counted(ignored.len(), "add"));
-    let sum: i64 = ignored.iter().filter_map(|(add, _)| add.value.as_int()).sum();
+fn ignored(evidence: &Evidence<'_>, calls: &[Call<'_>], missing: i64) -> Option<Hint> {
+    let refusal = |(add, by): (Pair<'_>, i64)| {
+        let last = calls::during(evidence, calls, add).into_iter().rfind(|call| call.action != Action::Read)?;
+        last.stored().is_none().then_some((add.1?.index, last.reply.id, by))
+    };
+    let ignored: Vec<_> = adds(evidence).filter_map(refusal).collect();
+    let ((add, answer, _), count) = (ignored.first()?, counted(ignored.len(), "add"));
+    let sum: i64 = ignored.iter().map(|(.., by)| by).sum();
     let sentence = format!(
-        "the read lacks {sum}, the sum of {count} acknowledged right after a cas had failed; the first is operation {} \
-         (message {}).",
-        add.index, answer.id
+        "the read lacks {sum}, the sum of {count} acknowledged right after a cas had failed; the first is operation \
+         {add} (message {answer})."
     );
-    (sum == missing).then_some(Hint { pattern: "failed cas ignored", sentence })
+    (sum == missing).then(|| Hint::new("failed cas ignored", sentence))
+}
+
+/// Adds that were acknowledged while their node waited for the answer to a write or a cas, if they are just what is
+/// missing.
+fn meanwhile(evidence: &Evidence<'_>, calls: &[Call<'_>], missing: i64) -> Option<Hint> {
+    let mut by_node: HashMap<&str, Vec<&Call<'_>>> = HashMap::new();
+    for call in calls {
+        by_node.entry(call.node).or_default().push(call);
+    }
+    // What is to be stored may have been decided before the read that precedes it.
+    [0, 1].into_iter().find_map(|back| {
+        let within = |(add, by): (Pair<'_>, i64)| {
+            let own = by_node.get(evidence.node_of(add.0))?;
+            let acknowledged = evidence.exchange(add.0, add.1).replies.last()?.id;
+            let last = own.partition_point(|call| call.request.id < acknowledged).checked_sub(1)?;
+            let store = own.get(last..)?.iter().take(1 + back).find(|call| call.stored().is_some())?;
+            let is_open = evidence.us(store.reply.arrivals().next()?) > *span(add).end();
+            is_open.then_some((add.1?.index, store.request.id, by))
+        };
+        let lost: Vec<_> = adds(evidence).filter_map(within).collect();
+        let ((add, call, _), count) = (lost.first()?, counted(lost.len(), "add"));
+        let sentence = format!(
+            "the read lacks {missing}, the sum of {count} acknowledged while the node was storing earlier ones; the \
+             first is operation {add} (message {call})."
+        );
+        (lost.iter().map(|(.., by)| by).sum::<i64>() == missing).then(|| Hint::new("added during a flush", sentence))
+    })
+}
+
+/// An add for which a cas succeeded twice, if the read is what all of them have added.
+fn twice(evidence: &Evidence<'_>, calls: &[Call<'_>], read: i64) -> Option<Hint> {
+    let added = |call: &Call<'_>| {
+        let Action::Swap { from, to } = &call.action else { return None };
+        to.as_i64()?.checked_sub(from.as_i64()?)
+    };
+    (calls.iter().filter_map(added).map(i128::from).sum::<i128>() == read.into()).then_some(())?;
+    let suspects = adds(evidence).filter(|(_, by)| *by != 0).filter_map(|(add, by)| {
+        let mut own = calls::during(evidence, calls, add).into_iter().filter(|call| added(call) == Some(by));
+        Some((add, by, own.next()?, own.next()?))
+    });
+    suspects.take(MAX_EXPLAINED).find_map(|(add, by, first, again)| {
+        let is_like = |(other, _): &Pair<'_>| other.value == add.0.value && evidence.node_of(other) == first.node;
+        let is_beside = |other: &Pair<'_>| span(*other).contains(&first.at_us) || span(*other).contains(&again.at_us);
+        let is_alone = evidence.history.pairs().filter(is_like).filter(is_beside).count() == 1;
+        let answer = match first.reply.arrivals().next() {
+            Some(at) => format!("came after {}", duration(evidence.us(at) - evidence.us(first.request.sent))),
+            None => "never came".to_owned(),
+        };
+        let [one, two] = [first, again].map(|call| evidence.when(call.request));
+        let sentence = format!(
+            "for one add of {by} (operation {}), {}'s cas {one} succeeded, and so did another {two}. The answer to the \
+             first {answer}; a cas without an answer may have happened.",
+            add.1?.index, first.node
+        );
+        is_alone.then(|| Hint::new("added twice", sentence))
+    })
 }

@@ -5,13 +5,19 @@ use crate::cluster::last_words::{cause, kind_of_cause};
 use crate::explain::evidence::Evidence;
 use crate::explain::words::{of_nodes, seconds};
 use crate::explain::{Claim, Explanation, Step};
-use crate::network::{Death, Journal};
+use crate::network::{Death, Journal, Passage};
+use crate::quote::cut;
+use gossip_gloomers_runtime::time::Time;
 
 /// The name of what is explained here.
 pub const CRASHED: &str = "crashed";
 
 /// The maximum number of causes in one line.
 const MAX_TOLD: usize = 2;
+
+/// The maximum number of messages that a node was given last, and the maximum length of each.
+const MAX_GIVEN: usize = 3;
+const MAX_BODY: usize = 100;
 
 /// Nodes that ended by themselves in the same way.
 struct Deaths<'a> {
@@ -48,7 +54,8 @@ impl<'a> Deaths<'a> {
         let title = format!("{node_or_nodes} {nodes} crashed with {status}{}", self.when(evidence));
         let log = format!("All that it wrote is in the run's node-logs/{node}.log.");
         let wrote = self::wrote(node, wrote).map(Step::remark);
-        let steps = wrote.chain(last_given(evidence, self.first)).chain([Step::remark(log)]);
+        let steps =
+            wrote.chain(last_given(evidence, node, self.first.at, "It was last given")).chain([Step::remark(log)]);
         let steps = steps.map(|step| step.on(node)).collect();
         Explanation::new(CRASHED, title, steps)
     }
@@ -88,13 +95,28 @@ pub fn in_one_line(evidence: &Evidence<'_>) -> String {
     format!("{everyone}{told}{others}")
 }
 
-/// The last message that a node was given.
-fn last_given(evidence: &Evidence<'_>, Death { at: end, node, .. }: &Death) -> Option<Step> {
-    let given = evidence.journal.passages().iter().filter(|passage| passage.dest == *node);
-    let given = given.flat_map(|passage| passage.arrivals().map(move |at| (at, passage)));
-    let (at, passage) = given.filter(|(at, _)| at <= end).max_by_key(|(at, passage)| (*at, passage.id))?;
-    let (at, id, src) = (evidence.us(at), passage.id, &passage.src);
-    let kind = passage.kind().unwrap_or_else(|| "a message".to_owned());
-    let sentence = format!("The last that it was given was {kind} from {src} at {} (message {id}).", seconds(at));
-    Some(Step::of(Claim::Had, sentence).at(at).with([id]))
+/// The messages that a node was given at the last instant before some time: which of them it read last, nobody knows.
+pub(super) fn last_given(evidence: &Evidence<'_>, node: &str, end: Time, words: &str) -> Vec<Step> {
+    let given = evidence.journal.passages().iter().filter(|passage| &*passage.dest == node);
+    let mut given: Vec<_> =
+        given.flat_map(|it| it.arrivals().filter(|at| *at <= end).map(move |at| (at, it))).collect();
+    given.sort_by_key(|(at, passage)| (*at, passage.id));
+    let first = given.last().map_or(0, |(last, _)| given.partition_point(|(at, _)| at < last));
+    let step = |place: usize| {
+        let (at, passage @ Passage { id, src, .. }) = given[place];
+        let mut earlier = given[..place].iter().filter(|(_, other)| other.src == *src);
+        let again = match passage.member("in_reply_to") {
+            _ if earlier.clone().any(|(_, other)| other.id == *id) => ", for the second time".to_owned(),
+            Some(number) if earlier.any(|(_, it)| it.member("in_reply_to").as_ref() == Some(&number)) => {
+                format!(", a second answer to {number}")
+            }
+            _ => String::new(),
+        };
+        let (at, (body, bytes)) = (evidence.us(at), passage.start_of_body(MAX_BODY));
+        let body = if bytes > MAX_BODY { format!("{} ({bytes} bytes)", cut(&body, MAX_BODY)) } else { body.into() };
+        let words = if place > first { "At the same instant it was given" } else { words };
+        let sentence = format!("{words} {body} from {src} at {} (message {id}){again}.", seconds(at));
+        Step::of(Claim::Had, sentence).at(at).on(node).with([*id])
+    };
+    (first..given.len()).take(MAX_GIVEN).map(step).collect()
 }

@@ -3,6 +3,7 @@
 use std::borrow::Borrow;
 use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -10,7 +11,8 @@ use crate::check::sent_values;
 use crate::edn::Value;
 use crate::explain::bodies::{Given, Item, ValuePaths};
 use crate::explain::faults::Faults;
-use crate::history::{History, Op, Process};
+use crate::explain::words::seconds;
+use crate::history::{History, Op, OpKind, Process};
 use crate::json;
 use crate::network::{Journal, Passage, client_number};
 use crate::workload::WorkloadKind;
@@ -60,6 +62,14 @@ pub struct Evidence<'a> {
     paths: OnceCell<ValuePaths>,
     /// By receiver and type, when servers last sent a message with more than its type and numbers.
     latest: OnceCell<HashMap<(String, Option<String>), Time>>,
+}
+
+/// An invocation, and the completion if there is one.
+pub(super) type Pair<'a> = (&'a Op, Option<&'a Op>);
+
+/// How long an operation lasted, in microseconds of the history.
+pub(super) fn span((begin, end): Pair<'_>) -> RangeInclusive<i64> {
+    begin.time / 1_000..=end.map_or(i64::MAX, |end| end.time / 1_000)
 }
 
 /// The messages of an operation.
@@ -149,11 +159,19 @@ impl<'a> Evidence<'a> {
             || journal.mutes().iter().any(|mute| &*mute.node == node)
     }
 
-    /// When an operation that has ended began, in microseconds of the history.
-    pub(super) fn begun_us(&self, end: &Op) -> i64 {
-        let mut pairs = self.history.pairs();
-        let pair = pairs.find(|(_, other)| other.is_some_and(|other| other.index == end.index));
-        pair.map_or(end.time, |(begin, _)| begin.time) / 1_000
+    /// The operation of which this is the beginning or the end.
+    pub(super) fn pair(&self, index: u64) -> Option<Pair<'a>> {
+        self.history.pairs().find(|(begin, end)| begin.index == index || end.is_some_and(|end| end.index == index))
+    }
+
+    /// The ends of the operations that succeeded, in their order.
+    pub(super) fn successes(&self) -> impl DoubleEndedIterator<Item = &'a Op> + Clone + use<'a> {
+        self.history.ops().iter().filter(|op| op.is_client() && op.kind == OpKind::Ok)
+    }
+
+    /// `at 1.31 s (message 57)`, when a message was sent.
+    pub(super) fn when(&self, passage: &Passage) -> String {
+        format!("at {} (message {})", seconds(self.us(passage.sent)), passage.id)
     }
 
     /// The messages between a client and its node from the invocation of an operation to its end. Those of the next
@@ -243,7 +261,7 @@ impl<'a> Evidence<'a> {
 
     /// For each node that answered a read, the last one.
     pub(super) fn last_reads(&self) -> Vec<(&'a str, &'a Op)> {
-        let reads = self.history.ops().iter().filter(|op| op.is_client() && op.f == "read" && op.kind.name() == "ok");
+        let reads = self.successes().filter(|op| op.f == "read");
         let last: HashMap<_, _> = reads.map(|op| (self.node_of(op), op)).collect();
         self.setting.nodes.iter().filter_map(|node| Some((&**node, *last.get(&**node)?))).collect()
     }

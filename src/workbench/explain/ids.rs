@@ -1,10 +1,13 @@
-//! Explains ids that were given more than once: the requests, and whether the node had been started again in between.
+//! Explains ids that were given more than once: the requests, and how the ids of their nodes are made.
+
+use std::collections::BTreeSet;
 
 use crate::check::unique_ids::UniqueIdsReport;
 use crate::edn::Value;
-use crate::explain::evidence::Evidence;
+use crate::explain::calls::{self, Call, Finding};
+use crate::explain::evidence::{Evidence, Pair};
 use crate::explain::faults::Stop;
-use crate::explain::words::{counted, list, seconds, times};
+use crate::explain::words::{counted, duration, list, times};
 use crate::explain::{Cases, Explanation, Hint, Step};
 use crate::history::{Op, OpKind};
 
@@ -18,51 +21,98 @@ const MIN_LARGE: usize = 20;
 
 /// The duplicated ids.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> Cases {
-    Cases::first(&report.duplicated, |(id, _)| Some(explain(evidence, id)))
+    let calls = calls::all(evidence);
+    let findings = calls::findings(evidence, &calls);
+    Cases::first(&report.duplicated, |(id, _)| Some(explain(evidence, &calls, &findings, id)))
 }
 
 /// Who gave an id; `None` if nobody did.
 pub(super) fn journey(evidence: &Evidence<'_>, id: &Value) -> Option<Explanation> {
-    let explanation = explain(evidence, id);
+    let explanation = explain(evidence, &[], &[], id);
     let anomaly = if explanation.steps.len() > 1 { explanation.anomaly } else { "id" };
     (!explanation.steps.is_empty()).then_some(Explanation { anomaly, ..explanation })
 }
 
-fn explain(evidence: &Evidence<'_>, id: &Value) -> Explanation {
-    let ended = evidence.history.pairs().filter_map(|(begin, end)| Some((begin, end?)));
-    let given: Vec<(&Op, &Op)> = ended.filter(|(_, end)| end.kind == OpKind::Ok && end.value == *id).collect();
-    let name = id.to_json();
-    let mut nodes: Vec<&str> = given.iter().map(|(begin, _)| evidence.node_of(begin)).collect();
-    nodes.sort_unstable();
-    nodes.dedup();
+fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id: &Value) -> Explanation {
+    let is_it = |(_, end): &Pair<'_>| end.is_some_and(|end| end.kind == OpKind::Ok && end.value == *id);
+    let pairs: Vec<_> = evidence.history.pairs().filter(is_it).collect();
+    let (given, name): (Vec<&Op>, _) = (pairs.iter().filter_map(|(_, end)| *end).collect(), id.to_json());
+    let nodes: BTreeSet<&str> = given.iter().map(|end| evidence.node_of(end)).collect();
     let title = format!("the id {name} was given {} by {}", times(given.len()), list(&nodes));
-    let mut steps = Vec::new();
-    for (begin, end) in given.iter().take(MAX_REQUESTS) {
-        let node = evidence.node_of(begin);
-        let exchange = evidence.exchange(begin, Some(end));
-        let reply = exchange.replies.last().map(|passage| passage.id);
-        let message = reply.map_or(String::new(), |id| format!(", message {id}"));
-        let (began, ended) = (seconds(begin.time / 1_000), seconds(end.time / 1_000));
-        let sentence =
-            format!("{node} gave {name} at {ended} to a request of {began} (operation {}{message}).", end.index);
-        steps.push(Step::operation(end, node, sentence).with(reply));
-    }
+    let step = |end: &&Op| {
+        let before = of_node(evidence, end).take_while(|other| other.index < end.index).last();
+        let before = before.map_or_else(|| "its first id".to_owned(), |it| format!("after {}", it.value.to_json()));
+        Step::of_op(evidence, end, |node, at| format!("{node} gave {name} at {at}, {before}"))
+    };
+    let mut steps: Vec<_> = given.iter().take(MAX_REQUESTS).map(step).collect();
     let mut hints: Vec<Hint> = Vec::new();
-    if let ([node], [(_, first), (_, second), ..]) = (&nodes[..], &given[..])
-        && let mut outages = evidence.faults().outages_of(node, first.time / 1_000, second.time / 1_000)
-        && let Some(death) = outages.find(|outage| outage.stop == Stop::Killed && outage.from_us >= first.time / 1_000)
-    {
-        steps.insert(1, Step::outage(death));
-        let sentence = format!("{}, between the two.", death.in_words());
-        hints.push(Hint { pattern: "ids repeat after a restart", sentence });
+    if let [first, second, ..] = given[..] {
+        let (node, from) = (evidence.node_of(first), first.time / 1_000);
+        let mut outages = evidence.faults().outages_of(node, from, second.time / 1_000).filter(|_| nodes.len() == 1);
+        if let Some(death) = outages.find(|outage| outage.stop == Stop::Killed && outage.from_us >= from) {
+            steps.insert(1, Step::outage(death));
+            hints.push(Hint::new("ids repeat after a restart", format!("{}, between the two.", death.in_words())));
+        }
+        let findings = calls::about(evidence, calls, findings, &pairs);
+        steps.extend(findings.first().map(|finding| finding.step.clone()));
+        hints.extend(calls::hints(&findings).into_iter().chain(rounded(evidence)));
+        let two = [first, second];
+        let made = || joined(evidence, two).or_else(|| clocked(evidence, two)).or_else(|| in_step(evidence, two));
+        hints.extend(hints.is_empty().then(made).flatten());
     }
-    hints.extend(rounded(evidence));
     Explanation { value: Some(name), hints, ..Explanation::new("duplicate id", title, steps) }
+}
+
+/// All ids of the node that gave this one.
+fn of_node<'e>(evidence: &'e Evidence<'_>, end: &'e Op) -> impl DoubleEndedIterator<Item = &'e Op> + Clone {
+    evidence.successes().filter(|other| evidence.node_of(other) == evidence.node_of(end))
+}
+
+/// That each of two nodes begins all its ids with its name or number, and the one is the beginning of the other.
+fn joined(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
+    let digits = |text: &str| text.trim_start_matches(|letter: char| !letter.is_ascii_digit()).to_owned();
+    let rest = |end: &Op, id: &Op| {
+        Some(digits(&id.value.to_json()).strip_prefix(&digits(evidence.node_of(end)))?.trim_matches('"').to_owned())
+    };
+    let parts = |end: &Op| {
+        let own = rest(end, end).filter(|_| of_node(evidence, end).all(|other| rest(end, other).is_some()))?;
+        Some(format!("{} followed by {own}", evidence.node_of(end)))
+    };
+    let (one, other) = (parts(two[0])?, parts(two[1])?);
+    let sentence = format!("it is both {one} and {other}: put a separator between the node and its count.");
+    (one != other).then(|| Hint::new("name and count run together", sentence))
+}
+
+/// That the longest number in a node's ids goes up as a clock does, and both were given within one of its ticks.
+fn clocked(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
+    let number = |op: &Op| -> Option<i128> {
+        op.value.to_json().split(|letter: char| !letter.is_ascii_digit()).max_by_key(|it| it.len())?.parse().ok()
+    };
+    let mut all = of_node(evidence, two[0]);
+    let (first, last) = (all.next()?, all.next_back()?);
+    let (rise, ns) = (number(last)?.checked_sub(number(first)?)?, i128::from(last.time - first.time));
+    let is_clock =
+        |rate: i128| (rise - ns * rate / 1_000_000_000).abs() <= 1 + rise / 100 && number(first) > Some(1 << 30);
+    let rate = (0..=9).map(|power| 10_i128.pow(power)).find(|rate| rise > 1 && is_clock(*rate))?;
+    let apart = (two[1].time - two[0].time).abs();
+    let (node, within) = (evidence.node_of(first), duration(apart / 1_000));
+    let sentence =
+        format!("a number in {node}'s ids goes up by {rate} each second, and it was given twice within {within}.");
+    (i128::from(apart) < 1_000_000_000 / rate + 1_000_000).then(|| Hint::new("ids from a clock", sentence))
+}
+
+/// That two nodes give the same ids in the same order.
+fn in_step(evidence: &Evidence<'_>, [one, other]: [&Op; 2]) -> Option<Hint> {
+    let mut both = of_node(evidence, one).zip(of_node(evidence, other));
+    let (count, [a, b]) = (both.clone().count(), [one, other].map(|end| evidence.node_of(end)));
+    let sentence = format!("the first {} of {a} are those of {b}, in the same order.", counted(count, "id"));
+    (a != b && count > 1 && both.all(|(a, b)| a.value == b.value))
+        .then(|| Hint::new("the same ids on each node", sentence))
 }
 
 /// That all ids that are too large for a float are as a float is printed. A coarse clock makes such ids, too.
 fn rounded(evidence: &Evidence<'_>) -> Option<Hint> {
-    let given = evidence.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).map(|(_, op)| op.value.to_json());
+    let given = evidence.successes().map(|op| op.value.to_json());
     let large: Vec<_> = given.filter(|id| id.parse().is_ok_and(|id: f64| id.abs() > MAX_EXACT)).collect();
     let is_rounded =
         |id: &String| id.parse().is_ok_and(|float: f64| float.to_string() == *id || id.contains(['.', 'e']));

@@ -1,25 +1,28 @@
 //! Explains what is wrong with logs (kafka): which offset holds which messages, sent by whom and polled by whom; the
 //! poll that skipped, and the send that it skipped.
 
+use std::collections::{HashMap, HashSet};
 use std::slice::from_ref;
+
+use serde_json::Value as Json;
 
 use crate::check::kafka::{KafkaReport, LogCase, Sequence};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
-use crate::explain::calls::{Finding, FindingKind};
-use crate::explain::evidence::Evidence;
+use crate::explain::calls::FindingKind;
+use crate::explain::evidence::{Evidence, Exchange, Pair};
 use crate::explain::faults::Stop;
 use crate::explain::journey::Subject;
 use crate::explain::transactions::parts;
-use crate::explain::words::{counted, list, seconds};
+use crate::explain::words::{counted, list};
 use crate::explain::{Cases, Explanation, Hint, Step, calls};
 use crate::history::{Op, OpKind};
-use crate::network::Passage;
 
 /// The maximum number of operations listed for one message.
 const MAX_LISTED: usize = 2;
 
 /// All that is wrong: first what explains the most.
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other cases are about what polls brought")]
 pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
     let mut all = Vec::new();
     for (anomaly, case) in report.errors.iter().flat_map(|(name, all)| all.cases.iter().map(move |case| (name, case))) {
@@ -41,16 +44,31 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
         }
     }
     all.sort_by_key(|(rank, ..)| *rank);
-    let findings = calls::findings(evidence);
+    let (calls, answers) = (calls::all(evidence), answers(evidence));
+    let findings = calls::findings(evidence, &calls);
     Cases::first(all, |(_, anomaly, case, key, messages)| {
         let (title, value, mut steps) = error(evidence, case, key, messages)?;
         let sends: Vec<_> = messages.iter().flat_map(|message| sends(evidence, key, message)).collect();
-        let is_own = |it: &&Finding| it.kind != FindingKind::StaleRead && it.is_part_of(evidence, &sends);
-        let findings: Vec<_> = findings.iter().filter(is_own).cloned().collect();
+        // What no poll brought, the last one should have.
+        let polls = evidence.history.pairs().filter(|(begin, _)| begin.f == "poll");
+        let last = polls.last().filter(|_| matches!(case, LogCase::Unseen(_)));
+        let mut findings = calls::about(evidence, &calls, &findings, &[&sends[..], last.as_slice()].concat());
+        findings.retain(|it| it.kind != FindingKind::StaleRead || calls::is_for(&it.key, &text(key)));
         steps.extend(findings.first().map(|finding| finding.step.clone()));
-        let left_out = value.and_then(|message| passed_over(evidence, key, message));
-        let too_early = matches!(case, LogCase::Duplicate { .. }).then(|| too_early(evidence, key)).flatten();
-        let hints = left_out.into_iter().chain(too_early).chain(calls::hints(&findings)).collect();
+        let unstored = |message| {
+            let item = Item::keyed(key, message);
+            self::sends(evidence, key, message)
+                .into_iter()
+                .find_map(|op| calls::never_stored(evidence, &calls, op, &item))
+        };
+        let polls = answers.get(&text(key)).map_or(&[][..], Vec::as_slice);
+        let of_polls = || match case {
+            LogCase::InconsistentOffsets { .. } => None,
+            LogCase::Duplicate { .. } => too_early(polls),
+            _ => unsorted(polls).or_else(|| passed_over(evidence, polls, key, value?)).or_else(|| too_early(polls)),
+        };
+        let hints = messages.iter().find_map(unstored).or_else(of_polls).into_iter().chain(calls::hints(&findings));
+        let hints = hints.collect();
         Some(Explanation {
             key: Some(text(key)),
             value: value.map(Value::to_json),
@@ -96,7 +114,7 @@ pub(super) fn items(op: &Op) -> Vec<Item> {
 }
 
 /// The operations that send a message, each with its end.
-pub(super) fn sends<'a>(evidence: &Evidence<'a>, key: &Value, message: &Value) -> Vec<(&'a Op, Option<&'a Op>)> {
+pub(super) fn sends<'a>(evidence: &Evidence<'a>, key: &Value, message: &Value) -> Vec<Pair<'a>> {
     let is_it = |op: &Op| sent(op).any(|(log, _, other)| log == *key && other == *message);
     evidence.history.pairs().filter(|(begin, _)| is_it(begin)).collect()
 }
@@ -124,63 +142,50 @@ fn text(value: &Value) -> String {
 
 /// Who sent a message, and which offset it was given.
 fn told_sends(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Vec<Step> {
-    let mut steps = Vec::new();
-    for (begin, end) in sends(evidence, key, message).into_iter().take(MAX_LISTED) {
+    let told = |(begin, end): Pair<'_>| {
         let op = end.unwrap_or(begin);
-        let (node, at) = (evidence.node_of(begin), seconds(op.time / 1_000));
-        let offset = sent(op).find(|(log, _, other)| log == key && other == message).and_then(|(_, offset, _)| offset);
-        let (name, log) = (text(message), text(key));
-        let sentence = match (op.kind, offset) {
-            (OpKind::Ok, Some(offset)) => {
-                format!(
-                    "{node} acknowledged {name} for log {log} at {at}, at offset {offset} (operation {}).",
-                    op.index
-                )
-            }
-            (OpKind::Ok, None) => format!("{node} acknowledged {name} for log {log} at {at} (operation {}).", op.index),
-            (kind, _) => {
-                let kind = if kind == OpKind::Fail { "refused" } else { "gave no clear answer to" };
-                format!("{node} {kind} {name} for log {log} at {at} (operation {}).", op.index)
-            }
+        let offset = offset(op, key, message).map_or_else(String::new, |offset| format!(", at offset {offset}"));
+        let verb = match op.kind {
+            OpKind::Ok => "acknowledged",
+            OpKind::Fail => "refused",
+            OpKind::Info | OpKind::Invoke => "gave no clear answer to",
         };
-        steps.push(Step::operation(op, node, sentence));
-    }
-    steps
+        Step::of_op(evidence, op, |node, at| {
+            format!("{node} {verb} {} for log {} at {at}{offset}", text(message), text(key))
+        })
+    };
+    sends(evidence, key, message).into_iter().take(MAX_LISTED).map(told).collect()
 }
 
-/// The first polls that brought a message, of each node the first.
+/// The offset that an operation was given for a message.
+fn offset(op: &Op, key: &Value, message: &Value) -> Option<i64> {
+    sent(op).find(|(log, _, other)| log == key && other == message)?.1
+}
+
+/// The first polls that brought a message and an offset that are wanted, of each node the first.
+fn polls(evidence: &Evidence<'_>, key: &Value, is_wanted: impl Fn(i64, &Value) -> bool) -> impl Iterator<Item = Step> {
+    let mut nodes = HashSet::new();
+    evidence.successes().filter_map(move |op| {
+        let (_, offset, message) = polled(op).into_iter().find(|(log, at, it)| log == key && is_wanted(*at, it))?;
+        let words =
+            |node: &str, at: &str| format!("A poll of {node} at {at} brought {} at offset {offset}", text(&message));
+        nodes.insert(evidence.node_of(op)).then(|| Step::of_op(evidence, op, words))
+    })
+}
+
+/// The first polls that brought a message, or that there were none.
 fn told_polls(evidence: &Evidence<'_>, key: &Value, message: &Value, offset: Option<i64>) -> Vec<Step> {
-    let mut nodes: Vec<&str> = Vec::new();
-    let mut steps = Vec::new();
-    for op in evidence.history.ops().iter().filter(|op| op.is_client() && op.kind == OpKind::Ok) {
-        let node = evidence.node_of(op);
-        if nodes.contains(&node) || nodes.len() == MAX_LISTED {
-            continue;
-        }
-        let found = polled(op)
-            .into_iter()
-            .find(|(log, at, other)| log == key && other == message && offset.is_none_or(|offset| offset == *at));
-        let Some((_, found, _)) = found else { continue };
-        nodes.push(node);
-        let (at, name) = (seconds(op.time / 1_000), text(message));
-        let sentence = format!("A poll of {node} at {at} brought {name} at offset {found} (operation {}).", op.index);
-        steps.push(Step::operation(op, node, sentence));
-    }
-    if steps.is_empty() {
-        let place = offset.map_or_else(String::new, |offset| format!(" at offset {offset}"));
-        steps.push(Step::remark(format!("No poll brought {}{place}.", text(message))));
-    }
-    steps
+    let polls = polls(evidence, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
+    let steps: Vec<_> = polls.take(MAX_LISTED).collect();
+    let place = offset.map_or_else(String::new, |offset| format!(" at offset {offset}"));
+    if steps.is_empty() { vec![Step::remark(format!("No poll brought {}{place}.", text(message)))] } else { steps }
 }
 
 /// A title, the message that it is about, and the steps.
 type Told<'c> = (String, Option<&'c Value>, Vec<Step>);
 
 fn error<'c>(evidence: &Evidence<'_>, case: &'c LogCase, key: &Value, messages: &'c [Value]) -> Option<Told<'c>> {
-    let ended = |op: &Op, what: &str| {
-        let (node, at) = (evidence.node_of(op), seconds(op.time / 1_000));
-        Step::operation(op, node, format!("{what} on {node} at {at} (operation {}).", op.index))
-    };
+    let ended = |op: &Op, what: &str| Step::of_op(evidence, op, |node, at| format!("{what} on {node} at {at}"));
     Some(match case {
         LogCase::InconsistentOffsets { key, offset, values, .. } => {
             let title = format!("offset {offset} of log {} holds {}", text(key), list(values.iter().map(text)));
@@ -231,7 +236,7 @@ fn skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> Told<'c> {
         format!("log {log}: {} came after {}, but is not after it", text(second), text(first))
     } else {
         format!(
-            "log {log}: {} came after {}, and skipped {}",
+            "log {log}: {} came right after {}, without {} in between",
             text(second),
             text(first),
             list(skipped.iter().map(text))
@@ -250,7 +255,6 @@ fn skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> Told<'c> {
         }
     }
     for op in ops {
-        let node = evidence.node_of(op);
         let of_log: Vec<_> = polled(op).into_iter().filter(|(other, ..)| other == key).collect();
         // A long list is cut, so it begins where the gap does.
         let gap = of_log.iter().position(|(.., message)| message == first).filter(|_| ops.len() == 1);
@@ -262,66 +266,85 @@ fn skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> Told<'c> {
             (true, false) => format!("sent {}", list(sends)),
             (true, true) => "polled nothing of the log".to_owned(),
         };
-        let at = seconds(op.time / 1_000);
         let process = op.process.to_value();
-        let sentence = format!("Process {process} on {node} {what} at {at} (operation {}).", op.index);
-        steps.push(Step::operation(op, node, sentence));
+        steps.push(Step::of_op(evidence, op, |node, at| format!("Process {process} on {node} {what} at {at}")));
     }
     (title, skipped.first(), steps)
 }
 
 /// An answer to a poll that passes over a message: it has later ones of the log, and none at its offset.
-fn passed_over(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Option<Hint> {
-    let sends = evidence.history.ops().iter().filter(|op| op.is_client() && op.kind == OpKind::Ok);
-    let mut sends = sends.flat_map(|op| sent(op).map(move |sent| (op, sent)));
-    let (end, (_, offset, _)) = sends.find(|(_, (log, _, other))| log == key && other == message)?;
-    let (offset, log) = (offset?, text(key));
-    answers(evidence, &log, end.index).find_map(|(asked, from, brought, id)| {
-        let first = brought.iter().find(|at| **at > offset).filter(|_| from <= offset && !brought.contains(&offset))?;
-        let sentence = format!("{asked}, and answered with offset {first}, but not with {offset} (message {id}).");
-        Some(Hint { pattern: "an offset left out", sentence })
+fn passed_over(evidence: &Evidence<'_>, polls: &[Poll], key: &Value, message: &Value) -> Option<Hint> {
+    let end = sends(evidence, key, message).into_iter().find_map(|(_, end)| end.filter(|it| it.kind == OpKind::Ok))?;
+    let offset = offset(end, key, message)?;
+    let mut passing = polls.iter().filter_map(|Poll { asked, from, begun, brought, id }| {
+        let first =
+            brought.iter().find(|at| **at > offset).filter(|_| *from <= offset && !brought.contains(&offset))?;
+        Some((format!("{asked}, and answered with offset {first}, but not with {offset} (message {id})"), begun))
+    });
+    // If it is left out later, too, it was not only late.
+    let (words, first) = passing.next()?;
+    let begun = passing.next_back().map_or(first, |(_, last)| last);
+    Some(if *begun < end.time && polls.iter().any(|poll| poll.brought.contains(&offset)) {
+        let sentence =
+            format!("{words}, whose send was not over when the poll began: a poll must end at the first gap.");
+        Hint::new("a poll across a gap", sentence)
+    } else {
+        Hint::new("an offset left out", words + ".")
     })
 }
 
 /// An answer to a poll that begins before the offset that was asked for.
-fn too_early(evidence: &Evidence<'_>, key: &Value) -> Option<Hint> {
-    answers(evidence, &text(key), 0).find_map(|(asked, from, brought, id)| {
-        let first = brought.first().filter(|first| **first < from)?;
+fn too_early(polls: &[Poll]) -> Option<Hint> {
+    polls.iter().find_map(|Poll { asked, from, brought, id, .. }| {
+        let first = brought.first().filter(|first| *first < from)?;
         let sentence = format!("{asked}, and its answer begins with offset {first} (message {id}).");
-        Some(Hint { pattern: "offsets before the one asked for", sentence })
+        Some(Hint::new("offsets before the one asked for", sentence))
     })
 }
 
-/// The polls of a log after an operation: the request in words, its offset, those of the answer, and its number.
-fn answers(evidence: &Evidence<'_>, log: &str, after: u64) -> impl Iterator<Item = (String, i64, Vec<i64>, u64)> {
-    let later = evidence.history.pairs().filter(move |(it, _)| it.index > after && matches!(&*it.f, "poll" | "txn"));
-    later.filter_map(move |(begin, end)| {
-        let exchange = evidence.exchange(begin, end);
-        let asked = |request: &Passage| request.member("offsets")?.get(log)?.as_i64();
-        let (request, from) = exchange.requests.iter().find_map(|request| Some((*request, asked(request)?)))?;
-        let number = request.member("msg_id");
-        let reply = exchange.replies.into_iter().find(|reply| reply.member("in_reply_to") == number)?;
-        let brought = reply.member("msgs")?.get(log)?.as_array()?.iter().filter_map(|it| it.get(0)?.as_i64()).collect();
-        let asked = format!("{} was asked for log {log} from offset {from} on (message {})", request.dest, request.id);
-        Some((asked, from, brought, reply.id))
+/// An answer to a poll whose offsets do not go up.
+fn unsorted(polls: &[Poll]) -> Option<Hint> {
+    polls.iter().find_map(|Poll { asked, brought, id, .. }| {
+        let (high, low) = brought.iter().zip(brought.iter().skip(1)).find(|(one, next)| one > next)?;
+        let is_text = brought.len() > 2 && brought.is_sorted_by_key(i64::to_string);
+        let how = if is_text { ": they are sorted as texts, not as numbers" } else { "" };
+        let sentence = format!("{asked}, and its answer has offset {low} after {high} (message {id}){how}.");
+        Some(Hint::new("offsets out of order", sentence))
     })
 }
 
-/// The first poll that brought another message at the offset that was acknowledged.
-fn instead(evidence: &Evidence<'_>, key: &Value, message: &Value, end: &Op) -> Option<Step> {
-    let (_, offset, _) = sent(end).find(|(log, _, other)| log == key && other == message)?;
-    let offset = offset?;
-    let polls = evidence.history.ops().iter().filter(|op| op.is_client() && op.kind == OpKind::Ok);
-    let (op, other) =
-        polls.filter_map(|op| Some((op, at_offset(op, key, offset)?))).find(|(_, other)| other != message)?;
-    let (node, at) = (evidence.node_of(op), seconds(op.time / 1_000));
-    let sentence =
-        format!("A poll of {node} at {at} brought {} at offset {offset} (operation {}).", text(&other), op.index);
-    Some(Step::operation(op, node, sentence))
+/// A poll of one log.
+struct Poll {
+    /// The request in words, its offset, and when the operation began.
+    asked: String,
+    from: i64,
+    begun: i64,
+    /// The offsets of the answer, and its number.
+    brought: Vec<i64>,
+    id: u64,
 }
 
-fn at_offset(op: &Op, key: &Value, offset: i64) -> Option<Value> {
-    polled(op).into_iter().find(|(log, at, _)| log == key && *at == offset).map(|(.., message)| message)
+/// The polls that were answered, by log.
+fn answers(evidence: &Evidence<'_>) -> HashMap<String, Vec<Poll>> {
+    let mut polls: HashMap<_, Vec<_>> = HashMap::new();
+    for (begin, end) in evidence.history.pairs().filter(|(it, _)| matches!(&*it.f, "poll" | "txn")) {
+        let Exchange { requests, replies } = evidence.exchange(begin, end);
+        let Some((request, reply)) = requests.iter().zip(replies).find(|(it, _)| it.kind().as_deref() == Some("poll"))
+        else {
+            continue;
+        };
+        let (Some(offsets), Some(Json::Object(logs))) = (request.member("offsets"), reply.member("msgs")) else {
+            continue;
+        };
+        for (log, pairs) in logs.into_iter().filter(|_| reply.member("in_reply_to") == request.member("msg_id")) {
+            let Some(from) = offsets[&log].as_i64() else { continue };
+            let brought = pairs.as_array().into_iter().flatten().filter_map(|pair| pair[0].as_i64()).collect();
+            let asked =
+                format!("{} was asked for log {log} from offset {from} on (message {})", request.dest, request.id);
+            polls.entry(log).or_default().push(Poll { asked, from, begun: begin.time, brought, id: reply.id });
+        }
+    }
+    polls
 }
 
 /// Why an acknowledged message was brought by no poll.
@@ -332,7 +355,8 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
     let subject = subject(evidence, key, message);
     let acknowledged = adds.iter().find_map(|(_, end)| end.filter(|end| end.kind == OpKind::Ok));
     if let Some(end) = acknowledged {
-        steps.extend(instead(evidence, key, message, end));
+        let own = offset(end, key, message);
+        steps.extend(polls(evidence, key, |at, other| Some(at) == own && other != message).next());
         let (node, at) = (evidence.node_of(end), end.time / 1_000);
         let deaths =
             evidence.faults().outages_of(node, at, i64::MAX).filter(|outage| outage.stop == Stop::Killed).take(1);
@@ -351,13 +375,11 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
         steps.push(Step::remark("No message between nodes shows the messages of logs in its body."));
     }
     if let Some(op) = max_read {
-        let (node, at) = (evidence.node_of(op), seconds(op.time / 1_000));
         let beyond = polled(op).into_iter().filter(|(log, ..)| log == key).map(|(_, offset, _)| offset).max();
         let beyond = beyond.map_or("on".to_owned(), |offset| format!("up to offset {offset}"));
-        let sentence = format!("A poll of {node} at {at} went {beyond} without it (operation {}).", op.index);
-        steps.push(Step::operation(op, node, sentence));
+        steps.push(Step::of_op(evidence, op, |node, at| format!("A poll of {node} at {at} went {beyond} without it")));
     }
-    let polls = evidence.history.ops().iter().filter(|op| op.kind == OpKind::Ok && !polled(op).is_empty()).count();
+    let polls = evidence.successes().filter(|op| !polled(op).is_empty()).count();
     steps.push(Step::remark(match polls {
         0 => "No poll brought anything.".to_owned(),
         _ => format!("None of the {} that brought something brought {name}.", counted(polls, "poll")),

@@ -1,15 +1,20 @@
 //! Explains registers that are not linearizable: the window, each operation in it with its times and values, and the
 //! one that no order explains.
 
+use serde_json::Value as Json;
+
 use crate::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolation, Vanished};
 use crate::edn::Value;
-use crate::explain::calls;
-use crate::explain::evidence::Evidence;
-use crate::explain::requests::sending;
+use crate::explain::calls::{self, Action, Call, Finding};
+use crate::explain::evidence::{Evidence, Pair, span};
+use crate::explain::requests::{error_of, sending};
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Cases, Explanation, Hint, Step};
+use crate::explain::{Cases, Explanation, Hint, Step, ZERO};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
+
+/// So many cas in a row hardly succeed by chance, of which one in five does.
+const MANY: usize = 5;
 
 /// The violations by key.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Cases {
@@ -17,7 +22,10 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Cas
         KeyOutcome::Violation(violation) => Some((&key.key, violation)),
         KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
     });
-    let mut cases = Cases::first(violations, |(key, violation)| Some(explain(evidence, key, violation)));
+    let calls = calls::all(evidence);
+    let findings = calls::findings(evidence, &calls);
+    let mut cases =
+        Cases::first(violations, |(key, violation)| Some(explain(evidence, &calls, &findings, key, violation)));
     // These count only with `--strict`.
     cases.explanations.extend(report.vanished.first().and_then(|first| vanished(evidence, first)));
     cases
@@ -25,15 +33,16 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Cas
 
 /// The last write before a key was first found missing.
 fn vanished(evidence: &Evidence<'_>, Vanished { key, written, missing }: &Vanished) -> Option<Explanation> {
-    let ending = |index: u64| evidence.history.pairs().find(|(_, end)| end.is_some_and(|end| end.index == index));
-    let (write, found) = (ending(*written)?, ending(*missing.first()?)?);
+    let (write, found) = (evidence.pair(*written)?, evidence.pair(*missing.first()?)?);
     let steps = vec![performed(evidence, write, ""), performed(evidence, found, ": it found no value")];
     let title = format!("key {} was missing after a client {}", key.to_json(), deed(write));
-    Some(Explanation::new("vanished", title, steps))
+    let is_zero = |value: &Option<Value>| *value == Some(Value::Int(0));
+    let is_found = |pair: Pair<'_>| !has_failed(pair.1) && is_zero(&effect(pair)[0]);
+    let zero = (is_zero(&effect(write)[1]) && !evidence.history.pairs().any(is_found)).then(|| {
+        Hint::new(ZERO, "no read or cas ever found 0 in any key; many languages take 0 for false.".to_owned())
+    });
+    Some(Explanation { hints: zero.into_iter().collect(), ..Explanation::new("vanished", title, steps) })
 }
-
-/// An invocation, and the completion if there is one.
-type Pair<'a> = (&'a Op, Option<&'a Op>);
 
 /// The argument of an operation, or what it returned, without its key.
 fn value(op: &Op) -> Value {
@@ -112,7 +121,13 @@ pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Op
     (!steps.is_empty()).then(|| Explanation::new("journey", title, steps))
 }
 
-fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) -> Explanation {
+fn explain(
+    evidence: &Evidence<'_>,
+    calls: &[Call<'_>],
+    findings: &[Finding],
+    key: &Value,
+    violation: &RegisterViolation,
+) -> Explanation {
     let RegisterViolation { op: culprit, values, shown, denied, window, .. } = violation;
     let ops = evidence.history.ops();
     let node = evidence.node_of(culprit);
@@ -121,13 +136,13 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
     let mut pairs: Vec<_> =
         shown.iter().map(|index| (&ops[*index], evidence.history.partner(*index).map(|end| &ops[end]))).collect();
     let is = |end: Option<&Op>, op: &Op| end.is_some_and(|end| end.index == op.index);
-    let denied = denied.as_ref().and_then(|op| evidence.history.pairs().find(|(_, end)| is(*end, op)));
+    let denied = denied.as_ref().and_then(|op| evidence.pair(op.index));
     pairs.extend(earlier(evidence, key, &pairs));
     pairs.extend(denied);
     pairs.sort_by_key(|(begin, end)| (is(*end, culprit), begin.index));
     let mut what = String::new();
     let (mut stale, mut early, mut is_elsewhere) = (None, None, false);
-    for (begin, end) in pairs {
+    for &(begin, end) in &pairs {
         let is_culprit = is(end, culprit);
         let suffix = match denied {
             Some((of, _)) if of.index == begin.index => {
@@ -147,16 +162,15 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
             stale = alone().filter(|_| is_elsewhere).or(stale);
         } else {
             // A node that took a write, or had a say in it, is no replica that lags behind.
-            let (writer, during) = (evidence.node_of(begin), begin.time / 1_000..=end.unwrap_or(begin).time / 1_000);
+            let (writer, during) = (evidence.node_of(begin), span((begin, end.or(Some(begin)))));
             let is_say =
                 |it: &Passage| (&*it.src, &*it.dest) == (node, writer) && during.contains(&evidence.us(it.sent));
             is_elsewhere |= writer != node && !evidence.server_messages().any(is_say);
             early = alone().filter(|_| writer != node).or(early);
         }
     }
-    let begun = shown.iter().map(|index| ops[*index].time / 1_000).min().unwrap_or_default();
-    let mut findings = calls::findings(evidence);
-    findings.retain(|finding| finding.is_about(&name, begun..=culprit.time / 1_000));
+    let mut findings = calls::about(evidence, calls, findings, &pairs);
+    findings.retain(|finding| calls::is_for(&finding.key, &name));
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
     let stale = stale.map(|alone| Hint {
         pattern: "read served by a stale replica",
@@ -166,14 +180,27 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
         pattern: "write acknowledged by one node alone",
         sentence: format!("{alone}: no other node can have confirmed it."),
     });
-    let hints = stale.into_iter().chain(early).chain(calls::hints(&findings)).collect();
+    let unchecked = pairs.last().and_then(|culprit| unchecked(evidence, *culprit));
+    let untrue = denied.and_then(|(begin, end)| {
+        let (node, error) = (evidence.node_of(begin), error_of(end?)?);
+        let sentence = format!(
+            "{node} answered a {} with {error} (operation {}), which says that it did not happen; if it did, an order \
+             explains all operations until then. The answer for what may have happened is error 0 or 13, or none.",
+            begin.f, end?.index
+        );
+        Some(Hint::new("a definite error for what happened", sentence))
+    });
+    let split = pairs.iter().rev().find_map(|cas| split(evidence, calls, &name, *cas));
+    let hints = untrue
+        .into_iter()
+        .chain(split)
+        .chain(unchecked)
+        .chain(stale)
+        .chain(early)
+        .chain(calls::hints(&findings))
+        .collect();
     let held: Vec<_> = values.iter().map(Value::to_json).collect();
-    if denied.is_some() {
-        steps.push(Step::remark(
-            "If it did happen, an order explains all operations until then. An answer for what may have happened is \
-             error 0 or 13, or none.",
-        ));
-    } else if !held.is_empty() {
+    if denied.is_none() && !held.is_empty() {
         steps.push(Step::remark(format!("Whatever the order, key {name} was {} by then.", held.join(" or "))));
     }
     let title =
@@ -187,10 +214,49 @@ fn explain(evidence: &Evidence<'_>, key: &Value, violation: &RegisterViolation) 
     Explanation { hints, listing: listing.collect(), ..Explanation::new("not linearizable", title, steps) }
 }
 
+/// A cas of a client for which its node read the value from a service, and then wrote the new one without a condition.
+fn split(evidence: &Evidence<'_>, calls: &[Call<'_>], key: &str, cas: Pair<'_>) -> Option<Hint> {
+    let [Some(from), Some(to)] = effect(cas).map(|value| value.and_then(|it| it.to_json().parse::<Json>().ok())) else {
+        return None;
+    };
+    let mut own = calls::during(evidence, calls, cas).into_iter().filter(|call| calls::is_for(&call.key, key));
+    let read = own.find(|call| call.value.as_ref() == Some(&from))?;
+    let write = own.find(|call| call.stored() == Some(&to)).filter(|call| matches!(call.action, Action::Write(_)))?;
+    let sentence = format!(
+        "{} carried out a cas (operation {}) as a read (message {}) and a write (message {}), between which {} may serve \
+         others: use its cas.",
+        read.node, cas.1?.index, read.request.id, write.request.id, read.service
+    );
+    let never_swaps = calls.iter().all(|it| it.key != read.key || matches!(it.action, Action::Read | Action::Write(_)));
+    never_swaps.then(|| Hint::new("cas as a read and a write", sentence))
+}
+
+/// That no cas like this one was ever refused: none at all, or none from its value.
+fn unchecked(evidence: &Evidence<'_>, culprit: Pair<'_>) -> Option<Hint> {
+    let from = effect(culprit)[0].clone().filter(|_| culprit.0.f == "cas")?;
+    let (mut accepted, mut refused) = ([0; 2], [0; 2]);
+    for pair @ (_, end) in evidence.history.pairs().filter(|(begin, _)| begin.f == "cas") {
+        let place = usize::from(effect(pair)[0].as_ref() != Some(&from));
+        accepted[place] += usize::from(end.is_some_and(|end| end.kind == OpKind::Ok));
+        refused[place] += usize::from(end.and_then(error_of).is_some_and(|error| error == "precondition-failed"));
+    }
+    let sentence = match (accepted, refused) {
+        ([own, other], [0, 0]) if own + other >= MANY => format!("{} succeeded, and none was refused.", own + other),
+        ([own, _], [0, other]) if own >= MANY => {
+            format!(
+                "{own} from {} succeeded, and none was refused, though {other} from other values were.",
+                from.to_json()
+            )
+        }
+        _ => return None,
+    };
+    Some(Hint::new("cas without a comparison", sentence))
+}
+
 /// The first message of a node during a write of its client that arrived twice; or, if the node has denied that write,
 /// the first to it that did not arrive.
 fn mishap(evidence: &Evidence<'_>, (begin, end): Pair<'_>, is_denied: bool) -> Option<Step> {
-    let (node, during) = (evidence.node_of(begin), begin.time / 1_000..=end?.time / 1_000);
+    let (node, during) = (evidence.node_of(begin), span((begin, Some(end?))));
     let mut all = evidence.server_messages().filter(|it| begin.f != "read" && during.contains(&evidence.us(it.sent)));
     let is_it = |it: &&Passage| match it.arrivals().count() {
         0 => is_denied && &*it.dest == node,

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use crate::check::stats;
-use crate::explain::evidence::Evidence;
+use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::faults::Outage;
 use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, deaths};
@@ -49,7 +49,7 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
 }
 
 /// The error of an operation in JSON's words.
-fn error_of(end: &Op) -> Option<String> {
+pub(super) fn error_of(end: &Op) -> Option<String> {
     let error = end.error.as_ref()?;
     let first = error.items().and_then(|mut items| items.next());
     let name = error.as_keyword().or_else(|| first.as_ref()?.as_keyword()).or_else(|| error.as_str());
@@ -65,8 +65,7 @@ fn is_ordinary(error: &str) -> bool {
 
 /// What became of an operation; `None` if no client performed it. `index` is that of its invocation or its completion.
 pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanation> {
-    let mut pairs = evidence.history.pairs();
-    let (begin, end) = pairs.find(|(begin, end)| begin.index == index || end.is_some_and(|end| end.index == index))?;
+    let (begin, end) = evidence.pair(index)?;
     let node = evidence.node_of(begin);
     let from = begin.time / 1_000;
     let until = end.map_or(evidence.end_us(), |end| end.time / 1_000);
@@ -95,7 +94,15 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
         let answer = exchange.replies.iter().find(answers);
         // What it sends with the answer belongs to the request; at a time-out, the next one may have come already.
         let answered = answer.map_or(until, |answer| evidence.us(answer.sent) + 1);
-        steps.extend(meanwhile(evidence, node, at, answered));
+        let sent = meanwhile(evidence, node, at, answered);
+        let is_beside = |other: &Pair<'_>| {
+            let is_other = other.0.index != begin.index && evidence.node_of(other.0) == node;
+            is_other && *span(*other).start() < answered && *span(*other).end() > at
+        };
+        if sent.iter().any(|step| !step.messages.is_empty()) && evidence.history.pairs().any(|it| is_beside(&it)) {
+            steps.push(Step::remark(format!("{node} had other requests, too; what follows may be for those.")));
+        }
+        steps.extend(sent);
         if let Some(answer) = answer {
             let (sent, kind) = (evidence.us(answer.sent), answer.kind().unwrap_or_default());
             let took = duration(sent - at);
@@ -168,7 +175,7 @@ fn error_text(error: &Passage) -> String {
 }
 
 /// The reply to a message of a node, if it asked for one and was given it.
-fn reply_to<'a>(evidence: &Evidence<'_>, later: &'a [Passage], call: &Passage) -> Option<&'a Passage> {
+pub(super) fn reply_to<'a>(evidence: &Evidence<'_>, later: &'a [Passage], call: &Passage) -> Option<&'a Passage> {
     let number = call.member("msg_id")?;
     let arrived = call.arrivals().next()?;
     let from = later.partition_point(|passage| passage.sent < arrived);

@@ -1,25 +1,17 @@
 //! Explains what is wrong with a growing set: broadcast and g-set.
 
-use std::collections::HashMap;
-use std::rc::Rc;
-
 use crate::check::set_full::{self, SetAnomaly, SetCase, SetReport};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
-use crate::explain::faults::Stop;
-use crate::explain::journey::{Journey, Subject};
+use crate::explain::journey::Subject;
 use crate::explain::words::{counted, duration, list, seconds, times};
-use crate::explain::{Cases, Claim, Explanation, Hint, MAX_EXPLAINED, NOT_KEPT, Step, acknowledged, stuck};
+use crate::explain::{Cases, Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, acknowledged, losses};
 use crate::history::{Op, OpKind};
-use crate::network::{Fate, Passage};
-use gossip_gloomers_runtime::time::Time;
+use crate::network::Fate;
 
 /// The maximum number of messages that are named where only their number matters.
 const MAX_FAILED: usize = 5;
-
-/// A sender that is silent for less than so many times its longest pause may only be backing off.
-const BACKOFF: i64 = 4;
 
 /// What is wrong with a value that is not lost.
 type Extended<'r> = Option<(SetAnomaly, &'r SetCase)>;
@@ -37,11 +29,23 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &SetReport) -> Cases {
     let values: Vec<_> = wrong.iter().take(MAX_EXPLAINED).map(|(value, _)| (*value).clone()).collect();
     let mut subjects = subjects(evidence, &values).into_iter();
     let explain = |(value, how)| Some(Element { evidence, value, subject: &subjects.next()? }.explain(how));
-    Cases { decisive: report.lost.len().min(MAX_EXPLAINED), ..Cases::first(wrong, explain) }
+    let zero = losses::only_zero(evidence, &values);
+    let mut cases = Cases { decisive: report.lost.len().min(MAX_EXPLAINED), ..Cases::first(wrong, explain) };
+    losses::drop_chance(&mut cases.explanations);
+    if let Some(only) = cases.explanations.first_mut().filter(|_| zero.is_some()) {
+        only.hints = zero.into_iter().collect();
+    }
+    // Those with a hint come first, unless they are the exception.
+    let (lost, others) = cases.explanations.split_at_mut(cases.decisive);
+    let is_usual = |some: &&mut [Explanation]| 4 * some.iter().filter(|it| !it.hints.is_empty()).count() >= some.len();
+    for some in [lost, others].into_iter().filter(is_usual) {
+        some.sort_by_key(|it| it.hints.is_empty());
+    }
+    cases
 }
 
 /// The items that an operation sends.
-fn items(op: &Op) -> Vec<Item> {
+pub(super) fn items(op: &Op) -> Vec<Item> {
     if matches!(&*op.f, "add" | "broadcast") { vec![Item::of(&op.value)] } else { Vec::new() }
 }
 
@@ -66,7 +70,7 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Vec<Explanation
     wrong.into_iter().chain([element.travelled()]).collect()
 }
 
-fn has(read: &Op, value: &Value) -> bool {
+pub(super) fn has(read: &Op, value: &Value) -> bool {
     match (&read.value, value) {
         (Value::Ints(ints), Value::Int(wanted)) => ints.iter().any(|int| int == *wanted),
         (list, _) => list.items().is_some_and(|mut items| items.any(|item| *item == *value)),
@@ -115,10 +119,9 @@ impl Element<'_, '_> {
         let mut steps = Vec::new();
         let title = match (self.subject.acknowledgement(), self.subject.adds.first()) {
             (Some(end), _) => {
-                let node = evidence.node_of(end);
-                let at = seconds(end.time / 1_000);
-                let sentence = format!("Value {name} was acknowledged by {node} at {at} (operation {}).", end.index);
-                steps.push(Step::operation(end, node, sentence));
+                steps.push(Step::of_op(evidence, end, |node, at| {
+                    format!("Value {name} was acknowledged by {node} at {at}")
+                }));
                 format!("{name} was acknowledged, but the {reads} {lack} it")
             }
             (None, Some((add, _))) => {
@@ -134,19 +137,22 @@ impl Element<'_, '_> {
             return Explanation { value: Some(name), ..Explanation::new(anomaly, title, steps) };
         };
         let until = read.time / 1_000;
+        let begun = evidence.pair(read.index).map_or(until, |(begin, _)| begin.time / 1_000);
         let mut hints = Vec::new();
         let has_traffic = evidence.server_messages().next().is_some();
         if let Some(other) = resembling(read, self.value) {
             let sentence = format!("{node} returned {other} instead, which is another JSON value than {name}.");
             steps.push(Step::remark(sentence).on(node));
-        } else if self.subject.journey.had(node).is_some_and(|(at, _)| evidence.us(at) < evidence.begun_us(read)) {
+        } else if self.subject.journey.had(node).is_some_and(|(at, _)| evidence.us(at) < begun) {
+            hints.extend(losses::replaced(evidence, &self.subject.journey, self.value, node));
             steps.extend(self.subject.journey.why_forgotten(evidence, node, "it", until));
         } else if !self.subject.is_shown && has_traffic {
             steps.extend(self.unseen(node, until));
         } else {
             let why = self.subject.journey.why_without(evidence, node, "it", until);
-            hints.extend(in_vain(evidence, node, &self.subject.journey.carriers, &why));
-            hints.extend(passed_over(evidence, &self.subject.journey, origin));
+            hints.extend(losses::in_vain(evidence, node, &self.subject.journey.carriers, &why));
+            hints.extend(losses::passed_over(evidence, &self.subject.journey, origin));
+            hints.extend(losses::untold(evidence, &self.subject.journey, origin).filter(|_| hints.is_empty()));
             steps.extend(why);
             steps.extend(self.subject.journey.hidden_ways(evidence));
         }
@@ -158,7 +164,7 @@ impl Element<'_, '_> {
             let sentence = format!("{node}'s {which} at {at} lacks it, too (operation {}).", read.index);
             steps.push(Step::of(Claim::Lacks, sentence).at(read.time / 1_000).on(node).by(read));
         }
-        hints.extend(self.early_reply());
+        hints.extend(losses::early_reply(evidence, self.subject));
         Explanation { value: Some(name), hints, ..Explanation::new(anomaly, title, steps) }
     }
 
@@ -193,27 +199,6 @@ impl Element<'_, '_> {
         );
         steps.push(Step::remark(sentence).with(failed));
         steps
-    }
-
-    /// The node that acknowledged it had not sent it to anyone by then, and was killed.
-    fn early_reply(&self) -> Option<Hint> {
-        let evidence = self.evidence;
-        let end = self.subject.acknowledgement()?;
-        let (node, at) = (evidence.node_of(end), end.time / 1_000);
-        let death = evidence.faults().outages_of(node, at, i64::MAX).find(|outage| outage.stop == Stop::Killed)?;
-        let is_out = |passage: &&Passage| {
-            &*passage.src == node && passage.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us)
-        };
-        if self.subject.journey.carriers.iter().any(is_out) || !self.subject.is_shown || evidence.kept_until().is_some()
-        {
-            return None;
-        }
-        let sentence = format!(
-            "{node} replied at {}, before any message with the value had reached another node, and was killed at {}.",
-            seconds(at),
-            seconds(death.from_us)
-        );
-        Some(Hint { pattern: "reply before replication", sentence })
     }
 
     /// A value that a read should not have, or not so often.
@@ -275,52 +260,4 @@ impl Element<'_, '_> {
         });
         explanation
     }
-}
-
-/// A node that had the value and went on sending one that never got it messages of a type that holds values, all
-/// without it, though none that carried it failed. The `origin` comes first: others may not be meant to pass it on.
-fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
-    let is_without = |it: &&Passage| {
-        let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);
-        has_it && journey.had(&it.dest).is_none() && it.arrivals().next().is_some() && evidence.is_node(&it.dest)
-    };
-    let carrying = |it: &'a Passage| Some((it, it.kind().filter(|kind| evidence.paths(items).are_in(kind))?));
-    let all = evidence.server_messages().filter(is_without).filter_map(carrying);
-    let (Passage { id, src, dest, sent, .. }, kind) = all.min_by_key(|(it, _)| origin != Some(&*it.src))?;
-    let (since, at) = (journey.had(src)?.0, seconds(evidence.us(*sent)));
-    let is_plain = evidence.kept_until().is_none() && !evidence.has_other_mail(dest, 0, &[Some(kind.clone())]);
-    let all_arrived = journey.carriers.iter().all(|passage| passage.arrivals().next().is_some());
-    let sentence = format!(
-        "{src} had it from {} on. Its {kind} to {dest} at {at} (message {id}) does not show it, nor does any other \
-         message to {dest}.",
-        seconds(evidence.us(since))
-    );
-    (is_plain && all_arrived && evidence.is_node(src) && stuck::is_well(evidence, src, since))
-        .then_some(Hint { pattern: "not passed on", sentence })
-}
-
-/// What was tried in vain to bring the value to a node, if the steps say that nothing followed, and the senders could
-/// have tried again.
-fn in_vain(evidence: &Evidence<'_>, node: &str, carriers: &[&Passage], steps: &[Step]) -> Option<Hint> {
-    let none_followed = steps.iter().find(|step| step.claim == Claim::NotSent)?;
-    let failed: Vec<_> = carriers.iter().filter(|passage| &*passage.dest == node).collect();
-    let (count, last) = (failed.len(), evidence.us(failed.last()?.sent));
-    let mut senders = HashMap::new();
-    let pause = |it: &&&Passage| Some(evidence.us(it.sent) - evidence.us(senders.insert(it.src.clone(), it.sent)?));
-    let longest = failed.iter().filter_map(pause).max();
-    let could = |(src, at): (&Rc<str>, &Time)| evidence.is_node(src) && stuck::is_well(evidence, src, *at);
-    if failed.iter().any(|passage| passage.fates.is_empty()) || !senders.iter().all(could) {
-        return None;
-    }
-    let Some(longest) = longest else {
-        let sentence = match count {
-            1 => format!("the one message that carried it to {node} did not arrive, and no other followed."),
-            _ => format!("{count} nodes sent it to {node} once each, in vain, and no other message followed."),
-        };
-        return Some(Hint { pattern: "no retry after a drop", sentence });
-    };
-    let before = none_followed.time_us.filter(|healed| *healed > last);
-    let before = before.map_or_else(String::new, |healed| format!(", {} before the heal", duration(healed - last)));
-    let sentence = format!("{count} messages to {node} failed, the last at {}{before}; none followed.", seconds(last));
-    (last + BACKOFF * longest < evidence.end_us()).then_some(Hint { pattern: "gave up", sentence })
 }

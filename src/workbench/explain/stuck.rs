@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use crate::cluster::last_words::{DataRace, cause, data_races, kind_of_cause, race};
-use crate::explain::deaths::wrote;
+use crate::explain::deaths::{last_given, wrote};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::sending;
 use crate::explain::words::{counted, of_nodes, seconds};
@@ -221,8 +221,11 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let is_overdue = evidence.us(left.get(1)?.sent) + PATIENCE_US <= evidence.end_us();
     let (since, count) = (seconds(evidence.us(last)), left.len());
     let title = format!("{node} sent no message at all after {since}, though {count} requests reached it");
+    let next = passages.iter().filter(|it| &*it.dest == node).flat_map(Passage::arrivals).filter(|at| *at > last).min();
+    let mut steps = last_given(evidence, node, next?, "From then on it was first given");
+    steps.push(sending(evidence, left[0], " and was never answered"));
     (is_overdue && lives(evidence, node, last) && !has_traces(evidence, node))
-        .then(|| Explanation::new("stopped", title, vec![sending(evidence, left[0], " and was never answered")]))
+        .then(|| Explanation::new("stopped", title, steps))
 }
 
 /// A node that told the others nothing more, though it acknowledged more and more, or left a client waiting.

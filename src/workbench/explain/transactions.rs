@@ -6,12 +6,12 @@ use std::collections::{HashMap, HashSet};
 use crate::check::txn::{CycleEdge, PROCESS, REALTIME, RW, ReadFault, TxnCase, TxnReport, WR, WW};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
-use crate::explain::calls::{self, Finding, FindingKind};
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::Subject;
 use crate::explain::words::seconds;
-use crate::explain::{Cases, Explanation, Step};
+use crate::explain::{Cases, Claim, Explanation, Step, calls, commits};
 use crate::history::{Op, OpKind};
+use crate::network::Passage;
 use crate::quote::cut;
 use crate::workload::Data;
 
@@ -30,7 +30,19 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
     let mut place = |name| *counts.entry(name).and_modify(|count| *count += 1).or_default();
     let mut cases: Vec<_> = cases.into_iter().map(|case| (place(case.0.name()), case)).collect();
     cases.sort_by_key(|(place, _)| *place);
-    Cases::first(cases, |(_, (it, case, lines))| Some(explain(evidence, it.name(), it.in_plain_words(), case, &lines)))
+    let calls = calls::all(evidence);
+    let findings = calls::findings(evidence, &calls);
+    Cases::first(cases, |(_, (anomaly, case, lines))| {
+        let mut explanation = explain(evidence, anomaly.name(), anomaly.in_plain_words(), case, &lines);
+        let named: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.pair(step.op?)).collect();
+        let overwritten = calls::about(evidence, &calls, &findings, &named);
+        explanation.hints = commits::hints(evidence, &calls, case, &named);
+        if explanation.hints.is_empty() {
+            explanation.steps.extend(overwritten.first().map(|finding| finding.step.clone()));
+            explanation.hints = calls::hints(&overwritten);
+        }
+        Some(explanation)
+    })
 }
 
 /// How many transactions one has to look at.
@@ -150,18 +162,26 @@ fn explain(
         steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op)));
         meaning
     };
-    let overwritten = lost_updates(evidence, &steps);
-    steps.extend(overwritten.iter().take(1).map(|finding| finding.step.clone()));
-    Explanation { hints: calls::hints(&overwritten), ..Explanation::new(anomaly, title, steps) }
+    steps.extend(commits::reads(case).iter().find_map(|(reader, key, value)| given(evidence, reader, key, value)));
+    Explanation::new(anomaly, title, steps)
 }
 
-/// Calls to services in which the nodes overwrote each other while they carried out the transactions of these steps.
-fn lost_updates(evidence: &Evidence<'_>, steps: &[Step]) -> Vec<Finding> {
-    let is_one = |end: &Op| steps.iter().any(|step| step.op == Some(end.index));
-    let pairs: Vec<_> = evidence.history.pairs().filter(|(_, end)| end.is_some_and(is_one)).collect();
-    let mut findings = calls::findings(evidence);
-    findings.retain(|finding| finding.kind != FindingKind::StaleRead && finding.is_part_of(evidence, &pairs));
-    findings
+/// When the node of a reader was given the value that it missed, or should not have seen.
+fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Option<Step> {
+    let node = evidence.node_of(reader);
+    let (at, passage) =
+        subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| !evidence.is_client(&it.src))?;
+    let (us, Passage { id, src, .. }) = (evidence.us(at), passage);
+    let sentence = format!(
+        "{node} was first given {} of key {} at {}, by {src} ({}, message {id}), {} it answered operation {}.",
+        value.to_json(),
+        key.to_json(),
+        seconds(us),
+        passage.kind()?,
+        if us <= reader.time / 1_000 { "before" } else { "after" },
+        reader.index
+    );
+    Some(Step::of(Claim::Had, sentence).at(us).on(node).with([*id]))
 }
 
 /// The elements after which two lists differ, the first of them of each.
@@ -189,20 +209,16 @@ pub(super) fn parts(op: &Op) -> impl Iterator<Item = [Value; 3]> + use<> {
     steps.into_iter()
 }
 
-/// The acknowledged transactions in the order of their ends.
-fn acknowledged<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = &'a Op> {
-    evidence.history.pairs().filter_map(|(_, end)| end.filter(|end| end.kind == OpKind::Ok))
-}
-
 /// The first transaction that read this from a key.
 fn reader<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
-    acknowledged(evidence)
+    evidence
+        .successes()
         .find(|op| parts(op).any(|[f, at, read]| f.as_keyword() == Some("r") && at == *key && read == *value))
 }
 
 /// The transaction that wrote this to a key.
 fn writer<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
-    acknowledged(evidence).find(|op| writes(op).any(|(at, written)| at == *key && written == *value))
+    evidence.successes().find(|op| writes(op).any(|(at, written)| at == *key && written == *value))
 }
 
 /// An acknowledged append that is in no list that was read from then on.
@@ -226,19 +242,22 @@ fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -
 }
 
 /// The writes of a transaction: key and value.
-fn writes(op: &Op) -> impl Iterator<Item = (Value, Value)> {
+pub(super) fn writes(op: &Op) -> impl Iterator<Item = (Value, Value)> {
     parts(op).filter(|[f, ..]| f.as_keyword() != Some("r")).map(|[_, key, value]| (key, value))
 }
 
-fn items(op: &Op) -> Vec<Item> {
+pub(super) fn items(op: &Op) -> Vec<Item> {
     writes(op).map(|(key, value)| Item::keyed(&key, &value)).collect()
+}
+
+fn subject<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<Subject<'a>> {
+    let is_it = |op: &Op| writes(op).any(|(other, written)| other == *key && written == *value);
+    let adds: Vec<_> = evidence.history.pairs().filter(|(begin, _)| is_it(begin)).collect();
+    Subject::of(evidence, items, &[Item::keyed(key, value)], &[adds]).pop().filter(|subject| !subject.adds.is_empty())
 }
 
 /// How a value that a transaction wrote travelled; `None` if none did.
 pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Option<Explanation> {
-    let is_it = |op: &Op| writes(op).any(|(other, written)| other == *key && written == *value);
-    let adds: Vec<_> = evidence.history.pairs().filter(|(begin, _)| is_it(begin)).collect();
-    let subject = Subject::of(evidence, items, &[Item::keyed(key, value)], std::slice::from_ref(&adds));
-    let subject = subject.into_iter().next().filter(|subject| !subject.adds.is_empty())?;
-    Some(Explanation { key: Some(key.to_json()), ..subject.travelled(evidence, &value.to_json()) })
+    let travelled = subject(evidence, key, value)?.travelled(evidence, &value.to_json());
+    Some(Explanation { key: Some(key.to_json()), ..travelled })
 }

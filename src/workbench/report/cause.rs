@@ -87,7 +87,9 @@ fn explanation(cause: &Cause) -> Explanation {
         })
     }));
     if *differs == Difference::Messages {
-        steps.push(Step::remark("Times and types are those of the test below, in which nothing else goes wrong."));
+        steps.push(Step::remark(
+            "Times and types are those of the test that this command runs, in which nothing else goes wrong.",
+        ));
     }
     if *is_cut_short {
         steps

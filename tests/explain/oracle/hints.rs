@@ -43,10 +43,10 @@ impl Oracle {
             | "stale answer of a service"
             | "a register that falls"
             | "cas on an old state" => self.services_did(sentence),
-            "failed cas ignored" => self.ignored(sentence),
+            "failed cas ignored" if sentence.starts_with("the read lacks") => self.ignored(sentence),
             "an offset left out" => self.left_out(sentence),
             "offsets before the one asked for" => self.began_early(sentence),
-            other => panic!("an unknown pattern: {other}"),
+            other => self.mistake_holds(other, sentence, context),
         };
         assert_eq!(is_right, Some(true), "{hint}");
     }
@@ -62,7 +62,7 @@ impl Oracle {
         Some(is_pair && is_so && number(first) < number(from))
     }
 
-    fn left_out(&self, sentence: &str) -> Option<bool> {
+    pub(super) fn left_out(&self, sentence: &str) -> Option<bool> {
         let [node, log, from, request, first, offset, reply] = parts(
             sentence,
             "{} was asked for log {} from offset {} on (message {}), and answered with offset {}, but not with {} \
@@ -236,7 +236,9 @@ impl Oracle {
                 let is_swap = body["type"] == "cas";
                 let value = &body[if is_swap { "to" } else { "value" }];
                 if let Some((writer, over)) = last {
-                    let is_undone = value.as_i64() < over.as_i64() || value.is_array() && value != over;
+                    let is_shorter = |(new, old): (&Vec<Value>, &Vec<Value>)| new.len() <= old.len() && new != old;
+                    let is_undone =
+                        value.as_i64() < over.as_i64() || value.as_array().zip(over.as_array()).is_some_and(is_shorter);
                     overwritten += i64::from(if is_swap { body["from"] != *over } else { writer != src || is_undone });
                     fallen += i64::from(value.as_i64() < over.as_i64());
                     initial += i64::from(writer != src && over != value && self.was_only_initialized(request));

@@ -76,7 +76,6 @@ impl Oracle {
             || sentence.starts_with("The run is too long for all messages to be kept")
             || sentence.ends_with("that failed are not shown.")
             || sentence.starts_with("Whatever the order, key ")
-            || sentence.starts_with("If it did happen, an order explains all operations until then.")
             || sentence.ends_with(", so no order explains them.")
             || sentence.starts_with("All that it wrote is in the run's node-logs/")
             || self.workload.starts_with("txn") && context.is_at_beginning();
@@ -319,8 +318,6 @@ impl Oracle {
             assert_eq!(usize::try_from(number(count)), Ok(unsure), "{sentence}");
         } else if sentence == "No add was acknowledged." {
             assert!(!adds().any(|add| add.kind == "ok"), "{sentence}");
-        } else if sentence == "No node sent a message to another node or to a service." {
-            assert!(self.between_servers().next().is_none(), "{sentence}");
         } else {
             return false;
         }
@@ -328,7 +325,11 @@ impl Oracle {
     }
 
     fn request_remark(&self, step: &Value, sentence: &str, context: &Context<'_>) -> bool {
-        if let Some([node]) = parts(sentence, "{} never answered it.") {
+        if let Some([node]) = parts(sentence, "{} had other requests, too; what follows may be for those.") {
+            let (own, end) = (self.op(&context.steps[0]), context.steps.last().and_then(|it| it["time_us"].as_i64()));
+            let mut others = self.pairs().filter(|(begin, _)| begin.index != own.index && self.node_of(begin) == node);
+            assert!(others.any(|(begin, other)| Some(begin.us) <= end && other.us >= own.us), "{sentence}");
+        } else if let Some([node]) = parts(sentence, "{} never answered it.") {
             let asked = context.steps[..context.place]
                 .iter()
                 .rfind(|step| step["claim"] == "sent" && step["to"] == *node && step.get("node").is_none());
@@ -477,6 +478,10 @@ impl Oracle {
             assert!(is_there(write) && is_there(before) && arrived(before) <= arrived(write), "{sentence}");
             if let Some([_, seen, _, read]) = parts(why, "{} had read {} at {} (message {})") {
                 answered(read, node, seen);
+                let length = |list: &str| parsed(list).as_array().map(Vec::len);
+                let shrank =
+                    || length(value).map_or_else(|| number(value) < number(over), |it| Some(it) <= length(over));
+                assert!(other != node || shrank(), "{sentence}");
                 // The read may be older than the write before, or seq-kv may have answered from the past.
                 assert!(arrived(read) <= self.us(&id(write)["sent"]) && seen != over, "{sentence}");
             } else if let Some([from]) = parts(why, "its cas from {} succeeded") {
@@ -486,7 +491,11 @@ impl Oracle {
                 body(init, "init", &[]);
                 assert_eq!(id(init)["dest"], *node, "{sentence}");
             } else {
-                assert!(why == "the number fell" && number(value) < number(over), "{sentence}");
+                assert!(why.starts_with("the number fell") && number(value) < number(over), "{sentence}");
+                let is_between = |op: &&Op| (arrived(before)..=arrived(write)).contains(&op.us);
+                let is_killed =
+                    self.ops.iter().filter(is_between).any(|op| op.value.contains(&format!("\"{node}\" :killed")));
+                assert!(is_killed || why == "the number fell", "{sentence}");
             }
         } else if let Some([service, node, key, _, value, reply, writer, _]) =
             parts(sentence, "{} answered {}'s read of {} at {} with {} (message {}), which {} had replaced {} before.")

@@ -282,7 +282,7 @@ impl Sequence {
                  after it"
             ),
             LogAnomaly::PollSkip => {
-                format!("key {key}: process {process} polled on beyond {}, which it never saw", skipped())
+                format!("key {key}: from one poll to its next, process {process} went past {}", skipped())
             }
             LogAnomaly::NonmonotonicPoll => format!(
                 "key {key}: process {process} polled {first} and in its next poll {second}, which is not after it"

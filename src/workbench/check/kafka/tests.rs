@@ -147,7 +147,7 @@ fn every_error_is_one_plain_sentence() {
             sent(&[ALL, "7 ok poll [[:poll {9 [[2 2] [0 1]]}]]"]),
             "int-nonmonotonic-poll: key 9: one poll of process 7 brought 2 and then 1, which is not after it",
         ),
-        (sent(&[ALL, first, third]), "poll-skip: key 9: process 7 polled on beyond 2, which it never saw"),
+        (sent(&[ALL, first, third]), "poll-skip: key 9: from one poll to its next, process 7 went past 2"),
         (
             sent(&[ALL, second, first]),
             "nonmonotonic-poll: key 9: process 7 polled 2 and in its next poll 1, which is not after it",

@@ -176,8 +176,9 @@ fn caption(history: &History, key: &Value, calls: &Calls, culprit: &Call, reason
         Reason::Nowhere => {
             let (Effect::Read(found) | Effect::Cas(found, _) | Effect::Write(found)) = culprit.effect;
             let found = calls.value(found).to_json();
+            let did = if culprit.effect.is_read() { "read" } else { "succeeded with a cas from" };
             format!(
-                "key {key}: process {process} read {found}, but nothing that had begun by then could have written \
+                "key {key}: process {process} {did} {found}, but nothing that had begun by then could have written \
                  {found}"
             )
         }

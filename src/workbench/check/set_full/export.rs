@@ -40,7 +40,7 @@ impl CheckReport for SetReport {
     }
 
     fn violations(&self) -> Vec<Violation> {
-        let what = "values lost, acknowledged but missing in later reads";
+        let what = "values lost, acknowledged or read but missing in later reads";
         let lost = Violation::listed("lost", what, self.lost.len(), &self.lost);
         let none_stable = (self.stable == 0 && self.verdict() != Verdict::True).then(|| Violation {
             anomaly: "none-stable",

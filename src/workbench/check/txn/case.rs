@@ -7,7 +7,7 @@ use super::cycles::Unsearched;
 use super::graph::{PROCESS, REALTIME, RW, WR, WW};
 use super::transactions::{Dialect, Transactions};
 use crate::edn::Value;
-use crate::history::Op;
+use crate::history::{Op, OpKind};
 use crate::quote::cut;
 
 /// The maximum length of a quoted value in characters, more than that of a typical transaction.
@@ -225,6 +225,7 @@ impl ReadFault {
             }
             Self::Dirty { writer, .. } if anomaly == Anomaly::G1b => {
                 let goes_on = if dialect.is_list() { "goes on to append" } else { "goes on to overwrite it" };
+                let goes_on = if writer.kind == OpKind::Ok { goes_on } else { "was asked to write more" };
                 format!("in the middle of {}, which {goes_on}", name(writer))
             }
             Self::Dirty { writer, element, .. } => {

@@ -71,6 +71,14 @@ fn a_count_that_stays_behind_the_values_is_not_a_value() {
 }
 
 #[test]
+fn a_count_that_begins_ahead_of_the_values_is_not_a_value_either() {
+    let texts: Vec<_> = (0..400).map(|n| (n, format!("{{\"type\":\"g\",\"seq\":{},\"v\":{n}}}", 1 + n / 4))).collect();
+    let bodies: Vec<(u64, &str)> = texts.iter().map(|(ms, text)| (*ms, &**text)).collect();
+    let known: Vec<_> = (0..400).map(|n| (item(None, &n.to_string()), n)).collect();
+    assert_eq!(found(&bodies, &known, &item(None, "40")), [40]);
+}
+
+#[test]
 fn a_number_that_is_written_as_a_string_is_the_same_value() {
     let bodies = [(5, r#"{"type":"put","v":{"n":"4"}}"#), (5, r#"{"type":"put","v":{"n":"1"}}"#)];
     let known = [(item(None, "1"), 0), (item(None, "4"), 0)];

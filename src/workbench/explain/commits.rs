@@ -1,0 +1,91 @@
+//! How nodes stored the transactions of an anomaly in a service: before an abort, never, at a second attempt, or key by
+//! key.
+
+use crate::check::txn::{RW, ReadFault, TxnCase};
+use crate::edn::Value;
+use crate::explain::Hint;
+use crate::explain::bodies::Item;
+use crate::explain::calls::{self, Call};
+use crate::explain::evidence::{Evidence, Pair};
+use crate::explain::transactions::{items, parts};
+use crate::history::{Op, OpKind};
+
+/// The reads of a case that missed a value, or saw one that they must not see: the transaction, the key and the value.
+pub(super) fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
+    if let TxnCase::Cycle(cycle) = case {
+        let missed = cycle.transactions.iter().zip(&cycle.edges).filter(|(_, edge)| edge.label == RW);
+        let missed = missed.filter_map(|(reader, edge)| Some((reader, edge.reason.as_ref()?)));
+        missed.filter_map(|(reader, it)| Some((reader, it.key.clone(), it.next.clone()?))).collect()
+    } else if let TxnCase::Read { op, place, fault: ReadFault::Dirty { element, .. } } = case {
+        parts(op).nth(*place).map(|[_, key, read]| (op, key, element.clone().unwrap_or(read))).into_iter().collect()
+    } else {
+        Vec::new()
+    }
+}
+
+/// The first pattern that the calls for the transactions of a case show.
+pub(super) fn hints(evidence: &Evidence<'_>, calls: &[Call<'_>], case: &TxnCase, named: &[Pair<'_>]) -> Vec<Hint> {
+    let mut writes = named.iter().flat_map(|txn| items(txn.0).into_iter().map(move |item| (*txn, item)));
+    let hint = writes.find_map(|(txn, item)| {
+        aborted(evidence, calls, txn, &item).or_else(|| calls::never_stored(evidence, calls, txn, &item))
+    });
+    let hint = hint.or_else(|| reads(case).iter().find_map(|read| retried(evidence, calls, read)));
+    hint.or_else(|| interleaved(evidence, calls, named)).into_iter().collect()
+}
+
+/// A write that was stored by a transaction that then failed.
+fn aborted(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>, item: &Item) -> Option<Hint> {
+    let end = txn.1.filter(|end| end.kind == OpKind::Fail)?;
+    let stored = calls::during(evidence, calls, txn).into_iter().find(|it| it.stored().is_some() && it.has(item))?;
+    let (Call { node, service, .. }, when) = (stored, evidence.when(stored.request));
+    let sentence = format!(
+        "{node} stored {} for key {} in {service} {when}, and then answered with an error that says that nothing \
+         happened (operation {}).",
+        item.value,
+        item.key.as_ref()?,
+        end.index
+    );
+    Some(Hint::new("written before the abort", sentence))
+}
+
+/// A transaction that was stored at a later attempt, together with a value that its read lacks.
+fn retried(evidence: &Evidence<'_>, calls: &[Call<'_>], (reader, key, value): &(&Op, Value, Value)) -> Option<Hint> {
+    let (own, missed) = (items(reader).pop()?, Item::keyed(key, value));
+    let attempts = calls::during(evidence, calls, evidence.pair(reader.index)?);
+    let failed = attempts.iter().find(|call| call.has(&own)).filter(|it| it.stored().is_none() && !it.has(&missed))?;
+    let stored = attempts.iter().find(|it| it.stored().is_some() && it.has(&own)).filter(|it| it.has(&missed))?;
+    let [first, second] = [failed, stored].map(|call| evidence.when(call.request));
+    let sentence = format!(
+        "{}'s cas {first} failed. The one that succeeded {second} has {} for key {}, but the answer lacks it, as the \
+         first attempt did (operation {}).",
+        stored.node, missed.value, missed.key?, reader.index
+    );
+    Some(Hint::new("reads of an earlier attempt", sentence))
+}
+
+/// A call for one of these transactions between two for another, which has a key of the service for each of its own.
+fn interleaved(evidence: &Evidence<'_>, calls: &[Call<'_>], named: &[Pair<'_>]) -> Option<Hint> {
+    let of = |txn: &Pair<'_>| {
+        let (keys, writes): (Vec<_>, _) = (parts(txn.0).map(|[_, key, _]| key.to_json()).collect(), items(txn.0));
+        let is_own = |call: &&Call<'_>| match call.stored() {
+            Some(_) => writes.iter().any(|item| call.has(item)),
+            None => call.action == calls::Action::Read && keys.iter().any(|key| calls::is_for(&call.key, key)),
+        };
+        calls::during(evidence, calls, *txn).into_iter().filter(is_own).collect::<Vec<_>>()
+    };
+    let each: Vec<_> = named.iter().map(of).collect();
+    each.iter().find_map(|own| {
+        let (first, last) = (own.first()?, own.iter().rfind(|last| last.key != own[0].key)?);
+        let mut others = each.iter().flatten().filter(|other| own.iter().all(|it| it.request.id != other.request.id));
+        let conflicts =
+            |other: &Call<'_>| own.iter().any(|it| it.key == other.key && it.stored().or(other.stored()).is_some());
+        let between = others.find(|other| (first.at_us..=last.at_us).contains(&other.at_us) && conflicts(other))?;
+        let [a, b, c] = [first, last, between].map(|call| format!("{} (message {})", call.key, call.request.id));
+        let sentence = format!(
+            "{} asked {} for {a} and for {b} by separate calls, and between them came one of {} for {c}: only a single \
+             call is atomic.",
+            first.node, first.service, between.node
+        );
+        Some(Hint::new("key by key", sentence))
+    })
+}

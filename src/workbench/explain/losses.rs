@@ -1,0 +1,195 @@
+//! The ways in which a value of a set gets lost, each named only with its evidence.
+
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
+
+use crate::edn::Value;
+use crate::explain::evidence::Evidence;
+use crate::explain::faults::Stop;
+use crate::explain::journey::{Journey, Subject};
+use crate::explain::requests::reply_to;
+use crate::explain::sets::{has, items};
+use crate::explain::words::{duration, list, seconds, times};
+use crate::explain::{Claim, Explanation, Hint, Step, ZERO, stuck};
+use crate::history::OpKind;
+use crate::network::Passage;
+use gossip_gloomers_runtime::time::Time;
+
+/// A sender that is silent for less than so many times its longest pause may only be backing off.
+const BACKOFF: i64 = 4;
+
+/// What so many values have in common is hardly chance.
+const ENOUGH: usize = 5;
+
+/// How many of the last messages on a link may still be waiting for their answers.
+const MAX_OPEN: usize = 8;
+
+const PASSED_OVER: &str = "not passed on";
+const UNCONFIRMED: &str = "dropped with an answer";
+
+/// That of many values only 0 is among the `wrong` ones, though every message arrived.
+pub(super) fn only_zero(evidence: &Evidence<'_>, wrong: &[Value]) -> Option<Hint> {
+    let count = evidence.successes().filter(|op| !items(op).is_empty()).count();
+    let is_calm = evidence.faults().outages.is_empty()
+        && evidence.server_messages().all(|it| it.fates.is_empty() || it.arrivals().count() > 0);
+    let sentence = format!("of {count} values nothing is wrong with any other; many languages take 0 for false.");
+    (wrong == [Value::Int(0)] && count > ENOUGH && is_calm).then(|| Hint::new(ZERO, sentence))
+}
+
+/// A node that had shown the value, in a read or a message, and lacked it after a message without it.
+pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, node: &str) -> Option<Hint> {
+    let given = evidence.us(journey.had(node)?.0);
+    let later = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > given).filter_map(|(_, end)| end);
+    let reads: Vec<_> =
+        later.filter(|op| op.f == "read" && op.kind == OpKind::Ok && evidence.node_of(op) == node).collect();
+    let read = reads.iter().filter(|read| has(read, value)).map(|it| (it.time / 1_000, "operation", it.index));
+    let sent = journey.carriers.iter().filter(|it| &*it.src == node).map(|it| (evidence.us(it.sent), "message", it.id));
+    let lacking = reads.iter().find(|read| !has(read, value))?;
+    let (shown, what, number) = read.chain(sent).filter(|(us, ..)| *us < lacking.time / 1_000).max()?;
+    let until = lacking.time / 1_000;
+    let is_between =
+        |it: &&Passage| &*it.dest == node && it.arrivals().any(|at| (shown..=until).contains(&evidence.us(at)));
+    let is_without = |it: &&Passage| journey.carriers.iter().all(|carrier| carrier.id != it.id);
+    let holds_values = |it: &&Passage| it.kind().is_some_and(|kind| evidence.paths(items).are_in(&kind));
+    let without = evidence.server_messages().filter(is_between).filter(is_without).find(holds_values)?;
+    let sentence = format!(
+        "{node} still had it at {} ({what} {number}) and no longer at {} (operation {}). In between it was given values \
+         without this one, first by {}'s {} {}: add what arrives to what is there.",
+        seconds(shown),
+        seconds(until),
+        lacking.index,
+        without.src,
+        without.kind()?,
+        evidence.when(without)
+    );
+    let was_out = evidence.faults().outages_of(node, shown, until).next().is_some();
+    (!was_out && evidence.kept_until().is_none()).then(|| Hint::new("had it and lost it", sentence))
+}
+
+/// A node that had the value, and from then on told a neighbour nothing at all, which never got it. Without a topology,
+/// all nodes are neighbours of the `origin`.
+pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
+    let given = evidence.journal.passages().iter().take_while(|it| evidence.us(it.sent) <= 0);
+    let topology = given.filter(|it| evidence.is_client(&it.src)).find_map(|request| request.member("topology"));
+    let is_clear = evidence.kept_until().is_none() && evidence.journal.transfers().is_empty();
+    let all_arrived = journey.carriers.iter().all(|it| it.arrivals().count() > 0 && evidence.is_node(&it.dest));
+    evidence.server_messages().next().filter(|_| is_clear && all_arrived)?;
+    let mut holders: Vec<_> = journey.holders.iter().map(|(name, (since, _))| (*since, *name)).collect();
+    holders.sort_unstable();
+    holders.into_iter().find_map(|(since, node)| {
+        let is_neighbour = |other: &&String| match &topology {
+            Some(all) => all[node].as_array().is_some_and(|own| own.iter().any(|it| it == *other)),
+            None => origin == Some(node),
+        };
+        let is_told = |other: &str| {
+            let mut sent = evidence.server_messages().filter(|it| (&*it.src, &*it.dest) == (node, other));
+            sent.any(|it| it.sent >= since && it.member("in_reply_to").is_none())
+        };
+        let neighbours = evidence.setting.nodes.iter().filter(is_neighbour);
+        let untold: Vec<_> = neighbours.filter(|other| journey.had(other).is_none() && !is_told(other)).collect();
+        let mut copies: BTreeMap<&str, usize> = BTreeMap::new();
+        for carrier in journey.carriers.iter().filter(|it| &*it.src == node) {
+            *copies.entry(&carrier.dest).or_default() += 1;
+        }
+        let sentence = format!(
+            "{node} had it from {} on, and sent it to {}. From then on it sent nothing but answers to {}{}.",
+            seconds(evidence.us(since)),
+            list(copies.iter().map(|(dest, count)| format!("{dest} {}", times(*count)))),
+            list(&untold),
+            if topology.is_some() { ", which the topology names for it" } else { "" }
+        );
+        (!untold.is_empty() && stuck::is_well(evidence, node, since))
+            .then(|| Hint::new("a neighbour left out", sentence))
+    })
+}
+
+/// The node that acknowledged a value had not sent it to anyone by then, and was killed.
+pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &Subject<'_>) -> Option<Hint> {
+    let end = subject.acknowledgement().filter(|_| subject.is_shown && evidence.kept_until().is_none())?;
+    let (node, at) = (evidence.node_of(end), end.time / 1_000);
+    let death = evidence.faults().outages_of(node, at, i64::MAX).find(|outage| outage.stop == Stop::Killed)?;
+    let is_out = |it: &&Passage| &*it.src == node && it.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us);
+    let [replied, killed] = [at, death.from_us].map(seconds);
+    let sentence = format!(
+        "{node} replied at {replied}, before any message with the value had reached another node, and was killed at \
+         {killed}."
+    );
+    (!subject.journey.carriers.iter().any(is_out)).then(|| Hint::new("reply before replication", sentence))
+}
+
+/// A node that had the value and went on sending one that never got it messages of a type that holds values, all
+/// without it, though none that carried it failed. The `origin` comes first: others may not be meant to pass it on.
+pub(super) fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Vec<Hint> {
+    let is_without = |it: &&Passage| {
+        let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);
+        has_it && journey.had(&it.dest).is_none() && it.arrivals().next().is_some() && evidence.is_node(&it.dest)
+    };
+    let carrying = |it: &'a Passage| Some((it, it.kind().filter(|kind| evidence.paths(items).are_in(kind))?));
+    let all = evidence.server_messages().filter(is_without).filter_map(carrying);
+    let Some((passage @ Passage { src, dest, .. }, kind)) = all.min_by_key(|(it, _)| origin != Some(&*it.src)) else {
+        return Vec::new();
+    };
+    let since = journey.had(src).map_or(passage.sent, |(since, _)| since);
+    let is_plain = evidence.kept_until().is_none() && !evidence.has_other_mail(dest, 0, &[Some(kind.clone())]);
+    let all_arrived = journey.carriers.iter().all(|passage| passage.arrivals().next().is_some());
+    let sentence = format!(
+        "{src} had it from {} on. Its {kind} to {dest} {} does not show it, nor does any other message to {dest}.",
+        seconds(evidence.us(since)),
+        evidence.when(passage)
+    );
+    if !(is_plain && all_arrived && evidence.is_node(src) && stuck::is_well(evidence, src, since)) {
+        return Vec::new();
+    }
+    let passages = evidence.journal.passages();
+    let is_like = |it: &&Passage| (&it.src, &it.dest) == (src, dest) && it.kind().as_ref() == Some(&kind);
+    let before = passages.iter().take_while(|it| it.sent <= since).filter(is_like).collect::<Vec<_>>();
+    let open = before.into_iter().rev().take(MAX_OPEN).find_map(|before| {
+        let answer = reply_to(evidence, passages, before)?;
+        let came = answer.arrivals().next().filter(|came| (since..=passage.sent).contains(came))?;
+        let (when, came) = (evidence.when(before), seconds(evidence.us(came)));
+        let sentence = format!(
+            "it came to {src} between its {kind} to {dest} {when} and the answer at {came} (message {}), as did every \
+             value that was not passed on: an answer confirms only what was sent.",
+            answer.id
+        );
+        Some(Hint::new(UNCONFIRMED, sentence))
+    });
+    std::iter::once(Hint::new(PASSED_OVER, sentence)).chain(open).collect()
+}
+
+/// Keeps the hint about answers only if all values that were not passed on have it, and they are enough to rule out
+/// chance.
+pub(super) fn drop_chance(explanations: &mut [Explanation]) {
+    let count = |pattern| explanations.iter().flat_map(|it| &it.hints).filter(|hint| hint.pattern == pattern).count();
+    if count(UNCONFIRMED) < count(PASSED_OVER).max(ENOUGH) {
+        for explanation in explanations {
+            explanation.hints.retain(|hint| hint.pattern != UNCONFIRMED);
+        }
+    }
+}
+
+/// What was tried in vain to bring the value to a node, if the steps say that nothing followed, and the senders could
+/// have tried again.
+pub(super) fn in_vain(evidence: &Evidence<'_>, node: &str, carriers: &[&Passage], steps: &[Step]) -> Option<Hint> {
+    let none_followed = steps.iter().find(|step| step.claim == Claim::NotSent)?;
+    let failed: Vec<_> = carriers.iter().filter(|passage| &*passage.dest == node).collect();
+    let (count, last) = (failed.len(), evidence.us(failed.last()?.sent));
+    let mut senders = HashMap::new();
+    let pause = |it: &&&Passage| Some(evidence.us(it.sent) - evidence.us(senders.insert(it.src.clone(), it.sent)?));
+    let longest = failed.iter().filter_map(pause).max();
+    let could = |(src, at): (&Rc<str>, &Time)| evidence.is_node(src) && stuck::is_well(evidence, src, *at);
+    if failed.iter().any(|passage| passage.fates.is_empty()) || !senders.iter().all(could) {
+        return None;
+    }
+    let Some(longest) = longest else {
+        let sentence = match count {
+            1 => format!("the one message that carried it to {node} did not arrive, and no other followed."),
+            _ => format!("{count} nodes sent it to {node} once each, in vain, and no other message followed."),
+        };
+        return Some(Hint { pattern: "no retry after a drop", sentence });
+    };
+    let before = none_followed.time_us.filter(|healed| *healed > last);
+    let before = before.map_or_else(String::new, |healed| format!(", {} before the heal", duration(healed - last)));
+    let sentence = format!("{count} messages to {node} failed, the last at {}{before}; none followed.", seconds(last));
+    (last + BACKOFF * longest < evidence.end_us()).then_some(Hint { pattern: "gave up", sentence })
+}

@@ -1,0 +1,96 @@
+//! What the wrong final reads of a counter are the sum of: some of the adds, or numbers from the other nodes. A rule is
+//! named only if it gives every final read exactly.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value as Json;
+
+use crate::explain::Hint;
+use crate::explain::evidence::{Evidence, Pair};
+use crate::history::{Op, OpKind};
+use crate::workload::roles::ENVELOPE;
+
+const PATTERN: &str = "what the reads add up";
+
+/// How an add may count, by its number and whether the reader itself was asked for it.
+type Weight = fn(i64, bool) -> i64;
+const WEIGHTS: [(&str, Weight); 7] = [
+    ("the adds of the node's own clients alone", |by, is_own| if is_own { by } else { 0 }),
+    ("the adds that are not negative", |by, _| by.max(0)),
+    ("all adds but the negative ones of other nodes", |by, is_own| if is_own { by } else { by.max(0) }),
+    ("the adds without their signs", |by, _| by.abs()),
+    ("1 for each add, whatever its delta", |_, _| 1),
+    ("all adds, with the node's own counted twice", |by, is_own| if is_own { 2 * by } else { by }),
+    ("all adds, with those of other nodes counted twice", |by, is_own| if is_own { by } else { 2 * by }),
+];
+
+/// What a node may make of the numbers that another one sends it, from what it has and the next.
+type Fold = fn(i64, i64) -> i64;
+const FOLDS: [(&str, Fold); 3] =
+    [("the last", |_, next| next), ("the highest", i64::max), ("the sum of every", i64::saturating_add)];
+
+/// The acknowledged adds, each with its number.
+pub(super) fn adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = (Pair<'a>, i64)> + use<'a> {
+    let is_add = |(begin, end): &Pair<'_>| begin.f == "add" && end.is_some_and(|end| end.kind == OpKind::Ok);
+    evidence.history.pairs().filter(is_add).filter_map(|add| Some((add, add.0.value.as_int()?)))
+}
+
+/// The final reads that were answered.
+pub(super) fn finals<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = &'a Op> + use<'a> {
+    evidence.successes().filter(|op| op.f == "read" && op.is_final())
+}
+
+/// The rule that all final reads follow, if one is known.
+pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
+    let sum = |node: &str, weight: Weight| -> i64 {
+        adds(evidence).map(|((add, _), by)| weight(by, evidence.node_of(add) == node)).sum()
+    };
+    let gives =
+        |rule: &dyn Fn(&str) -> i64| finals(evidence).all(|it| it.value.as_int() == Some(rule(evidence.node_of(it))));
+    if let Some((words, _)) = WEIGHTS.iter().find(|(_, weight)| gives(&|node| sum(node, *weight))) {
+        return Some(Hint::new(PATTERN, format!("each final read is the sum of {words}.")));
+    }
+    let own: BTreeMap<&str, i64> =
+        evidence.setting.nodes.iter().map(|node| (&**node, sum(node, WEIGHTS[0].1))).collect();
+    let told = told(evidence);
+    let mut rules = FOLDS.iter().flat_map(|fold| told.iter().map(move |place| (fold, place)));
+    rules.find_map(|((words, fold), ((kind, path), links))| {
+        let each = links.iter().filter_map(|(link, numbers)| Some((*link, numbers.iter().copied().reduce(fold)?)));
+        let each: Vec<_> = each.collect();
+        let total = |node: &str| {
+            each.iter().filter(|([_, dest], _)| *dest == node).fold(own[node], |sum, (_, it)| sum.saturating_add(*it))
+        };
+        let ([src, dest], number) =
+            each.iter().find(|([src, _], number)| own[src] != *number).filter(|_| gives(&total))?;
+        let sentence = format!(
+            "each final read is the node's own adds and, for each other node, {words} {path} that its {kind} messages \
+             brought: for {dest} that of {src} is {number}, but {src}'s adds come to {}.",
+            own[src]
+        );
+        Some(Hint::new(PATTERN, sentence))
+    })
+}
+
+/// By the type of a message and a place in it, and by sender and receiver, the numbers in the order of their arrival.
+type Told<'a> = BTreeMap<(String, String), BTreeMap<[&'a str; 2], Vec<i64>>>;
+
+fn told<'a>(evidence: &Evidence<'a>) -> Told<'a> {
+    let of_nodes = evidence.server_messages().filter(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest));
+    let mut arrivals: Vec<_> = of_nodes.flat_map(|it| it.arrivals().map(move |at| (at, it))).collect();
+    arrivals.sort_by_key(|(at, _)| *at);
+    let mut told = Told::new();
+    for (_, passage) in arrivals.into_iter().filter(|_| evidence.kept_until().is_none()) {
+        let mut parts = vec![(String::new(), serde_json::from_str(&passage.body).unwrap_or_default())];
+        while let Some((path, part)) = parts.pop() {
+            if let Json::Object(members) = part {
+                let members = members.into_iter().filter(|(name, _)| !ENVELOPE.contains(&&**name));
+                let named = |name: &str| format!("{path}.{}", if name == &*passage.src { "<sender>" } else { name });
+                parts.extend(members.map(|(name, member)| (named(&name), member)));
+            } else if let (Some(number), Some(path)) = (part.as_i64(), path.get(1..)) {
+                let place = told.entry((passage.kind().unwrap_or_default(), format!("`{path}`"))).or_default();
+                place.entry([&passage.src, &passage.dest]).or_default().push(number);
+            }
+        }
+    }
+    told
+}

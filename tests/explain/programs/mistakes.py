@@ -1,0 +1,223 @@
+#!/usr/bin/env python3
+"""Common mistakes, each of which has a hint. The argument names one; each is a function that handles a request."""
+
+import itertools
+import sys
+import time
+
+from node import Node
+
+node = Node()
+values, state, count = set(), {}, itertools.count(1)
+
+
+def tell(kind, **body):
+    for peer in node.peers:
+        node.send(peer, {"type": kind, **body})
+
+
+def get(key, default, then):
+    node.call("lin-kv", {"type": "read", "key": key}, lambda answer: then(answer.get("value", default)))
+
+
+def cas(key, old, new, done, failed):
+    request = {"type": "cas", "key": key, "from": old, "to": new, "create_if_not_exists": True}
+    node.call("lin-kv", request, lambda answer: done() if answer["type"] == "cas_ok" else failed())
+
+
+def joined(_, ok):
+    """Nothing separates the name of the node from its count."""
+    ok(id=f"{node.id}{next(count)}")
+
+
+def seconds(_, ok):
+    """The name of the node and the time in seconds."""
+    ok(id=f"{node.id}-{int(time.time())}")
+
+
+def zero(body, ok):
+    """Takes the element 0 for none."""
+    if body["type"] == "read":
+        return ok(value=list(values))
+    if body["type"] == "add":
+        tell("news", element=body["element"])
+    if body["element"] or body["type"] == "add":
+        values.add(body["element"])
+    ok()
+
+
+def last_neighbour(body, ok):
+    """Sends what is meant for each neighbour to the last of them."""
+    if body["type"] == "topology":
+        state["neighbours"] = body["topology"][node.id]
+    elif body["type"] == "read":
+        return ok(messages=list(values))
+    elif body["message"] not in values:
+        values.add(body["message"])
+        for _ in state["neighbours"]:
+            node.send(state["neighbours"][-1], {"type": "news", "message": body["message"]})
+    ok()
+
+
+def clears(body, ok):
+    """An answer clears the queue, also of what came after the batch had left."""
+    queue = state.setdefault("queue", [])
+    if body["type"] == "read":
+        return ok(value=list(values))
+    values.update(body.get("batch", []))
+    if body["type"] == "add":
+        values.add(body["element"])
+        queue.append(body["element"])
+        if not node.waiting:
+            node.call(node.peers[0], {"type": "news", "batch": queue}, lambda _: queue.clear())
+    ok()
+
+
+def flush(body, ok):
+    """Stores its adds in batches, and forgets those that came while it did."""
+    if body["type"] == "read":
+        return get("sum", 0, lambda value: ok(value=value))
+    state["pending"] = state.get("pending", 0) + body["delta"]
+    ok()
+
+    def store(old):
+        cas("sum", old, old + state["pending"], lambda: state.update(pending=0, busy=False), None)
+
+    if not state.get("busy"):
+        state["busy"] = True
+        get("sum", 0, store)
+
+
+def again(body, ok):
+    """Takes every fifth cas for one that has failed, as a node does whose time-out was too short."""
+
+    def attempt():
+        done = lambda: ok() if next(count) % 5 else attempt()
+        get("sum", 0, lambda old: cas("sum", old, old + body["delta"], done, attempt))
+
+    get("sum", 0, lambda value: ok(value=value)) if body["type"] == "read" else attempt()
+
+
+def unsigned(body, ok):
+    """Leaves out what is negative."""
+    state["sum"] = state.get("sum", 0) + max(0, body.get("delta", 0))
+    ok(value=state["sum"]) if body["type"] == "read" else ok()
+
+
+def logs(body, ok, send, poll):
+    if body["type"] == "send":
+        send(body["key"], body["msg"])
+    elif body["type"] == "poll":
+        poll(body["offsets"])
+    else:
+        ok() if body["type"] == "commit_offsets" else ok(offsets={})
+
+
+def as_text(body, ok):
+    """Sorts offsets as texts."""
+
+    def send(key, message):
+        state.setdefault(key, []).append(message)
+        ok(offset=len(state[key]) - 1)
+
+    def log(key, start):
+        return sorted(list(enumerate(state.get(key, [])))[start:], key=lambda pair: str(pair[0]))
+
+    logs(body, ok, send, lambda offsets: ok(msgs={key: log(key, start) for key, start in offsets.items()}))
+
+
+def gap(body, ok):
+    """Takes an offset at once and stores the message a little later; polls pass over what is not there yet."""
+
+    def send(key, message):
+        log = state.setdefault(key, [])
+        offset = len(log)
+        log.append(None)
+        store = lambda _: (log.__setitem__(offset, message), ok(offset=offset))
+        store(None) if message % 2 else get("slow", 0, lambda _: get("slower", 0, store))
+
+    def log(key, start):
+        return [[at, message] for at, message in enumerate(state.get(key, [])) if at >= start and message is not None]
+
+    logs(body, ok, send, lambda offsets: ok(msgs={key: log(key, start) for key, start in offsets.items()}))
+
+
+def unchecked(body, ok):
+    """Does not compare if `from` is 0."""
+    if body["type"] != "write" and body["key"] not in state:
+        return ok(type="error", code=20)
+    if body["type"] == "read":
+        return ok(value=state[body["key"]])
+    if body.get("from") and body["from"] != state[body["key"]]:
+        return ok(type="error", code=22)
+    state[body["key"]] = body.get("to", body.get("value"))
+    ok()
+
+
+def denies(body, ok):
+    """Answers every fifth write with a definite error, after it has carried it out."""
+    refuse = lambda: ok(type="error", code=11)
+    if body["type"] == "cas":
+        return ok(type="error", code=11)
+    unchecked(body, refuse if body["type"] == "write" and next(count) % 5 == 0 else ok)
+
+
+def applied(steps, old):
+    """The answer to a transaction, and all lists after it."""
+    new, done = dict(old), []
+    for f, key, value in steps:
+        if f == "append":
+            new[str(key)] = new.get(str(key), []) + [value]
+        done.append([f, key, value if f == "append" else new.get(str(key), [])])
+    return done, new
+
+
+def first_reads(body, ok):
+    """Tries again when its cas fails, but answers with what it read at first."""
+
+    def attempt(old, first):
+        done, new = applied(body["txn"], old)
+        retry = lambda: get("root", {}, lambda now: attempt(now, first or done))
+        cas("root", old, new, lambda: ok(txn=first or done), retry)
+
+    get("root", {}, lambda old: attempt(old, None))
+
+
+def careless(body, ok):
+    """Answers whatever becomes of its cas."""
+
+    def attempt(old):
+        done, new = applied(body["txn"], old)
+        cas("root", old, new, lambda: ok(txn=done), lambda: ok(txn=done))
+
+    get("root", {}, attempt)
+
+
+def key_by_key(body, ok, gives_up=False):
+    """Carries out each step by itself, in a key of the service for each list."""
+
+    def step(done):
+        if len(done) == len(body["txn"]):
+            return ok(txn=done)
+        f, key, value = body["txn"][len(done)]
+        failed = lambda: ok(type="error", code=30) if gives_up else step(done)
+        append = lambda old: cas(f"k{key}", old, old + [value], lambda: step(done + [[f, key, value]]), failed)
+        get(f"k{key}", [], append if f == "append" else lambda old: step(done + [[f, key, old]]))
+
+    step([])
+
+
+def aborts(body, ok):
+    """The same, and aborts at a conflict without undoing anything."""
+    key_by_key(body, ok, True)
+
+
+def handle(message, body):
+    def ok(**members):
+        if "msg_id" in body:
+            node.reply(message, {"type": body["type"] + "_ok", **members})
+
+    globals()[sys.argv[1]](body, ok)
+
+
+node.run(handle)
