@@ -230,5 +230,5 @@ fn a_transaction_that_reads_what_it_writes_later_is_told_first() {
         "{:type :ok, :process 1, :f :txn, :value [[:r 7 4] [:w 7 5]]}",
     ];
     let (_, page) = run(&ops, "HISTORY -w txn-rw-register");
-    assert!(page.trim_start().starts_with("G1c: ") && !page.contains("read 4 at key 7, not yet the 4"), "{page}");
+    assert!(page.trim_start().starts_with("G1c: ") && !page.contains("precedes the 4"), "{page}");
 }

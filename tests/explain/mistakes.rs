@@ -42,6 +42,51 @@ fn ids_that_go_up_with_the_time_are_from_a_clock() {
 }
 
 #[test]
+fn ids_in_no_order_from_a_small_range_were_drawn() {
+    is_named("dice", "-w unique-ids --node-count 2 --rate 100 --time-limit 2", &["ids from a small range"], "no order");
+}
+
+#[test]
+fn a_node_that_repeats_other_messages_is_not_said_to_lack_retries() {
+    let options = "-w g-set --node-count 3 --rate 20 --time-limit 4 --loss 0.4 --strict";
+    is_named("any_answer", options, &["retries ended early", "gave up"], "each receiver must confirm for itself");
+}
+
+#[test]
+fn sets_that_are_no_larger_are_seen_to_be_ignored() {
+    is_named("larger", &SET.replace("2 --latency", "4 --latency"), &["smaller sets ignored"], "at most 10 values");
+}
+
+#[test]
+fn a_missing_key_that_a_node_relied_on_is_a_stale_answer() {
+    let options = "-w txn-list-append --node-count 1 --rate 20 --time-limit 2 --key-count 2";
+    is_named("thunks", options, &["stale answer of a service"], "where a key must exist, ask again");
+}
+
+#[test]
+fn a_replica_that_kept_an_earlier_write_of_a_transaction_is_named() {
+    let options = "-w txn-rw-register --node-count 2 --rate 40 --time-limit 2 --consistency-models read-committed";
+    is_named("first_write", options, &["a transaction taken in part"], "by the same one");
+}
+
+#[test]
+fn a_node_that_ended_long_after_its_last_message_is_shown_with_what_it_waited_for() {
+    if is_possible() {
+        let run = Run::with(
+            "mistakes.py",
+            "-w g-counter --node-count 1 --rate 1 --latency 500 --virtual-time -- impatient",
+            1,
+        );
+        assert!(
+            run.printed.contains("n0 sent read to lin-kv") && !run.printed.contains("last given"),
+            "{}",
+            run.printed
+        );
+        Oracle::of(&run).check(&run.explanations(&[])[0]);
+    }
+}
+
+#[test]
 fn a_zero_that_alone_is_missing_is_named() {
     is_named("zero", SET, &["only 0"], "nothing is wrong with any other");
 }
@@ -70,6 +115,12 @@ fn an_add_with_two_successful_cas_was_added_twice() {
 #[test]
 fn reads_that_are_the_sum_of_some_adds_are_called_so() {
     is_named("unsigned", "-w pn-counter --node-count 1 --time-limit 4", &["what the reads add up"], "not negative");
+}
+
+#[test]
+fn reads_that_lack_the_adds_before_a_kill_are_called_so() {
+    let options = "-w g-counter --node-count 1 --rate 20 --time-limit 12 --nemesis kill --nemesis-interval 2";
+    is_named("unsigned", options, &["what the reads add up"], "after which their node was not killed");
 }
 
 #[test]

@@ -87,16 +87,17 @@ fn a_cycle_is_explained_by_the_micro_operations_that_make_it() {
     let run = Run::of("txn_local.py", LISTS, 1);
     let explanations = run.explanations(&[]);
     assert_eq!(
-        sentences(&explanations[0])[2..],
+        sentences(&explanations[1])[2..],
         [
             "T1 comes before T2: T1 read 10 when its latest value was 14 with \
-             [\"r\",10,[1,2,3,4,5,6,7,10,8,9,11,12,13,14]], and T2 wrote 16 after it with [\"append\",10,16].",
+             [\"r\",10,[1,2,3,4,5,6,7,10,8,9,11,12,13,14]], and the history implies that this precedes the 16 \
+             that T2 wrote with [\"append\",10,16].",
             "T2 comes before T1: T2 wrote 16 to 10 with [\"append\",10,16], and the history implies that this \
              precedes the 15 that T1 wrote with [\"append\",10,15].",
             "n1 was first given 16 of key 10 at 1.98 s, by n0 (appends, message 120), after it answered operation 79.",
         ]
     );
-    assert_eq!(explanations[1]["anomaly"], "incompatible-order");
+    assert_eq!(explanations[0]["anomaly"], "incompatible-order", "cycles rest on one order of each list");
 }
 
 #[test]
@@ -113,7 +114,7 @@ fn an_update_of_a_counter_that_was_overwritten_is_explained_with_the_three_messa
         [
             "Acknowledged were 36 by 16 adds on n0, 32 by 13 adds on n1 and 15 by 10 adds on n2, in all 83.",
             "n0 wrote 3 to \"sum\" of seq-kv at 0.25 s (message 23) over 0, which n1 had written at 0.15 s (message \
-             16): n0 had read nothing at 0.21 s (message 22).",
+             16): n0 had found no such key at 0.21 s (message 22).",
         ]
     );
     assert_eq!(sentences.last(), Some(&"n2's final read at 15.05 s is 50 (operation 205)."));

@@ -28,7 +28,8 @@ use transactions::{Transaction, Transactions};
 
 pub use anomaly::Anomaly;
 pub use case::{CycleEdge, ReadFault, TxnCase};
-pub use graph::{PROCESS, REALTIME, RW, WR, WW};
+use graph::PROCESS;
+pub use graph::{REALTIME, RW};
 pub use report::TxnReport;
 pub use transactions::Dialect;
 

@@ -23,6 +23,8 @@ pub struct Course {
     pub(super) delays: Vec<Incident>,
     /// How many operations clients began.
     pub operations: usize,
+    /// Whether they are few, and one of them never had a clear answer.
+    pub(super) times_out: bool,
     /// Each of them that changed or brought anything, unless they are many.
     pub deeds: Vec<Deed>,
 }
@@ -47,7 +49,8 @@ impl Course {
             deeds.clear();
         }
         let (incidents, delays) = (Incident::all(&outcome.journal), Incident::delays(&outcome.journal, config));
-        Self { incidents, delays, operations: outcome.history.invocation_count(), deeds }
+        let times_out = !deeds.is_empty() && outcome.history.client_ops().any(|(_, op)| op.kind == OpKind::Info);
+        Self { incidents, delays, times_out, operations: outcome.history.invocation_count(), deeds }
     }
 }
 

@@ -23,6 +23,9 @@ const MOST_LATE: usize = 6;
 /// Latencies that differ by less than one in so many are not told apart.
 const PRECISION: u64 = 16;
 
+/// No time-out is shorter than the round trip at this latency, in milliseconds: what needs less is a race.
+const SHORTEST: u64 = 4;
+
 /// With how many seeds the whole test must be valid before a latency is called short enough.
 const SEEDS: u64 = 3;
 
@@ -52,7 +55,8 @@ impl Search<'_> {
                 }
             }
         }
-        let between = self.least_latency().filter(|[passes, _]| *passes > 0 && self.is_enough(whole, passes / 2));
+        let between = self.least_latency().filter(|[passes, _]| *passes >= SHORTEST);
+        let between = between.filter(|[passes, _]| self.course(&[]).times_out || self.is_enough(whole, passes / 2));
         (between.map(NeededLatency::Between), Vec::new())
     }
 

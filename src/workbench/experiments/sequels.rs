@@ -1,19 +1,6 @@
 //! What followed when a message was lost or late, as far as the journal shows it: that is usually why it mattered.
 
-use serde_json::Value as Json;
-
 use crate::network::{Mishap, Passage};
-
-/// A body without the number of its message.
-pub(super) fn content(passage: &Passage) -> String {
-    match serde_json::from_str(&passage.body) {
-        Ok(Json::Object(mut members)) => {
-            members.remove("msg_id");
-            Json::Object(members).to_string()
-        }
-        _ => passage.body.to_string(),
-    }
-}
 
 /// The end of a sentence about the message at this place among all; it begins with a comma.
 pub(super) fn sequel(passages: &[Passage], place: usize, mishap: Mishap) -> Option<String> {
@@ -25,9 +12,9 @@ pub(super) fn sequel(passages: &[Passage], place: usize, mishap: Mishap) -> Opti
         answered.and_then(|id| earlier.iter().filter(is_back).rfind(|it| it.member("msg_id") == Some(id.clone())));
     match mishap {
         Mishap::Lost => {
-            let (kind, asked) = (request?.kind()?, content(request?));
+            let (kind, asked) = (request?.kind()?, request?.content());
             let mut again = later.iter().filter(is_back).filter(|other| other.arrivals().next().is_some());
-            again.any(|other| content(other) == asked).then(|| format!(", and {src} gets the same {kind} again"))
+            again.any(|other| other.content() == asked).then(|| format!(", and {src} gets the same {kind} again"))
         }
         Mishap::Takes(_) => {
             let is_same_way = |other: &&Passage| other.src == *src && other.dest == *dest;

@@ -131,6 +131,15 @@ fn no_latency_is_called_short_enough_with_which_the_test_fails_in_another_way() 
 }
 
 #[test]
+fn no_latency_is_called_short_enough_that_only_makes_a_race_less_likely() {
+    let config = config(4, &[], 0.0);
+    let fails = |test: &TestConfig| test.latency.mean_ms >= 7 || test.time_limit == config.time_limit;
+    let run = |test: &TestConfig| Some(trial(fails(test), Course::default()));
+    let cause = find(&config, &outcome(&config), &[], &run, (MOST_RUNS, 2), &|| false).expect("a smaller one fails");
+    assert_eq!((cause.latency, cause.differs), (None, Difference::Operations));
+}
+
+#[test]
 fn latencies_that_were_drawn_are_the_same_again_as_a_scenario() {
     for shape in [Shape::Uniform, Shape::Exponential] {
         let config = TestConfig { latency: Latency { shape, mean_ms: 20 }, ..config(5, &[], 0.0) };

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::MOST_TOLD_APART;
-use super::sequels::{content, sequel};
+use super::sequels::sequel;
 use crate::nemesis::{Fault, NemesisAction, Turn};
 use crate::network::{Fate, Journal, Latencies, Mishap, Passage, Shape};
 use crate::scenario::{Action, ScenarioStep, in_words, lines};
@@ -210,9 +210,9 @@ pub(super) fn suspected(suspects: &[u64], outcome: &Outcome, incidents: &[Incide
         .iter()
         .filter(|incident| suspects.contains(&incident.id))
         .filter_map(|incident| of(incident.id))
-        .map(content)
+        .map(Passage::content)
         .collect();
-    let is_suspect = |incident: &&Incident| of(incident.id).is_some_and(|passage| bodies.contains(&content(passage)));
+    let is_suspect = |incident: &&Incident| of(incident.id).is_some_and(|passage| bodies.contains(&passage.content()));
     let all: Vec<_> = incidents.iter().filter(is_suspect).filter_map(|incident| incident.thing(&names)).collect();
     if all.len() > MOST_SUSPECTS { Vec::new() } else { all }
 }

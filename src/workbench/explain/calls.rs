@@ -76,7 +76,7 @@ type State<'a> = (&'a Json, &'a Call<'a>);
 /// Something about a service that explains a wrong result.
 #[derive(Debug, Clone)]
 pub(super) struct Finding {
-    pub(super) kind: FindingKind,
+    kind: FindingKind,
     pub(super) key: Json,
     pub(super) step: Step,
     /// The nodes whose calls it is about, each with the times of its first and last one.
@@ -85,13 +85,13 @@ pub(super) struct Finding {
 
 /// What is wrong with a call of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FindingKind {
+enum FindingKind {
     /// A write overwrote a value that its node had not read.
     LostUpdate,
     /// A write of a node that was starting overwrote what another node had written.
     InitRace,
-    /// A read returned a value that had been replaced.
-    StaleRead,
+    /// A read returned a value that had been replaced, or that a key is missing which had been written.
+    StaleRead { is_missing: bool },
     /// A cas succeeded from a value that had been replaced.
     StaleSwap,
     /// A write made a number smaller, in a workload that only adds.
@@ -99,6 +99,10 @@ pub(super) enum FindingKind {
 }
 
 impl Finding {
+    pub(super) const fn is_stale(&self) -> bool {
+        matches!(self.kind, FindingKind::StaleRead { .. })
+    }
+
     /// Whether a node made one of its calls, and the read before it, while it carried out one of these operations.
     fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[Pair<'_>]) -> bool {
         // Where clients overwrite values, to be overwritten is nothing strange.
@@ -208,14 +212,13 @@ pub(super) fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>]) -> Vec<Findi
 }
 
 /// The findings that have to do with these operations. An answer from the past does only if the node relied on it: it
-/// did not ask for that key again, and tried to change nothing.
+/// was its last call for that key.
 pub(super) fn about(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], ops: &[Pair<'_>]) -> Vec<Finding> {
     let each: Vec<_> = ops.iter().map(|op| during(evidence, calls, *op)).collect();
-    let only_read = each.iter().filter(|own| own.iter().all(|call| call.action == Action::Read));
-    let relied: HashMap<_, _> = only_read.flatten().map(|call| ((call.node, &call.key), call.reply.id)).collect();
+    let calls = each.iter().enumerate().flat_map(|(op, own)| own.iter().map(move |call| (op, call)));
+    let relied: HashMap<_, _> = calls.map(|(op, call)| ((op, &call.key), call.reply.id)).collect();
     let is_relied_on = |finding: &Finding| relied.values().any(|id| finding.step.messages.contains(id));
-    let is_own =
-        |it: &&Finding| if it.kind == FindingKind::StaleRead { is_relied_on(it) } else { it.is_part_of(evidence, ops) };
+    let is_own = |it: &&Finding| if it.is_stale() { is_relied_on(it) } else { it.is_part_of(evidence, ops) };
     all.iter().filter(is_own).cloned().collect()
 }
 
@@ -252,7 +255,13 @@ fn stale(call: &Call<'_>, past: &[State<'_>]) -> Option<Finding> {
          before.",
         reply.id, writer.node
     );
-    Some(Finding::new(FindingKind::StaleRead, call, writer, sentence, &[request, reply]))
+    Some(Finding::new(
+        FindingKind::StaleRead { is_missing: call.value.is_none() },
+        call,
+        writer,
+        sentence,
+        &[request, reply],
+    ))
 }
 
 /// What is wrong with a write, if anything is; `read` is the last one of its node.
@@ -298,8 +307,8 @@ fn overwritten(
         (Action::Write(_), Some(read))
             if (writer.node != *node || is_undone(read)) && read.value.as_ref() != Some(old) =>
         {
-            let seen = read.value.as_ref().map_or("nothing".to_owned(), short);
-            let why = format!("{node} had read {seen} at {} (message {})", seconds(read.at_us), read.reply.id);
+            let seen = read.value.as_ref().map_or("found no such key".to_owned(), |it| format!("read {}", short(it)));
+            let why = format!("{node} had {seen} at {} (message {})", seconds(read.at_us), read.reply.id);
             let mut finding = finding(FindingKind::LostUpdate, why, Some(read.reply))?;
             finding.calls[0].1[0] = read.at_us;
             return Some(finding);
@@ -331,12 +340,15 @@ pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
                 create_if_not_exists, and answer init when that is done.";
     let stale = "of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with what is \
                  current after a write that changes something.";
+    let missing = "of a service was that a key does not exist, though it had been written, as seq-kv and lww-kv may answer: \
+                   where a key must exist, ask again.";
     let hints = [
         of(FindingKind::LostUpdate, "read-modify-write race", "write", lost),
         of(FindingKind::StaleSwap, "cas on an old state", "call", "of cas succeeded from a value that was replaced."),
         of(FindingKind::InitRace, "init race", "initial write", init),
         of(FindingKind::Fall, "a register that falls", "write", "made a number smaller, though no add is negative."),
-        of(FindingKind::StaleRead, "stale answer of a service", "answer", stale),
+        of(FindingKind::StaleRead { is_missing: false }, "stale answer of a service", "answer", stale),
+        of(FindingKind::StaleRead { is_missing: true }, "stale answer of a service", "answer", missing),
     ];
     hints.into_iter().flatten().collect()
 }

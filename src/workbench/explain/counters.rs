@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 use crate::check::counter::CounterReport;
 use crate::edn::Value;
-use crate::explain::calls::{Action, Call, Finding, FindingKind};
+use crate::explain::calls::{Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::sums::{self, adds};
 use crate::explain::words::{counted, duration, list, seconds};
@@ -66,7 +66,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], rule: Option<Hint>, read
     let is = |op: &Op| Step::of_op(evidence, op, |node, at| format!("{node}'s final read at {at} is {}", op.value));
     steps.extend(sums::finals(evidence).map(is));
     let mut hints: Vec<_> = exact.into_iter().chain(calls::hints(&findings)).collect();
-    if findings.iter().any(|finding| finding.kind == FindingKind::StaleRead)
+    if findings.iter().any(Finding::is_stale)
         && let Some(idle) = idle_swap(evidence, node, read)
     {
         hints.insert(0, idle);
@@ -85,9 +85,9 @@ fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>], read: &Op) -> Vec<Findi
         answers.retain(|_, (_, value)| *value == sum.as_ref() || value.is_none_or(|value| value == 0));
     }
     let mut findings = calls::findings(evidence, calls);
-    findings.retain(|Finding { kind, key, step, .. }| {
+    findings.retain(|finding @ Finding { key, step, .. }| {
         let is_last = |id| step.messages.contains(id) && evidence.kept_until().is_none();
-        answers.get(key).is_some_and(|(id, _)| *kind != FindingKind::StaleRead || is_last(id))
+        answers.get(key).is_some_and(|(id, _)| !finding.is_stale() || is_last(id))
     });
     findings
 }

@@ -3,6 +3,7 @@
 
 use crate::cluster::last_words::{cause, kind_of_cause};
 use crate::explain::evidence::Evidence;
+use crate::explain::requests::{reply_to, sending};
 use crate::explain::words::{of_nodes, seconds};
 use crate::explain::{Claim, Explanation, Step};
 use crate::network::{Death, Journal, Passage};
@@ -18,6 +19,10 @@ const MAX_TOLD: usize = 2;
 /// The maximum number of messages that a node was given last, and the maximum length of each.
 const MAX_GIVEN: usize = 3;
 const MAX_BODY: usize = 100;
+
+/// A node that ends later than this after a message did not end of it, and so many of its last requests are looked at.
+const REACTION_US: i64 = 50_000;
+const MAX_ASKED: usize = 20;
 
 /// Nodes that ended by themselves in the same way.
 struct Deaths<'a> {
@@ -47,6 +52,19 @@ impl<'a> Deaths<'a> {
         format!("{first} after {}", seconds(evidence.us(self.first.at)))
     }
 
+    /// What the first of them was given last; if that was long before, a request that it was waiting for.
+    fn last(&self, evidence: &Evidence<'_>) -> Vec<Step> {
+        let (Death { node, at, .. }, passages) = (self.first, evidence.journal.passages());
+        let given = last_given(evidence, node, *at, "It was last given");
+        let is_recent = given.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < REACTION_US);
+        let own = passages.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it) && !is_recent);
+        let asked =
+            own.filter(|it| it.member("in_reply_to").is_none() && it.member("msg_id").is_some()).take(MAX_ASKED);
+        let is_open =
+            |it: &&Passage| reply_to(evidence, passages, it).is_none_or(|it| it.arrivals().all(|came| came > *at));
+        asked.filter(is_open).last().map_or(given, |it| vec![sending(evidence, it, ", and had no answer by then")])
+    }
+
     fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
         let Death { node, status, wrote, .. } = self.first;
         let nodes = of_nodes(&self.nodes, &evidence.setting.nodes);
@@ -54,8 +72,7 @@ impl<'a> Deaths<'a> {
         let title = format!("{node_or_nodes} {nodes} crashed with {status}{}", self.when(evidence));
         let log = format!("All that it wrote is in the run's node-logs/{node}.log.");
         let wrote = self::wrote(node, wrote).map(Step::remark);
-        let steps =
-            wrote.chain(last_given(evidence, node, self.first.at, "It was last given")).chain([Step::remark(log)]);
+        let steps = wrote.chain(self.last(evidence)).chain([Step::remark(log)]);
         let steps = steps.map(|step| step.on(node)).collect();
         Explanation::new(CRASHED, title, steps)
     }

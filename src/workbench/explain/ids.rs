@@ -57,7 +57,12 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id
         steps.extend(findings.first().map(|finding| finding.step.clone()));
         hints.extend(calls::hints(&findings).into_iter().chain(rounded(evidence)));
         let two = [first, second];
-        let made = || joined(evidence, two).or_else(|| clocked(evidence, two)).or_else(|| in_step(evidence, two));
+        let made = || {
+            joined(evidence, two)
+                .or_else(|| clocked(evidence, two))
+                .or_else(|| in_step(evidence, two))
+                .or_else(|| drawn(evidence))
+        };
         hints.extend(hints.is_empty().then(made).flatten());
     }
     Explanation { value: Some(name), hints, ..Explanation::new("duplicate id", title, steps) }
@@ -99,6 +104,24 @@ fn clocked(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
     let sentence =
         format!("a number in {node}'s ids goes up by {rate} each second, and it was given twice within {within}.");
     (i128::from(apart) < 1_000_000_000 / rate + 1_000_000).then(|| Hint::new("ids from a clock", sentence))
+}
+
+/// That ids end with numbers in no order, from a range in which some of so many must be expected to be equal.
+fn drawn(evidence: &Evidence<'_>) -> Option<Hint> {
+    let ending = |op: &Op| {
+        op.value.to_json().rsplit(|it: char| !it.is_ascii_alphanumeric()).find(|it| !it.is_empty())?.parse().ok()
+    };
+    let all: Vec<u32> = evidence.successes().map(ending).collect::<Option<_>>()?;
+    let own: Vec<_> = of_node(evidence, evidence.successes().next()?).filter_map(ending).collect();
+    let (count, falls) = (all.len(), own.windows(2).filter(|two| two[0] > two[1]).count());
+    let (least, most) = (all.iter().min()?, all.iter().max()?);
+    let sentence = format!(
+        "all {} are from {least} to {most}, in no order: numbers that are drawn at random repeat after about the square \
+         root of their range.",
+        counted(count, "id")
+    );
+    let is_likely = count >= MIN_LARGE && u64::from(most - least) < (10 * count as u64).saturating_mul(count as u64);
+    (is_likely && 3 * falls > own.len()).then(|| Hint::new("ids from a small range", sentence))
 }
 
 /// That two nodes give the same ids in the same order.

@@ -208,7 +208,7 @@ impl<'a> Journey<'a> {
             Step::remark(NOT_KEPT)
         } else if evidence.has_other_mail(node, since, &kinds) {
             let which = if self.carriers.is_empty() { "no message between servers" } else { "none that arrived" };
-            Step::remark(format!("{node} was sent other messages after that; {which} shows the value."))
+            Step::remark(format!("{node} was sent other messages after {}; {which} shows the value.", seconds(since)))
         } else {
             Step::of(Claim::NotSent, sentence).on(node)
         }

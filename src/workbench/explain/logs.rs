@@ -9,7 +9,6 @@ use serde_json::Value as Json;
 use crate::check::kafka::{KafkaReport, LogCase, Sequence};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
-use crate::explain::calls::FindingKind;
 use crate::explain::evidence::{Evidence, Exchange, Pair};
 use crate::explain::faults::Stop;
 use crate::explain::journey::Subject;
@@ -53,7 +52,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
         let polls = evidence.history.pairs().filter(|(begin, _)| begin.f == "poll");
         let last = polls.last().filter(|_| matches!(case, LogCase::Unseen(_)));
         let mut findings = calls::about(evidence, &calls, &findings, &[&sends[..], last.as_slice()].concat());
-        findings.retain(|it| it.kind != FindingKind::StaleRead || calls::is_for(&it.key, &text(key)));
+        findings.retain(|it| !it.is_stale() || calls::is_for(&it.key, &text(key)));
         steps.extend(findings.first().map(|finding| finding.step.clone()));
         let unstored = |message| {
             let item = Item::keyed(key, message);
@@ -64,8 +63,10 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
         let polls = answers.get(&text(key)).map_or(&[][..], Vec::as_slice);
         let of_polls = || match case {
             LogCase::InconsistentOffsets { .. } => None,
-            LogCase::Duplicate { .. } => too_early(polls),
-            _ => unsorted(polls).or_else(|| passed_over(evidence, polls, key, value?)).or_else(|| too_early(polls)),
+            LogCase::Duplicate { .. } => too_early(polls, true),
+            _ => unsorted(polls)
+                .or_else(|| passed_over(evidence, polls, key, value?))
+                .or_else(|| too_early(polls, false)),
         };
         let hints = messages.iter().find_map(unstored).or_else(of_polls).into_iter().chain(calls::hints(&findings));
         let hints = hints.collect();
@@ -259,7 +260,8 @@ fn skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> Told<'c> {
         // A long list is cut, so it begins where the gap does.
         let gap = of_log.iter().position(|(.., message)| message == first).filter(|_| ops.len() == 1);
         let of_log = of_log.into_iter().skip(gap.unwrap_or_default());
-        let of_log: Vec<_> = of_log.map(|(_, offset, message)| format!("{} at {offset}", text(&message))).collect();
+        let of_log: Vec<_> =
+            of_log.map(|(_, offset, message)| format!("{} (offset {offset})", text(&message))).collect();
         let sends: Vec<_> = sent(op).filter(|(other, ..)| other == key).map(|(.., message)| text(&message)).collect();
         let what = match (of_log.is_empty(), sends.is_empty()) {
             (false, _) => format!("polled {}{}", if gap > Some(0) { "others and then " } else { "" }, list(of_log)),
@@ -293,11 +295,17 @@ fn passed_over(evidence: &Evidence<'_>, polls: &[Poll], key: &Value, message: &V
     })
 }
 
-/// An answer to a poll that begins before the offset that was asked for.
-fn too_early(polls: &[Poll]) -> Option<Hint> {
+/// An answer to a poll that begins before the offset that was asked for; `is_renumbered` if a message is known to be
+/// at two offsets.
+fn too_early(polls: &[Poll], is_renumbered: bool) -> Option<Hint> {
     polls.iter().find_map(|Poll { asked, from, brought, id, .. }| {
         let first = brought.first().filter(|first| *first < from)?;
-        let sentence = format!("{asked}, and its answer begins with offset {first} (message {id}).");
+        let why = if is_renumbered && *first == 0 {
+            ": offsets count from the beginning of the log, not of the answer"
+        } else {
+            ""
+        };
+        let sentence = format!("{asked}, and its answer begins with offset {first} (message {id}){why}.");
         Some(Hint::new("offsets before the one asked for", sentence))
     })
 }

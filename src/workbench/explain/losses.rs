@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
+use serde_json::Map;
+
 use crate::edn::Value;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::Stop;
@@ -11,7 +13,7 @@ use crate::explain::requests::reply_to;
 use crate::explain::sets::{has, items};
 use crate::explain::words::{duration, list, seconds, times};
 use crate::explain::{Claim, Explanation, Hint, Step, ZERO, stuck};
-use crate::history::OpKind;
+use crate::history::{Op, OpKind};
 use crate::network::Passage;
 use gossip_gloomers_runtime::time::Time;
 
@@ -23,6 +25,9 @@ const ENOUGH: usize = 5;
 
 /// How many of the last messages on a link may still be waiting for their answers.
 const MAX_OPEN: usize = 8;
+
+/// Among how many messages one is looked for that was repeated.
+const MAX_COMPARED: usize = 1_000;
 
 const PASSED_OVER: &str = "not passed on";
 const UNCONFIRMED: &str = "dropped with an answer";
@@ -66,7 +71,7 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     (!was_out && evidence.kept_until().is_none()).then(|| Hint::new("had it and lost it", sentence))
 }
 
-/// A node that had the value, and from then on told a neighbour nothing at all, which never got it. Without a topology,
+/// A node that had the value, and never told a neighbour anything, which never got it. Without a topology,
 /// all nodes are neighbours of the `origin`.
 pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
     let given = evidence.journal.passages().iter().take_while(|it| evidence.us(it.sent) <= 0);
@@ -83,7 +88,7 @@ pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Opt
         };
         let is_told = |other: &str| {
             let mut sent = evidence.server_messages().filter(|it| (&*it.src, &*it.dest) == (node, other));
-            sent.any(|it| it.sent >= since && it.member("in_reply_to").is_none())
+            sent.any(|it| it.member("in_reply_to").is_none())
         };
         let neighbours = evidence.setting.nodes.iter().filter(is_neighbour);
         let untold: Vec<_> = neighbours.filter(|other| journey.had(other).is_none() && !is_told(other)).collect();
@@ -92,7 +97,7 @@ pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Opt
             *copies.entry(&carrier.dest).or_default() += 1;
         }
         let sentence = format!(
-            "{node} had it from {} on, and sent it to {}. From then on it sent nothing but answers to {}{}.",
+            "{node} had it from {} on, and sent it to {}. In the whole test it sent nothing but answers to {}{}.",
             seconds(evidence.us(since)),
             list(copies.iter().map(|(dest, count)| format!("{dest} {}", times(*count)))),
             list(&untold),
@@ -168,6 +173,48 @@ pub(super) fn drop_chance(explanations: &mut [Explanation]) {
     }
 }
 
+/// A message that was not sent again, though others that failed were, and who else had answered for it.
+fn taken_for_confirmed(evidence: &Evidence<'_>, carriers: &[&Passage], failed: &Passage) -> Option<Hint> {
+    let Passage { src, dest, .. } = failed;
+    let tries = carriers.iter().filter(|it| (&it.src, &it.dest) == (src, dest)).count();
+    let mut failures: HashMap<_, usize> = HashMap::new();
+    let alike = evidence.server_messages().filter(|it| it.array.is_none() && it.kind() == failed.kind());
+    // What has no number in it has no value either, and may be sent at intervals.
+    let more = alike.take(MAX_COMPARED).find(|it| {
+        let content = it.content();
+        let has_number = content.contains(|letter: char| letter.is_ascii_digit());
+        let before = failures.entry((&it.src, &it.dest, content)).or_default();
+        has_number && std::mem::replace(before, if it.arrivals().count() == 0 { *before + 1 } else { 0 }) >= tries
+    })?;
+    let to_others = carriers.iter().filter(|it| it.src == *src && it.dest != *dest);
+    let answer = to_others.into_iter().find_map(|it| reply_to(evidence, evidence.journal.passages(), it));
+    let answer = answer.filter(|it| it.arrivals().count() > 0).map_or_else(String::new, |it| {
+        format!(" {} did answer for it (message {}): each receiver must confirm for itself.", it.src, it.id)
+    });
+    let (id, often) = (more.id, times(tries));
+    let sentence = format!(
+        "{src} sent it to {dest} {often} in vain, though others are repeated more often (message {id}).{answer}"
+    );
+    Some(Hint::new("retries ended early", sentence))
+}
+
+/// A node that was given the value again and again in whole sets, none larger than its own, and never took it.
+pub(super) fn ignored(evidence: &Evidence<'_>, journey: &Journey<'_>, read: &Op) -> Option<Hint> {
+    let (node, own) = (evidence.node_of(read), read.value.items()?.count());
+    let size = |it: &&Passage| {
+        let body: Map<_, _> = serde_json::from_str(&it.start_of_body(usize::MAX).0).ok()?;
+        body.values().filter_map(|member| member.as_array().map(Vec::len)).max()
+    };
+    let given = journey.carriers.iter().filter(|it| &*it.dest == node && it.arrivals().count() > 0);
+    let (count, largest) = (given.clone().count(), given.rev().take(MAX_OPEN).filter_map(size).max()?);
+    let sentence = format!(
+        "{count} messages brought it to {node}, the last ones among at most {largest} values, and {node} has {own}: a set \
+         that is no larger may still have something new."
+    );
+    let is_whole = count > 2 && own >= ENOUGH && (own - own / 10..=own).contains(&largest);
+    (is_whole && evidence.faults().outages.is_empty()).then(|| Hint::new("smaller sets ignored", sentence))
+}
+
 /// What was tried in vain to bring the value to a node, if the steps say that nothing followed, and the senders could
 /// have tried again.
 pub(super) fn in_vain(evidence: &Evidence<'_>, node: &str, carriers: &[&Passage], steps: &[Step]) -> Option<Hint> {
@@ -180,6 +227,9 @@ pub(super) fn in_vain(evidence: &Evidence<'_>, node: &str, carriers: &[&Passage]
     let could = |(src, at): (&Rc<str>, &Time)| evidence.is_node(src) && stuck::is_well(evidence, src, *at);
     if failed.iter().any(|passage| passage.fates.is_empty()) || !senders.iter().all(could) {
         return None;
+    }
+    if let Some(hint) = taken_for_confirmed(evidence, carriers, failed.last()?) {
+        return Some(hint);
     }
     let Some(longest) = longest else {
         let sentence = match count {

@@ -207,7 +207,7 @@ fn explain(
         format!("key {name} is not linearizable: a client of {node} {what} at {}", seconds(culprit.time / 1_000));
     // The drawing names processes, and the steps name nodes.
     let rows = shown.iter().map(|index| evidence.node_of(&ops[*index])).zip(&window[1..]);
-    let listing = rows.filter_map(|(node, row)| {
+    let listing = rows.filter(|_| denied.is_none()).filter_map(|(node, row)| {
         let (process, rest) = row.split_once(' ')?;
         Some(format!("{node:<4}{}", rest.replacen("  ", &" ".repeat(process.len() + 1), 1)))
     });

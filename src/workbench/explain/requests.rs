@@ -40,7 +40,8 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
     for (first, error, count) in kinds.into_iter().take(MAX_EXPLAINED) {
         let Some(mut explanation) = operation(evidence, first.index) else { continue };
         if count > 1 {
-            explanation.title = format!("{count} × {} ({error}); the first:", first.f);
+            let all = evidence.history.pairs().filter(|(begin, _)| begin.f == first.f).count();
+            explanation.title = format!("{count} of {all} × {} ({error}); the first:", first.f);
         }
         let is_decisive = is_total || stats.never_succeeded().any(|(never, _)| never == &*first.f);
         if is_decisive { &mut decisive } else { &mut others }.push(explanation);

@@ -144,7 +144,11 @@ impl Element<'_, '_> {
             let sentence = format!("{node} returned {other} instead, which is another JSON value than {name}.");
             steps.push(Step::remark(sentence).on(node));
         } else if self.subject.journey.had(node).is_some_and(|(at, _)| evidence.us(at) < begun) {
-            hints.extend(losses::replaced(evidence, &self.subject.journey, self.value, node));
+            let journey = &self.subject.journey;
+            hints.extend(
+                losses::replaced(evidence, journey, self.value, node)
+                    .or_else(|| losses::ignored(evidence, journey, read)),
+            );
             steps.extend(self.subject.journey.why_forgotten(evidence, node, "it", until));
         } else if !self.subject.is_shown && has_traffic {
             steps.extend(self.unseen(node, until));

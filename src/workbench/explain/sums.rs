@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use crate::explain::Hint;
 use crate::explain::evidence::{Evidence, Pair};
+use crate::explain::{Hint, Stop};
 use crate::history::{Op, OpKind};
 use crate::workload::roles::ENVELOPE;
 
@@ -49,6 +49,17 @@ pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
         |rule: &dyn Fn(&str) -> i64| finals(evidence).all(|it| it.value.as_int() == Some(rule(evidence.node_of(it))));
     if let Some((words, _)) = WEIGHTS.iter().find(|(_, weight)| gives(&|node| sum(node, *weight))) {
         return Some(Hint::new(PATTERN, format!("each final read is the sum of {words}.")));
+    }
+    let is_forgotten = |((add, _), _): &(Pair<'_>, i64)| {
+        let mut outages = evidence.faults().outages_of(evidence.node_of(add), add.time / 1_000, i64::MAX);
+        outages.any(|outage| outage.stop == Stop::Killed && outage.from_us >= add.time / 1_000)
+    };
+    let kept = adds(evidence).filter(|add| !is_forgotten(add)).map(|(_, by)| by).sum();
+    if gives(&|_| kept) {
+        return Some(Hint::new(
+            PATTERN,
+            "each final read is the sum of the adds after which their node was not killed.".to_owned(),
+        ));
     }
     let own: BTreeMap<&str, i64> =
         evidence.setting.nodes.iter().map(|node| (&**node, sum(node, WEIGHTS[0].1))).collect();

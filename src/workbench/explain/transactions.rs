@@ -3,19 +3,19 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::check::txn::{CycleEdge, PROCESS, REALTIME, RW, ReadFault, TxnCase, TxnReport, WR, WW};
+use crate::check::txn::{CycleEdge, REALTIME, RW, ReadFault, TxnCase, TxnReport};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::Subject;
 use crate::explain::words::seconds;
-use crate::explain::{Cases, Claim, Explanation, Step, calls, commits};
+use crate::explain::{Cases, Claim, Explanation, Hint, Step, calls, commits};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 use crate::quote::cut;
 use crate::workload::Data;
 
-/// The maximum length of a micro-operation or a transaction in a sentence.
+/// The maximum length of a transaction in a sentence.
 const MAX_CHARS: usize = 120;
 
 /// The maximum number of transactions that are named because they wrote something.
@@ -25,7 +25,8 @@ const MAX_WRITERS: usize = 4;
 pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
     let mut cases: Vec<_> = report.reported_cases().collect();
     cases.retain(|(_, case, _)| !matches!(case, TxnCase::EmptyGraph | TxnCase::Unsearched(_) | TxnCase::Component(_)));
-    cases.sort_by_key(|(_, case, _)| transactions(case));
+    // Where a list was read in two orders, that comes before the cycles that rest on one of them.
+    cases.sort_by_key(|(_, case, _)| (transactions(case), matches!(case, TxnCase::Cycle(_))));
     let mut counts: HashMap<&str, usize> = HashMap::new();
     let mut place = |name| *counts.entry(name).and_modify(|count| *count += 1).or_default();
     let mut cases: Vec<_> = cases.into_iter().map(|case| (place(case.0.name()), case)).collect();
@@ -37,6 +38,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
         let named: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.pair(step.op?)).collect();
         let overwritten = calls::about(evidence, &calls, &findings, &named);
         explanation.hints = commits::hints(evidence, &calls, case, &named);
+        explanation.hints.extend(in_part(evidence, case));
         if explanation.hints.is_empty() {
             explanation.steps.extend(overwritten.first().map(|finding| finding.step.clone()));
             explanation.hints = calls::hints(&overwritten);
@@ -60,56 +62,18 @@ const fn transactions(case: &TxnCase) -> usize {
     }
 }
 
-/// A micro-operation of a transaction, as JSON.
-fn step(op: &Op, index: Option<usize>) -> Option<String> {
-    let step = op.value.items()?.nth(index?)?;
-    Some(cut(&step.to_json(), MAX_CHARS))
-}
-
 fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op) -> Step {
-    let node = evidence.node_of(op);
-    let at = seconds(op.time / 1_000);
     let (steps, how) = (cut(&op.value.to_json(), MAX_CHARS), if op.kind == OpKind::Fail { ", aborted" } else { "" });
-    let sentence = format!("{name} ended on {node} at {at}{how}: {steps} (operation {}).", op.index);
-    Step::operation(op, node, sentence)
+    Step::of_op(evidence, op, |node, at| format!("{name} ended on {node} at {at}{how}: {steps}"))
 }
 
-fn edge(names: [&str; 2], ops: [&Op; 2], edge: &CycleEdge) -> Step {
-    let [a, b] = names;
-    let CycleEdge { label, reason, .. } = edge;
-    let json = |value: &Option<Value>| value.as_ref().map_or("nothing".to_owned(), Value::to_json);
-    let sentence = match (*label, reason) {
-        (REALTIME, _) => {
-            let (ended, began) = (seconds(ops[0].time / 1_000), seconds(edge.began.time / 1_000));
-            format!("{a} ended at {ended}, before {b} began at {began}.")
-        }
-        (PROCESS, _) => format!("One client did {a} and then {b}."),
-        (_, None) => format!("{b} depends on {a}."),
-        (label, Some(reason)) => {
-            let shown = |op: &Op, index| step(op, index).map_or(String::new(), |step| format!(" with {step}"));
-            let (ours, theirs) = (shown(ops[0], reason.steps[0]), shown(ops[1], reason.steps[1]));
-            let (key, value, next) = (reason.key.to_json(), json(&reason.value), json(&reason.next));
-            match label {
-                WW => format!(
-                    "{a} wrote {value} to {key}{ours}, and the history implies that this precedes the {next} that {b} \
-                     wrote{theirs}."
-                ),
-                WR => format!("{a} wrote {value} to {key}{ours}, and {b} read it{theirs}."),
-                _ if value == next => {
-                    format!("{a} read {value} at {key}{ours}, which {b} read, too, before it wrote it.")
-                }
-                _ if reason.value.is_none() => {
-                    format!("{a} read {key} when it had no value{ours}, and {b} wrote {next} to it{theirs}.")
-                }
-                _ => {
-                    format!(
-                        "{a} read {key} when its latest value was {value}{ours}, and {b} wrote {next} after it{theirs}."
-                    )
-                }
-            }
-        }
+fn edge(names @ [a, b]: [&str; 2], ops: [&Op; 2], edge: &CycleEdge) -> Step {
+    let [ended, began] = [ops[0], &edge.began].map(|op| seconds(op.time / 1_000));
+    let why = match edge.label {
+        REALTIME => format!("{a} ended at {ended}, before {b} began at {began}"),
+        _ => edge.in_words(names, ops),
     };
-    Step::remark(format!("{a} comes before {b}: {sentence}"))
+    Step::remark(format!("{a} comes before {b}: {why}."))
 }
 
 fn explain(
@@ -164,6 +128,25 @@ fn explain(
     };
     steps.extend(commits::reads(case).iter().find_map(|(reader, key, value)| given(evidence, reader, key, value)));
     Explanation::new(anomaly, title, steps)
+}
+
+/// How another node told a reader's node of a write that its transaction overwrote.
+fn in_part(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
+    let TxnCase::Read { fault: ReadFault::Dirty { writer, .. }, .. } = case else { return None };
+    let (reader, key, seen) = commits::reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
+    let (node, (_, last)) = (evidence.node_of(reader), writes(writer).filter(|(at, _)| *at == key).last()?);
+    let given = |value| subject(evidence, &key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src));
+    let (first, next) = (given(&seen)?.1.id, given(&last)?.1.id);
+    let when = if first == next {
+        "by the same one, but kept the earlier".to_owned()
+    } else {
+        format!("only by message {next}: send the writes of a transaction together")
+    };
+    let [seen, key, last] = [&seen, &key, &last].map(Value::to_json);
+    let sentence = format!(
+        "{node} was given {seen} of key {key} by message {first}, and the {last} that the same transaction wrote last {when}."
+    );
+    (seen != last).then(|| Hint::new("a transaction taken in part", sentence))
 }
 
 /// When the node of a reader was given the value that it missed, or should not have seen.

@@ -91,6 +91,18 @@ impl Passage {
         serde_json::from_str(members.iter().rfind(|(key, _)| key == name)?.1.get()).ok()
     }
 
+    /// Its body without its number: what it has in common with the same message when that is sent again.
+    #[cfg(feature = "command")]
+    pub(crate) fn content(&self) -> String {
+        match serde_json::from_str(&self.body) {
+            Ok(serde_json::Value::Object(mut members)) => {
+                members.remove("msg_id");
+                serde_json::Value::Object(members).to_string()
+            }
+            _ => self.body.to_string(),
+        }
+    }
+
     /// When it was delivered: never, once, or twice.
     pub fn arrivals(&self) -> impl Iterator<Item = Time> {
         self.fates.iter().filter(|(_, fate)| *fate == Fate::Delivered).map(|(at, _)| *at)

@@ -165,7 +165,11 @@ fn a_strict_test_has_more_checks() {
     assert_eq!(checks, ["gloomers", "converged", "muted", "unread", "races"]);
     assert!(strict.iter().all(|outcome| outcome.verdict == Verdict::False));
     assert_eq!(strict[0].why, "values that nobody had added (1): 9");
-    assert!(strict[1].why.contains("first: key 3: n0 alone has 1, n1 alone has nothing"), "{}", strict[1].why);
+    assert!(
+        strict[1].why.contains("first: key 3: of n0 and n1, n0 alone has 1, n1 alone has nothing"),
+        "{}",
+        strict[1].why
+    );
     assert!(strict[2].why.contains("n1") && strict[2].why.contains("hello"), "{}", strict[2].why);
     assert_eq!(strict[2].look_at, ["node-logs/n1.log"]);
     assert_eq!(strict[4].why, "data race in n2: read at /a.go:7, write at /a.go:8");

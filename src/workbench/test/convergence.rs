@@ -88,7 +88,7 @@ impl Display for Difference {
                     let values = if values.is_empty() { "nothing".to_owned() } else { values.join(", ") };
                     format!("{node} alone has {}", cut(&values, MAX_LIST_CHARS))
                 });
-                write!(f, "{}{}", of(key), lists.join(", "))
+                write!(f, "{}of {} and {}, {}", of(key), alone[0].0, alone[1].0, lists.join(", "))
             }
             Self::Silent { key, node, error } => {
                 let error = error.as_str().or(error.as_keyword()).map_or_else(|| brief(error), str::to_owned);

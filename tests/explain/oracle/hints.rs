@@ -53,8 +53,8 @@ impl Oracle {
 
     fn began_early(&self, sentence: &str) -> Option<bool> {
         let pattern = "{} was asked for log {} from offset {} on (message {}), and its answer begins with offset {} \
-                       (message {}).";
-        let [node, log, from, request, first, reply] = parts(sentence, pattern)?;
+                       (message {}){}";
+        let [node, log, from, request, first, reply, _] = parts(sentence, pattern)?;
         let [request, reply] = [request, reply].map(|id| self.message(&parsed(id)));
         let is_pair = request["dest"] == *node && reply["body"]["in_reply_to"] == request["body"]["msg_id"];
         let is_so =
@@ -122,7 +122,7 @@ impl Oracle {
     }
 
     /// When a node was killed or started, by the words of the history.
-    fn outages(&self, node: &str, what: &str) -> impl Iterator<Item = i64> {
+    pub(super) fn outages(&self, node: &str, what: &str) -> impl Iterator<Item = i64> {
         let named = format!("\"{node}\" :{what}");
         self.ops.iter().filter(move |op| op.process.is_none() && op.value.contains(&named)).map(|op| op.us)
     }
@@ -259,6 +259,11 @@ impl Oracle {
             .or_else(|| {
                 let advice = "{} of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with \
                               what is current after a write that changes something.";
+                is_within(advice, stale)
+            })
+            .or_else(|| {
+                let advice = "{} of a service was that a key does not exist, though it had been written, as seq-kv and \
+                              lww-kv may answer: where a key must exist, ask again.";
                 is_within(advice, stale)
             })
             .or_else(|| is_within("{} made a number smaller, though no add is negative.", fallen))

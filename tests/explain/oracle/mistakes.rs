@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::bodies::Wanted;
 use super::remarks::{Context, id_of, names, number, parsed, parts, seconds};
 use super::{Op, Oracle};
 
@@ -23,11 +24,26 @@ impl Oracle {
             }
             "only 0" => self.only_zero(sentence),
             "had it and lost it" => self.forgot(sentence, context),
+            "retries ended early" => self.repeated_others(sentence, context),
+            "smaller sets ignored" => self.were_no_larger(sentence, context),
+            "a transaction taken in part" => self.was_taken_in_part(sentence),
+            "ids from a small range" => {
+                let [count, least, most, _] = parts(sentence, "all {} are from {} to {}, in no order{}")?;
+                let ending =
+                    |op: &Op| op.value.rsplit(|it: char| !it.is_ascii_digit()).find_map(|it| it.parse::<i64>().ok());
+                let all: Vec<_> = self.done("generate").filter_map(ending).collect();
+                let range = [*all.iter().min()?, *all.iter().max()?];
+                Some(
+                    usize::try_from(number(count)) == Ok(all.len())
+                        && range == [least, most].map(number)
+                        && !all.is_sorted(),
+                )
+            }
             "a neighbour left out" => self.told_nothing(sentence, context),
             "dropped with an answer" => self.came_between(sentence, context),
             "added twice" => self.added_twice(sentence),
             "added during a flush" => self.added_meanwhile(sentence),
-            "what the reads add up" => self.add_up(sentence),
+            "what the reads add up" => Some(self.add_up(sentence)),
             "offsets out of order" => self.unsorted(sentence),
             "a poll across a gap" => {
                 let (passed, _) = sentence.split_once(", whose send was not over when the poll began")?;
@@ -134,14 +150,57 @@ impl Oracle {
     }
 
     fn told_nothing(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
-        let pattern = "{} had it from {} on, and sent it to {}. From then on it sent nothing but answers to {}.";
+        let pattern = "{} had it from {} on, and sent it to {}. In the whole test it sent nothing but answers to {}.";
         let [node, since, _, untold] = parts(sentence, pattern)?;
         let had = self.first_had(node, context)?;
         let untold: Vec<_> = names(untold.trim_end_matches(", which the topology names for it")).collect();
-        let mut later = self.between_servers().filter(|it| it["src"] == *node && self.us(&it["sent"]) > had);
+        let mut later = self.between_servers().filter(|it| it["src"] == *node);
         let is_told =
             later.any(|it| untold.iter().any(|other| it["dest"] == **other) && it["body"]["in_reply_to"].is_null());
         Some(seconds(had) == since && !is_told)
+    }
+
+    fn repeated_others(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
+        let pattern = "{} sent it to {} {} in vain, though others are repeated more often (message {}).{}";
+        let [src, dest, tries, other, answered] = parts(sentence, pattern)?;
+        let (wanted, other) = (context.wanted?, self.numbered(other));
+        let own = self.between_servers().filter(|it| it["src"] == *src).collect::<Vec<_>>();
+        let bare = |it: &Value| {
+            (it["dest"].clone(), it["body"].as_object().cloned().map(|mut all| (all.remove("msg_id"), all).1))
+        };
+        let repeated = self.between_servers().filter(|it| it["src"] == other["src"] && bare(it) == bare(other)).count();
+        let failed: Vec<_> = own.iter().filter(|it| it["dest"] == *dest && self.carries(it, wanted)).collect();
+        let is_answered = parts(answered, " {} did answer for it (message {}):{}").is_none_or(|[_, id, _]| {
+            own.iter().any(|it| self.carries(it, wanted) && self.reply_to(it) == Some(self.numbered(id)))
+        });
+        let in_vain = failed.iter().all(|it| self.deliveries(it).next().is_none());
+        Some(is_answered && in_vain && usize::try_from(number(tries)) == Ok(failed.len()) && repeated > failed.len())
+    }
+
+    fn were_no_larger(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
+        let pattern = "{} messages brought it to {}, the last ones among at most {} values, and {} has {}: a set{}";
+        let [count, node, largest, _, own, _] = parts(sentence, pattern)?;
+        let wanted = context.wanted?;
+        let given = self.between_servers().filter(|it| it["dest"] == *node && self.carries(it, wanted));
+        let given: Vec<_> = given.filter(|it| self.deliveries(it).next().is_some()).collect();
+        let size = given.last()?["body"].as_object()?.values().filter_map(|it| it.as_array().map(Vec::len)).max()?;
+        let read = self.done("read").filter(|op| self.node_of(op) == node).last()?.json().as_array()?.len();
+        Some(
+            [given.len(), read].map(|it| it.to_string()) == [count, own]
+                && size <= largest.parse().ok()?
+                && size <= read,
+        )
+    }
+
+    fn was_taken_in_part(&self, sentence: &str) -> Option<bool> {
+        let pattern = "{} was given {} of key {} by message {}, and the {} that the same transaction wrote last {}.";
+        let [node, first, key, id, last, when] = parts(sentence, pattern)?;
+        let brought = |id: &str, value: &str| {
+            let wanted = Wanted { key: Some(key.to_owned()), value: parsed(value) };
+            self.numbered(id)["dest"] == *node && self.carries(self.numbered(id), &wanted)
+        };
+        let other = parts(when, "only by message {}: send the writes of a transaction together");
+        Some(brought(id, first) && brought(other.map_or(id, |[id]| id), last))
     }
 
     fn came_between(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
@@ -173,7 +232,7 @@ impl Oracle {
         Some(is_open && self.done("read").any(|read| number(&read.value) + number(sum) == all))
     }
 
-    fn add_up(&self, sentence: &str) -> Option<bool> {
+    fn add_up(&self, sentence: &str) -> bool {
         let sum = |node: &str, weight: &dyn Fn(i64, bool) -> i64| -> i64 {
             self.done("add").map(|add| weight(number(&add.value), self.node_of(add) == node)).sum()
         };
@@ -184,6 +243,10 @@ impl Oracle {
             let Some([fold, path, kind, _]) = parts(sentence, pattern) else {
                 return match parts(sentence, "each final read is the sum of {}.")? {
                     ["the adds of the node's own clients alone"] => Some(sum(node, &own)),
+                    ["the adds after which their node was not killed"] => {
+                        let is_kept = |add: &&Op| self.outages(self.node_of(add), "killed").all(|us| us < add.us);
+                        Some(self.done("add").filter(is_kept).map(|add| number(&add.value)).sum())
+                    }
                     ["the adds that are not negative"] => Some(sum(node, &|by, _| by.max(0))),
                     ["all adds but the negative ones of other nodes"] => {
                         Some(sum(node, &|by, own| if own { by } else { by.max(0) }))
@@ -211,7 +274,7 @@ impl Oracle {
             Some(sum(node, &own) + self.nodes.iter().filter_map(of).sum::<i64>())
         };
         let last = |node: &String| self.done("read").filter(|op| self.node_of(op) == node).last();
-        Some(self.nodes.iter().filter_map(last).all(|op| expected(self.node_of(op)) == Some(number(&op.value))))
+        self.nodes.iter().filter_map(last).all(|op| expected(self.node_of(op)) == Some(number(&op.value)))
     }
 
     fn unsorted(&self, sentence: &str) -> Option<bool> {

@@ -126,8 +126,8 @@ impl Oracle {
 
     /// Messages that may hold a value, and do not show it.
     fn mail_remark(&self, step: &Value, sentence: &str, context: &Context<'_>) -> bool {
-        let pattern = "{} was sent other messages after that; {} shows the value.";
-        let Some([node, which]) = parts(sentence, pattern) else { return false };
+        let pattern = "{} was sent other messages after {}; {} shows the value.";
+        let Some([node, _, which]) = parts(sentence, pattern) else { return false };
         let is_in_any = || self.between_servers().any(|it| self.carries(it, context.wanted.expect("a value")));
         assert!(which == "none that arrived" || which == "no message between servers" && !is_in_any(), "{sentence}");
         let mail: Vec<_> = self.between_servers().filter(|message| message["dest"] == *node).collect();
@@ -476,7 +476,9 @@ impl Oracle {
             written(before, other, over);
             let is_there = |number| id(number)["dest"] == *service && id(number)["body"]["key"] == parsed(key);
             assert!(is_there(write) && is_there(before) && arrived(before) <= arrived(write), "{sentence}");
-            if let Some([_, seen, _, read]) = parts(why, "{} had read {} at {} (message {})") {
+            if let Some([_, seen, _, read]) =
+                parts(&why.replace("found no such key", "read nothing"), "{} had read {} at {} (message {})")
+            {
                 answered(read, node, seen);
                 let length = |list: &str| parsed(list).as_array().map(Vec::len);
                 let shrank =

@@ -2,6 +2,7 @@
 """Common mistakes, each of which has a hint. The argument names one; each is a function that handles a request."""
 
 import itertools
+import random
 import sys
 import time
 
@@ -33,6 +34,37 @@ def joined(_, ok):
 def seconds(_, ok):
     """The name of the node and the time in seconds."""
     ok(id=f"{node.id}-{int(time.time())}")
+
+
+def dice(_, ok):
+    """Draws its ids."""
+    ok(id=random.randrange(1000))
+
+
+def any_answer(body, ok):
+    """Repeats a value until any peer has answered."""
+    open = state.setdefault("open", set())
+    if body["type"] == "read":
+        ok(value=list(values))
+    else:
+        values.add(body["element"])
+        ok()
+    if body["type"] == "add":
+        open.add(body["element"])
+    for element, peer in itertools.product(list(open), node.peers if body["type"] != "news" else []):
+        node.call(peer, {"type": "news", "element": element}, lambda _, element=element: open.discard(element))
+
+
+def larger(body, ok):
+    """Merges a set only if it is larger than its own. Each node is given as many values as the other."""
+    if body["type"] == "read":
+        tell("all", values=list(values))
+        return ok(value=list(values))
+    if body["type"] == "add" and len(values) < 10:
+        values.add(body["element"])
+    if body["type"] == "all" and len(body["values"]) > len(values) >= 10:
+        values.update(body["values"])
+    ok() if body.get("element", -1) in values else ok(type="error", code=11)
 
 
 def zero(body, ok):
@@ -210,6 +242,40 @@ def key_by_key(body, ok, gives_up=False):
 def aborts(body, ok):
     """The same, and aborts at a conflict without undoing anything."""
     key_by_key(body, ok, True)
+
+
+def thunks(body, ok):
+    """Keeps its lists in lww-kv, and takes a key that is missing there for no lists."""
+
+    def store(name, old):
+        done, new = applied(body["txn"], old)
+        fresh = f"{node.id}-{next(count)}"
+        commit = lambda _: cas("root", name, fresh, lambda: ok(txn=done), lambda: ok(type="error", code=30))
+        node.call("lww-kv", {"type": "write", "key": fresh, "value": new}, commit)
+
+    def load(name):
+        node.call("lww-kv", {"type": "read", "key": name}, lambda answer: store(name, answer.get("value", {})))
+
+    get("root", "", load)
+
+
+def first_write(body, ok):
+    """Takes only the first write to each key from a transaction of another node."""
+    if body["type"] == "copy":
+        return state.update(reversed(body["writes"]))
+    done = []
+    for f, key, value in body["txn"]:
+        state.update({key: value} if f == "w" else {})
+        done.append([f, key, state.get(key)])
+    tell("copy", writes=[step[1:] for step in done if step[0] == "w"])
+    ok(txn=done)
+
+
+def impatient(body, ok):
+    """Ends when a request has had no answer for a while."""
+    node.call("lin-kv", {"type": "read", "key": "sum"}, lambda _: ok(value=0) if body["type"] == "read" else ok())
+    time.sleep(0.2)
+    sys.exit("no answer")
 
 
 def handle(message, body):

@@ -270,7 +270,8 @@ impl Cycle {
         );
         lines.extend(self.edges.iter().enumerate().map(|(place, edge)| {
             let (a, b) = (short(place), short(place + 1));
-            format!("{a} < {b}: {}", edge.in_words(&a, &b))
+            let ops = [place, place + 1].map(|place| &self.transactions[place % count]);
+            format!("{a} < {b}: {}", edge.in_words([&a, &b], ops))
         }));
         lines
     }
@@ -296,26 +297,27 @@ impl CycleEdge {
         }
     }
 
-    /// Why transaction `a` precedes `b`.
-    fn in_words(&self, a: &str, b: &str) -> String {
-        let text = |value: &Option<Value>| value.as_ref().map_or("null".to_owned(), quoted);
-        match (self.label, &self.reason) {
-            (REALTIME, _) => format!("{a} had ended before {b} began"),
-            (PROCESS, _) => format!("{a} and {b} are of one process, which did {a} first"),
-            (_, None) => format!("{b} depends on {a}"),
-            (WW, Some(Reason { key, value, next, .. })) => {
-                format!("{a} wrote {} to key {}, and {b} wrote {} after it", text(value), quoted(key), text(next))
+    /// Why the transaction that is called `a` precedes `b`, with the steps of each that show it.
+    pub fn in_words(&self, [a, b]: [&str; 2], ops: [&Op; 2]) -> String {
+        let Some(Reason { key, value, next, steps }) = &self.reason else {
+            return match self.label {
+                REALTIME => format!("{a} had ended before {b} began"),
+                PROCESS => format!("One client did {a} and then {b}"),
+                _ => format!("{b} depends on {a}"),
+            };
+        };
+        let shown = |of: usize| steps[of].map(|place| format!(" with {}", quoted(&step(ops[of], place))));
+        let [ours, theirs] = [0, 1].map(|of| shown(of).unwrap_or_default());
+        let [key, old, new] = [Some(key), value.as_ref(), next.as_ref()].map(|it| it.map_or("nothing".into(), quoted));
+        let precedes = format!("the history implies that this precedes the {new} that {b} wrote{theirs}");
+        match self.label {
+            WW => format!("{a} wrote {old} to {key}{ours}, and {precedes}"),
+            WR => format!("{a} wrote {old} to {key}{ours}, and {b} read it{theirs}"),
+            _ if value == next => format!("{a} read {old} at {key}{ours}, which {b} read, too, before it wrote it"),
+            _ if value.is_none() => {
+                format!("{a} read {key} when it had no value{ours}, and {b} wrote {new} to it{theirs}")
             }
-            (WR, Some(Reason { key, value, .. })) => {
-                format!("{b} read at key {} the {} that {a} wrote", quoted(key), text(value))
-            }
-            (_, Some(Reason { key, value, next, .. })) if value == next => {
-                format!("{a} read {} at key {}, which {b} read, too, before it wrote it", text(value), quoted(key))
-            }
-            (_, Some(Reason { key, value, next, .. })) => {
-                let (key, value, next) = (quoted(key), text(value), text(next));
-                format!("{a} read {value} at key {key}, not yet the {next} that {b} wrote after it")
-            }
+            _ => format!("{a} read {key} when its latest value was {old}{ours}, and {precedes}"),
         }
     }
 }

@@ -149,7 +149,7 @@ fn a_cycle_is_told_with_its_steps_and_in_words() {
         "T1 < T2 < T1, a cycle of 2 transactions",
         "T1 is process 1's transaction 3 [[\"r\",1,null]]",
         "T2 is process 0's transaction 1 [[\"append\",1,7]]",
-        "T1 < T2: T1 read null at key 1, not yet the 7 that T2 wrote after it",
+        "T1 < T2: T1 read 1 when it had no value with [\"r\",1,null], and T2 wrote 7 to it with [\"append\",1,7]",
         "T2 < T1: T2 had ended before T1 began",
     ];
     assert_eq!(words, expected);
