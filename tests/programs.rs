@@ -332,6 +332,15 @@ fn a_loop_of_questions_is_given_time_and_ended_if_it_never_ends() {
 }
 
 #[test]
+fn a_thread_that_never_waits_does_not_starve_one_that_it_has_woken() {
+    for (what, most_ms) in [("yields to a reader", 1), ("spins for a reader", 30)] {
+        let Some(run) = trouble(what, &[]) else { return };
+        assert!(run.status == 0 && run.printed.contains(SAME), "{what}: {}", run.printed);
+        assert!(run.log.trim_end_matches(" ms\n").parse().is_ok_and(|ms: u32| ms <= most_ms), "{what}: {}", run.log);
+    }
+}
+
+#[test]
 fn what_waits_unseen_holds_up_its_node_only_and_is_named() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     file.as_file().lock().expect("it is ours");

@@ -65,6 +65,9 @@ use system::{Ticks, Until};
 /// The interval at which a running thread is checked.
 const TICK_MS: i64 = 20;
 
+/// After so many yields of a node at one instant, its threads that wait for descriptors get their turn.
+const PATIENT_YIELDS: u32 = 64;
+
 /// The state of a node's host, which outlives its processes.
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 struct NodeState {
@@ -94,6 +97,8 @@ struct NodeState {
     /// them.
     stops: u32,
     busy_steps: u32,
+    /// How often they have yielded since its waiting threads were last looked at.
+    yields: u32,
     /// Threads that would be ready if it were not paused.
     held: Vec<ThreadId>,
     /// Its files, if it may lose power.
@@ -131,6 +136,7 @@ impl NodeState {
             outputs: Vec::new(),
             stops: 0,
             busy_steps: 0,
+            yields: 0,
             held: Vec::new(),
             disk: None,
         }
@@ -259,6 +265,12 @@ impl Tracer {
         loop {
             while let Some(thread) = self.next_ready() {
                 self.run_thread(thread)?;
+                // A thread that never waits may be waiting for one that its last calls have woken.
+                let node = &mut self.nodes[self.threads[thread].node];
+                if self.preempted || node.yields >= PATIENT_YIELDS {
+                    node.yields = 0;
+                    self.recheck()?;
+                }
                 if self.preempted {
                     return Ok(());
                 }
@@ -269,7 +281,7 @@ impl Tracer {
             }
             if !self.recheck()? && !self.await_untracked()? && !self.detect_outside_kills()? {
                 for state in &mut self.nodes {
-                    (state.stops, state.busy_steps) = (0, 0);
+                    (state.stops, state.busy_steps, state.yields) = (0, 0, 0);
                 }
                 return Ok(());
             }

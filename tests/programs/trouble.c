@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <pthread.h>
 #include <sched.h>
 #include <stdio.h>
@@ -28,6 +29,15 @@ static void *play(void *own) {
         pthread_cond_broadcast(&condition);
         pthread_mutex_unlock(&mutex);
     }
+    return 0;
+}
+
+static int ends[2];
+static volatile int is_drained;
+
+static void *drain(void *_) {
+    char byte;
+    is_drained = read(ends[0], &byte, 1);
     return 0;
 }
 
@@ -72,6 +82,17 @@ int main(int count, char **arguments) {
         pthread_t other;
         pthread_create(&other, 0, play, (void *)1);
         play((void *)0);
+    }
+    if (!strcmp(what, "yields to a reader") || !strcmp(what, "spins for a reader")) {
+        // As Ruby does when it ends: it wakes a thread through a descriptor, and polls that until it is drained.
+        pthread_t other;
+        if (pipe(ends) || pthread_create(&other, 0, drain, 0) || usleep(1000) || write(ends[1], "!", 1) != 1) return 1;
+        long start = now();
+        while (!is_drained) {
+            if (what[0] == 'y') sched_yield();
+            poll(&(struct pollfd){ends[0], POLLIN}, 1, 1);
+        }
+        fprintf(stderr, "%ld ms\n", (now() - start) / 1000000);
     }
     if (!strcmp(what, "locks")) {
         int file = open(arguments[3], O_RDWR);

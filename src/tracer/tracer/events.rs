@@ -77,6 +77,7 @@ impl Tracer {
                 return Ok(Some(Resume::On));
             }
             Ok(Decision::Yield) => {
+                self.nodes[self.threads[thread].node].yields += 1;
                 self.make_ready(thread, Resume::Return(0));
                 return Ok(None);
             }

@@ -268,6 +268,8 @@ impl Cluster for TracedCluster {
                     if next.is_some_and(|next| next <= self.tracer.now()) && !self.feed() {
                         self.tracer.wake_due()?;
                     }
+                    // That takes real time, in which the test may have been told to end.
+                    return Ok(());
                 }
                 Some(next) => {
                     self.tracer.advance_to(next);
