@@ -124,6 +124,31 @@ fn reads_that_lack_the_adds_before_a_kill_are_called_so() {
 }
 
 #[test]
+fn a_node_that_took_a_part_of_a_batch_comes_before_those_that_it_did_not_tell() {
+    is_named("stops", SET, &["part of a batch"], " (given before), ");
+}
+
+#[test]
+fn nodes_that_forward_some_sends_and_decide_the_same_log_alone_both_own_it() {
+    let options = "-w kafka --node-count 2 --rate 40 --time-limit 1 --key-count 4 --latency 10";
+    is_named("owners", options, &["two owners of a log"], "all must agree");
+}
+
+#[test]
+fn a_cas_that_succeeded_without_a_key_is_named_with_its_call() {
+    is_named("creates", REGISTER, &["a cas that created its key"], "asked lin-kv with create_if_not_exists");
+}
+
+#[test]
+fn a_rule_that_fits_the_final_reads_by_chance_is_not_named() {
+    if is_possible() {
+        let run =
+            Run::of("counter_race.py", "-w g-counter --node-count 3 --rate 20 --time-limit 4 --latency 20", 1_002);
+        assert_eq!(hints(&run.explanations(&[])[0])[0], "read-modify-write race");
+    }
+}
+
+#[test]
 fn offsets_in_the_order_of_texts_are_called_so() {
     let options = "-w kafka --node-count 1 --rate 100 --time-limit 2 --key-count 1";
     is_named("as_text", options, &["offsets out of order"], "sorted as texts");

@@ -104,7 +104,7 @@ pub fn check(history: &History, budget: &Budget) -> Result<LinearizableReport, C
                 let frontier = violation.frontier.iter().take(MAX_LISTED);
                 let states: BTreeSet<u32> = violation.frontier.iter().map(|config| config.state).collect();
                 let window = window::shortest(&calls, &violation, budget);
-                let denied = denied::cause(&calls, &violation, budget);
+                let denied = denied::cause(history, &calls, &violation, budget);
                 KeyOutcome::Violation(Box::new(RegisterViolation {
                     op: history.ops()[call.end()].clone(),
                     previous_ok: before.max().map(|at| history.ops()[at].clone()),

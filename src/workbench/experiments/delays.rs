@@ -55,7 +55,9 @@ impl Search<'_> {
                 }
             }
         }
-        let between = self.least_latency().filter(|[passes, _]| *passes >= SHORTEST);
+        // A time-out that is too short shows in the first few operations.
+        let between = if self.course(&[]).deeds.is_empty() { None } else { self.least_latency() };
+        let between = between.filter(|[passes, _]| *passes >= SHORTEST);
         let between = between.filter(|[passes, _]| self.course(&[]).times_out || self.is_enough(whole, passes / 2));
         (between.map(NeededLatency::Between), Vec::new())
     }

@@ -124,7 +124,11 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_and_the_latency_t
 fn no_latency_is_called_short_enough_with_which_the_test_fails_in_another_way() {
     let config = config(4, &[], 0.0);
     let run = |config: &TestConfig| {
-        Some(if config.latency.mean_ms < 7 { Trial::Otherwise } else { Trial::Fails(Course::default()) })
+        Some(if config.latency.mean_ms < 7 {
+            Trial::Otherwise
+        } else {
+            Trial::Fails(Course::of(&outcome(config), config))
+        })
     };
     let cause = find(&config, &outcome(&config), &[], &run, (MOST_RUNS, 2), &|| false).expect("a smaller one fails");
     assert!(cause.latency.is_none() && cause.config.latency.mean_ms >= 7, "{cause:?}");
@@ -134,7 +138,7 @@ fn no_latency_is_called_short_enough_with_which_the_test_fails_in_another_way() 
 fn no_latency_is_called_short_enough_that_only_makes_a_race_less_likely() {
     let config = config(4, &[], 0.0);
     let fails = |test: &TestConfig| test.latency.mean_ms >= 7 || test.time_limit == config.time_limit;
-    let run = |test: &TestConfig| Some(trial(fails(test), Course::default()));
+    let run = |test: &TestConfig| Some(trial(fails(test), Course::of(&outcome(test), test)));
     let cause = find(&config, &outcome(&config), &[], &run, (MOST_RUNS, 2), &|| false).expect("a smaller one fails");
     assert_eq!((cause.latency, cause.differs), (None, Difference::Operations));
 }

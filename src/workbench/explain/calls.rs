@@ -61,12 +61,18 @@ impl Call<'_> {
         if let Action::Write(value) | Action::Swap { to: value, .. } = &self.action { Some(value) } else { None }
     }
 
-    /// Whether it was to store a value of a key of the workload: in a key for that one, or in a map of all.
+    /// What it was to store for a key of the workload: in a key for that one, or in a map of all.
+    fn of_key(&self, key: &str) -> Option<&Json> {
+        let new = if let Action::Refused(new) = &self.action { new } else { self.stored()? };
+        new.get(key).or_else(|| is_for(&self.key, key).then_some(new))
+    }
+
+    /// Whether that is this value, or a list with it.
     pub(super) fn has(&self, Item { key, value }: &Item) -> bool {
-        let new = if let Action::Refused(new) = &self.action { Some(new) } else { self.stored() };
-        let (Some(new), Some(key), Ok(value)) = (new, key, value.parse::<Json>()) else { return false };
-        let of_key = new.get(key).or_else(|| is_for(&self.key, key).then_some(new));
-        of_key.is_some_and(|new| *new == value || new.as_array().is_some_and(|list| list.contains(&value)))
+        let (Some(new), Ok(value)) = (key.as_ref().and_then(|key| self.of_key(key)), value.parse()) else {
+            return false;
+        };
+        *new == value || new.as_array().is_some_and(|list| list.contains(&value))
     }
 }
 
@@ -340,8 +346,8 @@ pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
                 create_if_not_exists, and answer init when that is done.";
     let stale = "of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with what is \
                  current after a write that changes something.";
-    let missing = "of a service was that a key does not exist, though it had been written, as seq-kv and lww-kv may answer: \
-                   where a key must exist, ask again.";
+    let missing = "of a service was that a key does not exist, though it had been written, as seq-kv and lww-kv may \
+                   answer: where a key must exist, ask again.";
     let hints = [
         of(FindingKind::LostUpdate, "read-modify-write race", "write", lost),
         of(FindingKind::StaleSwap, "cas on an old state", "call", "of cas succeeded from a value that was replaced."),

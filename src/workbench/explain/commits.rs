@@ -1,35 +1,24 @@
 //! How nodes stored the transactions of an anomaly in a service: before an abort, never, at a second attempt, or key by
 //! key.
 
-use crate::check::txn::{RW, ReadFault, TxnCase};
-use crate::edn::Value;
+use std::slice::from_ref;
+
+use serde_json::Value as Json;
+
 use crate::explain::Hint;
 use crate::explain::bodies::Item;
 use crate::explain::calls::{self, Call};
 use crate::explain::evidence::{Evidence, Pair};
 use crate::explain::transactions::{items, parts};
-use crate::history::{Op, OpKind};
-
-/// The reads of a case that missed a value, or saw one that they must not see: the transaction, the key and the value.
-pub(super) fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
-    if let TxnCase::Cycle(cycle) = case {
-        let missed = cycle.transactions.iter().zip(&cycle.edges).filter(|(_, edge)| edge.label == RW);
-        let missed = missed.filter_map(|(reader, edge)| Some((reader, edge.reason.as_ref()?)));
-        missed.filter_map(|(reader, it)| Some((reader, it.key.clone(), it.next.clone()?))).collect()
-    } else if let TxnCase::Read { op, place, fault: ReadFault::Dirty { element, .. } } = case {
-        parts(op).nth(*place).map(|[_, key, read]| (op, key, element.clone().unwrap_or(read))).into_iter().collect()
-    } else {
-        Vec::new()
-    }
-}
+use crate::history::OpKind;
 
 /// The first pattern that the calls for the transactions of a case show.
-pub(super) fn hints(evidence: &Evidence<'_>, calls: &[Call<'_>], case: &TxnCase, named: &[Pair<'_>]) -> Vec<Hint> {
+pub(super) fn hints(evidence: &Evidence<'_>, calls: &[Call<'_>], named: &[Pair<'_>]) -> Vec<Hint> {
     let mut writes = named.iter().flat_map(|txn| items(txn.0).into_iter().map(move |item| (*txn, item)));
     let hint = writes.find_map(|(txn, item)| {
         aborted(evidence, calls, txn, &item).or_else(|| calls::never_stored(evidence, calls, txn, &item))
     });
-    let hint = hint.or_else(|| reads(case).iter().find_map(|read| retried(evidence, calls, read)));
+    let hint = hint.or_else(|| named.iter().find_map(|txn| retried(evidence, calls, *txn)));
     hint.or_else(|| interleaved(evidence, calls, named)).into_iter().collect()
 }
 
@@ -48,12 +37,20 @@ fn aborted(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>, item: &It
     Some(Hint::new("written before the abort", sentence))
 }
 
-/// A transaction that was stored at a later attempt, together with a value that its read lacks.
-fn retried(evidence: &Evidence<'_>, calls: &[Call<'_>], (reader, key, value): &(&Op, Value, Value)) -> Option<Hint> {
-    let (own, missed) = (items(reader).pop()?, Item::keyed(key, value));
-    let attempts = calls::during(evidence, calls, evidence.pair(reader.index)?);
-    let failed = attempts.iter().find(|call| call.has(&own)).filter(|it| it.stored().is_none() && !it.has(&missed))?;
-    let stored = attempts.iter().find(|it| it.stored().is_some() && it.has(&own)).filter(|it| it.has(&missed))?;
+/// A transaction that was stored in a map of all keys at a later attempt, together with a value that its read lacks.
+fn retried(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>) -> Option<Hint> {
+    let (reader, own, attempts) = (txn.1?, items(txn.0), calls::during(evidence, calls, txn));
+    let mut attempts = attempts.into_iter().filter(|call| own.last().is_some_and(|item| call.has(item)));
+    let (failed, stored) =
+        (attempts.next().filter(|it| it.stored().is_none())?, attempts.find(|it| it.stored().is_some())?);
+    let missed = parts(reader).filter(|[f, ..]| f.as_keyword() == Some("r")).find_map(|[_, key, read]| {
+        let (key, read) = (key.to_json(), read.to_json().parse::<Json>().ok()?);
+        let new = stored.stored()?.get(&key)?;
+        let mut values = new.as_array().map_or(from_ref(new), Vec::as_slice).iter();
+        let item = |value: &Json| Item { key: Some(key.clone()), value: value.to_string() };
+        let is_read = |value: &Json| read.as_array().map_or(read == *value, |list| list.contains(value));
+        values.find(|it| !is_read(it) && !own.contains(&item(it)) && !failed.has(&item(it))).map(item)
+    })?;
     let [first, second] = [failed, stored].map(|call| evidence.when(call.request));
     let sentence = format!(
         "{}'s cas {first} failed. The one that succeeded {second} has {} for key {}, but the answer lacks it, as the \

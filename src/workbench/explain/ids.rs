@@ -51,7 +51,10 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id
         let mut outages = evidence.faults().outages_of(node, from, second.time / 1_000).filter(|_| nodes.len() == 1);
         if let Some(death) = outages.find(|outage| outage.stop == Stop::Killed && outage.from_us >= from) {
             steps.insert(1, Step::outage(death));
-            hints.push(Hint::new("ids repeat after a restart", format!("{}, between the two.", death.in_words())));
+            hints.push(Hint::new(
+                "ids repeat after a restart",
+                format!("{}, between the two. {}", death.in_words(), resumed(evidence, second, death.from_us)),
+            ));
         }
         let findings = calls::about(evidence, calls, findings, &pairs);
         steps.extend(findings.first().map(|finding| finding.step.clone()));
@@ -71,6 +74,18 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id
 /// All ids of the node that gave this one.
 fn of_node<'e>(evidence: &'e Evidence<'_>, end: &'e Op) -> impl DoubleEndedIterator<Item = &'e Op> + Clone {
     evidence.successes().filter(|other| evidence.node_of(other) == evidence.node_of(end))
+}
+
+/// With which id the node that gave this one went on after it had been killed.
+fn resumed(evidence: &Evidence<'_>, end: &Op, killed_us: i64) -> String {
+    let (before, after): (Vec<_>, Vec<_>) = of_node(evidence, end).partition(|op| op.time / 1_000 <= killed_us);
+    let [first, last, next] =
+        [before.first(), before.last(), after.first()].map(|op| op.map_or(String::new(), |it| it.value.to_json()));
+    if next == first {
+        format!("It began again with {next}, as at its first start.")
+    } else {
+        format!("It had come from {first} to {last}, and went on with {next}: what it had kept was behind.")
+    }
 }
 
 /// That each of two nodes begins all its ids with its name or number, and the one is the beginning of the other.
@@ -116,8 +131,8 @@ fn drawn(evidence: &Evidence<'_>) -> Option<Hint> {
     let (count, falls) = (all.len(), own.windows(2).filter(|two| two[0] > two[1]).count());
     let (least, most) = (all.iter().min()?, all.iter().max()?);
     let sentence = format!(
-        "all {} are from {least} to {most}, in no order: numbers that are drawn at random repeat after about the square \
-         root of their range.",
+        "all {} are from {least} to {most}, in no order: numbers that are drawn at random repeat after about the \
+         square root of their range.",
         counted(count, "id")
     );
     let is_likely = count >= MIN_LARGE && u64::from(most - least) < (10 * count as u64).saturating_mul(count as u64);

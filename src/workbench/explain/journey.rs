@@ -246,7 +246,7 @@ impl<'a> Journey<'a> {
             .map(|(at, name, passage)| {
                 let at = evidence.us(at);
                 let (id, from) = (passage.id, &passage.src);
-                let sentence = format!("{name} had {what} from {} on, from {from} (message {id}).", seconds(at));
+                let sentence = format!("{name} was given {what} at {} by {from} (message {id}).", seconds(at));
                 Step::of(Claim::Had, sentence).at(at).on(name).with([id])
             })
             .collect();

@@ -12,9 +12,10 @@ use crate::explain::bodies::Item;
 use crate::explain::evidence::{Evidence, Exchange, Pair};
 use crate::explain::faults::Stop;
 use crate::explain::journey::Subject;
+use crate::explain::requests::alone;
 use crate::explain::transactions::parts;
 use crate::explain::words::{counted, list};
-use crate::explain::{Cases, Explanation, Hint, Step, calls};
+use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Step, calls};
 use crate::history::{Op, OpKind};
 
 /// The maximum number of operations listed for one message.
@@ -62,7 +63,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
         };
         let polls = answers.get(&text(key)).map_or(&[][..], Vec::as_slice);
         let of_polls = || match case {
-            LogCase::InconsistentOffsets { .. } => None,
+            LogCase::InconsistentOffsets { .. } => two_owners(evidence, &sends),
             LogCase::Duplicate { .. } => too_early(polls, true),
             _ => unsorted(polls)
                 .or_else(|| passed_over(evidence, polls, key, value?))
@@ -272,6 +273,25 @@ fn skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> Told<'c> {
         steps.push(Step::of_op(evidence, op, |node, at| format!("Process {process} on {node} {what} at {at}")));
     }
     (title, skipped.first(), steps)
+}
+
+/// Two nodes that gave out an offset without asking anyone, though nodes do ask for other sends.
+fn two_owners(evidence: &Evidence<'_>, sends: &[Pair<'_>]) -> Option<Hint> {
+    let is_done = |send: &Pair<'_>| send.0.f == "send" && send.1.is_some_and(|end| end.kind == OpKind::Ok);
+    let [one, other] = [sends.first()?, sends.get(1)?].map(|it| alone(evidence, *it).filter(|_| is_done(it)).and(it.1));
+    let (one, other) = one.zip(other).filter(|(one, other)| evidence.node_of(one) != evidence.node_of(other))?;
+    let mut all = evidence.history.pairs().filter(is_done).take(MAX_EXPLAINED);
+    let asked = all.find(|send| alone(evidence, *send).is_none()).filter(|_| evidence.kept_until().is_none())?;
+    let sentence = format!(
+        "{} and {} each gave this offset before anyone could tell them anything (operations {} and {}), while for \
+         other sends, such as operation {}, a node first hears from another: all must agree on whose a log is.",
+        evidence.node_of(one),
+        evidence.node_of(other),
+        one.index,
+        other.index,
+        asked.1?.index
+    );
+    Some(Hint::new("two owners of a log", sentence))
 }
 
 /// An answer to a poll that passes over a message: it has later ones of the log, and none at its offset.

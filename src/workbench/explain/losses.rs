@@ -1,5 +1,6 @@
 //! The ways in which a value of a set gets lost, each named only with its evidence.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
@@ -14,6 +15,7 @@ use crate::explain::sets::{has, items};
 use crate::explain::words::{duration, list, seconds, times};
 use crate::explain::{Claim, Explanation, Hint, Step, ZERO, stuck};
 use crate::history::{Op, OpKind};
+use crate::json;
 use crate::network::Passage;
 use gossip_gloomers_runtime::time::Time;
 
@@ -28,6 +30,9 @@ const MAX_OPEN: usize = 8;
 
 /// Among how many messages one is looked for that was repeated.
 const MAX_COMPARED: usize = 1_000;
+
+/// The maximum length of a batch that is listed.
+const MAX_BATCH: usize = 12;
 
 const PASSED_OVER: &str = "not passed on";
 const UNCONFIRMED: &str = "dropped with an answer";
@@ -58,8 +63,8 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     let holds_values = |it: &&Passage| it.kind().is_some_and(|kind| evidence.paths(items).are_in(&kind));
     let without = evidence.server_messages().filter(is_between).filter(is_without).find(holds_values)?;
     let sentence = format!(
-        "{node} still had it at {} ({what} {number}) and no longer at {} (operation {}). In between it was given values \
-         without this one, first by {}'s {} {}: add what arrives to what is there.",
+        "{node} still had it at {} ({what} {number}) and no longer at {} (operation {}). In between it was given \
+         values without this one, first by {}'s {} {}: add what arrives to what is there.",
         seconds(shown),
         seconds(until),
         lacking.index,
@@ -191,9 +196,9 @@ fn taken_for_confirmed(evidence: &Evidence<'_>, carriers: &[&Passage], failed: &
     let answer = answer.filter(|it| it.arrivals().count() > 0).map_or_else(String::new, |it| {
         format!(" {} did answer for it (message {}): each receiver must confirm for itself.", it.src, it.id)
     });
-    let (id, often) = (more.id, times(tries));
+    let (id, other, often) = (more.id, &more.src, times(tries));
     let sentence = format!(
-        "{src} sent it to {dest} {often} in vain, though others are repeated more often (message {id}).{answer}"
+        "{src} sent it to {dest} {often} in vain, though {other} went on longer with another message ({id}).{answer}"
     );
     Some(Hint::new("retries ended early", sentence))
 }
@@ -208,11 +213,37 @@ pub(super) fn ignored(evidence: &Evidence<'_>, journey: &Journey<'_>, read: &Op)
     let given = journey.carriers.iter().filter(|it| &*it.dest == node && it.arrivals().count() > 0);
     let (count, largest) = (given.clone().count(), given.rev().take(MAX_OPEN).filter_map(size).max()?);
     let sentence = format!(
-        "{count} messages brought it to {node}, the last ones among at most {largest} values, and {node} has {own}: a set \
-         that is no larger may still have something new."
+        "{count} messages brought it to {node}, the last ones among at most {largest} values, and {node} has {own}: a \
+         set that is no larger may still have something new."
     );
     let is_whole = count > 2 && own >= ENOUGH && (own - own / 10..=own).contains(&largest);
     (is_whole && evidence.faults().outages.is_empty()).then(|| Hint::new("smaller sets ignored", sentence))
+}
+
+/// A node that was given the value among a few others, and has some of these.
+pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, read: &Op) -> Option<Hint> {
+    let node = evidence.node_of(read);
+    let (at, passage) = journey.had(node).filter(|_| evidence.faults().outages.is_empty())?;
+    let lists = |it: &Passage| {
+        let members = json::value(&it.body).ok().and_then(|body| Some(body.entries()?.to_vec())).unwrap_or_default();
+        members.into_iter().filter_map(|(_, member)| Some(member.items()?.map(Cow::into_owned).collect::<Vec<_>>()))
+    };
+    let batch = lists(passage).find(|list| list.contains(value)).filter(|batch| batch.len() <= MAX_BATCH)?;
+    let earlier = evidence.successes().filter(|op| op.time / 1_000 < evidence.us(at) && evidence.node_of(op) == node);
+    let added: Vec<_> = earlier.filter(|op| !items(op).is_empty()).map(|op| op.value.clone()).collect();
+    let came =
+        evidence.server_messages().filter(|it| &*it.dest == node && it.id != passage.id && it.kind() == passage.kind());
+    let came: Vec<_> = came.filter(|it| it.arrivals().any(|came| came <= at)).collect();
+    let before: Vec<_> = came.into_iter().rev().take(MAX_COMPARED).flat_map(lists).flatten().chain(added).collect();
+    let fate = |value: &Value| match (has(read, value), before.contains(value)) {
+        (false, _) => format!("{} (lacking)", value.to_json()),
+        (true, true) => format!("{} (given before)", value.to_json()),
+        (true, false) => format!("{} (there)", value.to_json()),
+    };
+    let fates = batch.iter().map(fate).collect::<Vec<_>>().join(", ");
+    let sentence =
+        format!("message {} brought {node} these, of which its last read has only some: {fates}.", passage.id);
+    batch.iter().any(|value| has(read, value)).then(|| Hint::new("part of a batch", sentence))
 }
 
 /// What was tried in vain to bring the value to a node, if the steps say that nothing followed, and the senders could

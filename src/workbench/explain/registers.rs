@@ -7,7 +7,7 @@ use crate::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolati
 use crate::edn::Value;
 use crate::explain::calls::{self, Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair, span};
-use crate::explain::requests::{error_of, sending};
+use crate::explain::requests::{alone, error_of, sending};
 use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{Cases, Explanation, Hint, Step, ZERO};
 use crate::history::{Op, OpKind};
@@ -165,7 +165,7 @@ fn explain(
             let (writer, during) = (evidence.node_of(begin), span((begin, end.or(Some(begin)))));
             let is_say =
                 |it: &Passage| (&*it.src, &*it.dest) == (node, writer) && during.contains(&evidence.us(it.sent));
-            is_elsewhere |= writer != node && !evidence.server_messages().any(is_say);
+            is_elsewhere |= writer != node && !has_failed(end) && !evidence.server_messages().any(is_say);
             early = alone().filter(|_| writer != node).or(early);
         }
     }
@@ -180,7 +180,8 @@ fn explain(
         pattern: "write acknowledged by one node alone",
         sentence: format!("{alone}: no other node can have confirmed it."),
     });
-    let unchecked = pairs.last().and_then(|culprit| unchecked(evidence, *culprit));
+    let of_cas = |cas: &Pair<'_>| created(evidence, calls, values, *cas).or_else(|| unchecked(evidence, *cas));
+    let unchecked = pairs.last().filter(|(culprit, _)| culprit.f == "cas" && denied.is_none()).and_then(of_cas);
     let untrue = denied.and_then(|(begin, end)| {
         let (node, error) = (evidence.node_of(begin), error_of(end?)?);
         let sentence = format!(
@@ -223,17 +224,28 @@ fn split(evidence: &Evidence<'_>, calls: &[Call<'_>], key: &str, cas: Pair<'_>) 
     let read = own.find(|call| call.value.as_ref() == Some(&from))?;
     let write = own.find(|call| call.stored() == Some(&to)).filter(|call| matches!(call.action, Action::Write(_)))?;
     let sentence = format!(
-        "{} carried out a cas (operation {}) as a read (message {}) and a write (message {}), between which {} may serve \
-         others: use its cas.",
+        "{} carried out a cas (operation {}) as a read (message {}) and a write (message {}), between which {} may \
+         serve others: use its cas.",
         read.node, cas.1?.index, read.request.id, write.request.id, read.service
     );
     let never_swaps = calls.iter().all(|it| it.key != read.key || matches!(it.action, Action::Read | Action::Write(_)));
     never_swaps.then(|| Hint::new("cas as a read and a write", sentence))
 }
 
+/// A cas that succeeded where the key can only have had these `values`: none.
+fn created(evidence: &Evidence<'_>, calls: &[Call<'_>], values: &[Value], cas: Pair<'_>) -> Option<Hint> {
+    let creates =
+        |call: &&Call<'_>| call.stored().is_some() && call.request.member("create_if_not_exists") == Some(true.into());
+    let how = calls::during(evidence, calls, cas).into_iter().find(creates).map_or_else(String::new, |call| {
+        format!(", and {} asked {} with create_if_not_exists (message {})", call.node, call.service, call.request.id)
+    });
+    let sentence = format!("the key had no value{how}: the answer to such a cas is error 20.");
+    (values == [Value::Nil]).then(|| Hint::new("a cas that created its key", sentence))
+}
+
 /// That no cas like this one was ever refused: none at all, or none from its value.
 fn unchecked(evidence: &Evidence<'_>, culprit: Pair<'_>) -> Option<Hint> {
-    let from = effect(culprit)[0].clone().filter(|_| culprit.0.f == "cas")?;
+    let from = effect(culprit)[0].clone()?;
     let (mut accepted, mut refused) = ([0; 2], [0; 2]);
     for pair @ (_, end) in evidence.history.pairs().filter(|(begin, _)| begin.f == "cas") {
         let place = usize::from(effect(pair)[0].as_ref() != Some(&from));
@@ -263,24 +275,4 @@ fn mishap(evidence: &Evidence<'_>, (begin, end): Pair<'_>, is_denied: bool) -> O
         count => count > 1 && &*it.src == node && it.member("in_reply_to").is_none(),
     };
     Some(sending(evidence, all.find(is_it)?, ""))
-}
-
-/// That a node answered before anyone could tell it anything, if it did.
-fn alone(evidence: &Evidence<'_>, (begin, end): Pair<'_>) -> Option<String> {
-    let exchange = evidence.exchange(begin, end);
-    let (request, reply) = (exchange.requests.first()?, exchange.replies.last()?);
-    let (from, to) = (request.arrivals().next()?, reply.sent);
-    let node = &request.dest;
-    let is_during = |passage: &Passage| {
-        passage.dest == *node && passage.sent >= from && passage.arrivals().any(|arrived| arrived <= to)
-    };
-    let was_told = evidence.server_messages().chain(evidence.journal.transfers()).any(is_during);
-    let is_kept = evidence.kept_until().is_none_or(|end| evidence.us(to) < end);
-    let took = duration(evidence.us(to) - evidence.us(from));
-    (is_kept && !was_told && evidence.setting.nodes.len() > 1).then(|| {
-        format!(
-            "{node} answered {took} after the request came (messages {} and {}), before anyone could tell it anything",
-            request.id, reply.id
-        )
-    })
 }

@@ -315,3 +315,23 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     let title = format!("What {node} did");
     Some(Explanation::new("node", title, steps))
 }
+
+/// That a node answered before anyone could tell it anything, if it did.
+pub(super) fn alone(evidence: &Evidence<'_>, (begin, end): Pair<'_>) -> Option<String> {
+    let exchange = evidence.exchange(begin, end);
+    let (request, reply) = (exchange.requests.first()?, exchange.replies.last()?);
+    let (from, to) = (request.arrivals().next()?, reply.sent);
+    let node = &request.dest;
+    let is_during = |passage: &Passage| {
+        passage.dest == *node && passage.sent >= from && passage.arrivals().any(|arrived| arrived <= to)
+    };
+    let was_told = evidence.server_messages().chain(evidence.journal.transfers()).any(is_during);
+    let is_kept = evidence.kept_until().is_none_or(|end| evidence.us(to) < end);
+    let took = duration(evidence.us(to) - evidence.us(from));
+    (is_kept && !was_told && evidence.setting.nodes.len() > 1).then(|| {
+        format!(
+            "{node} answered {took} after the request came (messages {} and {}), before anyone could tell it anything",
+            request.id, reply.id
+        )
+    })
+}

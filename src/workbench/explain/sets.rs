@@ -130,9 +130,12 @@ impl Element<'_, '_> {
             }
             (None, None) => format!("{name} is missing from the {reads}"),
         };
-        // Where the node that acknowledged it has lost it, that comes before all else.
+        // The first node that was given it and lacks it comes before those that it should have told.
         let origin = self.subject.acknowledgement().map(|end| evidence.node_of(end));
-        lacking.sort_by_key(|(node, _)| Some(*node) != origin);
+        let given = |node: &str, read: &Op| {
+            self.subject.journey.had(node).map(|(at, _)| evidence.us(at)).filter(|us| *us < read.time / 1_000)
+        };
+        lacking.sort_by_key(|(node, read)| (Some(*node) != origin, given(node, read).unwrap_or(i64::MAX)));
         let Some((node, read)) = lacking.first().copied() else {
             return Explanation { value: Some(name), ..Explanation::new(anomaly, title, steps) };
         };
@@ -147,7 +150,8 @@ impl Element<'_, '_> {
             let journey = &self.subject.journey;
             hints.extend(
                 losses::replaced(evidence, journey, self.value, node)
-                    .or_else(|| losses::ignored(evidence, journey, read)),
+                    .or_else(|| losses::ignored(evidence, journey, read))
+                    .or_else(|| losses::in_batch(evidence, journey, self.value, read)),
             );
             steps.extend(self.subject.journey.why_forgotten(evidence, node, "it", until));
         } else if !self.subject.is_shown && has_traffic {

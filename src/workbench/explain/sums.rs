@@ -47,7 +47,8 @@ pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
     };
     let gives =
         |rule: &dyn Fn(&str) -> i64| finals(evidence).all(|it| it.value.as_int() == Some(rule(evidence.node_of(it))));
-    if let Some((words, _)) = WEIGHTS.iter().find(|(_, weight)| gives(&|node| sum(node, *weight))) {
+    let fits = |weight| gives(&|node| sum(node, weight)) && allows_every_read(evidence, weight);
+    if let Some((words, _)) = WEIGHTS.iter().find(|(_, weight)| fits(*weight)) {
         return Some(Hint::new(PATTERN, format!("each final read is the sum of {words}.")));
     }
     let is_forgotten = |((add, _), _): &(Pair<'_>, i64)| {
@@ -79,6 +80,20 @@ pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
             own[src]
         );
         Some(Hint::new(PATTERN, sentence))
+    })
+}
+
+/// Whether no read is beyond what the adds before it could come to. Final reads that are all equal may fit by chance.
+fn allows_every_read(evidence: &Evidence<'_>, weight: Weight) -> bool {
+    evidence.setting.nodes.iter().all(|node| {
+        let (mut least, mut most) = (0, 0);
+        evidence.history.client_ops().all(|(_, op)| {
+            let (is_own, number) = (evidence.node_of(op) == node, op.value.as_int().unwrap_or_default());
+            if op.f == "add" && op.kind == OpKind::Invoke {
+                (least, most) = (least + weight(number, is_own).min(0), most + weight(number, is_own).max(0));
+            }
+            op.f != "read" || !is_own || (least..=most).contains(&number)
+        })
     })
 }
 

@@ -153,7 +153,7 @@ fn a_value_that_nobody_passed_on_is_told_by_who_had_it() {
     run.read(0, "[3]", 21_000);
     let explanations = run.explained(None);
     let expected = [
-        "n1 had it from 1.11 s on, from n2 (message 4).",
+        "n1 was given it at 1.11 s by n2 (message 4).",
         "n0 was sent other messages after 1.01 s; none that arrived shows the value.",
     ];
     let four = explanations.iter().find(|explanation| explanation.value.as_deref() == Some("4")).expect("it is lost");

@@ -37,7 +37,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
         let mut explanation = explain(evidence, anomaly.name(), anomaly.in_plain_words(), case, &lines);
         let named: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.pair(step.op?)).collect();
         let overwritten = calls::about(evidence, &calls, &findings, &named);
-        explanation.hints = commits::hints(evidence, &calls, case, &named);
+        explanation.hints = commits::hints(evidence, &calls, &named);
         explanation.hints.extend(in_part(evidence, case));
         if explanation.hints.is_empty() {
             explanation.steps.extend(overwritten.first().map(|finding| finding.step.clone()));
@@ -126,14 +126,27 @@ fn explain(
         steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op)));
         meaning
     };
-    steps.extend(commits::reads(case).iter().find_map(|(reader, key, value)| given(evidence, reader, key, value)));
+    steps.extend(reads(case).iter().find_map(|(reader, key, value)| given(evidence, reader, key, value)));
     Explanation::new(anomaly, title, steps)
+}
+
+/// The reads of a case that missed a value, or saw one that they must not see: the transaction, the key and the value.
+fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
+    if let TxnCase::Cycle(cycle) = case {
+        let missed = cycle.transactions.iter().zip(&cycle.edges).filter(|(_, edge)| edge.label == RW);
+        let missed = missed.filter_map(|(reader, edge)| Some((reader, edge.reason.as_ref()?)));
+        missed.filter_map(|(reader, it)| Some((reader, it.key.clone(), it.next.clone()?))).collect()
+    } else if let TxnCase::Read { op, place, fault: ReadFault::Dirty { element, .. } } = case {
+        parts(op).nth(*place).map(|[_, key, read]| (op, key, element.clone().unwrap_or(read))).into_iter().collect()
+    } else {
+        Vec::new()
+    }
 }
 
 /// How another node told a reader's node of a write that its transaction overwrote.
 fn in_part(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
     let TxnCase::Read { fault: ReadFault::Dirty { writer, .. }, .. } = case else { return None };
-    let (reader, key, seen) = commits::reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
+    let (reader, key, seen) = reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
     let (node, (_, last)) = (evidence.node_of(reader), writes(writer).filter(|(at, _)| *at == key).last()?);
     let given = |value| subject(evidence, &key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src));
     let (first, next) = (given(&seen)?.1.id, given(&last)?.1.id);
@@ -144,16 +157,16 @@ fn in_part(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
     };
     let [seen, key, last] = [&seen, &key, &last].map(Value::to_json);
     let sentence = format!(
-        "{node} was given {seen} of key {key} by message {first}, and the {last} that the same transaction wrote last {when}."
+        "{node} was given {seen} of key {key} by message {first}, and the {last} that the same transaction wrote last \
+         {when}."
     );
     (seen != last).then(|| Hint::new("a transaction taken in part", sentence))
 }
 
-/// When the node of a reader was given the value that it missed, or should not have seen.
+/// When another node gave that of a reader the value that it missed, or should not have seen.
 fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Option<Step> {
     let node = evidence.node_of(reader);
-    let (at, passage) =
-        subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| !evidence.is_client(&it.src))?;
+    let (at, passage) = subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;
     let (us, Passage { id, src, .. }) = (evidence.us(at), passage);
     let sentence = format!(
         "{node} was first given {} of key {} at {}, by {src} ({}, message {id}), {} it answered operation {}.",

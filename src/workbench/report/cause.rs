@@ -51,8 +51,8 @@ pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> 
 fn explanation(cause: &Cause) -> Explanation {
     let Cause { needs, is_smallest, else_valid, config, course, latency, differs, is_cut_short, runs } = cause;
     let passes = if *else_valid { "is valid" } else { "does not fail like this" };
-    let test =
-        format!("a test of {} on {}", counted(course.operations, "operation"), counted(config.nodes.len(), "node"));
+    let operations = if course.deeds.is_empty() || !needs.is_empty() { course.operations } else { course.deeds.len() };
+    let test = format!("a test of {} on {}", counted(operations, "operation"), counted(config.nodes.len(), "node"));
     let title = match (needs.len(), is_smallest) {
         (0, false) => "not found".to_owned(),
         (0, true) if *differs == Difference::Operations => format!("it takes no fault: {test} fails in the same way"),

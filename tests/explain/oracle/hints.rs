@@ -159,7 +159,18 @@ impl Oracle {
         let (first, last) = (given.first()?.1, given.last()?.1);
         let by_one = |node: &str| given.len() > 1 && given.iter().all(|(other, _)| *other == node);
         let starts = |node: &str| self.outages(node, "started").filter(|us| (first..=last).contains(us)).count();
-        let [node, killed, started] = parts(sentence, "{} was killed at {} and started again at {}, between the two.")?;
+        let [node, killed, started, then] =
+            parts(sentence, "{} was killed at {} and started again at {}, between the two. {}")?;
+        let kill = self.outages(node, "killed").find(|us| seconds(*us) == killed)?;
+        let own = self.ops.iter().filter(|op| op.kind == "ok" && op.process.is_some() && self.node_of(op) == node);
+        let (before, after): (Vec<_>, Vec<_>) = own.partition(|op| op.us <= kill);
+        let [from, to, next] = [before.first()?, before.last()?, after.first()?].map(|op| op.json());
+        let expected = if from == next {
+            format!("It began again with {next},")
+        } else {
+            format!("It had come from {from} to {to}, and went on with {next}:")
+        };
+        assert!(then.starts_with(&expected), "{sentence}");
         let is_at = |what: &str, at: &str| self.outages(node, what).any(|us| seconds(us) == at);
         Some(by_one(node) && starts(node) > 0 && is_at("killed", killed) && is_at("started", started))
     }

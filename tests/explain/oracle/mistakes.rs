@@ -39,6 +39,28 @@ impl Oracle {
                         && !all.is_sorted(),
                 )
             }
+            "part of a batch" => self.took_some(sentence),
+            "two owners of a log" => {
+                let [a, b, one, other, _] = parts(
+                    sentence,
+                    "{} and {} each gave this offset before anyone could tell them anything (operations {} and {}),{}",
+                )?;
+                let offset = |node: &str, op: &str| {
+                    let (begin, end) = self.indexed(op).filter(|(_, end)| self.node_of(end) == node)?;
+                    let mut told =
+                        self.between_servers().filter(|it| it["dest"] == *node && self.us(&it["sent"]) > begin.us);
+                    told.all(|it| self.deliveries(it).all(|at| at >= end.us)).then(|| end.json()[0][2][0].clone())
+                };
+                Some(a != b && offset(a, one)? == offset(b, other)?)
+            }
+            "a cas that created its key" => {
+                let call = parts(sentence, "{}(message {}): the answer to such a cas is error 20.");
+                let is_null = context
+                    .steps
+                    .iter()
+                    .any(|it| it["sentence"].as_str().is_some_and(|it| it.ends_with(" was null by then.")));
+                Some(is_null && call.is_none_or(|[_, id]| self.numbered(id)["body"]["create_if_not_exists"] == true))
+            }
             "a neighbour left out" => self.told_nothing(sentence, context),
             "dropped with an answer" => self.came_between(sentence, context),
             "added twice" => self.added_twice(sentence),
@@ -131,8 +153,8 @@ impl Oracle {
     }
 
     fn forgot(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
-        let pattern = "{} still had it at {} ({} {}) and no longer at {} (operation {}). In between it was given values \
-                       without this one, first by {} (message {}): add what arrives to what is there.";
+        let pattern = "{} still had it at {} ({} {}) and no longer at {} (operation {}). In between it was given \
+                       values without this one, first by {} (message {}): add what arrives to what is there.";
         let [node, _, what, shown, _, lacking, _, without] = parts(sentence, pattern)?;
         let (wanted, without) = (context.wanted?, self.numbered(without));
         let has = |op: &Op| op.json().as_array().is_some_and(|all| all.contains(&wanted.value));
@@ -161,8 +183,8 @@ impl Oracle {
     }
 
     fn repeated_others(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
-        let pattern = "{} sent it to {} {} in vain, though others are repeated more often (message {}).{}";
-        let [src, dest, tries, other, answered] = parts(sentence, pattern)?;
+        let pattern = "{} sent it to {} {} in vain, though {} went on longer with another message ({}).{}";
+        let [src, dest, tries, _, other, answered] = parts(sentence, pattern)?;
         let (wanted, other) = (context.wanted?, self.numbered(other));
         let own = self.between_servers().filter(|it| it["src"] == *src).collect::<Vec<_>>();
         let bare = |it: &Value| {
@@ -203,6 +225,23 @@ impl Oracle {
         Some(brought(id, first) && brought(other.map_or(id, |[id]| id), last))
     }
 
+    fn took_some(&self, sentence: &str) -> Option<bool> {
+        let [id, node, fates] =
+            parts(sentence, "message {} brought {} these, of which its last read has only some: {}.")?;
+        let (batch, read) = (self.numbered(id), self.done("read").filter(|op| self.node_of(op) == node).last()?.json());
+        let came = self.deliveries(batch).next()?;
+        let holds = |told: &str| {
+            let [value, fate] = parts(told, "{} ({})")?;
+            let wanted = Wanted { key: None, value: parsed(value) };
+            let mut others = self.messages.iter().filter(|it| it["dest"] == *node && it["id"] != batch["id"]);
+            let was_given = others.any(|it| self.carries(it, &wanted) && self.deliveries(it).any(|at| at <= came));
+            let is_right =
+                read.as_array()?.contains(&wanted.value) == (fate != "lacking") && self.carries(batch, &wanted);
+            Some(is_right && (was_given || fate != "given before"))
+        };
+        Some(batch["dest"] == *node && fates.split(", ").all(|told| holds(told) == Some(true)))
+    }
+
     fn came_between(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
         let pattern = "it came to {} between its {} (message {}) and the answer at {} (message {}), as did every{}";
         let [node, _, batch, _, answer, _] = parts(sentence, pattern)?;
@@ -223,8 +262,8 @@ impl Oracle {
     }
 
     fn added_meanwhile(&self, sentence: &str) -> Option<bool> {
-        let pattern = "the read lacks {}, the sum of {} acknowledged while the node was storing earlier ones; the first is \
-                       operation {} (message {}).";
+        let pattern = "the read lacks {}, the sum of {} acknowledged while the node was storing earlier ones; the \
+                       first is operation {} (message {}).";
         let [sum, _, op, call] = parts(sentence, pattern)?;
         let (add, call) = (self.indexed(op)?.1, self.numbered(call));
         let all: i64 = self.done("add").map(|add| number(&add.value)).sum();
@@ -237,8 +276,8 @@ impl Oracle {
             self.done("add").map(|add| weight(number(&add.value), self.node_of(add) == node)).sum()
         };
         let own = |by, is_own| if is_own { by } else { 0 };
-        let pattern = "each final read is the node's own adds and, for each other node, the {} `{}` that its {} messages \
-                       brought: {}";
+        let pattern = "each final read is the node's own adds and, for each other node, the {} `{}` that its {} \
+                       messages brought: {}";
         let expected = |node: &str| {
             let Some([fold, path, kind, _]) = parts(sentence, pattern) else {
                 return match parts(sentence, "each final read is the sum of {}.")? {
@@ -247,6 +286,8 @@ impl Oracle {
                         let is_kept = |add: &&Op| self.outages(self.node_of(add), "killed").all(|us| us < add.us);
                         Some(self.done("add").filter(is_kept).map(|add| number(&add.value)).sum())
                     }
+                    ["the adds without their signs"] => Some(sum(node, &|by, _| by.abs())),
+                    ["1 for each add, whatever its delta"] => Some(sum(node, &|_, _| 1)),
                     ["the adds that are not negative"] => Some(sum(node, &|by, _| by.max(0))),
                     ["all adds but the negative ones of other nodes"] => {
                         Some(sum(node, &|by, own| if own { by } else { by.max(0) }))
@@ -323,8 +364,8 @@ impl Oracle {
                 !stores(self.call(first, op, false)?, key, value) && stores(self.call(second, op, true)?, key, value);
             return Some(is_so && steps.as_array()?.iter().any(lacks));
         }
-        let pattern = "{} asked {} for {} (message {}) and for {} (message {}) by separate calls, and between them came one \
-                       of {} for {} (message {}): only a single call is atomic.";
+        let pattern = "{} asked {} for {} (message {}) and for {} (message {}) by separate calls, and between them \
+                       came one of {} for {} (message {}): only a single call is atomic.";
         let [node, _, a, first, b, last, other, c, between] = parts(sentence, pattern)?;
         let at = |src: &str, key: &str, id: &str| {
             let call = Some(self.numbered(id)).filter(|it| it["src"] == *src && it["body"]["key"] == parsed(key))?;

@@ -67,6 +67,19 @@ def larger(body, ok):
     ok() if body.get("element", -1) in values else ok(type="error", code=11)
 
 
+def stops(body, ok):
+    """Sends its last two values, and stops reading a batch at the first that it knows."""
+    own = state.setdefault("own", [])
+    if body["type"] == "read":
+        return ok(value=list(values))
+    values.update(itertools.takewhile(lambda value: value not in values, body.get("batch", [])))
+    if body["type"] == "add":
+        values.add(body["element"])
+        own.append(body["element"])
+        tell("news", batch=own[-2:])
+    ok()
+
+
 def zero(body, ok):
     """Takes the element 0 for none."""
     if body["type"] == "read":
@@ -158,7 +171,7 @@ def as_text(body, ok):
     logs(body, ok, send, lambda offsets: ok(msgs={key: log(key, start) for key, start in offsets.items()}))
 
 
-def gap(body, ok):
+def gap(body, ok, is_quick=lambda message: message % 2):
     """Takes an offset at once and stores the message a little later; polls pass over what is not there yet."""
 
     def send(key, message):
@@ -166,12 +179,24 @@ def gap(body, ok):
         offset = len(log)
         log.append(None)
         store = lambda _: (log.__setitem__(offset, message), ok(offset=offset))
-        store(None) if message % 2 else get("slow", 0, lambda _: get("slower", 0, store))
+        store(None) if is_quick(message) else get("slow", 0, lambda _: get("slower", 0, store))
 
     def log(key, start):
         return [[at, message] for at, message in enumerate(state.get(key, [])) if at >= start and message is not None]
 
     logs(body, ok, send, lambda offsets: ok(msgs={key: log(key, start) for key, start in offsets.items()}))
+
+
+def owners(body, ok):
+    """Each node takes itself for the owner of the even logs, and its peer for that of the others."""
+    if body["type"] == "send" and int(body["key"]) % 2 and "passed" not in body:
+        return node.call(node.peers[0], {**body, "passed": True}, lambda answer: ok(offset=answer["offset"]))
+    gap(body, ok, lambda _: True)
+
+
+def creates(body, ok):
+    """Passes every request on to lin-kv, a cas with create_if_not_exists."""
+    node.call("lin-kv", {**body, "create_if_not_exists": True}, lambda answer: ok(**answer))
 
 
 def unchecked(body, ok):

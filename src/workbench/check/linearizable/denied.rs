@@ -4,6 +4,8 @@
 use super::calls::{Call, Calls, Effect};
 use super::search::{Search, SearchOutcome, Violation};
 use crate::check::Budget;
+use crate::edn::Value;
+use crate::history::History;
 
 /// The maximum number of steps of one search: for the summary, not for the verdict.
 const MAX_STEPS: u64 = 200_000;
@@ -12,7 +14,7 @@ const MAX_TRIED: usize = 8;
 
 /// The operation with a definite error that was the last to set what the violating call found, if there is no order of
 /// all until then without it, and one with it.
-pub(super) fn cause(calls: &Calls, violation: &Violation, budget: &Budget) -> Option<Call> {
+pub(super) fn cause(history: &History, calls: &Calls, violation: &Violation, budget: &Budget) -> Option<Call> {
     let culprit = &calls.all[violation.call];
     let (Effect::Read(found) | Effect::Cas(found, _)) = culprit.effect else { return None };
     let end = culprit.end();
@@ -28,5 +30,9 @@ pub(super) fn cause(calls: &Calls, violation: &Violation, budget: &Budget) -> Op
     };
     let last = calls.all.iter().rfind(sets).map(|call| call.invocation);
     let denied = calls.denied.iter().rev().filter(|call| last.is_none_or(|last| call.invocation > last));
-    denied.filter(sets).take(MAX_TRIED).find(explains).copied()
+    let mut denied: Vec<_> = denied.filter(sets).collect();
+    // A cas that is said to have found another value most likely did.
+    let is_refusal = |error: &Value| error.to_string().contains("precondition-failed");
+    denied.sort_by_key(|call| history.ops()[call.end()].error.as_ref().is_some_and(is_refusal));
+    denied.into_iter().take(MAX_TRIED).find(explains).copied()
 }

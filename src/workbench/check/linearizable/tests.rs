@@ -78,6 +78,18 @@ fn a_violation_says_what_could_not_be_and_what_the_register_held() {
 }
 
 #[test]
+fn of_two_denied_operations_that_would_explain_it_a_refused_cas_is_the_less_likely() {
+    let lines = [
+        "0 ok write [0 1]",
+        "1 fail cas [0 [1 2]] :error :temporarily-unavailable",
+        "2 fail cas [0 [1 2]] :error :precondition-failed",
+        "0 ok read [0 2]",
+    ];
+    let report = check(&crate::check::tests::run(&lines), &Budget::default()).expect("a report");
+    assert!(report.paragraphs()[0].1[0].contains("error :temporarily-unavailable"), "{:?}", report.paragraphs());
+}
+
+#[test]
 fn a_write_that_was_denied_is_the_cause_if_all_is_in_order_with_it() {
     let is_named = |lines: &[&str]| {
         let result = judged(lines);
