@@ -71,19 +71,7 @@ fn a_replica_that_kept_an_earlier_write_of_a_transaction_is_named() {
 
 #[test]
 fn a_node_that_ended_long_after_its_last_message_is_shown_with_what_it_waited_for() {
-    if is_possible() {
-        let run = Run::with(
-            "mistakes.py",
-            "-w g-counter --node-count 1 --rate 1 --latency 500 --virtual-time -- impatient",
-            1,
-        );
-        assert!(
-            run.printed.contains("n0 sent read to lin-kv") && !run.printed.contains("last given"),
-            "{}",
-            run.printed
-        );
-        Oracle::of(&run).check(&run.explanations(&[])[0]);
-    }
+    says("impatient", "-w g-counter --node-count 1 --rate 1 --latency 500", "n0 sent read to lin-kv", "last given");
 }
 
 #[test]
@@ -149,6 +137,42 @@ fn a_rule_that_fits_the_final_reads_by_chance_is_not_named() {
 }
 
 #[test]
+fn a_write_of_the_same_value_does_not_make_seq_kv_current() {
+    let patterns = ["write of the same value", "stale answer of a service"];
+    is_named("same_write", "-w g-counter --node-count 3 --rate 20 --time-limit 2", &patterns, "came from the past");
+}
+
+/// Whether what is said first of a mistake has some words, and nothing that is said has others.
+fn says(mistake: &str, options: &str, said: &str, unsaid: &str) {
+    if is_possible() {
+        let run = Run::with("mistakes.py", &format!("{options} --virtual-time -- {mistake}"), 1);
+        let all = run.explanations(&[]);
+        assert!(all[0].to_string().contains(said) && !run.explained(&[]).contains(unsaid), "{}", run.explained(&[]));
+        Oracle::of(&run).check(&all[0]);
+    }
+}
+
+#[test]
+fn a_write_that_was_refused_without_a_word_to_anybody_is_not_blamed() {
+    says(
+        "cut_off",
+        "-w lin-kv --node-count 2 --concurrency 2n --rate 100 --time-limit 4",
+        "not linearizable",
+        "definite error",
+    );
+}
+
+#[test]
+fn a_node_that_hangs_is_shown_with_the_last_request_that_it_answered() {
+    says(
+        "keeps_lock",
+        "-w g-counter --node-count 1 --time-limit 15",
+        r#"last given {\"type\":\"add\",\"delta\":3"#,
+        "crashed",
+    );
+}
+
+#[test]
 fn offsets_in_the_order_of_texts_are_called_so() {
     let options = "-w kafka --node-count 1 --rate 100 --time-limit 2 --key-count 1";
     is_named("as_text", options, &["offsets out of order"], "sorted as texts");
@@ -201,6 +225,9 @@ fn every_report_has_the_cause_and_the_drawing_of_the_anomaly_once() {
     let files = files.map(|name| std::fs::read_to_string(run.file(name)).expect(name));
     let drawn = run.printed.lines().find(|line| line.ends_with('✗')).expect(&run.printed).trim();
     for report in [&run.printed, &run.explained(&[])].into_iter().chain(&files) {
-        assert!(report.contains("it takes no fault: a test of ") && report.matches(drawn).count() == 1, "{report}");
+        assert!(
+            report.contains("it takes no injected fault: a test of ") && report.matches(drawn).count() == 1,
+            "{report}"
+        );
     }
 }

@@ -175,7 +175,7 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_that_has_it() {
     }
     let options = "-w pn-counter --node-count 3 --rate 20 --time-limit 10 --virtual-time";
     let run = Run::proven("pn_greater.py", options, 1, 50);
-    let (_, cause) = run.printed.split_once("\ncause: it takes no fault: a test of ").expect(&run.printed);
+    let (_, cause) = run.printed.split_once("\ncause: it takes no injected fault: a test of ").expect(&run.printed);
     let (cause, _) = cause.split_once("To see only that:").expect("a command");
     assert!(cause.contains(" on 2 nodes fails in the same way\n") && cause.contains(" s  add -"), "{cause}");
     let options = "-w g-counter --node-count 2 --rate 10 --time-limit 4 --latency 40 --virtual-time";

@@ -78,7 +78,7 @@ pub struct RegisterViolation {
     pub values: Vec<Value>,
     /// Why it cannot be linearized in each of those configurations.
     pub complaints: Vec<String>,
-    /// The end of the operation that must have set the value that `op` found, although a definite error denied it.
+    /// The end of the operation that may have set the value that `op` found, although a definite error denied it.
     pub denied: Option<Op>,
     /// A drawing of the shortest window that shows the violation.
     pub window: Vec<String>,

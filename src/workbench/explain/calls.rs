@@ -255,9 +255,9 @@ fn stale(call: &Call<'_>, past: &[State<'_>]) -> Option<Finding> {
     let next = value.as_ref().map_or(Some(0), |value| Some(past.iter().rposition(|(old, _)| *old == value)? + 1))?;
     let (_, writer) = past.get(next)?;
     let (at, age) = (seconds(*at_us), duration(at_us - writer.at_us));
-    let value = value.as_ref().map_or("nothing".to_owned(), short);
+    let (value, did) = value.as_ref().map_or(("error 20".to_owned(), "written it"), |it| (short(it), "replaced that"));
     let sentence = format!(
-        "{service} answered {node}'s read of {key} at {at} with {value} (message {}), which {} had replaced {age} \
+        "{service} answered {node}'s read of {key} at {at} with {value} (message {}), though {} had {did} {age} \
          before.",
         reply.id, writer.node
     );
@@ -346,7 +346,7 @@ pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
                 create_if_not_exists, and answer init when that is done.";
     let stale = "of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with what is \
                  current after a write that changes something.";
-    let missing = "of a service was that a key does not exist, though it had been written, as seq-kv and lww-kv may \
+    let missing = "of a service said that a key does not exist, though it had been written, as seq-kv and lww-kv may \
                    answer: where a key must exist, ask again.";
     let hints = [
         of(FindingKind::LostUpdate, "read-modify-write race", "write", lost),

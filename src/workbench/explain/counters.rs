@@ -67,7 +67,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], rule: Option<Hint>, read
     steps.extend(sums::finals(evidence).map(is));
     let mut hints: Vec<_> = exact.into_iter().chain(calls::hints(&findings)).collect();
     if findings.iter().any(Finding::is_stale)
-        && let Some(idle) = idle_swap(evidence, node, read)
+        && let Some(idle) = idle_swap(evidence, node, read).or_else(|| idle_write(evidence, calls, read))
     {
         hints.insert(0, idle);
     }
@@ -108,6 +108,23 @@ fn idle_swap(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
         last.id
     );
     (kind? == "cas" && from == to).then_some(Hint { pattern: "cas to the same value", sentence })
+}
+
+/// The node's last write to seq-kv before a read, if the key had that value already.
+fn idle_write(evidence: &Evidence<'_>, calls: &[Call<'_>], read: &Op) -> Option<Hint> {
+    let before = calls.iter().rev().filter(|call| call.at_us <= read.time / 1_000 && call.service == "seq-kv");
+    let mut stores = before.filter(|call| call.stored().is_some());
+    let Call { node, key, action: Action::Write(value), request, .. } =
+        stores.find(|it| it.node == evidence.node_of(read))?
+    else {
+        return None;
+    };
+    let sentence = format!(
+        "{node}'s write to {key} {} changes nothing, since that had the same value, so that seq-kv may still answer \
+         from the past: write another value each time.",
+        evidence.when(request)
+    );
+    (stores.find(|call| call.key == *key)?.stored()? == value).then(|| Hint::new("write of the same value", sentence))
 }
 
 /// Adds that were acknowledged after a compare-and-set had failed, if they are just what is missing: a node may also

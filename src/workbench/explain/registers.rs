@@ -136,7 +136,14 @@ fn explain(
     let mut pairs: Vec<_> =
         shown.iter().map(|index| (&ops[*index], evidence.history.partner(*index).map(|end| &ops[end]))).collect();
     let is = |end: Option<&Op>, op: &Op| end.is_some_and(|end| end.index == op.index);
-    let denied = denied.as_ref().and_then(|op| evidence.pair(op.index));
+    let denied = denied.as_ref().and_then(|op| evidence.pair(op.index)).filter(|denied| {
+        // What a node refused without a word to anybody cannot have been found elsewhere.
+        let (own, during) = (evidence.node_of(denied.0), span(*denied));
+        let mut sent = evidence.server_messages().chain(evidence.journal.transfers()).filter(|it| &*it.src == own);
+        own == node
+            || evidence.kept_until().is_some()
+            || sent.any(|it| during.contains(&evidence.us(it.sent)) && it.arrivals().count() > 0)
+    });
     pairs.extend(earlier(evidence, key, &pairs));
     pairs.extend(denied);
     pairs.sort_by_key(|(begin, end)| (is(*end, culprit), begin.index));

@@ -222,8 +222,12 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let (since, count) = (seconds(evidence.us(last)), left.len());
     let title = format!("{node} sent no message at all after {since}, though {count} requests reached it");
     let next = passages.iter().filter(|it| &*it.dest == node).flat_map(Passage::arrivals).filter(|at| *at > last).min();
-    let mut steps = last_given(evidence, node, next?, "From then on it was first given");
-    steps.push(sending(evidence, left[0], " and was never answered"));
+    // A lock that was not released stops the request after the one that took it.
+    let mut steps = last_given(evidence, node, last, "Before that it was last given");
+    steps.extend(last_given(evidence, node, next?, "After that it was first given"));
+    if steps.iter().all(|step| !step.messages.contains(&left[0].id)) {
+        steps.push(sending(evidence, left[0], " and was never answered"));
+    }
     (is_overdue && lives(evidence, node, last) && !has_traces(evidence, node))
         .then(|| Explanation::new("stopped", title, steps))
 }

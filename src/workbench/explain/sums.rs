@@ -59,7 +59,9 @@ pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
     if gives(&|_| kept) {
         return Some(Hint::new(
             PATTERN,
-            "each final read is the sum of the adds after which their node was not killed.".to_owned(),
+            "each final read is the sum of the adds after which their node was not killed: a killed node keeps \
+             nothing in memory."
+                .to_owned(),
         ));
     }
     let own: BTreeMap<&str, i64> =

@@ -55,8 +55,10 @@ fn explanation(cause: &Cause) -> Explanation {
     let test = format!("a test of {} on {}", counted(operations, "operation"), counted(config.nodes.len(), "node"));
     let title = match (needs.len(), is_smallest) {
         (0, false) => "not found".to_owned(),
-        (0, true) if *differs == Difference::Operations => format!("it takes no fault: {test} fails in the same way"),
-        (0, true) => "it takes no fault; no smaller test was found that fails in the same way".to_owned(),
+        (0, true) if *differs == Difference::Operations => {
+            format!("it takes no injected fault: {test} fails in the same way")
+        }
+        (0, true) => "it takes no injected fault; no smaller test was found that fails in the same way".to_owned(),
         (1, true) if needs[0].count() > 1 => {
             format!("it takes some of these messages, which were not told apart; without them, the same test {passes}")
         }

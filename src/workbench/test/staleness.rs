@@ -29,8 +29,8 @@ impl Display for StaleReader {
         let (state, read) = (state.as_secs_f64(), read.as_secs_f64());
         write!(
             f,
-            "{node} read seq-kv's state of {state:.1} s at {read:.1} s, though it had been written again since; a \
-             write of its own first would have shown it the newest"
+            "{node} read seq-kv's state of {state:.1} s at {read:.1} s, though it had been written again since; \
+             after a write of its own that changes a value, it would have been shown the newest"
         )
     }
 }

@@ -273,8 +273,8 @@ impl Oracle {
                 is_within(advice, stale)
             })
             .or_else(|| {
-                let advice = "{} of a service was that a key does not exist, though it had been written, as seq-kv and \
-                              lww-kv may answer: where a key must exist, ask again.";
+                let advice = "{} of a service said that a key does not exist, though it had been written, as seq-kv \
+                              and lww-kv may answer: where a key must exist, ask again.";
                 is_within(advice, stale)
             })
             .or_else(|| is_within("{} made a number smaller, though no add is negative.", fallen))

@@ -61,6 +61,14 @@ impl Oracle {
                     .any(|it| it["sentence"].as_str().is_some_and(|it| it.ends_with(" was null by then.")));
                 Some(is_null && call.is_none_or(|[_, id]| self.numbered(id)["body"]["create_if_not_exists"] == true))
             }
+            "write of the same value" => {
+                let [node, key, _, id, _] = parts(sentence, "{}'s write to {} at {} (message {}) changes nothing{}")?;
+                let write =
+                    Some(self.numbered(id)).filter(|it| it["src"] == *node && it["body"]["key"] == parsed(key))?;
+                let is_earlier = |it: &&Value| id_of(it) < id_of(write) && it["body"]["type"] == "write";
+                let before = self.messages.iter().filter(is_earlier).rfind(|it| it["body"]["key"] == parsed(key))?;
+                Some(before["body"]["value"] == write["body"]["value"])
+            }
             "a neighbour left out" => self.told_nothing(sentence, context),
             "dropped with an answer" => self.came_between(sentence, context),
             "added twice" => self.added_twice(sentence),
@@ -282,7 +290,7 @@ impl Oracle {
             let Some([fold, path, kind, _]) = parts(sentence, pattern) else {
                 return match parts(sentence, "each final read is the sum of {}.")? {
                     ["the adds of the node's own clients alone"] => Some(sum(node, &own)),
-                    ["the adds after which their node was not killed"] => {
+                    ["the adds after which their node was not killed: a killed node keeps nothing in memory"] => {
                         let is_kept = |add: &&Op| self.outages(self.node_of(add), "killed").all(|us| us < add.us);
                         Some(self.done("add").filter(is_kept).map(|add| number(&add.value)).sum())
                     }

@@ -500,8 +500,9 @@ impl Oracle {
                 assert!(is_killed || why == "the number fell", "{sentence}");
             }
         } else if let Some([service, node, key, _, value, reply, writer, _]) =
-            parts(sentence, "{} answered {}'s read of {} at {} with {} (message {}), which {} had replaced {} before.")
+            parts(sentence, "{} answered {}'s read of {} at {} with {} (message {}), though {} had {} before.")
         {
+            let value = if value == "error 20" { "nothing" } else { value };
             answered(reply, node, value);
             body(&step["messages"][0].to_string(), "read", &[("key", key)]);
             assert_eq!(id(reply)["src"], *service, "{sentence}");

@@ -143,6 +143,35 @@ def again(body, ok):
     get("sum", 0, lambda value: ok(value=value)) if body["type"] == "read" else attempt()
 
 
+def same_write(body, ok):
+    """Writes before it reads from seq-kv, but always the same."""
+    ask = lambda request, then: node.call("seq-kv", request, then)
+    read = lambda then: ask({"type": "read", "key": "sum"}, lambda answer: then(answer.get("value", 0)))
+
+    def add(old):
+        request = {"type": "cas", "key": "sum", "from": old, "to": old + body["delta"], "create_if_not_exists": True}
+        ask(request, lambda answer: ok() if answer["type"] == "cas_ok" else read(add))
+
+    if body["type"] == "add":
+        return read(add)
+    ask({"type": "write", "key": node.id, "value": 1}, lambda _: read(lambda value: ok(value=value)))
+
+
+def cut_off(body, ok):
+    """n0 reads 2 whatever is there; n1 refuses everything, and tells nobody."""
+    if node.id == "n1":
+        return ok(type="error", code=11)
+    unchecked(body, (lambda **answer: ok(**{**answer, "value": 2})) if body["type"] == "read" else ok)
+
+
+def keeps_lock(body, ok):
+    """Hangs at the request after one to add 3."""
+    if state.get("delta") == 3:
+        time.sleep(1000)
+    state.update(body)
+    unsigned(body, ok)
+
+
 def unsigned(body, ok):
     """Leaves out what is negative."""
     state["sum"] = state.get("sum", 0) + max(0, body.get("delta", 0))

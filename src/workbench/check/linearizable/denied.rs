@@ -21,7 +21,8 @@ pub(super) fn cause(history: &History, calls: &Calls, violation: &Violation, bud
     let until_then = calls.all.iter().filter(|call| call.invocation < end);
     let until_then = until_then.map(|call| Call { completion: call.completion.filter(|at| *at <= end), ..*call });
     let until_then: Vec<Call> = until_then.collect();
-    let sets = |call: &&Call| call.invocation < end && call.effect.sets() == Some(found);
+    let changes = |call: &Call| call.effect != Effect::Cas(found, found);
+    let sets = |call: &&Call| call.invocation < end && call.effect.sets() == Some(found) && changes(call);
     let explains = |denied: &&Call| {
         let mut all = until_then.clone();
         let place = all.partition_point(|call| call.invocation < denied.invocation);

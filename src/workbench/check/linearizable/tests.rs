@@ -94,9 +94,12 @@ fn a_write_that_was_denied_is_the_cause_if_all_is_in_order_with_it() {
     let is_named = |lines: &[&str]| {
         let result = judged(lines);
         let windows = result.get("gloomers").and_then(|ours| ours.get("windows")).expect("drawn").to_string();
-        windows.contains("process 1's write 2 had set, although that had ended with the definite error (operation 3)")
+        windows.contains("by process 1's write 2, but that had ended with the definite error (operation 3)")
     };
     assert!(is_named(&["0 ok write [0 1]", "1 fail write [0 2]", "2 ok read [0 2]"]));
+    let idle =
+        ["0 ok write [0 1]", "1 fail write [0 2]", "3 invoke cas [0 [2 2]]", "2 ok read [0 2]", "3 ok cas [0 [2 2]]"];
+    assert!(is_named(&idle), "a cas to the same value sets nothing");
     // With the write, the first read would be right, and the second would still be wrong.
     assert!(is_named(&["0 ok write [0 1]", "1 fail write [0 2]", "2 ok read [0 2]", "2 ok read [0 1]"]));
     assert!(!is_named(&["0 ok write [0 1]", "1 fail write [0 2]", "2 ok read [0 3]"]));

@@ -185,13 +185,13 @@ fn caption(history: &History, key: &Value, calls: &Calls, culprit: &Call, reason
     }
 }
 
-/// What a call found, and who had set it.
+/// What a call found, and who may have set it.
 fn caption_of_denied(history: &History, key: &Value, calls: &Calls, culprit: &Call, denied: &Call) -> String {
     let process = |call: &Call| history.ops()[call.invocation].process.to_value();
     let end = &history.ops()[denied.end()];
     let error = end.error.as_ref().map_or_else(String::new, |error| format!(" {}", cut(&error.to_string(), MAX_ERROR)));
     format!(
-        "key {}: process {}'s {} found what process {}'s {} had set, although that had ended with the definite \
+        "key {}: process {}'s {} would be explained by process {}'s {}, but that had ended with the definite \
          error{error} (operation {}), which says that it did not happen",
         key.to_json(),
         process(culprit),
