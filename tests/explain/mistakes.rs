@@ -223,6 +223,8 @@ fn every_report_has_the_cause_and_the_drawing_of_the_anomaly_once() {
     let run = Run::proven("mistakes.py", &options, 1, 20);
     let files = ["../../run.xml", "../../run.md", "report.html"];
     let files = files.map(|name| std::fs::read_to_string(run.file(name)).expect(name));
+    let [hint, cause] = ["hint:", "\ncause:"].map(|words| run.printed.find(words));
+    assert!(hint.is_some() && hint < cause, "a hint says more than a smaller test: {}", run.printed);
     let drawn = run.printed.lines().find(|line| line.ends_with('✗')).expect(&run.printed).trim();
     for report in [&run.printed, &run.explained(&[])].into_iter().chain(&files) {
         assert!(

@@ -19,6 +19,9 @@ use gossip_gloomers_runtime::time::Duration;
 /// The name of what is explained here.
 pub const CAUSE: &str = "cause";
 
+/// How the title begins if the test fails by itself.
+pub const NO_FAULT: &str = "it takes no injected fault";
+
 /// How a line begins that is a command.
 pub const COMMAND: &str = "gloomers ";
 
@@ -56,9 +59,9 @@ fn explanation(cause: &Cause) -> Explanation {
     let title = match (needs.len(), is_smallest) {
         (0, false) => "not found".to_owned(),
         (0, true) if *differs == Difference::Operations => {
-            format!("it takes no injected fault: {test} fails in the same way")
+            format!("{NO_FAULT}: {test} fails in the same way")
         }
-        (0, true) => "it takes no injected fault; no smaller test was found that fails in the same way".to_owned(),
+        (0, true) => format!("{NO_FAULT}; no smaller test was found that fails in the same way"),
         (1, true) if needs[0].count() > 1 => {
             format!("it takes some of these messages, which were not told apart; without them, the same test {passes}")
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::cause::CAUSE;
+use super::cause::{CAUSE, NO_FAULT};
 use crate::check::CheckReport;
 use crate::explain::{CRASHED, Cases, Evidence, Explanation, cost};
 
@@ -58,10 +58,11 @@ impl Findings {
     }
 
     /// Adds what experiments have shown. That is the first thing to know, unless nodes died, threw or wait for each
-    /// other, or it names neither faults nor operations.
+    /// other, or it names no fault and says less than the first explanation.
     pub fn add_cause(&mut self, cause: Explanation) {
         let is_of_nodes = |it: &&Explanation| [CRASHED, "silent", "exception", "waiting"].contains(&it.anomaly);
-        let is_vague = cause.steps.iter().all(|step| step.time_us.is_none());
+        let has_hint = self.explanations.first().is_some_and(|first| !first.hints.is_empty());
+        let is_vague = cause.steps.iter().all(|step| step.time_us.is_none()) || has_hint && cause.title.starts_with(NO_FAULT);
         let place = self.explanations.iter().take_while(is_of_nodes).count().max(usize::from(is_vague));
         self.explanations.insert(place.min(self.important), cause);
         self.important += 1;
