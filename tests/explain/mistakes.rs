@@ -42,6 +42,12 @@ fn ids_that_go_up_with_the_time_are_from_a_clock() {
 }
 
 #[test]
+fn an_id_that_was_given_after_a_failed_cas_is_named() {
+    let options = "-w unique-ids --node-count 3 --rate 50 --time-limit 1 --latency 20";
+    is_named("taken", options, &["failed cas ignored"], "without asking again");
+}
+
+#[test]
 fn ids_in_no_order_from_a_small_range_were_drawn() {
     is_named("dice", "-w unique-ids --node-count 2 --rate 100 --time-limit 2", &["ids from a small range"], "no order");
 }

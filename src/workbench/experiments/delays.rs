@@ -3,6 +3,7 @@
 //! It is run with a constant latency. If it does not fail then, each message is given the latency that it had drawn, by
 //! a step of the scenario, and as many of these steps are left out as possible.
 
+use super::smaller::FEWEST;
 use super::things::{Incident, single_messages};
 use super::{Search, Thing};
 use crate::network::{Latency, Shape};
@@ -58,7 +59,9 @@ impl Search<'_> {
         // A time-out that is too short shows in the first few operations.
         let between = if self.course(&[]).deeds.is_empty() { None } else { self.least_latency() };
         let between = between.filter(|[passes, _]| *passes >= SHORTEST);
-        let between = between.filter(|[passes, _]| self.course(&[]).times_out || self.is_enough(whole, passes / 2));
+        let between = between.filter(|[passes, _]| {
+            (self.base.rate <= FEWEST && self.course(&[]).times_out) || self.is_enough(whole, passes / 2)
+        });
         (between.map(NeededLatency::Between), Vec::new())
     }
 

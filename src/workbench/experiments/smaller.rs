@@ -7,13 +7,16 @@ use gossip_gloomers_runtime::time::Duration;
 /// With how many seeds each size is tried: a smaller test takes another course.
 const SEEDS: u64 = 2;
 
+/// How many operations the smallest test has; they seldom overlap.
+pub(super) const FEWEST: f64 = 2.0;
+
 /// How many nodes are tried before all of them.
 const FEW: [usize; 3] = [1, 2, 3];
 
 /// Tests of a second: with two operations, with four and so on, each with few nodes first.
 fn smaller(whole: &TestConfig) -> Vec<TestConfig> {
     let operations = whole.rate * whole.time_limit.as_secs_f64();
-    let sizes = std::iter::successors(Some(2.0), |size| Some(2.0 * size)).take_while(|size| 2.0 * size < operations);
+    let sizes = std::iter::successors(Some(FEWEST), |size| Some(2.0 * size)).take_while(|size| 2.0 * size < operations);
     let threads = (whole.concurrency / whole.nodes.len()).max(1);
     let all = whole.nodes.len();
     let counts = FEW.into_iter().filter(|count| *count < all).chain([all]);

@@ -4,7 +4,7 @@
 use crate::cluster::last_words::{cause, kind_of_cause};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::{reply_to, sending};
-use crate::explain::words::{of_nodes, seconds};
+use crate::explain::words::{duration, of_nodes, seconds};
 use crate::explain::{Claim, Explanation, Step};
 use crate::network::{Death, Journal, Passage};
 use crate::quote::cut;
@@ -52,17 +52,23 @@ impl<'a> Deaths<'a> {
         format!("{first} after {}", seconds(evidence.us(self.first.at)))
     }
 
-    /// What the first of them was given last; if that was long before, a request that it was waiting for.
+    /// What may have ended the first of them: what it was given just before, and a request whose answer it lacked.
     fn last(&self, evidence: &Evidence<'_>) -> Vec<Step> {
         let (Death { node, at, .. }, passages) = (self.first, evidence.journal.passages());
         let given = last_given(evidence, node, *at, "It was last given");
         let is_recent = given.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < REACTION_US);
-        let own = passages.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it) && !is_recent);
-        let asked =
-            own.filter(|it| it.member("in_reply_to").is_none() && it.member("msg_id").is_some()).take(MAX_ASKED);
-        let is_open =
-            |it: &&Passage| reply_to(evidence, passages, it).is_none_or(|it| it.arrivals().all(|came| came > *at));
-        asked.filter(is_open).last().map_or(given, |it| vec![sending(evidence, it, ", and had no answer by then")])
+        let own = passages.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it));
+        let asked = own.filter(|it| it.member("in_reply_to").is_none() && it.member("msg_id").is_some());
+        let is_open = |request: &&Passage| {
+            let reply = reply_to(evidence, passages, request);
+            let has_failed = |it: &Passage| !it.fates.is_empty() && it.arrivals().count() == 0;
+            let is_lost = has_failed(request) || reply.is_some_and(has_failed);
+            is_lost || !is_recent && reply.is_none_or(|it| it.arrivals().all(|came| came > *at))
+        };
+        let Some(open) = asked.take(MAX_ASKED).filter(is_open).last() else { return given };
+        let waited = duration(evidence.us(*at) - evidence.us(open.sent));
+        let open = sending(evidence, open, &format!("; it ended {waited} later, without an answer"));
+        std::iter::once(open).chain(given.into_iter().filter(|_| is_recent)).collect()
     }
 
     fn explain(&self, evidence: &Evidence<'_>) -> Explanation {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::check::unique_ids::UniqueIdsReport;
 use crate::edn::Value;
-use crate::explain::calls::{self, Call, Finding};
+use crate::explain::calls::{self, Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair};
 use crate::explain::faults::Stop;
 use crate::explain::words::{counted, duration, list, times};
@@ -59,6 +59,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id
         let findings = calls::about(evidence, calls, findings, &pairs);
         steps.extend(findings.first().map(|finding| finding.step.clone()));
         hints.extend(calls::hints(&findings).into_iter().chain(rounded(evidence)));
+        hints.extend(pairs.iter().find_map(|op| refused(evidence, calls, *op)));
         let two = [first, second];
         let made = || {
             joined(evidence, two)
@@ -74,6 +75,14 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id
 /// All ids of the node that gave this one.
 fn of_node<'e>(evidence: &'e Evidence<'_>, end: &'e Op) -> impl DoubleEndedIterator<Item = &'e Op> + Clone {
     evidence.successes().filter(|other| evidence.node_of(other) == evidence.node_of(end))
+}
+
+/// An id that was given right after a cas had failed.
+fn refused(evidence: &Evidence<'_>, calls: &[Call<'_>], op: Pair<'_>) -> Option<Hint> {
+    let last = calls::during(evidence, calls, op).pop().filter(|call| matches!(call.action, Action::Refused(_)))?;
+    let (node, when, index) = (last.node, evidence.when(last.request), op.1?.index);
+    let sentence = format!("{node}'s cas {when} failed, and it gave the id without asking again (operation {index}).");
+    Some(Hint::new("failed cas ignored", sentence))
 }
 
 /// With which id the node that gave this one went on after it had been killed.

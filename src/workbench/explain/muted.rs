@@ -20,7 +20,7 @@ fn of(evidence: &Evidence<'_>, mute: &Mute) -> Explanation {
     let at = evidence.us(*at);
     let title = format!("{node} was muted at {}, so that nothing it printed later was read", seconds(at));
     let printed = Step::remark(format!("{node} printed {reason}: {line}")).at(at).on(node);
-    let mut steps = vec![printed, Step::remark(RULE)];
+    let mut steps = vec![printed];
     let mut hints = Vec::new();
     let requests = || evidence.journal.passages().iter().filter(|passage| Some(&*passage.src) == unknown.as_deref());
     let last = requests().filter(|passage| evidence.us(passage.sent) <= at && passage.dest == *node).last();
@@ -31,6 +31,8 @@ fn of(evidence: &Evidence<'_>, mute: &Mute) -> Explanation {
             seconds(at)
         );
         hints.push(Hint { pattern: "reply after the time-out", sentence });
+    } else {
+        steps.push(Step::remark(RULE));
     }
     let unheard = evidence.journal.unheard().iter().filter(|passage| passage.src == *node);
     let ids: Vec<u64> = unheard.clone().map(|passage| passage.id).collect();

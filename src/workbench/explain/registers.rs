@@ -173,7 +173,11 @@ fn explain(
             let is_say =
                 |it: &Passage| (&*it.src, &*it.dest) == (node, writer) && during.contains(&evidence.us(it.sent));
             is_elsewhere |= writer != node && !has_failed(end) && !evidence.server_messages().any(is_say);
-            early = alone().filter(|_| writer != node).or(early);
+            // One to which others pass their writes on is the only one that has to confirm them.
+            let is_passed_on = |it: &Passage| {
+                &*it.dest == writer && it.member("msg_id").is_some() && it.kind().is_some_and(|it| it == "write")
+            };
+            early = alone().filter(|_| writer != node && !evidence.server_messages().any(is_passed_on)).or(early);
         }
     }
     let mut findings = calls::about(evidence, calls, findings, &pairs);

@@ -62,7 +62,8 @@ impl Findings {
     pub fn add_cause(&mut self, cause: Explanation) {
         let is_of_nodes = |it: &&Explanation| [CRASHED, "silent", "exception", "waiting"].contains(&it.anomaly);
         let has_hint = self.explanations.first().is_some_and(|first| !first.hints.is_empty());
-        let is_vague = cause.steps.iter().all(|step| step.time_us.is_none()) || has_hint && cause.title.starts_with(NO_FAULT);
+        let is_vague =
+            cause.steps.iter().all(|step| step.time_us.is_none()) || has_hint && cause.title.starts_with(NO_FAULT);
         let place = self.explanations.iter().take_while(is_of_nodes).count().max(usize::from(is_vague));
         self.explanations.insert(place.min(self.important), cause);
         self.important += 1;

@@ -347,6 +347,11 @@ impl Oracle {
 
     /// How transactions and sends were stored.
     fn committed(&self, sentence: &str) -> Option<bool> {
+        if let Some([_, id, op]) =
+            parts(sentence, "{} (message {}) failed, and it gave the id without asking again (operation {}).")
+        {
+            return Some(self.call(id, op, false).is_some());
+        }
         if let Some([_, value, key, _, id, _, op]) =
             parts(sentence, "{} stored {} for key {} in {} (message {}), and then{}(operation {}).")
         {

@@ -36,6 +36,11 @@ def seconds(_, ok):
     ok(id=f"{node.id}-{int(time.time())}")
 
 
+def taken(_, ok):
+    """Takes its id from a count in lin-kv, whatever becomes of its cas."""
+    get("count", 0, lambda old: cas("count", old, old + 1, lambda: ok(id=old), lambda: ok(id=old)))
+
+
 def dice(_, ok):
     """Draws its ids."""
     ok(id=random.randrange(1000))
