@@ -159,6 +159,17 @@ fn says(mistake: &str, options: &str, said: &str, unsaid: &str) {
 }
 
 #[test]
+fn what_only_looks_like_a_known_mistake_is_not_called_so() {
+    let kills = "--node-count 1 --rate 20 --time-limit 12 --nemesis kill --nemesis-interval 2";
+    says("dice", &format!("-w unique-ids {kills}"), "ids from a small range", "after a restart");
+    says("counts", "-w unique-ids --nodes a,b --time-limit 2", "the same ids on each node", "run together");
+    says("forwards", SET, "did not keep the value", "had it and lost it");
+    says("nothing", &COUNTER.replace("40", "5"), "wrong sum", "during a flush");
+    says("nothing", &format!("-w g-counter {kills}"), "wrong sum", "keeps nothing in memory");
+    says("insists", "-w g-set --node-count 2 --rate 20 --loss 0.2", "It was last given", " later, without an answer");
+}
+
+#[test]
 fn a_write_that_was_refused_without_a_word_to_anybody_is_not_blamed() {
     says(
         "cut_off",

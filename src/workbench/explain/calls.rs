@@ -329,8 +329,7 @@ fn overwritten(
     }
     let falls = only_adds && value.as_i64()? < old.as_i64()?;
     let unread = !read.as_ref().is_some_and(is_known) && writer.node == *node;
-    let mut outages = evidence.faults().outages_of(node, writer.at_us, *at_us).filter(|_| unread);
-    let restart = outages.find(|outage| outage.stop == Stop::Killed);
+    let restart = evidence.faults().kill_of(node, writer.at_us, *at_us).filter(|_| unread);
     let why = restart.map_or_else(String::new, |it| format!("; {}, and had not read it since", it.in_words()));
     falls.then(|| finding(FindingKind::Fall, format!("the number fell{why}"), None))?
 }

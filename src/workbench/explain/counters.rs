@@ -155,10 +155,14 @@ fn meanwhile(evidence: &Evidence<'_>, calls: &[Call<'_>], missing: i64) -> Optio
     [0, 1].into_iter().find_map(|back| {
         let within = |(add, by): (Pair<'_>, i64)| {
             let own = by_node.get(evidence.node_of(add.0))?;
-            let acknowledged = evidence.exchange(add.0, add.1).replies.last()?.id;
+            let exchange = evidence.exchange(add.0, add.1);
+            let (request, acknowledged) = (exchange.requests.first()?, exchange.replies.last()?.id);
             let last = own.partition_point(|call| call.request.id < acknowledged).checked_sub(1)?;
             let store = own.get(last..)?.iter().take(1 + back).find(|call| call.stored().is_some())?;
-            let is_open = evidence.us(store.reply.arrivals().next()?) > *span(add).end();
+            // A call that began with the add is its own.
+            let is_earlier = own[last].request.sent < request.arrivals().next()?
+                || own[..last].last().is_some_and(|it| it.reply.arrivals().eq(request.arrivals()));
+            let is_open = is_earlier && evidence.us(store.reply.arrivals().next()?) > *span(add).end();
             is_open.then_some((add.1?.index, store.request.id, by))
         };
         let lost: Vec<_> = adds(evidence).filter_map(within).collect();

@@ -1,6 +1,8 @@
 //! Explains why nodes ended before the test did: each cause once, with the nodes that it ended, what the first of them
 //! wrote about it, and what that was given last.
 
+use std::collections::HashSet;
+
 use crate::cluster::last_words::{cause, kind_of_cause};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::{reply_to, sending};
@@ -55,6 +57,9 @@ impl<'a> Deaths<'a> {
     /// What may have ended the first of them: what it was given just before, and a request whose answer it lacked.
     fn last(&self, evidence: &Evidence<'_>) -> Vec<Step> {
         let (Death { node, at, .. }, passages) = (self.first, evidence.journal.passages());
+        if evidence.kept_until().is_some_and(|end| end <= evidence.us(*at)) {
+            return Vec::new();
+        }
         let given = last_given(evidence, node, *at, "It was last given");
         let is_recent = given.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < REACTION_US);
         let own = passages.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it));
@@ -65,7 +70,10 @@ impl<'a> Deaths<'a> {
             let is_lost = has_failed(request) || reply.is_some_and(has_failed);
             is_lost || !is_recent && reply.is_none_or(|it| it.arrivals().all(|came| came > *at))
         };
-        let Some(open) = asked.take(MAX_ASKED).filter(is_open).last() else { return given };
+        // Of a request that was sent again only the last one counts.
+        let mut later = HashSet::new();
+        let asked = asked.take(MAX_ASKED).filter(|it| later.insert((&it.dest, it.content())));
+        let Some(open) = asked.filter(is_open).last() else { return given };
         let waited = duration(evidence.us(*at) - evidence.us(open.sent));
         let open = sending(evidence, open, &format!("; it ended {waited} later, without an answer"));
         std::iter::once(open).chain(given.into_iter().filter(|_| is_recent)).collect()

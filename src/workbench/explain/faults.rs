@@ -201,6 +201,11 @@ impl Faults {
         let overlaps = move |outage: &&Outage| outage.from_us <= to_us && outage.to_us.is_none_or(|end| end >= from_us);
         self.outages.iter().filter(move |outage| outage.node == node).filter(overlaps)
     }
+
+    /// The first time that a node was killed between two times.
+    pub fn kill_of<'a>(&'a self, node: &'a str, from_us: i64, to_us: i64) -> Option<&'a Outage> {
+        self.outages_of(node, from_us, to_us).find(|outage| outage.stop == Stop::Killed && outage.from_us >= from_us)
+    }
 }
 
 #[cfg(test)]

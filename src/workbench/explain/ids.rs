@@ -6,7 +6,7 @@ use crate::check::unique_ids::UniqueIdsReport;
 use crate::edn::Value;
 use crate::explain::calls::{self, Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair};
-use crate::explain::faults::Stop;
+use crate::explain::faults::Outage;
 use crate::explain::words::{counted, duration, list, times};
 use crate::explain::{Cases, Explanation, Hint, Step};
 use crate::history::{Op, OpKind};
@@ -47,14 +47,10 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id
     let mut steps: Vec<_> = given.iter().take(MAX_REQUESTS).map(step).collect();
     let mut hints: Vec<Hint> = Vec::new();
     if let [first, second, ..] = given[..] {
-        let (node, from) = (evidence.node_of(first), first.time / 1_000);
-        let mut outages = evidence.faults().outages_of(node, from, second.time / 1_000).filter(|_| nodes.len() == 1);
-        if let Some(death) = outages.find(|outage| outage.stop == Stop::Killed && outage.from_us >= from) {
+        let death = evidence.faults().kill_of(evidence.node_of(first), first.time / 1_000, second.time / 1_000);
+        if let Some(death) = death.filter(|_| nodes.len() == 1) {
             steps.insert(1, Step::outage(death));
-            hints.push(Hint::new(
-                "ids repeat after a restart",
-                format!("{}, between the two. {}", death.in_words(), resumed(evidence, second, death.from_us)),
-            ));
+            hints.extend(resumed(evidence, second, death));
         }
         let findings = calls::about(evidence, calls, findings, &pairs);
         steps.extend(findings.first().map(|finding| finding.step.clone()));
@@ -62,8 +58,8 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id
         hints.extend(pairs.iter().find_map(|op| refused(evidence, calls, *op)));
         let two = [first, second];
         let made = || {
-            joined(evidence, two)
-                .or_else(|| clocked(evidence, two))
+            clocked(evidence, two)
+                .or_else(|| joined(evidence, two))
                 .or_else(|| in_step(evidence, two))
                 .or_else(|| drawn(evidence))
         };
@@ -79,22 +75,25 @@ fn of_node<'e>(evidence: &'e Evidence<'_>, end: &'e Op) -> impl DoubleEndedItera
 
 /// An id that was given right after a cas had failed.
 fn refused(evidence: &Evidence<'_>, calls: &[Call<'_>], op: Pair<'_>) -> Option<Hint> {
-    let last = calls::during(evidence, calls, op).pop().filter(|call| matches!(call.action, Action::Refused(_)))?;
+    let own = Some(calls::during(evidence, calls, op)).filter(|own| own.iter().all(|call| call.stored().is_none()))?;
+    let last = own.last().filter(|call| matches!(call.action, Action::Refused(_)))?;
     let (node, when, index) = (last.node, evidence.when(last.request), op.1?.index);
     let sentence = format!("{node}'s cas {when} failed, and it gave the id without asking again (operation {index}).");
     Some(Hint::new("failed cas ignored", sentence))
 }
 
-/// With which id the node that gave this one went on after it had been killed.
-fn resumed(evidence: &Evidence<'_>, end: &Op, killed_us: i64) -> String {
-    let (before, after): (Vec<_>, Vec<_>) = of_node(evidence, end).partition(|op| op.time / 1_000 <= killed_us);
-    let [first, last, next] =
-        [before.first(), before.last(), after.first()].map(|op| op.map_or(String::new(), |it| it.value.to_json()));
-    if next == first {
-        format!("It began again with {next}, as at its first start.")
+/// That the node which gave this id went on after a kill with ids that it had given, in the same order.
+fn resumed(evidence: &Evidence<'_>, end: &Op, death: &Outage) -> Option<Hint> {
+    let (before, after): (Vec<_>, Vec<_>) = of_node(evidence, end).partition(|op| op.time / 1_000 <= death.from_us);
+    let place = before.iter().position(|op| after.first().is_some_and(|next| next.value == op.value))?;
+    let [first, last, next] = [before[0], before.last()?, after[0]].map(|op| op.value.to_json());
+    let then = if place == 0 {
+        format!("It began again with {next}, as at its first start")
     } else {
-        format!("It had come from {first} to {last}, and went on with {next}: what it had kept was behind.")
-    }
+        format!("It had come from {first} to {last}, and went on with {next}: what it had kept was behind")
+    };
+    let repeats = before[place..].iter().zip(&after).take(MAX_REQUESTS).all(|(old, new)| old.value == new.value);
+    repeats.then(|| Hint::new("ids repeat after a restart", format!("{}, between the two. {then}.", death.in_words())))
 }
 
 /// That each of two nodes begins all its ids with its name or number, and the one is the beginning of the other.
@@ -109,7 +108,7 @@ fn joined(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
     };
     let (one, other) = (parts(two[0])?, parts(two[1])?);
     let sentence = format!("it is both {one} and {other}: put a separator between the node and its count.");
-    (one != other).then(|| Hint::new("name and count run together", sentence))
+    (rest(two[0], two[0]) != rest(two[1], two[1])).then(|| Hint::new("name and count run together", sentence))
 }
 
 /// That the longest number in a node's ids goes up as a clock does, and both were given within one of its ticks.

@@ -10,7 +10,6 @@ use crate::check::kafka::{KafkaReport, LogCase, Sequence};
 use crate::edn::Value;
 use crate::explain::bodies::Item;
 use crate::explain::evidence::{Evidence, Exchange, Pair};
-use crate::explain::faults::Stop;
 use crate::explain::journey::Subject;
 use crate::explain::requests::alone;
 use crate::explain::transactions::parts;
@@ -280,6 +279,8 @@ fn two_owners(evidence: &Evidence<'_>, sends: &[Pair<'_>]) -> Option<Hint> {
     let is_done = |send: &Pair<'_>| send.0.f == "send" && send.1.is_some_and(|end| end.kind == OpKind::Ok);
     let [one, other] = [sends.first()?, sends.get(1)?].map(|it| alone(evidence, *it).filter(|_| is_done(it)).and(it.1));
     let (one, other) = one.zip(other).filter(|(one, other)| evidence.node_of(one) != evidence.node_of(other))?;
+    let place = |end: &Op| sent(end).next().map(|(_, offset, _)| offset);
+    (place(one) == place(other)).then_some(())?;
     let mut all = evidence.history.pairs().filter(is_done).take(MAX_EXPLAINED);
     let asked = all.find(|send| alone(evidence, *send).is_none()).filter(|_| evidence.kept_until().is_none())?;
     let sentence = format!(
@@ -386,9 +387,7 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
         let own = offset(end, key, message);
         steps.extend(polls(evidence, key, |at, other| Some(at) == own && other != message).next());
         let (node, at) = (evidence.node_of(end), end.time / 1_000);
-        let deaths =
-            evidence.faults().outages_of(node, at, i64::MAX).filter(|outage| outage.stop == Stop::Killed).take(1);
-        steps.extend(deaths.map(Step::outage));
+        steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(Step::outage));
     }
     if let Some(subject) = subject.filter(|subject| subject.is_shown) {
         if let Some(op) = max_read {

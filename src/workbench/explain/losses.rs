@@ -8,7 +8,6 @@ use serde_json::Map;
 
 use crate::edn::Value;
 use crate::explain::evidence::Evidence;
-use crate::explain::faults::Stop;
 use crate::explain::journey::{Journey, Subject};
 use crate::explain::requests::reply_to;
 use crate::explain::sets::{has, items};
@@ -46,6 +45,12 @@ pub(super) fn only_zero(evidence: &Evidence<'_>, wrong: &[Value]) -> Option<Hint
     (wrong == [Value::Int(0)] && count > ENOUGH && is_calm).then(|| Hint::new(ZERO, sentence))
 }
 
+/// The length of the longest list in a message.
+fn size(passage: &Passage) -> Option<usize> {
+    let body: Map<_, _> = serde_json::from_str(&passage.start_of_body(usize::MAX).0).ok()?;
+    body.values().filter_map(|member| member.as_array().map(Vec::len)).max()
+}
+
 /// A node that had shown the value, in a read or a message, and lacked it after a message without it.
 pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, node: &str) -> Option<Hint> {
     let given = evidence.us(journey.had(node)?.0);
@@ -53,8 +58,12 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     let reads: Vec<_> =
         later.filter(|op| op.f == "read" && op.kind == OpKind::Ok && evidence.node_of(op) == node).collect();
     let read = reads.iter().filter(|read| has(read, value)).map(|it| (it.time / 1_000, "operation", it.index));
-    let sent = journey.carriers.iter().filter(|it| &*it.src == node).map(|it| (evidence.us(it.sent), "message", it.id));
     let lacking = reads.iter().find(|read| !has(read, value))?;
+    // What a node passes on at once, or alone, it need not have kept.
+    let sent = journey.carriers.iter().map(|it| (evidence.us(it.sent), *it));
+    let sent = sent
+        .filter(|(us, it)| &*it.src == node && (given + 1..lacking.time / 1_000).contains(us) && size(it).is_some());
+    let sent = sent.map(|(us, it)| (us, "message", it.id));
     let (shown, what, number) = read.chain(sent).filter(|(us, ..)| *us < lacking.time / 1_000).max()?;
     let until = lacking.time / 1_000;
     let is_between =
@@ -117,7 +126,7 @@ pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Opt
 pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &Subject<'_>) -> Option<Hint> {
     let end = subject.acknowledgement().filter(|_| subject.is_shown && evidence.kept_until().is_none())?;
     let (node, at) = (evidence.node_of(end), end.time / 1_000);
-    let death = evidence.faults().outages_of(node, at, i64::MAX).find(|outage| outage.stop == Stop::Killed)?;
+    let death = evidence.faults().kill_of(node, at, i64::MAX)?;
     let is_out = |it: &&Passage| &*it.src == node && it.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us);
     let [replied, killed] = [at, death.from_us].map(seconds);
     let sentence = format!(
@@ -158,8 +167,8 @@ pub(super) fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, or
         let came = answer.arrivals().next().filter(|came| (since..=passage.sent).contains(came))?;
         let (when, came) = (evidence.when(before), seconds(evidence.us(came)));
         let sentence = format!(
-            "it came to {src} between its {kind} to {dest} {when} and the answer at {came} (message {}), as did every \
-             value that was not passed on: an answer confirms only what was sent.",
+            "it came to {src} between its {kind} to {dest} {when} and the answer at {came} (message {}), as did \
+             others that were not passed on: an answer confirms only what was sent.",
             answer.id
         );
         Some(Hint::new(UNCONFIRMED, sentence))
@@ -206,12 +215,8 @@ fn taken_for_confirmed(evidence: &Evidence<'_>, carriers: &[&Passage], failed: &
 /// A node that was given the value again and again in whole sets, none larger than its own, and never took it.
 pub(super) fn ignored(evidence: &Evidence<'_>, journey: &Journey<'_>, read: &Op) -> Option<Hint> {
     let (node, own) = (evidence.node_of(read), read.value.items()?.count());
-    let size = |it: &&Passage| {
-        let body: Map<_, _> = serde_json::from_str(&it.start_of_body(usize::MAX).0).ok()?;
-        body.values().filter_map(|member| member.as_array().map(Vec::len)).max()
-    };
     let given = journey.carriers.iter().filter(|it| &*it.dest == node && it.arrivals().count() > 0);
-    let (count, largest) = (given.clone().count(), given.rev().take(MAX_OPEN).filter_map(size).max()?);
+    let (count, largest) = (given.clone().count(), given.rev().take(MAX_OPEN).filter_map(|it| size(it)).max()?);
     let sentence = format!(
         "{count} messages brought it to {node}, the last ones among at most {largest} values, and {node} has {own}: a \
          set that is no larger may still have something new."

@@ -191,7 +191,7 @@ fn explain(
         pattern: "write acknowledged by one node alone",
         sentence: format!("{alone}: no other node can have confirmed it."),
     });
-    let of_cas = |cas: &Pair<'_>| created(evidence, calls, values, *cas).or_else(|| unchecked(evidence, *cas));
+    let of_cas = |cas: &Pair<'_>| created(evidence, calls, &name, values, *cas).or_else(|| unchecked(evidence, *cas));
     let unchecked = pairs.last().filter(|(culprit, _)| culprit.f == "cas" && denied.is_none()).and_then(of_cas);
     let untrue = denied.and_then(|(begin, end)| {
         let (node, error) = (evidence.node_of(begin), error_of(end?)?);
@@ -244,9 +244,12 @@ fn split(evidence: &Evidence<'_>, calls: &[Call<'_>], key: &str, cas: Pair<'_>) 
 }
 
 /// A cas that succeeded where the key can only have had these `values`: none.
-fn created(evidence: &Evidence<'_>, calls: &[Call<'_>], values: &[Value], cas: Pair<'_>) -> Option<Hint> {
-    let creates =
-        |call: &&Call<'_>| call.stored().is_some() && call.request.member("create_if_not_exists") == Some(true.into());
+fn created(evidence: &Evidence<'_>, calls: &[Call<'_>], key: &str, values: &[Value], cas: Pair<'_>) -> Option<Hint> {
+    let creates = |call: &&Call<'_>| {
+        call.stored().is_some()
+            && calls::is_for(&call.key, key)
+            && call.request.member("create_if_not_exists") == Some(true.into())
+    };
     let how = calls::during(evidence, calls, cas).into_iter().find(creates).map_or_else(String::new, |call| {
         format!(", and {} asked {} with create_if_not_exists (message {})", call.node, call.service, call.request.id)
     });
@@ -261,7 +264,8 @@ fn unchecked(evidence: &Evidence<'_>, culprit: Pair<'_>) -> Option<Hint> {
     for pair @ (_, end) in evidence.history.pairs().filter(|(begin, _)| begin.f == "cas") {
         let place = usize::from(effect(pair)[0].as_ref() != Some(&from));
         accepted[place] += usize::from(end.is_some_and(|end| end.kind == OpKind::Ok));
-        refused[place] += usize::from(end.and_then(error_of).is_some_and(|error| error == "precondition-failed"));
+        refused[place] +=
+            usize::from(has_failed(end) && end.and_then(error_of).is_none_or(|error| error != "key-does-not-exist"));
     }
     let sentence = match (accepted, refused) {
         ([own, other], [0, 0]) if own + other >= MANY => format!("{} succeeded, and none was refused.", own + other),

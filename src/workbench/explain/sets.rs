@@ -67,7 +67,9 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Vec<Explanation
     let element = Element { evidence, value, subject };
     let report = set_full::check(evidence.history).map(|report| report.without_invented(&evidence.scenario_values()));
     let wrong = report.iter().flat_map(wrong).find(|(other, _)| *other == value).map(|(_, how)| element.explain(how));
-    wrong.into_iter().chain([element.travelled()]).collect()
+    let mut explanations: Vec<_> = wrong.into_iter().chain([element.travelled()]).collect();
+    losses::drop_chance(&mut explanations);
+    explanations
 }
 
 pub(super) fn has(read: &Op, value: &Value) -> bool {

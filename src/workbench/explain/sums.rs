@@ -5,12 +5,15 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
+use crate::explain::Hint;
 use crate::explain::evidence::{Evidence, Pair};
-use crate::explain::{Hint, Stop};
 use crate::history::{Op, OpKind};
 use crate::workload::roles::ENVELOPE;
 
 const PATTERN: &str = "what the reads add up";
+
+/// An object with more members than this is a map, and no record.
+const MAX_MEMBERS: usize = 8;
 
 /// How an add may count, by its number and whether the reader itself was asked for it.
 type Weight = fn(i64, bool) -> i64;
@@ -51,12 +54,10 @@ pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
     if let Some((words, _)) = WEIGHTS.iter().find(|(_, weight)| fits(*weight)) {
         return Some(Hint::new(PATTERN, format!("each final read is the sum of {words}.")));
     }
-    let is_forgotten = |((add, _), _): &(Pair<'_>, i64)| {
-        let mut outages = evidence.faults().outages_of(evidence.node_of(add), add.time / 1_000, i64::MAX);
-        outages.any(|outage| outage.stop == Stop::Killed && outage.from_us >= add.time / 1_000)
-    };
-    let kept = adds(evidence).filter(|add| !is_forgotten(add)).map(|(_, by)| by).sum();
-    if gives(&|_| kept) {
+    let is_kept = |add: &Op| evidence.faults().kill_of(evidence.node_of(add), add.time / 1_000, i64::MAX).is_none();
+    let kept = adds(evidence).filter(|((add, _), _)| is_kept(add)).map(|(_, by)| by).sum();
+    // A node that never counts anything has lost nothing.
+    if gives(&|_| kept) && evidence.successes().any(|op| op.f == "read" && op.value.as_int() != Some(0)) {
         return Some(Hint::new(
             PATTERN,
             "each final read is the sum of the adds after which their node was not killed: a killed node keeps \
@@ -108,14 +109,18 @@ fn told<'a>(evidence: &Evidence<'a>) -> Told<'a> {
     arrivals.sort_by_key(|(at, _)| *at);
     let mut told = Told::new();
     for (_, passage) in arrivals.into_iter().filter(|_| evidence.kept_until().is_none()) {
+        let kind = passage.kind().unwrap_or_default();
         let mut parts = vec![(String::new(), serde_json::from_str(&passage.body).unwrap_or_default())];
         while let Some((path, part)) = parts.pop() {
             if let Json::Object(members) = part {
-                let members = members.into_iter().filter(|(name, _)| !ENVELOPE.contains(&&**name));
+                // In a map of adds or of nodes, only the sender's entry can be its sum.
+                let is_large = members.len() > MAX_MEMBERS;
+                let is_wanted = |name: &str| !ENVELOPE.contains(&name) && (!is_large || name == &*passage.src);
+                let members = members.into_iter().filter(|(name, _)| is_wanted(name));
                 let named = |name: &str| format!("{path}.{}", if name == &*passage.src { "<sender>" } else { name });
                 parts.extend(members.map(|(name, member)| (named(&name), member)));
             } else if let (Some(number), Some(path)) = (part.as_i64(), path.get(1..)) {
-                let place = told.entry((passage.kind().unwrap_or_default(), format!("`{path}`"))).or_default();
+                let place = told.entry((kind.clone(), format!("`{path}`"))).or_default();
                 place.entry([&passage.src, &passage.dest]).or_default().push(number);
             }
         }

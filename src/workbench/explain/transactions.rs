@@ -149,7 +149,8 @@ fn in_part(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
     let (reader, key, seen) = reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
     let (node, (_, last)) = (evidence.node_of(reader), writes(writer).filter(|(at, _)| *at == key).last()?);
     let given = |value| subject(evidence, &key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src));
-    let (first, next) = (given(&seen)?.1.id, given(&last)?.1.id);
+    let ((early, first), (late, next)) = (given(&seen)?, given(&last)?);
+    let (first, next) = (first.id, next.id);
     let when = if first == next {
         "by the same one, but kept the earlier".to_owned()
     } else {
@@ -160,7 +161,7 @@ fn in_part(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
         "{node} was given {seen} of key {key} by message {first}, and the {last} that the same transaction wrote last \
          {when}."
     );
-    (seen != last).then(|| Hint::new("a transaction taken in part", sentence))
+    (seen != last && (early, first) <= (late, next)).then(|| Hint::new("a transaction taken in part", sentence))
 }
 
 /// When another node gave that of a reader the value that it missed, or should not have seen.

@@ -7,6 +7,7 @@ use std::path::Path;
 use super::cause::{CAUSE, NO_FAULT};
 use crate::check::CheckReport;
 use crate::explain::{CRASHED, Cases, Evidence, Explanation, cost};
+use crate::quote::shell_word;
 
 /// How many explanations a report has beside the cause, and how many lines of each.
 const MAX_SHOWN: usize = 3;
@@ -82,7 +83,10 @@ impl Findings {
             }
         }
         if left > 0 {
-            lines.extend([String::new(), format!("{left} more: gloomers explain {}", run.display())]);
+            lines.extend([
+                String::new(),
+                format!("{left} more: gloomers explain {}", shell_word(&run.display().to_string())),
+            ]);
         }
         lines
     }

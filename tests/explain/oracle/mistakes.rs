@@ -251,7 +251,7 @@ impl Oracle {
     }
 
     fn came_between(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
-        let pattern = "it came to {} between its {} (message {}) and the answer at {} (message {}), as did every{}";
+        let pattern = "it came to {} between its {} (message {}) and the answer at {} (message {}), as did others{}";
         let [node, _, batch, _, answer, _] = parts(sentence, pattern)?;
         let (had, batch, answer) = (self.first_had(node, context)?, self.numbered(batch), self.numbered(answer));
         let is_between = self.us(&batch["sent"]) <= had && self.deliveries(answer).any(|at| had <= at);

@@ -46,6 +46,41 @@ def dice(_, ok):
     ok(id=random.randrange(1000))
 
 
+def counts(_, ok):
+    """Its ids are a count alone."""
+    ok(id=next(count))
+
+
+def forwards(body, ok):
+    """Passes on what another node tells it, and forgets to keep it."""
+    if body["type"] == "read":
+        return ok(value=list(values))
+    if body["type"] == "add":
+        values.add(body["element"])
+    if body["type"] != "again":
+        tell("news" if body["type"] == "add" else "again", element=body["element"])
+    ok()
+
+
+def nothing(body, ok):
+    """Sends each add off without waiting, and always reads 0."""
+    if body["type"] == "add":
+        node.call("lin-kv", {"type": "write", "key": next(count), "value": body["delta"]}, lambda _: None)
+    ok(value=0) if body["type"] == "read" else ok()
+
+
+def insists(body, ok):
+    """Asks until it has an answer, and ends at its twentieth add."""
+    if body["type"] == "add" and next(count) == 20:
+        sys.exit("enough")
+    if body["type"] != "news":
+        state.setdefault("open", set()).update([body["element"]] if "element" in body else [])
+        for element in list(state["open"]):
+            done = lambda _, element=element: state["open"].discard(element)
+            node.call(node.peers[0], {"type": "news", "element": element}, done)
+    ok(value=[]) if body["type"] == "read" else ok()
+
+
 def any_answer(body, ok):
     """Repeats a value until any peer has answered."""
     open = state.setdefault("open", set())
