@@ -75,7 +75,7 @@ impl<'a> Deaths<'a> {
         let asked = asked.take(MAX_ASKED).filter(|it| later.insert((&it.dest, it.content())));
         let Some(open) = asked.filter(is_open).last() else { return given };
         let waited = duration(evidence.us(*at) - evidence.us(open.sent));
-        let open = sending(evidence, open, &format!("; it ended {waited} later, without an answer"));
+        let open = sending(evidence, open, &format!("; {node} ended {waited} later, without an answer"));
         std::iter::once(open).chain(given.into_iter().filter(|_| is_recent)).collect()
     }
 
