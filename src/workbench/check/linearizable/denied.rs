@@ -23,17 +23,23 @@ pub(super) fn cause(history: &History, calls: &Calls, violation: &Violation, bud
     let until_then: Vec<Call> = until_then.collect();
     let changes = |call: &Call| call.effect != Effect::Cas(found, found);
     let sets = |call: &&Call| call.invocation < end && call.effect.sets() == Some(found) && changes(call);
+    // A cas that is said to have found another value, or none, most likely did, and is not under way afterwards.
+    let is_refused = |call: &Call| {
+        let error = history.ops()[call.end()].error.as_ref().map(Value::to_string).unwrap_or_default();
+        ["precondition-failed", "key-does-not-exist"].iter().any(|refusal| error.contains(refusal))
+    };
     let explains = |denied: &&Call| {
         let mut all = until_then.clone();
         let place = all.partition_point(|call| call.invocation < denied.invocation);
-        all.insert(place, Call { completion: None, ..**denied });
+        all.insert(
+            place,
+            Call { completion: denied.completion.filter(|at| *at <= end && is_refused(denied)), ..**denied },
+        );
         matches!(Search::within(MAX_STEPS, budget).run(&all), SearchOutcome::Linearizable(_))
     };
     let last = calls.all.iter().rfind(sets).map(|call| call.invocation);
     let denied = calls.denied.iter().rev().filter(|call| last.is_none_or(|last| call.invocation > last));
     let mut denied: Vec<_> = denied.filter(sets).collect();
-    // A cas that is said to have found another value most likely did.
-    let is_refusal = |error: &Value| error.to_string().contains("precondition-failed");
-    denied.sort_by_key(|call| history.ops()[call.end()].error.as_ref().is_some_and(is_refusal));
+    denied.sort_by_key(|call| is_refused(call));
     denied.into_iter().take(MAX_TRIED).find(explains).copied()
 }

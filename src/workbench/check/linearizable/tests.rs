@@ -90,6 +90,17 @@ fn of_two_denied_operations_that_would_explain_it_a_refused_cas_is_the_less_like
 }
 
 #[test]
+fn a_cas_that_was_refused_does_not_happen_later() {
+    let is_named = |error: &str| {
+        let refused = format!("1 fail cas [0 [1 2]] :error :{error}");
+        let lines = [&refused, "0 ok write [0 1]", "0 ok read [0 2]"];
+        let report = check(&crate::check::tests::run(&lines), &Budget::default()).expect("a report");
+        report.paragraphs()[0].1[0].contains("definite error")
+    };
+    assert_eq!(["temporarily-unavailable", "key-does-not-exist"].map(is_named), [true, false]);
+}
+
+#[test]
 fn a_write_that_was_denied_is_the_cause_if_all_is_in_order_with_it() {
     let is_named = |lines: &[&str]| {
         let result = judged(lines);
