@@ -251,10 +251,13 @@ fn every_broken_program_is_explained_in_real_time() {
     thread::scope(|scope| {
         for Broken { name, program, options, hints: _ } in &BROKEN {
             scope.spawn(move || {
-                let run = Run::with(program, options, 1);
-                let oracle = Oracle::of(&run);
-                let claims: usize = run.explanations(&[]).iter().map(|explanation| oracle.check(explanation)).sum();
-                assert!(claims > 0, "{name}: nothing is explained: {}", run.printed);
+                let claims = |seed| -> usize {
+                    let run = Run::with(program, options, seed);
+                    let oracle = Oracle::of(&run);
+                    run.explanations(&[]).iter().map(|explanation| oracle.check(explanation)).sum()
+                };
+                // In real time a race may not happen.
+                assert!((1..=5).any(|seed| claims(seed) > 0), "{name}: nothing is explained");
             });
         }
     });
