@@ -13,7 +13,7 @@ pub(super) fn sequel(passages: &[Passage], place: usize, mishap: Mishap) -> Opti
     match mishap {
         Mishap::Lost => {
             let (kind, asked) = (request?.kind()?, request?.content());
-            let mut again = later.iter().filter(is_back).filter(|other| other.arrivals().next().is_some());
+            let mut again = later.iter().filter(is_back).filter(|other| other.has_arrived());
             again.any(|other| other.content() == asked).then(|| format!(", and {src} gets the same {kind} again"))
         }
         Mishap::Takes(_) => {

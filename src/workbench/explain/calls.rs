@@ -231,7 +231,7 @@ pub(super) fn about(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding]
 /// For each key that a node has read, the last answer: its number, and the value.
 pub(super) fn last_answers<'c>(calls: &'c [Call<'_>], node: &str) -> HashMap<&'c Json, (u64, Option<&'c Json>)> {
     let reads = calls.iter().filter(|call| call.node == node && call.action == Action::Read);
-    let reads = reads.filter(|read| read.reply.arrivals().next().is_some());
+    let reads = reads.filter(|read| read.reply.has_arrived());
     reads.map(|read| (&read.key, (read.reply.id, read.value.as_ref()))).collect()
 }
 

@@ -10,7 +10,7 @@ use crate::edn::Value;
 use crate::explain::calls::{Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::sums::{self, adds};
-use crate::explain::words::{counted, duration, list, seconds};
+use crate::explain::words::{counted, duration, list};
 use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Step, acknowledged, calls};
 use crate::history::{Op, OpKind};
 
@@ -99,13 +99,11 @@ fn idle_swap(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
     let last = own.take_while(|passage| evidence.us(passage.sent) <= until).last()?;
     let body: Json = serde_json::from_str(&last.body).ok()?;
     let [kind, from, to] = ["type", "from", "to"].map(|name| body.get(name));
-    let at = evidence.us(last.sent);
     let sentence = format!(
-        "{node}'s cas from {} to the same value at {} (message {}) changes nothing, so that seq-kv may compare it with \
-         the same old state: it is no write.",
+        "{node}'s cas from {} to the same value {} changes nothing, so that seq-kv may compare it with the same old \
+         state: it is no write.",
         from?,
-        seconds(at),
-        last.id
+        evidence.when(last)
     );
     (kind? == "cas" && from == to).then_some(Hint { pattern: "cas to the same value", sentence })
 }

@@ -66,7 +66,7 @@ impl<'a> Deaths<'a> {
         let asked = own.filter(|it| it.member("in_reply_to").is_none() && it.member("msg_id").is_some());
         let is_open = |request: &&Passage| {
             let reply = reply_to(evidence, passages, request);
-            let has_failed = |it: &Passage| !it.fates.is_empty() && it.arrivals().count() == 0;
+            let has_failed = |it: &Passage| !it.fates.is_empty() && !it.has_arrived();
             let is_lost = has_failed(request) || reply.is_some_and(has_failed);
             is_lost || !is_recent && reply.is_none_or(|it| it.arrivals().all(|came| came > *at))
         };

@@ -137,8 +137,7 @@ impl<'a> Journey<'a> {
             None => !self.holders.contains_key(&*passage.dest),
         };
         let sent = self.carriers.iter().filter(is_wanted);
-        for passage in sent.filter(|passage| evidence.us(passage.sent) <= until && passage.arrivals().next().is_none())
-        {
+        for passage in sent.filter(|passage| evidence.us(passage.sent) <= until && !passage.has_arrived()) {
             let end = passage.fates.first();
             let fate = end.map(|(_, fate)| *fate);
             let cut = end.filter(|(_, fate)| *fate == Fate::Refused);
@@ -179,11 +178,8 @@ impl<'a> Journey<'a> {
             .filter_map(|group| group.passages.last())
             .max_by_key(|passage| (passage.sent, passage.id));
         let is_later = |passage: &&&Passage| last.is_none_or(|last| (passage.sent, passage.id) > (last.sent, last.id));
-        let later = self
-            .carriers
-            .iter()
-            .filter(|passage| &*passage.dest == node)
-            .find(|it| is_later(it) || it.arrivals().next().is_some());
+        let later =
+            self.carriers.iter().filter(|passage| &*passage.dest == node).find(|it| is_later(it) || it.has_arrived());
         steps.push(if let Some(later) = later {
             too_late(evidence, later)
         } else if let Some(last) = last {

@@ -40,7 +40,7 @@ const UNCONFIRMED: &str = "dropped with an answer";
 pub(super) fn only_zero(evidence: &Evidence<'_>, wrong: &[Value]) -> Option<Hint> {
     let count = evidence.successes().filter(|op| !items(op).is_empty()).count();
     let is_calm = evidence.faults().outages.is_empty()
-        && evidence.server_messages().all(|it| it.fates.is_empty() || it.arrivals().count() > 0);
+        && evidence.server_messages().all(|it| it.fates.is_empty() || it.has_arrived());
     let sentence = format!("of {count} values nothing is wrong with any other; many languages take 0 for false.");
     (wrong == [Value::Int(0)] && count > ENOUGH && is_calm).then(|| Hint::new(ZERO, sentence))
 }
@@ -91,7 +91,7 @@ pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Opt
     let given = evidence.journal.passages().iter().take_while(|it| evidence.us(it.sent) <= 0);
     let topology = given.filter(|it| evidence.is_client(&it.src)).find_map(|request| request.member("topology"));
     let is_clear = evidence.kept_until().is_none() && evidence.journal.transfers().is_empty();
-    let all_arrived = journey.carriers.iter().all(|it| it.arrivals().count() > 0 && evidence.is_node(&it.dest));
+    let all_arrived = journey.carriers.iter().all(|it| it.has_arrived() && evidence.is_node(&it.dest));
     evidence.server_messages().next().filter(|_| is_clear && all_arrived)?;
     let mut holders: Vec<_> = journey.holders.iter().map(|(name, (since, _))| (*since, *name)).collect();
     holders.sort_unstable();
@@ -141,7 +141,7 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &Subject<'_>) -> Opt
 pub(super) fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Vec<Hint> {
     let is_without = |it: &&Passage| {
         let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);
-        has_it && journey.had(&it.dest).is_none() && it.arrivals().next().is_some() && evidence.is_node(&it.dest)
+        has_it && journey.had(&it.dest).is_none() && it.has_arrived() && evidence.is_node(&it.dest)
     };
     let carrying = |it: &'a Passage| Some((it, it.kind().filter(|kind| evidence.paths(items).are_in(kind))?));
     let all = evidence.server_messages().filter(is_without).filter_map(carrying);
@@ -150,7 +150,7 @@ pub(super) fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, or
     };
     let since = journey.had(src).map_or(passage.sent, |(since, _)| since);
     let is_plain = evidence.kept_until().is_none() && !evidence.has_other_mail(dest, 0, &[Some(kind.clone())]);
-    let all_arrived = journey.carriers.iter().all(|passage| passage.arrivals().next().is_some());
+    let all_arrived = journey.carriers.iter().all(|passage| passage.has_arrived());
     let sentence = format!(
         "{src} had it from {} on. Its {kind} to {dest} {} does not show it, nor does any other message to {dest}.",
         seconds(evidence.us(since)),
@@ -198,11 +198,11 @@ fn taken_for_confirmed(evidence: &Evidence<'_>, carriers: &[&Passage], failed: &
         let content = it.content();
         let has_number = content.contains(|letter: char| letter.is_ascii_digit());
         let before = failures.entry((&it.src, &it.dest, content)).or_default();
-        has_number && std::mem::replace(before, if it.arrivals().count() == 0 { *before + 1 } else { 0 }) >= tries
+        has_number && std::mem::replace(before, if it.has_arrived() { 0 } else { *before + 1 }) >= tries
     })?;
-    let to_others = carriers.iter().filter(|it| it.src == *src && it.dest != *dest);
-    let answer = to_others.into_iter().find_map(|it| reply_to(evidence, evidence.journal.passages(), it));
-    let answer = answer.filter(|it| it.arrivals().count() > 0).map_or_else(String::new, |it| {
+    let mut to_others = carriers.iter().filter(|it| it.src == *src && it.dest != *dest);
+    let answer = to_others.find_map(|it| reply_to(evidence, evidence.journal.passages(), it));
+    let answer = answer.filter(|it| it.has_arrived()).map_or_else(String::new, |it| {
         format!(" {} did answer for it (message {}): each receiver must confirm for itself.", it.src, it.id)
     });
     let (id, other, often) = (more.id, &more.src, times(tries));
@@ -215,7 +215,7 @@ fn taken_for_confirmed(evidence: &Evidence<'_>, carriers: &[&Passage], failed: &
 /// A node that was given the value again and again in whole sets, none larger than its own, and never took it.
 pub(super) fn ignored(evidence: &Evidence<'_>, journey: &Journey<'_>, read: &Op) -> Option<Hint> {
     let (node, own) = (evidence.node_of(read), read.value.items()?.count());
-    let given = journey.carriers.iter().filter(|it| &*it.dest == node && it.arrivals().count() > 0);
+    let given = journey.carriers.iter().filter(|it| &*it.dest == node && it.has_arrived());
     let (count, largest) = (given.clone().count(), given.rev().take(MAX_OPEN).filter_map(|it| size(it)).max()?);
     let sentence = format!(
         "{count} messages brought it to {node}, the last ones among at most {largest} values, and {node} has {own}: a \

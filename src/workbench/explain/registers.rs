@@ -142,7 +142,7 @@ fn explain(
         let mut sent = evidence.server_messages().chain(evidence.journal.transfers()).filter(|it| &*it.src == own);
         own == node
             || evidence.kept_until().is_some()
-            || sent.any(|it| during.contains(&evidence.us(it.sent)) && it.arrivals().count() > 0)
+            || sent.any(|it| during.contains(&evidence.us(it.sent)) && it.has_arrived())
     });
     pairs.extend(earlier(evidence, key, &pairs));
     pairs.extend(denied);

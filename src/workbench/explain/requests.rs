@@ -156,7 +156,7 @@ fn meanwhile(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Ste
             continue;
         };
         steps.push(sending(evidence, passage, ""));
-        if reply.arrivals().next().is_none() {
+        if !reply.has_arrived() {
             steps.push(sending(evidence, reply, ""));
         } else if reply.kind().as_deref() == Some("error") {
             steps.push(sending(evidence, reply, &format!(": {}", error_text(reply))));
@@ -196,7 +196,7 @@ pub(super) fn sending(evidence: &Evidence<'_>, passage: &Passage, more: &str) ->
 
 /// `which arrived at 1.31 s`
 pub(super) fn end_of(evidence: &Evidence<'_>, passage: &Passage) -> String {
-    if passage.arrivals().next().is_some() {
+    if passage.has_arrived() {
         let times: Vec<_> = passage.arrivals().map(|at| seconds(evidence.us(at))).collect();
         return format!("which arrived at {}", times.join(" and again at "));
     }
@@ -294,7 +294,7 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     for passage in own.filter(|passage| &*passage.src == node.as_str() || &*passage.dest == node.as_str()) {
         let entry = kinds.entry((&*passage.src == node.as_str(), passage.kind().unwrap_or_default())).or_default();
         entry[0] += 1;
-        entry[1] += usize::from(passage.arrivals().next().is_some());
+        entry[1] += usize::from(passage.has_arrived());
     }
     for ((is_sender, kind), [all, arrived]) in kinds {
         let verb = if is_sender { "sent" } else { "was sent" };

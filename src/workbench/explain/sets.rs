@@ -191,10 +191,10 @@ impl Element<'_, '_> {
         )];
         let to_node = evidence.server_messages().filter(|passage| &*passage.dest == node);
         let later: Vec<_> = to_node.filter(|passage| (from..=until).contains(&evidence.us(passage.sent))).collect();
-        let delivered = later.iter().filter(|passage| passage.arrivals().next().is_some()).count();
+        let delivered = later.iter().filter(|passage| passage.has_arrived()).count();
         let ended = |fate: Fate| later.iter().filter(move |passage| passage.fates.iter().any(|(_, end)| *end == fate));
         let (refused, lost) = (ended(Fate::Refused).count(), ended(Fate::Lost).count());
-        let failed = later.iter().filter(|passage| passage.arrivals().next().is_none()).map(|passage| passage.id);
+        let failed = later.iter().filter(|passage| !passage.has_arrived()).map(|passage| passage.id);
         let failed: Vec<_> = failed.take(MAX_FAILED).collect();
         let missing = match &failed[..] {
             [] => String::new(),
@@ -230,7 +230,7 @@ impl Element<'_, '_> {
             steps.push(acknowledged(evidence.node_of(op), op, &name));
         }
         let brought = self.subject.journey.carriers.iter().filter(|passage| &*passage.dest == node);
-        let brought: Vec<_> = brought.filter(|passage| passage.arrivals().next().is_some()).collect();
+        let brought: Vec<_> = brought.filter(|passage| passage.has_arrived()).collect();
         if anomaly == SetAnomaly::Duplicated && !brought.is_empty() {
             let senders = list(brought.iter().map(|passage| format!("{} (message {})", passage.src, passage.id)));
             let sentence = format!("{node} was given it by {senders}.");

@@ -239,7 +239,7 @@ fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -
 }
 
 /// The writes of a transaction: key and value.
-pub(super) fn writes(op: &Op) -> impl Iterator<Item = (Value, Value)> {
+fn writes(op: &Op) -> impl Iterator<Item = (Value, Value)> {
     parts(op).filter(|[f, ..]| f.as_keyword() != Some("r")).map(|[_, key, value]| (key, value))
 }
 

@@ -108,6 +108,12 @@ impl Passage {
         self.fates.iter().filter(|(_, fate)| *fate == Fate::Delivered).map(|(at, _)| *at)
     }
 
+    /// Whether it was delivered at all.
+    #[cfg(feature = "command")]
+    pub(crate) fn has_arrived(&self) -> bool {
+        self.arrivals().next().is_some()
+    }
+
     /// At least the first `most` bytes of its body as it was sent, or all of it, and the length of the whole.
     #[must_use]
     pub fn start_of_body(&self, most: usize) -> (Cow<'_, str>, usize) {

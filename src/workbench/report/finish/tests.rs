@@ -1,8 +1,7 @@
 //! Outcomes, and what is made of them.
 
-use std::path::Path;
-
 use std::ffi::OsString;
+use std::path::Path;
 
 use super::*;
 use crate::cli::options::Options;
