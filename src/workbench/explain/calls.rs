@@ -327,11 +327,13 @@ fn overwritten(
         }
         _ => {}
     }
-    let falls = only_adds && value.as_i64()? < old.as_i64()?;
+    if !only_adds || value.as_i64()? >= old.as_i64()? {
+        return None;
+    }
     let unread = !read.as_ref().is_some_and(is_known) && writer.node == *node;
     let restart = evidence.faults().kill_of(node, writer.at_us, *at_us).filter(|_| unread);
     let why = restart.map_or_else(String::new, |it| format!("; {}, and had not read it since", it.in_words()));
-    falls.then(|| finding(FindingKind::Fall, format!("the number fell{why}"), None))?
+    finding(FindingKind::Fall, format!("the number fell{why}"), None)
 }
 
 /// A hint for each kind of finding.

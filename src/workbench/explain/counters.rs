@@ -19,7 +19,8 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> Cases {
     let mut seen = HashSet::new();
     let reads = report.wrong.iter().filter(|read| seen.insert(read.value.as_int()));
     let (calls, rule) = (calls::all(evidence), sums::rule(evidence));
-    Cases::first(reads, |read| Some(explain(evidence, &calls, rule.clone(), read)))
+    let findings = calls::findings(evidence, &calls);
+    Cases::first(reads, |read| Some(explain(evidence, &calls, &findings, rule.clone(), read)))
 }
 
 /// Every add of a number.
@@ -33,7 +34,7 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Option<Explanat
     (!steps.is_empty()).then(|| Explanation::new("journey", title, steps))
 }
 
-fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], rule: Option<Hint>, read: &Op) -> Explanation {
+fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], rule: Option<Hint>, read: &Op) -> Explanation {
     let node = evidence.node_of(read);
     let value = read.value.as_int().unwrap_or_default();
     let sum: i64 = adds(evidence).map(|(_, by)| by).sum();
@@ -61,7 +62,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], rule: Option<Hint>, read
         .or_else(|| meanwhile(evidence, calls, sum - value))
         .or_else(|| twice(evidence, calls, value))
         .or(rule);
-    let findings = if exact.is_some() { Vec::new() } else { findings(evidence, calls, read) };
+    let findings = if exact.is_some() { Vec::new() } else { findings(evidence, calls, all, read) };
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
     let is = |op: &Op| Step::of_op(evidence, op, |node, at| format!("{node}'s final read at {at} is {}", op.value));
     steps.extend(sums::finals(evidence).map(is));
@@ -76,7 +77,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], rule: Option<Hint>, read
 
 /// What went wrong with the keys that the node read: with the one that held its sum, if there is one. Of answers from
 /// the past only the last ones count.
-fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>], read: &Op) -> Vec<Finding> {
+fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], read: &Op) -> Vec<Finding> {
     let before = &calls[..calls.partition_point(|call| call.at_us <= read.time / 1_000)];
     let mut answers = calls::last_answers(before, evidence.node_of(read));
     let sum = read.value.as_int().map(Json::from);
@@ -84,12 +85,11 @@ fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>], read: &Op) -> Vec<Findi
         // A key that is missing, or has fallen to nothing, may be a part of the sum.
         answers.retain(|_, (_, value)| *value == sum.as_ref() || value.is_none_or(|value| value == 0));
     }
-    let mut findings = calls::findings(evidence, calls);
-    findings.retain(|finding @ Finding { key, step, .. }| {
+    let is_own = |finding @ Finding { key, step, .. }: &&Finding| {
         let is_last = |id| step.messages.contains(id) && evidence.kept_until().is_none();
         answers.get(key).is_some_and(|(id, _)| !finding.is_stale() || is_last(id))
-    });
-    findings
+    };
+    all.iter().filter(is_own).cloned().collect()
 }
 
 /// The node's last compare-and-set from a value to itself, which seq-kv may answer from an old state (protocol §8.3).

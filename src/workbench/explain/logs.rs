@@ -45,12 +45,12 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
     all.sort_by_key(|(rank, ..)| *rank);
     let (calls, answers) = (calls::all(evidence), answers(evidence));
     let findings = calls::findings(evidence, &calls);
+    let last_poll = evidence.history.pairs().filter(|(begin, _)| begin.f == "poll").last();
     Cases::first(all, |(_, anomaly, case, key, messages)| {
         let (title, value, mut steps) = error(evidence, case, key, messages)?;
         let sends: Vec<_> = messages.iter().flat_map(|message| sends(evidence, key, message)).collect();
         // What no poll brought, the last one should have.
-        let polls = evidence.history.pairs().filter(|(begin, _)| begin.f == "poll");
-        let last = polls.last().filter(|_| matches!(case, LogCase::Unseen(_)));
+        let last = last_poll.filter(|_| matches!(case, LogCase::Unseen(_)));
         let mut findings = calls::about(evidence, &calls, &findings, &[&sends[..], last.as_slice()].concat());
         findings.retain(|it| !it.is_stale() || calls::is_for(&it.key, &text(key)));
         steps.extend(findings.first().map(|finding| finding.step.clone()));
@@ -365,7 +365,10 @@ fn answers(evidence: &Evidence<'_>) -> HashMap<String, Vec<Poll>> {
         let (Some(offsets), Some(Json::Object(logs))) = (request.member("offsets"), reply.member("msgs")) else {
             continue;
         };
-        for (log, pairs) in logs.into_iter().filter(|_| reply.member("in_reply_to") == request.member("msg_id")) {
+        if reply.member("in_reply_to") != request.member("msg_id") {
+            continue;
+        }
+        for (log, pairs) in logs {
             let Some(from) = offsets[&log].as_i64() else { continue };
             let brought = pairs.as_array().into_iter().flatten().filter_map(|pair| pair[0].as_i64()).collect();
             let asked =

@@ -38,11 +38,14 @@ const UNCONFIRMED: &str = "dropped with an answer";
 
 /// That of many values only 0 is among the `wrong` ones, though every message arrived.
 pub(super) fn only_zero(evidence: &Evidence<'_>, wrong: &[Value]) -> Option<Hint> {
+    if wrong != [Value::Int(0)] {
+        return None;
+    }
     let count = evidence.successes().filter(|op| !items(op).is_empty()).count();
     let is_calm = evidence.faults().outages.is_empty()
         && evidence.server_messages().all(|it| it.fates.is_empty() || it.has_arrived());
     let sentence = format!("of {count} values nothing is wrong with any other; many languages take 0 for false.");
-    (wrong == [Value::Int(0)] && count > ENOUGH && is_calm).then(|| Hint::new(ZERO, sentence))
+    (count > ENOUGH && is_calm).then(|| Hint::new(ZERO, sentence))
 }
 
 /// The length of the longest list in a message.

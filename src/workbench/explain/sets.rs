@@ -162,7 +162,9 @@ impl Element<'_, '_> {
             let why = self.subject.journey.why_without(evidence, node, "it", until);
             hints.extend(losses::in_vain(evidence, node, &self.subject.journey.carriers, &why));
             hints.extend(losses::passed_over(evidence, &self.subject.journey, origin));
-            hints.extend(losses::untold(evidence, &self.subject.journey, origin).filter(|_| hints.is_empty()));
+            if hints.is_empty() {
+                hints.extend(losses::untold(evidence, &self.subject.journey, origin));
+            }
             steps.extend(why);
             steps.extend(self.subject.journey.hidden_ways(evidence));
         }

@@ -219,6 +219,9 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let is_left = |it: &&Passage| &*it.dest == node && evidence.is_client(&it.src) && it.arrivals().any(|at| at > last);
     let left: Vec<_> = passages.iter().filter(is_left).collect();
     let is_overdue = evidence.us(left.get(1)?.sent) + PATIENCE_US <= evidence.end_us();
+    if !is_overdue || !lives(evidence, node, last) || has_traces(evidence, node) {
+        return None;
+    }
     let (since, count) = (seconds(evidence.us(last)), left.len());
     let title = format!("{node} sent no message at all after {since}, though {count} requests reached it");
     let next = passages.iter().filter(|it| &*it.dest == node).flat_map(Passage::arrivals).filter(|at| *at > last).min();
@@ -228,8 +231,7 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     if steps.iter().all(|step| !step.messages.contains(&left[0].id)) {
         steps.push(sending(evidence, left[0], " and was never answered"));
     }
-    (is_overdue && lives(evidence, node, last) && !has_traces(evidence, node))
-        .then(|| Explanation::new("stopped", title, steps))
+    Some(Explanation::new("stopped", title, steps))
 }
 
 /// A node that told the others nothing more, though it acknowledged more and more, or left a client waiting.

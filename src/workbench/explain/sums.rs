@@ -104,11 +104,14 @@ fn allows_every_read(evidence: &Evidence<'_>, weight: Weight) -> bool {
 type Told<'a> = BTreeMap<(String, String), BTreeMap<[&'a str; 2], Vec<i64>>>;
 
 fn told<'a>(evidence: &Evidence<'a>) -> Told<'a> {
+    if evidence.kept_until().is_some() {
+        return Told::new();
+    }
     let of_nodes = evidence.server_messages().filter(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest));
     let mut arrivals: Vec<_> = of_nodes.flat_map(|it| it.arrivals().map(move |at| (at, it))).collect();
     arrivals.sort_by_key(|(at, _)| *at);
     let mut told = Told::new();
-    for (_, passage) in arrivals.into_iter().filter(|_| evidence.kept_until().is_none()) {
+    for (_, passage) in arrivals {
         let kind = passage.kind().unwrap_or_default();
         let mut parts = vec![(String::new(), serde_json::from_str(&passage.body).unwrap_or_default())];
         while let Some((path, part)) = parts.pop() {
