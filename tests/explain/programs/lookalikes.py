@@ -12,18 +12,13 @@ node = Node()
 values, state, count = set(), {}, itertools.count(1)
 
 
-def tell(kind, **body):
-    for peer in node.peers:
-        node.send(peer, {"type": kind, **body})
-
-
 def flood(body, ok):
     """Every node passes a value on once: many messages fail, and nobody gave up."""
     if body["type"] == "read":
         return ok(value=list(values))
     if body["element"] not in values:
         values.add(body["element"])
-        tell("news", element=body["element"])
+        node.tell("news", element=body["element"])
     ok()
 
 
@@ -40,7 +35,7 @@ def half(body, ok):
 def packed(body, ok):
     """Sends everything again and again, in a form of its own, which the receiver forgets to read."""
     if body["type"] == "read":
-        tell("all", packed=" ".join(map(hex, values)))
+        node.tell("all", packed=" ".join(map(hex, values)))
     if body["type"] != "all":
         flood(body, ok)
 
@@ -183,12 +178,4 @@ def falsy(body, ok):
         state[body["key"]] = body["to"]
 
 
-def handle(message, body):
-    def ok(**members):
-        if "msg_id" in body:
-            node.reply(message, {"type": body["type"] + "_ok", **members})
-
-    globals()[sys.argv[1]](body, ok)
-
-
-node.run(handle)
+node.serve(globals()[sys.argv[1]])

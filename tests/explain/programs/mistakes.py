@@ -12,11 +12,6 @@ node = Node()
 values, state, count = set(), {}, itertools.count(1)
 
 
-def tell(kind, **body):
-    for peer in node.peers:
-        node.send(peer, {"type": kind, **body})
-
-
 def get(key, default, then):
     node.call("lin-kv", {"type": "read", "key": key}, lambda answer: then(answer.get("value", default)))
 
@@ -58,7 +53,7 @@ def forwards(body, ok):
     if body["type"] == "add":
         values.add(body["element"])
     if body["type"] != "again":
-        tell("news" if body["type"] == "add" else "again", element=body["element"])
+        node.tell("news" if body["type"] == "add" else "again", element=body["element"])
     ok()
 
 
@@ -98,7 +93,7 @@ def any_answer(body, ok):
 def larger(body, ok):
     """Merges a set only if it is larger than its own. Each node is given as many values as the other."""
     if body["type"] == "read":
-        tell("all", values=list(values))
+        node.tell("all", values=list(values))
         return ok(value=list(values))
     if body["type"] == "add" and len(values) < 10:
         values.add(body["element"])
@@ -116,7 +111,7 @@ def stops(body, ok):
     if body["type"] == "add":
         values.add(body["element"])
         own.append(body["element"])
-        tell("news", batch=own[-2:])
+        node.tell("news", batch=own[-2:])
     ok()
 
 
@@ -125,7 +120,7 @@ def zero(body, ok):
     if body["type"] == "read":
         return ok(value=list(values))
     if body["type"] == "add":
-        tell("news", element=body["element"])
+        node.tell("news", element=body["element"])
     if body["element"] or body["type"] == "add":
         values.add(body["element"])
     ok()
@@ -361,7 +356,7 @@ def first_write(body, ok):
     for f, key, value in body["txn"]:
         state.update({key: value} if f == "w" else {})
         done.append([f, key, state.get(key)])
-    tell("copy", writes=[step[1:] for step in done if step[0] == "w"])
+    node.tell("copy", writes=[step[1:] for step in done if step[0] == "w"])
     ok(txn=done)
 
 
@@ -372,12 +367,4 @@ def impatient(body, ok):
     sys.exit("no answer")
 
 
-def handle(message, body):
-    def ok(**members):
-        if "msg_id" in body:
-            node.reply(message, {"type": body["type"] + "_ok", **members})
-
-    globals()[sys.argv[1]](body, ok)
-
-
-node.run(handle)
+node.serve(globals()[sys.argv[1]])

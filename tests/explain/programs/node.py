@@ -27,6 +27,11 @@ class Node:
         self.waiting[self.calls] = then
         self.send(dest, {**body, "msg_id": self.calls})
 
+    def tell(self, kind, **body):
+        """Sends every other node a message that needs no answer."""
+        for peer in self.peers:
+            self.send(peer, {"type": kind, **body})
+
     def every(self, period, then):
         """Calls `then` again and again, so many seconds apart."""
         self.period, self.then = period, then
@@ -61,3 +66,15 @@ class Node:
                 self.waiting.pop(body["in_reply_to"])(body)
             elif "in_reply_to" not in body:
                 handle(message, body)
+
+    def serve(self, answer):
+        """Runs a function that is given the body of each request, and a function that says ok to it."""
+
+        def handle(message, body):
+            def ok(**members):
+                if "msg_id" in body:
+                    self.reply(message, {"type": body["type"] + "_ok", **members})
+
+            answer(body, ok)
+
+        self.run(handle)
