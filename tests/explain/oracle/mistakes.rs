@@ -81,7 +81,7 @@ impl Oracle {
                 let (asked, sent) =
                     (self.us(&self.numbered(request)["sent"]), context.steps.first()?["time_us"].as_i64()?);
                 let began = self.ops.iter().rfind(|op| op.kind == "invoke" && op.f != "send" && op.us <= asked)?;
-                Some(self.left_out(&format!("{passed}."))? && began.us <= sent.max(asked))
+                Some(self.left_out(&format!("{passed}."))? && began.us <= sent)
             }
             "cas as a read and a write" => {
                 let pattern = "{} carried out a cas (operation {}) as a read (message {}) and a write (message {}){}";
