@@ -48,11 +48,14 @@ impl Run {
     /// The same with at most so many experiments.
     pub(crate) fn proven(program: &str, options: &str, seed: u64, experiments: u32) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
+        // The expected texts have exact times, which must not depend on the default jitter.
+        let jitter = (!options.contains("--jitter")).then_some(["--jitter", "none"]);
         let output = Command::new(env!("CARGO_BIN_EXE_gloomers"))
             .current_dir(folder.path())
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .args(["test", "--quiet", "--experiments", &experiments.to_string(), "--seed", &seed.to_string(), "--bin"])
             .arg(Path::new(SOURCES).join(program))
+            .args(jitter.into_iter().flatten())
             .args(options.split_whitespace())
             .output()
             .expect("gloomers runs");
