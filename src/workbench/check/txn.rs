@@ -167,9 +167,7 @@ fn prohibited(models: &[String]) -> Result<Anomalies, CheckError> {
     let models = if models.is_empty() { &default } else { models };
     models::prohibited(models).map_err(|name| {
         let known = model_names().join(", ");
-        CheckError::Invalid(format!(
-            "no consistency model is called {name:?}; there are {known} (separate two by a comma between spaces)"
-        ))
+        CheckError::Invalid(format!("no consistency model is called {name:?}; there are {known}"))
     })
 }
 

@@ -163,7 +163,7 @@ pub(in crate::cli) struct JudgementArguments {
     /// Demanded availability: total, or a number from 0 to 1
     #[arg(long, value_name = "A")]
     pub(super) availability: Option<String>,
-    /// Consistency models to check [default: strict-serializable]
+    /// Consistency models to check, separated by commas [default: strict-serializable]
     #[arg(long, value_name = "M")]
     pub(super) consistency_models: Option<String>,
     /// Seconds that the search for an order of operations may take; then the verdict is unknown [default: 60]

@@ -398,27 +398,14 @@ pub(in crate::cli) fn faults(text: &str) -> Result<Vec<Fault>, String> {
     Ok(faults)
 }
 
-/// A list of consistency models, split as Maelstrom does, which requires white space on both sides of a comma (protocol
+/// A list of consistency models, separated by commas: `a,b` as for elle-cli, or `a , b` as for Maelstrom (protocol
 /// §4.6). Unknown names are an error, since the test could have no verdict.
 fn consistency_models(text: &str) -> Result<Vec<String>, String> {
-    let names = split(text);
+    let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
     let Err(problem) = txn::check_models(&names) else { return Ok(names) };
     let known = txn::model_names();
     let unknown = names.iter().find(|name| !known.contains(&name.as_str())).map_or(text, String::as_str);
     Err(format!("{problem}{}", did_you_mean(unknown, &known)))
-}
-
-fn split(text: &str) -> Vec<String> {
-    let (mut names, mut rest) = (Vec::new(), text);
-    let between = |rest: &str, at: usize| {
-        rest[..at].ends_with(char::is_whitespace) && rest[at + 1..].starts_with(char::is_whitespace)
-    };
-    while let Some((at, _)) = rest.match_indices(',').find(|(at, _)| between(rest, *at)) {
-        names.push(rest[..at].trim_end().to_owned());
-        rest = rest[at + 1..].trim_start();
-    }
-    names.push(rest.to_owned());
-    names
 }
 
 /// The workload of this name, or an error with a suggestion.

@@ -166,7 +166,7 @@ fn unfit_options_are_rejected_before_anything_starts() {
         ("-w echo --latency-dist uniform", "need a --latency above 0"),
         ("-w echo --latency-dist exponential --latency 0", "need a --latency above 0"),
         ("-w echo --consistency-models read-comitted", "read-committed, read-uncommitted, read-your-writes"),
-        ("-w echo --consistency-models serializable,PL-2", "a comma between spaces"),
+        ("-w echo --consistency-models serializable,PL-9", "is called \"PL-9\""),
     ] {
         let errors = errors(line);
         assert!(errors.len() == 1 && errors[0].contains(why), "{line}: {errors:?}");
@@ -281,13 +281,16 @@ fn help_is_not_an_error() {
 }
 
 #[test]
-fn models_are_split_only_at_a_comma_between_spaces() {
+fn models_are_split_at_commas_with_or_without_spaces() {
     let models = |text: &str| {
         let line = ["-w", "echo", "--consistency-models", text].map(OsString::from);
         Options::parse(line).map(|options| options.config.consistency_models)
     };
     assert_eq!(models("PL-2 , prefix ,\tserializable").expect("good"), ["PL-2", "prefix", "serializable"]);
-    for text in ["PL-2,prefix", "PL-2, prefix", "PL-2 ,prefix", "PL-2 , prefix ", ""] {
+    for text in ["PL-2,prefix", "PL-2, prefix", "PL-2 ,prefix", "PL-2 , prefix "] {
+        assert_eq!(models(text).expect("good"), ["PL-2", "prefix"], "{text:?}");
+    }
+    for text in ["PL-2 prefix", "PL-2,,prefix", "PL-2,", ""] {
         let Err(Rejection::Errors(errors)) = models(text) else { panic!("{text:?} is taken") };
         assert!(errors[0].contains(&format!("\"--consistency-models {text}\"")), "{errors:?}");
         assert!(
