@@ -21,6 +21,8 @@ use std::time::Duration;
 
 use gossip_gloomers::simulation::{Fault, Simulation, Workload};
 
+use crate::skip::skip;
+
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/programs");
 
 /// What a run printed and left.
@@ -66,7 +68,7 @@ static IS_PERMITTED: LazyLock<bool> = LazyLock::new(|| {
 /// Whether the system lets programs be traced; a line says so if it does not.
 fn is_permitted() -> bool {
     if !*IS_PERMITTED {
-        eprintln!("skipped: programs in virtual time: the system forbids tracing");
+        skip("programs in virtual time", "ptrace");
     }
     *IS_PERMITTED
 }
@@ -82,7 +84,7 @@ fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
         // An example of this crate, which cargo builds with all tests.
         let built = Path::new(env!("CARGO_BIN_EXE_gloomers")).with_file_name("examples").join("first_node");
         if !built.exists() {
-            eprintln!("skipped: {name} in virtual time: `cargo test` builds it only if it builds all");
+            skip(&format!("{name} in virtual time"), "built-examples");
         }
         return built.exists().then_some((folder, built));
     }
@@ -102,7 +104,7 @@ fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
         output.is_ok_and(|output| output.status.success())
     });
     if !there {
-        eprintln!("skipped: {name} in virtual time: {language} is not installed");
+        skip(&format!("{name} in virtual time"), language.rsplit('/').next().unwrap_or(language));
         return None;
     }
     let Some(arguments) = builds else { return Some((folder, source)) };
@@ -249,7 +251,9 @@ fn compiled(folder: &Path, name: &str, options: &[&str]) -> Option<PathBuf> {
     command.args(["-O1", "-pthread"]).arg("-o").arg(&program).arg(Path::new(SOURCES).join(name)).args(options);
     let output = command.output();
     if !output.is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: {name} in virtual time: cc {} does not build it here", options.join(" "));
+        // Static linking and sanitizers need libraries that a C compiler may lack.
+        let special = options.iter().find(|option| **option == "-static" || option.starts_with("-fsanitize"));
+        skip(&format!("{name} in virtual time"), &format!("cc{}", special.unwrap_or(&"")));
         return None;
     }
     Some(program)
@@ -286,7 +290,7 @@ fn tokio_gives_the_same_history_from_the_same_seed() {
     build.args(["build", "--quiet", "--offline", "--locked", "--example", "maelstrom-node", "--manifest-path"]);
     build.arg(root.join("benches/contenders/Cargo.toml")).arg("--target-dir").arg(&target);
     if !build.output().is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: tokio in virtual time: its sources are not here");
+        skip("tokio in virtual time", "the fetched dependencies of benches/contenders");
         return;
     }
     let options = "-w echo --node-count 3 --rate 50 --time-limit 5 --latency 20";

@@ -1,5 +1,4 @@
-//! The pages of a run in a real Chromium: its report, and the list of runs. Without a Chromium the tests are skipped
-//! with a message, or fail if `CI` or `CHROMIUM_EXPECTED` is set.
+//! The pages of a run in a real Chromium: its report, and the list of runs. Without a Chromium the tests are skipped.
 
 mod browser;
 mod index;

@@ -3,4 +3,5 @@
 mod book;
 mod modules;
 mod public_items;
+mod skip;
 mod tidy;

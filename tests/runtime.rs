@@ -13,4 +13,5 @@ mod no_alloc;
 mod own_records;
 mod protocol;
 mod replicas;
+mod skip;
 mod storage;

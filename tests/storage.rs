@@ -7,6 +7,8 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
+use crate::skip::skip;
+
 const UNIQUE_IDS: &str = env!("CARGO_BIN_EXE_unique-ids");
 
 /// The line of a client's request.
@@ -255,7 +257,7 @@ fn a_full_disk_ends_a_node_and_loses_nothing_acknowledged() {
     let disk = folder.path().join("disk");
     fs::create_dir(&disk).expect("a folder");
     let Some(mut shell) = small_disk(&disk, script) else {
-        eprintln!("skipped: a full disk: the system forbids to mount one");
+        skip("a full disk", "permission to mount a file system");
         return;
     };
     // Each value takes a kibibyte.
@@ -282,7 +284,7 @@ fn a_full_disk_ends_a_node_and_loses_nothing_acknowledged() {
 #[test]
 fn a_wake_up_syncs_once_and_before_it_answers() {
     if !Command::new("strace").args(["-o", "/dev/null", "true"]).output().is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: the number of syncs: strace is not installed, or the system forbids tracing");
+        skip("the number of syncs", "strace");
         return;
     }
     let folder = tempfile::tempdir().expect("a folder");
@@ -371,7 +373,7 @@ fn nodes_keep_their_disks_when_they_are_killed_in_virtual_time() {
         let options = format!("--virtual-time --seed 1 --time-limit 30 --nemesis-interval 1 {bin}");
         let page = unique_ids(folder.path(), &options);
         if page.contains("does not let one process control another") {
-            eprintln!("skipped: a durable program in virtual time: the system forbids tracing");
+            skip("a durable program in virtual time", "ptrace");
             continue;
         }
         assert!(page.contains("Everything looks good"), "{bin}: {page}");

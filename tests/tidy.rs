@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::skip::skip;
+
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 const LONGEST_FILE: usize = 600;
@@ -114,6 +116,39 @@ fn module_names_are_specific() {
     assert_none(&offences);
 }
 
+/// The harness hides what a passing test prints, so a skip that does not use `tests/skip.rs` would be invisible.
+#[test]
+fn tests_are_skipped_only_through_the_helper() {
+    let mut offences = Vec::new();
+    for Source { path, text } in sources(&["src", "tests", "examples"]) {
+        if path == "tests/skip.rs" || path == "tests/tidy.rs" {
+            continue;
+        }
+        for (at, _) in ["print!(", "println!(", "say("].iter().flat_map(|printer| text.match_indices(printer)) {
+            let statement = text[at..].split(';').next().unwrap_or_default();
+            if statement.split('"').nth(1).is_some_and(|message| message.to_lowercase().contains("skip")) {
+                offences.push(format!("{path}:{}: use skip() of tests/skip.rs", text[..at].lines().count()));
+            }
+        }
+    }
+    assert_none(&offences);
+}
+
+#[test]
+fn a_skip_is_visible_in_a_passing_test_and_fails_if_the_prerequisite_is_required() {
+    // Without cargo's home, the test of the oldest Rust finds no dependencies and skips.
+    let empty = tempfile::tempdir().expect("a folder");
+    let run = |required: &str| {
+        let mut tests = std::process::Command::new(std::env::current_exe().expect("this program"));
+        tests.arg("no_dependency_needs_a_newer_rust").env("CARGO_HOME", empty.path()).env("TESTS_REQUIRE", required);
+        tests.env_remove("RUST_TEST_NOCAPTURE").output().expect("the tests run")
+    };
+    let skipped = run("python3 chromium");
+    assert!(skipped.status.success(), "{skipped:?}");
+    assert!(String::from_utf8_lossy(&skipped.stderr).contains("\nskipped: the oldest Rust"), "{skipped:?}");
+    assert!(!run("python3 linux-dependencies").status.success());
+}
+
 #[test]
 fn there_are_no_todos() {
     let mut offences = Vec::new();
@@ -185,8 +220,7 @@ fn no_dependency_needs_a_newer_rust_than_this_crate_promises() {
     cargo.arg(format!("{}-unknown-linux-gnu", std::env::consts::ARCH)).current_dir(ROOT);
     let output = cargo.output().expect("cargo runs");
     if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        eprintln!("skipped: the oldest Rust: dependencies of Linux are not here: {}", why.trim());
+        skip("the oldest Rust", "linux-dependencies");
         return;
     }
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");

@@ -11,5 +11,6 @@ mod recordings;
 mod report;
 mod services;
 mod simulation;
+mod skip;
 mod transcripts;
 mod virtual_time;

@@ -27,6 +27,8 @@ jobs:
         with:
           persist-credentials: false
       - run: cargo test --locked
+        env:
+          TESTS_REQUIRE: chromium built-examples
   # What docs/containers.md has, on the processor that most Macs have.
   arm:
     runs-on: ubuntu-24.04-arm
@@ -36,6 +38,8 @@ jobs:
         with:
           persist-credentials: false
       - run: cargo test --locked --test workbench -- programs
+        env:
+          TESTS_REQUIRE: ptrace cc python3
       - run: docker build --tag gloomers --file packaging/Dockerfile .
       - run: |
           CGO_ENABLED=0 go build -o target/container/node tests/programs/node.go

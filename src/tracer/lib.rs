@@ -13,6 +13,9 @@ pub mod clock;
 mod kernel;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 mod network;
+#[cfg(all(test, target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
+#[path = "../../tests/skip.rs"]
+mod skip;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 mod tracer;
 

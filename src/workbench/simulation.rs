@@ -137,29 +137,16 @@ impl Simulation {
     /// --virtual-time`. The program is not modified; `docs/programs-in-virtual-time.md` describes how this works and
     /// what is not exact. Where it is not possible, [`Simulation::run`] fails with the reason.
     ///
-    /// ```
+    /// ```no_run
     /// use std::time::Duration;
     ///
     /// use gossip_gloomers::simulation::{Simulation, TestError, Workload};
     ///
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # use std::os::unix::fs::PermissionsExt as _;
-    /// # let folder = tempfile::tempdir()?;
-    /// # let program = folder.path().join("echo");
     /// // Any program that reads and writes lines is a node.
-    /// let swap = r#"s/"src":"(.*)","dest":"(.*)","body"/"src":"\2","dest":"\1","body"/"#;
-    /// let reply = r#"s/"type":"(init|echo)"/"type":"\1_ok"/; s/"msg_id"/"in_reply_to"/"#;
-    /// std::fs::write(&program, format!("#!/bin/sh\nexec sed -u -E '{swap}; {reply}'\n"))?;
-    /// # std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755))?;
-    ///
-    /// let simulation = Simulation::of_program(&program).nodes(2).rate(20.0).time_limit(Duration::from_secs(10));
-    /// match simulation.seed(7).run(Workload::Echo) {
-    ///     Ok(report) => assert!(report.is_valid(), "{report:?}"),
-    ///     // Another system, or one that forbids tracing, as some containers do.
-    ///     Err(error) => println!("skipped: {error}"),
-    /// }
-    /// # Ok(())
-    /// # }
+    /// let simulation = Simulation::of_program("./echo.py").nodes(2).rate(20.0).time_limit(Duration::from_secs(10));
+    /// let report = simulation.seed(7).run(Workload::Echo)?;
+    /// assert!(report.is_valid(), "{report:?}");
+    /// # Ok::<(), TestError>(())
     /// ```
     #[must_use]
     pub fn of_program(program: impl AsRef<Path>) -> Self {

@@ -3,13 +3,15 @@
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
 
+use crate::skip::skip;
+
 /// Runs the program on these lines; `None`, and a line that says so, if it was not built.
 fn run(arguments: &[&str], lines: &str) -> Option<Output> {
     // Tests are in `deps`, examples beside it.
     let tests = std::env::current_exe().expect("a program");
     let program = tests.parent().and_then(|deps| deps.parent()).expect("a folder").join("examples/first_node");
     if !program.exists() {
-        eprintln!("skipped: a function as a process: `cargo test` builds it only if it builds all");
+        skip("a function as a process", "built-examples");
         return None;
     }
     let mut command = Command::new(program);

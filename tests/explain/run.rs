@@ -6,6 +6,8 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
+use crate::skip::skip;
+
 pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
 
 /// A run in a folder of its own.
@@ -15,23 +17,23 @@ pub(crate) struct Run {
     pub(crate) printed: String,
 }
 
-/// Why the tests cannot run here: no Python, or no permission to trace.
-static HINDRANCE: LazyLock<Option<String>> = LazyLock::new(|| {
+/// The prerequisite of these tests that this machine lacks.
+static MISSING: LazyLock<Option<&str>> = LazyLock::new(|| {
     let python = Command::new("python3").arg("--version").output();
     if !python.is_ok_and(|output| output.status.success()) {
-        return Some("python3 is not installed".to_owned());
+        return Some("python3");
     }
     let run = Run::of("broadcast_once.py", "-w broadcast --node-count 1 --time-limit 1", 1);
     let is_forbidden = run.status == 255 && run.printed.contains("does not let one process control another");
-    is_forbidden.then(|| "the system forbids tracing".to_owned())
+    is_forbidden.then_some("ptrace")
 });
 
 /// Whether programs can be run; a line says so if they cannot.
 pub(crate) fn is_possible() -> bool {
-    if let Some(why) = &*HINDRANCE {
-        eprintln!("skipped: {why}");
+    if let Some(prerequisite) = *MISSING {
+        skip("explanations of programs", prerequisite);
     }
-    HINDRANCE.is_none()
+    MISSING.is_none()
 }
 
 impl Run {

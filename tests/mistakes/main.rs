@@ -5,6 +5,9 @@
 //! takes minutes to build: `cargo test --no-default-features --test mistakes`, with `TRYBUILD=overwrite` to rewrite
 //! them.
 
+#[path = "../skip.rs"]
+mod skip;
+
 use std::process::Command;
 
 const COMPILER: &str = "rustc 1.95.";
@@ -16,7 +19,7 @@ fn mistakes_are_named_by_the_compiler() {
     let version = Command::new(rustc).arg("--version").output().expect("a compiler runs");
     let version = String::from_utf8_lossy(&version.stdout).into_owned();
     if !version.starts_with(COMPILER) {
-        eprintln!("skipped: what the compiler says of mistakes: this is {}, not {COMPILER}", version.trim());
+        skip::skip("the compiler's messages about mistakes", COMPILER.trim_end_matches('.'));
         return;
     }
     let programs = trybuild::TestCases::new();

@@ -3,7 +3,23 @@
 use std::path::Path;
 use std::process::Command;
 
+use gossip_gloomers::simulation::{Simulation, Workload};
+
 use super::{ECHO, SAME, compiled, program, run, trouble};
+use crate::skip::skip;
+
+#[test]
+fn the_test_kit_runs_sed_as_a_node() {
+    if !super::is_permitted() {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let swap = r#"s/"src":"(.*)","dest":"(.*)","body"/"src":"\2","dest":"\1","body"/"#;
+    let reply = r#"s/"type":"(init|echo)"/"type":"\1_ok"/; s/"msg_id"/"in_reply_to"/"#;
+    let program = super::script(folder.path(), &format!("exec sed -u -E '{swap}; {reply}'"));
+    let report = Simulation::of_program(program).nodes(2).rate(20.0).seed(7).run(Workload::Echo).expect("it runs");
+    assert!(report.is_valid(), "{report:?}");
+}
 
 #[test]
 fn a_program_is_told_the_same_as_in_real_time() {
@@ -65,7 +81,7 @@ fn random_instructions_draw_from_the_seed_or_are_named() {
     let Some(node) = compiled(folder.path(), "random_instructions.c", &[]) else { return };
     let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]));
     if first.printed.contains(named) {
-        eprintln!("skipped: RDRAND from the seed: this system has no hardware breakpoints");
+        skip("RDRAND from the seed", "hardware breakpoints");
         return;
     }
     assert_eq!(first.log.matches("drew").count(), 3, "{}", first.log);

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::{SOURCES, compiled, is_permitted, program, run};
+use crate::skip::skip;
 
 #[test]
 fn a_data_race_is_named_with_both_places_and_fails_a_strict_test() {
@@ -17,7 +18,7 @@ fn a_data_race_is_named_with_both_places_and_fails_a_strict_test() {
     build.args(["build", "-race", "-o"]).arg(&go).arg(Path::new(SOURCES).join("races.go"));
     let has_go = build.output().is_ok_and(|output| output.status.success());
     if !has_go {
-        eprintln!("skipped: Go's race detector in virtual time: go build -race does not work here");
+        skip("Go's race detector in virtual time", "go-race");
     }
     for (program, line) in [(thread_sanitizer, "races.c:11"), (has_go.then_some(go), "races.go:26")] {
         let Some(program) = program else { continue };

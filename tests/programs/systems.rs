@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::{Run, SAME, is_permitted, program, run};
+use crate::skip::skip;
 
 const SYSTEMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/systems");
 const FAULTS: &str = "--rate 10 --nemesis partition,kill,pause --nemesis-interval 5 --experiments 0";
@@ -12,7 +13,7 @@ const FAULTS: &str = "--rate 10 --nemesis partition,kill,pause --nemesis-interva
 fn adapter(name: &str, variable: &str, server: &str) -> Option<PathBuf> {
     let server = std::env::var_os(variable).unwrap_or(server.into());
     if !Command::new(&server).arg("--version").output().is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: {name}: {} is not installed", server.display());
+        skip(name, &server.to_string_lossy());
         return None;
     }
     is_permitted().then(|| Path::new(SYSTEMS).join(name))
@@ -102,7 +103,7 @@ fn etcd_survives_power_failures_behind_a_description_and_an_adapter_in_go() {
 fn reads_toml() -> bool {
     let reads = Command::new("python3").args(["-c", "import tomllib"]).output().is_ok_and(|ran| ran.status.success());
     if !reads {
-        eprintln!("skipped: descriptions of servers: Python 3.11 is not installed");
+        skip("descriptions of servers", "python3-tomllib");
     }
     reads
 }

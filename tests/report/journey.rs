@@ -2,9 +2,10 @@
 
 use serde_json::{Value as Json, json};
 
+use crate::report::Ran;
 use crate::report::browser::Browser;
 use crate::report::page::{assert_no_errors, middle_of, opened, settle};
-use crate::report::{Ran, say};
+use crate::skip::skip;
 
 /// The failure of `docs/debugging.md`.
 const FAILURE: &str = "-w broadcast --bin PROGRAM --seed 1 --node-count 5 --rate 10 --time-limit 10 --latency 100 \
@@ -12,7 +13,7 @@ const FAILURE: &str = "-w broadcast --bin PROGRAM --seed 1 --node-count 5 --rate
 
 fn failed() -> Option<Ran> {
     if cfg!(not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))) {
-        say("\nskipped: programs run in virtual time on Linux only");
+        skip("the report of a program in virtual time", "Linux");
         return None;
     }
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/broadcast_once.py");

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use crate::report::browser::Browser;
 use crate::report::{Ran, say};
+use crate::skip::skip;
 
 /// Upper bound on the loading time of a page for 25 nodes and 20 s; usually it takes a fifth, but the machine may be
 /// busy.
@@ -14,13 +15,7 @@ const CHALLENGE_3D: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 
 /// A browser that has opened the report of a run; `None` if there is no browser.
 pub(crate) fn opened(ran: &Ran) -> Option<Browser> {
     let Some(mut browser) = Browser::start() else {
-        let expected = ["CI", "CHROMIUM_EXPECTED"].into_iter().find(|name| std::env::var_os(name).is_some());
-        assert_eq!(
-            expected, None,
-            "a Chromium is expected, but none can be started; install one or unset the variable"
-        );
-        // The harness may be in the middle of a line.
-        say("\nskipped: browser tests: there is no Chromium that can be started");
+        skip("browser tests", "chromium");
         return None;
     };
     browser.open(&format!("file://{}", ran.latest().join("report.html").display()));

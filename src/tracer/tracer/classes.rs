@@ -153,7 +153,7 @@ mod tests {
         let found = headers().into_iter().filter_map(|path| std::fs::read_to_string(path).ok());
         let newest = found.map(|text| defined(&text)).max_by_key(|calls| calls.keys().next_back().copied());
         let Some(newest) = newest.filter(|newest| !newest.is_empty()) else {
-            eprintln!("skipped: the classes of system calls: there are no headers of the kernel here");
+            crate::skip::skip("the classes of system calls", "kernel-headers");
             return;
         };
         let classes = all();
