@@ -163,7 +163,7 @@ pub(crate) mod tests {
 
     /// The lines of all paragraphs of a report.
     pub(super) fn lines_of(report: &impl super::CheckReport) -> Vec<String> {
-        report.paragraphs().into_iter().flat_map(|(_, lines)| lines).collect()
+        report.paragraphs().iter().flat_map(super::Paragraph::lines).collect()
     }
 
     fn parts(line: &str) -> [&str; 4] {

@@ -25,6 +25,7 @@ mod sets;
 mod stuck;
 mod sums;
 pub mod text;
+mod topic;
 mod transactions;
 pub mod words;
 
@@ -33,10 +34,12 @@ use std::any::Any;
 use serde::Serialize;
 
 pub use cost::cost;
-pub use deaths::{CRASHED, in_one_line as deaths_in_one_line};
+pub use deaths::in_one_line as deaths_in_one_line;
 pub use evidence::{Evidence, Setting};
 pub use faults::{Cut, Faults, Outage, Stop};
 pub use stuck::silent_nodes;
+pub use text::Line;
+pub use topic::Topic;
 
 use crate::check::echo::EchoReport;
 use crate::check::{CheckReport, Paragraph, Verdict};
@@ -58,8 +61,9 @@ const ZERO: &str = "only 0";
 /// How something went wrong, or how a value travelled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Explanation {
-    /// The name of the anomaly in the results.
-    pub anomaly: &'static str,
+    /// The kind of explanation.
+    #[serde(flatten)]
+    pub topic: Topic,
     /// What is wrong, in a sentence.
     pub title: String,
     /// The key that the value belongs to, if it has one.
@@ -155,16 +159,13 @@ impl Hint {
 
 impl Explanation {
     /// One without hints, about no single value.
-    pub const fn new(anomaly: &'static str, title: String, steps: Vec<Step>) -> Self {
-        Self { anomaly, title, key: None, value: None, steps, hints: Vec::new(), listing: Vec::new(), command: None }
+    pub const fn new(topic: Topic, title: String, steps: Vec<Step>) -> Self {
+        Self { topic, title, key: None, value: None, steps, hints: Vec::new(), listing: Vec::new(), command: None }
     }
 
     /// What a checker says of the history alone.
-    pub fn of_paragraph((anomaly, lines): Paragraph) -> Self {
-        let mut lines = lines.into_iter();
-        let first = lines.next().unwrap_or_default();
-        let title = first.split_once(&format!("{anomaly}: ")).map_or(&*first, |(_, title)| title).to_owned();
-        Self { listing: lines.collect(), ..Self::new(anomaly, title, Vec::new()) }
+    pub fn of_paragraph(Paragraph { anomaly, title, details, .. }: Paragraph) -> Self {
+        Self { listing: details, ..Self::new(Topic::Anomaly(anomaly), title, Vec::new()) }
     }
 }
 
@@ -353,7 +354,7 @@ impl Cases {
         Some(match evidence.setting.workload.descriptor().data {
             Data::Nothing => Self::first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {
                 let steps = requests::operation(evidence, wrong.answered?)?.steps;
-                Some(Explanation::new("wrong echo", wrong.sentence(), steps))
+                Some(Explanation::new(Topic::WrongEcho, wrong.sentence(), steps))
             }),
             Data::Ids => ids::cases(evidence, report.downcast_ref()?),
             Data::Set => sets::cases(evidence, report.downcast_ref()?),

@@ -83,7 +83,7 @@ impl CheckReport for EchoReport {
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.0.iter().take(MAX_TOLD).map(|wrong| ("errors", vec![wrong.sentence()])).collect()
+        self.0.iter().take(MAX_TOLD).map(|wrong| Paragraph::new("errors", [wrong.sentence()])).collect()
     }
 }
 

@@ -113,8 +113,7 @@ impl KafkaReport {
     /// A sentence for each of the first errors of a kind.
     fn sentences(&self, anomaly: LogAnomaly) -> Vec<String> {
         let cases = self.errors.get(&anomaly).into_iter().flat_map(|errors| &errors.cases);
-        let sentences = cases.flat_map(|case| case.sentences(anomaly)).take(MAX_EXPLAINED);
-        sentences.map(|sentence| format!("{}: {sentence}", anomaly.name())).collect()
+        cases.flat_map(|case| case.sentences(anomaly)).take(MAX_EXPLAINED).collect()
     }
 }
 
@@ -155,14 +154,17 @@ impl CheckReport for KafkaReport {
     fn violations(&self) -> Vec<Violation> {
         let violation = |anomaly: LogAnomaly| {
             let count = self.errors[&anomaly].count;
-            let first = self.sentences(anomaly).into_iter().next().unwrap_or_else(|| anomaly.name().to_owned());
+            let (name, first) = (anomaly.name(), self.sentences(anomaly).into_iter().next());
+            let first = first.map_or_else(|| name.to_owned(), |first| format!("{name}: {first}"));
             Violation { anomaly: anomaly.name(), count, sentence: format!("{count} × {first}") }
         };
         self.bad().map(violation).collect()
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        let of = |anomaly| self.sentences(anomaly).into_iter().map(move |line| (LogAnomaly::name(anomaly), vec![line]));
+        let of = |anomaly| {
+            self.sentences(anomaly).into_iter().map(move |line| Paragraph::labelled(LogAnomaly::name(anomaly), line))
+        };
         self.anomalies().flat_map(of).collect()
     }
 }

@@ -91,8 +91,38 @@ pub trait CheckReport: Any + fmt::Debug + Send + Sync {
     }
 }
 
-/// The name of an anomaly, and one case of it as lines.
-pub type Paragraph = (&'static str, Vec<String>);
+/// One case of an anomaly in words.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Paragraph {
+    /// The name of the anomaly in the results.
+    pub anomaly: &'static str,
+    /// The text that precedes the title in the results, such as the name of the anomaly.
+    pub label: Option<String>,
+    /// The first line.
+    pub title: String,
+    /// The other lines.
+    pub details: Vec<String>,
+}
+
+impl Paragraph {
+    /// A paragraph without a label, whose first line is its title.
+    pub(super) fn new(anomaly: &'static str, lines: impl IntoIterator<Item = String>) -> Self {
+        let mut lines = lines.into_iter();
+        Self { anomaly, label: None, title: lines.next().unwrap_or_default(), details: lines.collect() }
+    }
+
+    /// A single sentence that is labelled with the name of the anomaly.
+    pub(super) fn labelled(anomaly: &'static str, sentence: String) -> Self {
+        Self { label: Some(anomaly.to_owned()), ..Self::new(anomaly, [sentence]) }
+    }
+
+    /// The lines as the results have them.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let first = self.label.as_ref().map_or_else(|| self.title.clone(), |label| format!("{label}: {}", self.title));
+        std::iter::once(first).chain(self.details.iter().cloned()).collect()
+    }
+}
 
 /// All cases of one anomaly.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -128,8 +158,8 @@ impl Violation {
 
 /// The entry `:in-words`: for each anomaly, by its name, the paragraphs that explain it.
 pub(super) fn in_words(report: &impl CheckReport) -> (&'static str, Value) {
-    let of_one = |all: &[Paragraph]| (all[0].0, all.iter().map(|(_, lines)| Value::lines(lines.clone())).collect());
-    ("in-words", Value::record(report.paragraphs().chunk_by(|one, next| one.0 == next.0).map(of_one)))
+    let of_one = |all: &[Paragraph]| (all[0].anomaly, all.iter().map(|it| Value::lines(it.lines())).collect());
+    ("in-words", Value::record(report.paragraphs().chunk_by(|one, next| one.anomaly == next.anomaly).map(of_one)))
 }
 
 /// Values joined by a separator, cut to [`MAX_LIST_CHARS`].

@@ -60,7 +60,7 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
         Ok((tested, mut findings)) => {
             if arguments.json {
                 // Programs that were written before there were experiments expect an anomaly first.
-                findings.explanations.sort_by_key(|explanation| explanation.anomaly == cause::CAUSE);
+                findings.explanations.sort_by_key(|explanation| explanation.topic.is_cause());
                 writeln!(output.page, "{}", serde_json::to_string(&findings.explanations)?)?;
                 return Ok(VALID);
             }

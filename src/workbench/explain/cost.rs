@@ -9,7 +9,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::journey::Journey;
 use crate::explain::sets::subjects;
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Explanation, Step};
+use crate::explain::{Explanation, Step, Topic};
 use crate::history::OpKind;
 use crate::network::Passage;
 use crate::workload::Data;
@@ -49,7 +49,7 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     let name = slowest.to_json();
     let took = duration(latency * 1_000);
     let title = format!("no value is lost; the slowest, {name}, was in every read {took} after it was acknowledged");
-    Some(Explanation { value: Some(name), ..Explanation::new("cost", title, steps) })
+    Some(Explanation { value: Some(name), ..Explanation::new(Topic::Cost, title, steps) })
 }
 
 /// How a value came to the node that had it last: the time on the way, and the time that nodes held it.

@@ -11,7 +11,7 @@ use crate::explain::calls::{Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::sums::{self, adds};
 use crate::explain::words::{counted, duration, list};
-use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Step, acknowledged, calls};
+use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Step, Topic, acknowledged, calls};
 use crate::history::{Op, OpKind};
 
 /// The wrong final reads, one for each value.
@@ -31,7 +31,7 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Option<Explanat
         .map(|(begin, end)| acknowledged(evidence.node_of(begin), end.unwrap_or(begin), &value.to_json()))
         .collect();
     let title = format!("{} of {}", counted(steps.len(), "add"), value.to_json());
-    (!steps.is_empty()).then(|| Explanation::new("journey", title, steps))
+    (!steps.is_empty()).then(|| Explanation::new(Topic::Journey, title, steps))
 }
 
 fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], rule: Option<Hint>, read: &Op) -> Explanation {
@@ -72,7 +72,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], rule: O
     {
         hints.insert(0, idle);
     }
-    Explanation { hints, ..Explanation::new("wrong sum", title, steps) }
+    Explanation { hints, ..Explanation::new(Topic::WrongSum, title, steps) }
 }
 
 /// What went wrong with the keys that the node read: with the one that held its sum, if there is one. Of answers from

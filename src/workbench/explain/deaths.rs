@@ -7,13 +7,10 @@ use crate::cluster::last_words::{cause, kind_of_cause};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::{reply_to, sending};
 use crate::explain::words::{duration, of_nodes, seconds};
-use crate::explain::{Claim, Explanation, Step};
+use crate::explain::{Claim, Explanation, Step, Topic};
 use crate::network::{Death, Journal, Passage};
 use crate::quote::cut;
 use gossip_gloomers_runtime::time::Time;
-
-/// The name of what is explained here.
-pub const CRASHED: &str = "crashed";
 
 /// The maximum number of causes in one line.
 const MAX_TOLD: usize = 2;
@@ -88,7 +85,7 @@ impl<'a> Deaths<'a> {
         let wrote = self::wrote(node, wrote).map(Step::remark);
         let steps = wrote.chain(self.last(evidence)).chain([Step::remark(log)]);
         let steps = steps.map(|step| step.on(node)).collect();
-        Explanation::new(CRASHED, title, steps)
+        Explanation::new(Topic::Crashed, title, steps)
     }
 }
 

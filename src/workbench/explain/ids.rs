@@ -8,7 +8,7 @@ use crate::explain::calls::{self, Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair};
 use crate::explain::faults::Outage;
 use crate::explain::words::{counted, duration, list, times};
-use crate::explain::{Cases, Explanation, Hint, Step};
+use crate::explain::{Cases, Explanation, Hint, Step, Topic};
 use crate::history::{Op, OpKind};
 
 /// The maximum number of requests listed.
@@ -29,8 +29,8 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> Cases 
 /// Who gave an id; `None` if nobody did.
 pub(super) fn journey(evidence: &Evidence<'_>, id: &Value) -> Option<Explanation> {
     let explanation = explain(evidence, &[], &[], id);
-    let anomaly = if explanation.steps.len() > 1 { explanation.anomaly } else { "id" };
-    (!explanation.steps.is_empty()).then_some(Explanation { anomaly, ..explanation })
+    let topic = if explanation.steps.len() > 1 { explanation.topic } else { Topic::Id };
+    (!explanation.steps.is_empty()).then_some(Explanation { topic, ..explanation })
 }
 
 fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id: &Value) -> Explanation {
@@ -65,7 +65,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], findings: &[Finding], id
         };
         hints.extend(hints.is_empty().then(made).flatten());
     }
-    Explanation { value: Some(name), hints, ..Explanation::new("duplicate id", title, steps) }
+    Explanation { value: Some(name), hints, ..Explanation::new(Topic::DuplicateId, title, steps) }
 }
 
 /// All ids of the node that gave this one.

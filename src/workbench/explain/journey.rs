@@ -7,7 +7,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::faults::{Cut, Stop};
 use crate::explain::requests::end_of;
 use crate::explain::words::{counted, duration, list, of_all, seconds, times};
-use crate::explain::{Claim, Explanation, NOT_KEPT, Step, acknowledged};
+use crate::explain::{Claim, Explanation, NOT_KEPT, Step, Topic, acknowledged};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, Passage};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -89,7 +89,7 @@ impl<'a> Subject<'a> {
         }
         steps.sort_by_key(Step::order);
         let (title, value) = (format!("How {name} travelled"), Some(name.to_owned()));
-        Explanation { value, ..Explanation::new("journey", title, steps) }
+        Explanation { value, ..Explanation::new(Topic::Journey, title, steps) }
     }
 }
 

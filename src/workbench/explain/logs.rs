@@ -14,7 +14,7 @@ use crate::explain::journey::Subject;
 use crate::explain::requests::alone;
 use crate::explain::transactions::parts;
 use crate::explain::words::{counted, list};
-use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Step, calls};
+use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Step, Topic, calls};
 use crate::history::{Op, OpKind};
 
 /// The maximum number of operations listed for one message.
@@ -74,7 +74,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
             key: Some(text(key)),
             value: value.map(Value::to_json),
             hints,
-            ..Explanation::new(anomaly, title, steps)
+            ..Explanation::new(Topic::Anomaly(anomaly), title, steps)
         })
     })
 }

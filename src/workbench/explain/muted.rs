@@ -2,7 +2,7 @@
 
 use crate::explain::evidence::Evidence;
 use crate::explain::words::{counted, seconds};
-use crate::explain::{Explanation, Hint, Step};
+use crate::explain::{Explanation, Hint, Step, Topic};
 use crate::network::{Mute, Passage};
 
 /// What every line on stdout has to be.
@@ -46,7 +46,7 @@ fn of(evidence: &Evidence<'_>, mute: &Mute) -> Explanation {
         );
         steps.push(Step::remark(sentence).at(evidence.us(first.sent)).on(node));
     }
-    Explanation { hints, ..Explanation::new("muted", title, steps) }
+    Explanation { hints, ..Explanation::new(Topic::Muted, title, steps) }
 }
 
 fn late(evidence: &Evidence<'_>, client: &str, request: &Passage, at: i64) -> Step {

@@ -9,7 +9,7 @@ use crate::explain::calls::{self, Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::requests::{alone, error_of, sending};
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Cases, Explanation, Hint, Step, ZERO};
+use crate::explain::{Cases, Explanation, Hint, Step, Topic, ZERO};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 
@@ -41,7 +41,7 @@ fn vanished(evidence: &Evidence<'_>, Vanished { key, written, missing }: &Vanish
     let zero = (is_zero(&effect(write)[1]) && !evidence.history.pairs().any(is_found)).then(|| {
         Hint::new(ZERO, "no read or cas ever found 0 in any key; many languages take 0 for false.".to_owned())
     });
-    Some(Explanation { hints: zero.into_iter().collect(), ..Explanation::new("vanished", title, steps) })
+    Some(Explanation { hints: zero.into_iter().collect(), ..Explanation::new(Topic::Vanished, title, steps) })
 }
 
 /// The argument of an operation, or what it returned, without its key.
@@ -118,7 +118,7 @@ pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Op
     let (found, set) = (uses(0), counted(uses(1), "operation"));
     let title = format!("{} in key {}: set by {set}, found by {found}", value.to_json(), key.to_json());
     let steps: Vec<_> = pairs.into_iter().map(|pair| performed(evidence, pair, "")).collect();
-    (!steps.is_empty()).then(|| Explanation::new("journey", title, steps))
+    (!steps.is_empty()).then(|| Explanation::new(Topic::Journey, title, steps))
 }
 
 fn explain(
@@ -223,7 +223,7 @@ fn explain(
         let (process, rest) = row.split_once(' ')?;
         Some(format!("{node:<4}{}", rest.replacen("  ", &" ".repeat(process.len() + 1), 1)))
     });
-    Explanation { hints, listing: listing.collect(), ..Explanation::new("not linearizable", title, steps) }
+    Explanation { hints, listing: listing.collect(), ..Explanation::new(Topic::NotLinearizable, title, steps) }
 }
 
 /// A cas of a client for which its node read the value from a service, and then wrote the new one without a condition.

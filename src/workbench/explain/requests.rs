@@ -7,7 +7,7 @@ use crate::check::stats;
 use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::faults::Outage;
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, deaths};
+use crate::explain::{Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, Topic, deaths};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, Passage};
 use crate::quote::cut;
@@ -126,8 +126,8 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             format!("{what} on {node} ended as {kind}{error} after {took}")
         }
     };
-    let anomaly = if end.is_some_and(|end| end.kind == OpKind::Ok) { "operation" } else { "no success" };
-    Some(Explanation::new(anomaly, outcome, steps))
+    let topic = if end.is_some_and(|end| end.kind == OpKind::Ok) { Topic::Operation } else { Topic::NoSuccess };
+    Some(Explanation::new(topic, outcome, steps))
 }
 
 /// Why a request did not reach its node.
@@ -313,7 +313,7 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     let outcomes: Vec<_> = outcomes.into_iter().map(|(what, count)| format!("{count} × {what}")).collect();
     steps.push(Step::remark(format!("Operations of its clients: {}.", outcomes.join(", "))));
     let title = format!("What {node} did");
-    Some(Explanation::new("node", title, steps))
+    Some(Explanation::new(Topic::Node, title, steps))
 }
 
 /// That a node answered before anyone could tell it anything, if it did.

@@ -6,7 +6,7 @@ use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::Subject;
 use crate::explain::words::{counted, duration, list, seconds, times};
-use crate::explain::{Cases, Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, acknowledged, losses};
+use crate::explain::{Cases, Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, Topic, acknowledged, losses};
 use crate::history::{Op, OpKind};
 use crate::network::Fate;
 
@@ -139,7 +139,7 @@ impl Element<'_, '_> {
         };
         lacking.sort_by_key(|(node, read)| (Some(*node) != origin, given(node, read).unwrap_or(i64::MAX)));
         let Some((node, read)) = lacking.first().copied() else {
-            return Explanation { value: Some(name), ..Explanation::new(anomaly, title, steps) };
+            return Explanation { value: Some(name), ..Explanation::new(Topic::Anomaly(anomaly), title, steps) };
         };
         let until = read.time / 1_000;
         let begun = evidence.pair(read.index).map_or(until, |(begin, _)| begin.time / 1_000);
@@ -177,7 +177,7 @@ impl Element<'_, '_> {
             steps.push(Step::of(Claim::Lacks, sentence).at(read.time / 1_000).on(node).by(read));
         }
         hints.extend(losses::early_reply(evidence, self.subject));
-        Explanation { value: Some(name), hints, ..Explanation::new(anomaly, title, steps) }
+        Explanation { value: Some(name), hints, ..Explanation::new(Topic::Anomaly(anomaly), title, steps) }
     }
 
     /// What can be said of messages that do not show values.
@@ -243,7 +243,7 @@ impl Element<'_, '_> {
             let sentence = format!("{node}'s read at {at} has it (operation {index}).");
             steps.push(Step::of(Claim::Has, sentence).at(read.time / 1_000).on(node).by(read));
         }
-        Explanation { value: Some(name), ..Explanation::new(anomaly.name(), title, steps) }
+        Explanation { value: Some(name), ..Explanation::new(Topic::Anomaly(anomaly.name()), title, steps) }
     }
 
     /// How the value reached every node, and which read was the last to lack it.

@@ -9,7 +9,7 @@ use crate::explain::deaths::{last_given, wrote};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::sending;
 use crate::explain::words::{counted, of_nodes, seconds};
-use crate::explain::{Explanation, Step, Stop};
+use crate::explain::{Explanation, Step, Stop, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 use crate::workload::Data;
@@ -43,7 +43,7 @@ fn of_race(evidence: &Evidence<'_>, DataRace { race, nodes, at }: &DataRace) -> 
     let (at, first) = (evidence.us(*at), &nodes[0]);
     let reported =
         format!("{first} reported it at {}; both stacks are in the run's node-logs/{first}.log.", seconds(at));
-    Explanation::new("data-race", title, vec![Step::remark(reported).at(at).on(first)])
+    Explanation::new(Topic::DataRace, title, vec![Step::remark(reported).at(at).on(first)])
 }
 
 /// Nodes that wrote about the same exception, and lived on.
@@ -120,7 +120,7 @@ impl<'a> Failure<'a> {
         let wrote = wrote(node, self.wrote).map(|line| Step::remark(line).on(node));
         let steps = wrote.chain((self.requests > 0).then(|| Step::remark(left).at(at).on(node))).collect();
         Explanation::new(
-            if self.effect == Effect::Unknown { "exception" } else { "silent" },
+            if self.effect == Effect::Unknown { Topic::Exception } else { Topic::Silent },
             self.in_words(evidence),
             steps,
         )
@@ -176,7 +176,7 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     let mut steps: Vec<_> = chain.iter().map(|call| sending(evidence, call, " and was never answered")).collect();
     let names: Vec<&str> = chain.iter().map(|call| &*call.src).collect();
     steps.push(Step::remark(format!("{} answered nobody after that.", of_nodes(&names, &evidence.setting.nodes))));
-    Some(Explanation::new("waiting", title, steps))
+    Some(Explanation::new(Topic::Waiting, title, steps))
 }
 
 /// The first request of a node that another one no longer answered, if the node sent nothing but such requests from
@@ -231,7 +231,7 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     if steps.iter().all(|step| !step.messages.contains(&left[0].id)) {
         steps.push(sending(evidence, left[0], " and was never answered"));
     }
-    Some(Explanation::new("stopped", title, steps))
+    Some(Explanation::new(Topic::Stopped, title, steps))
 }
 
 /// A node that told the others nothing more, though it acknowledged more and more, or left a client waiting.
@@ -253,5 +253,5 @@ fn stopped(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     );
     let is_out = evidence.faults().outages_of(node, since, i64::MAX).next().is_some() || evidence.is_gone(node);
     let is_overdue = sign.time / 1_000 + PATIENCE_US < evidence.end_us();
-    (is_overdue && !is_out).then(|| Explanation::new("stopped", title, vec![sending(evidence, last, "")]))
+    (is_overdue && !is_out).then(|| Explanation::new(Topic::Stopped, title, vec![sending(evidence, last, "")]))
 }

@@ -199,7 +199,8 @@ fn what_was_lost_at_random_or_thrown_away_or_not_heard_is_told_apart() {
         run.network.accept(2, line, Time::from_millis(1_100)).expect("an envelope");
         run.read(0, "[]", 21_000);
         let explanations = run.explained(None);
-        let told = explanations.iter().find(|explanation| explanation.anomaly == "lost").expect("it is lost");
+        let told =
+            explanations.iter().find(|explanation| explanation.topic == Topic::Anomaly("lost")).expect("it is lost");
         assert_eq!(sentences(told)[1], expected);
     }
 }

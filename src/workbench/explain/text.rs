@@ -13,6 +13,36 @@ const WIDTH: usize = 9;
 /// Where the text of a step begins.
 pub const INDENT: usize = WIDTH + 2;
 
+/// A line of a report. The variant decides how a terminal wraps it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Line {
+    /// The empty line before a paragraph.
+    Blank,
+    /// The title of an explanation, or another sentence at the left margin.
+    Title(String),
+    /// A hint, a step or a row of a listing, including its indentation.
+    Step(String),
+    /// A shell command. It is never wrapped, so that it can be copied.
+    Command(String),
+}
+
+impl Line {
+    /// The line without wrapping.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        match self {
+            Self::Blank => "",
+            Self::Title(text) | Self::Step(text) | Self::Command(text) => text,
+        }
+    }
+
+    /// The text of each line, for formats that do not wrap.
+    #[must_use]
+    pub fn texts(lines: &[Self]) -> Vec<String> {
+        lines.iter().map(|line| line.text().to_owned()).collect()
+    }
+}
+
 impl Explanation {
     /// What explanations of the same cause share: whoever has read one has read all.
     #[must_use]
@@ -21,13 +51,13 @@ impl Explanation {
         // Values differ in their ways, and all else in numbers.
         let words = std::iter::once(&*self.title).chain(self.steps.iter().map(|step| &*step.sentence));
         let words = words.filter(|_| self.value.is_none()).chain(patterns).collect::<Vec<_>>().join(" ");
-        format!("{} {}", self.anomaly, words.replace(|letter: char| letter.is_ascii_digit(), ""))
+        format!("{} {}", self.topic.name(), words.replace(|letter: char| letter.is_ascii_digit(), ""))
     }
 
     /// The title, a line for each hint, which says most, and one for each step, at most `most`, which must be at
     /// least three; then the listing and the command.
     #[must_use]
-    pub fn lines(&self, most: usize) -> Vec<String> {
+    pub fn lines(&self, most: usize) -> Vec<Line> {
         let mut now = i64::MIN;
         let line = |Step { time_us, sentence, .. }: &Step| {
             // What holds from an earlier time on belongs to the step before.
@@ -38,19 +68,19 @@ impl Explanation {
         };
         let hint =
             |Hint { pattern, sentence }: &Hint| cut(&format!("{:>WIDTH$}  {pattern}: {sentence}", "hint:"), MAX_CHARS);
-        let mut lines = vec![cut(&format!("{}: {}", self.anomaly, self.title), MAX_CHARS)];
-        lines.extend(self.hints.iter().map(hint).chain(self.steps.iter().map(line)));
+        let mut lines = vec![Line::Title(cut(&format!("{}: {}", self.topic.name(), self.title), MAX_CHARS))];
+        lines.extend(self.hints.iter().map(hint).chain(self.steps.iter().map(line)).map(Line::Step));
         if lines.len() > most {
             // The conclusion is at the end, so the middle is left out.
             let ending = lines.split_off(lines.len() - most / 2);
             let left_out = lines.len() - (most - most / 2 - 1);
             lines.truncate(most - most / 2 - 1);
-            lines.push(format!("{:>WIDTH$}  … {left_out} more steps", ""));
+            lines.push(Line::Step(format!("{:>WIDTH$}  … {left_out} more steps", "")));
             lines.extend(ending);
         }
-        lines.extend(self.listing.iter().map(|line| format!("{:INDENT$}{line}", "")));
+        lines.extend(self.listing.iter().map(|line| Line::Step(format!("{:INDENT$}{line}", ""))));
         if let Some(command) = &self.command {
-            lines.extend([format!("{:INDENT$}To see only that:", ""), command.clone()]);
+            lines.extend([Line::Step(format!("{:INDENT$}To see only that:", "")), Line::Command(command.clone())]);
         }
         lines
     }
@@ -59,14 +89,14 @@ impl Explanation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::Claim;
+    use crate::explain::{Claim, Topic};
 
     #[test]
     fn a_long_explanation_loses_its_middle() {
         let step = |number: i64| Step::of(Claim::Remark, format!("step {number}")).at(number * 1_000_000);
         let steps = (1..=20).map(step).collect();
-        let explanation = Explanation::new("lost", "4 is lost".to_owned(), steps);
-        let lines = explanation.lines(12);
+        let explanation = Explanation::new(Topic::Anomaly("lost"), "4 is lost".to_owned(), steps);
+        let lines = Line::texts(&explanation.lines(12));
         assert_eq!(lines.len(), 12);
         assert_eq!(lines[0], "lost: 4 is lost");
         assert_eq!(lines[5], "           … 10 more steps");

@@ -9,7 +9,7 @@ use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::Subject;
 use crate::explain::words::seconds;
-use crate::explain::{Cases, Claim, Explanation, Hint, Step, calls, commits};
+use crate::explain::{Cases, Claim, Explanation, Hint, Step, Topic, calls, commits};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 use crate::quote::cut;
@@ -127,7 +127,7 @@ fn explain(
         meaning
     };
     steps.extend(reads(case).iter().find_map(|(reader, key, value)| given(evidence, reader, key, value)));
-    Explanation::new(anomaly, title, steps)
+    Explanation::new(Topic::Anomaly(anomaly), title, steps)
 }
 
 /// The reads of a case that missed a value, or saw one that they must not see: the transaction, the key and the value.

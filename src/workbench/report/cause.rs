@@ -11,19 +11,13 @@ use super::store::RunFolder;
 use crate::edn::Value;
 use crate::experiments::{Cause, Deed, Difference, NeededLatency, Thing};
 use crate::explain::words::counted;
-use crate::explain::{Explanation, Step};
+use crate::explain::{Explanation, Line, Step, Topic};
 use crate::quote::shell_word;
 use crate::scenario::{ScenarioStep, in_words};
 use gossip_gloomers_runtime::time::Duration;
 
-/// The name of what is explained here.
-pub const CAUSE: &str = "cause";
-
 /// How the title begins if the test fails by itself.
-pub const NO_FAULT: &str = "it takes no injected fault";
-
-/// How a line begins that is a command.
-pub const COMMAND: &str = "gloomers ";
+const NO_FAULT: &str = "it takes no injected fault";
 
 /// The files of a run with the scenario, and with its explanation.
 const SCENARIO: &str = "cause.toml";
@@ -40,10 +34,10 @@ pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> 
     let scenario = has_steps.then(|| ["--scenario".to_owned(), path.display().to_string()]);
     let strict = report.strict.then(|| "--strict".to_owned());
     let words = ours.iter().chain(&strict).chain(scenario.iter().flatten()).chain(nodes).map(|word| shell_word(word));
-    let command = format!("{COMMAND}test {}", words.collect::<Vec<_>>().join(" "));
+    let command = format!("gloomers test {}", words.collect::<Vec<_>>().join(" "));
     let explanation = Explanation { command: cause.is_known().then_some(command), ..explanation(cause) };
     store.write(SCENARIO, |file| {
-        let text = explanation.lines(usize::MAX).join("\n");
+        let text = Line::texts(&explanation.lines(usize::MAX)).join("\n");
         text.lines().try_for_each(|line| writeln!(file, "# {line}"))?;
         write!(file, "\n{}", cause.config.scenario.to_toml())
     });
@@ -100,7 +94,7 @@ fn explanation(cause: &Cause) -> Explanation {
         steps
             .push(Step::remark(format!("The search was not finished: it had to end after {}.", counted(*runs, "run"))));
     }
-    Explanation::new(CAUSE, title, steps)
+    Explanation::new(Topic::Cause { needs_no_fault: needs.is_empty() && *is_smallest }, title, steps)
 }
 
 /// The same for programs, in the results.
@@ -131,5 +125,7 @@ pub fn stored(run: &Path) -> Option<Explanation> {
     let text = |text: &Json| text.as_str().map(str::to_owned);
     let step = |step: &Json| Some(Step { time_us: step["time_us"].as_i64(), ..Step::remark(text(&step["sentence"])?) });
     let steps = stored["steps"].as_array()?.iter().map(step).collect::<Option<_>>()?;
-    Some(Explanation { command: text(&stored["command"]), ..Explanation::new(CAUSE, text(&stored["title"])?, steps) })
+    // Earlier releases did not store this key.
+    let topic = Topic::Cause { needs_no_fault: stored["needs_no_fault"] == true };
+    Some(Explanation { command: text(&stored["command"]), ..Explanation::new(topic, text(&stored["title"])?, steps) })
 }

@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::cause::{CAUSE, NO_FAULT};
 use crate::check::CheckReport;
-use crate::explain::{CRASHED, Cases, Evidence, Explanation, cost};
+use crate::explain::{Cases, Evidence, Explanation, Line, Topic, cost};
 use crate::quote::shell_word;
 
 /// How many explanations a report has beside the cause, and how many lines of each.
@@ -33,7 +32,7 @@ impl Findings {
         let Cases { explanations, left, decisive, strict, .. } = Cases::of(evidence, report);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
         // When a node is dead, all else that went wrong may follow from that.
-        let dead = explanations.iter().take_while(|it| it.anomaly == CRASHED).count();
+        let dead = explanations.iter().take_while(|it| it.topic == Topic::Crashed).count();
         let important = [dead, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
         Self { explanations, left, important }
     }
@@ -61,40 +60,40 @@ impl Findings {
     /// Adds what experiments have shown. That is the first thing to know, unless nodes died, threw or wait for each
     /// other, or it names no fault and says less than the first explanation.
     pub fn add_cause(&mut self, cause: Explanation) {
-        let is_of_nodes = |it: &&Explanation| [CRASHED, "silent", "exception", "waiting"].contains(&it.anomaly);
+        let is_of_nodes = |it: &&Explanation| it.topic.is_node_failure();
         let has_hint = self.explanations.first().is_some_and(|first| !first.hints.is_empty());
-        let is_vague =
-            cause.steps.iter().all(|step| step.time_us.is_none()) || has_hint && cause.title.starts_with(NO_FAULT);
+        let needs_no_fault = matches!(cause.topic, Topic::Cause { needs_no_fault: true });
+        let is_vague = cause.steps.iter().all(|step| step.time_us.is_none()) || has_hint && needs_no_fault;
         let place = self.explanations.iter().take_while(is_of_nodes).count().max(usize::from(is_vague));
         self.explanations.insert(place.min(self.important), cause);
         self.important += 1;
     }
 
     /// The first explanation of the first kinds and the cause, each after an empty line, and how to see the others.
-    pub fn briefly(&self, run: &Path) -> Vec<String> {
+    pub fn briefly(&self, run: &Path) -> Vec<Line> {
         let (mut lines, mut kinds) = (Vec::new(), BTreeSet::new());
         let mut left = self.explanations.len() + self.left;
         for explanation in &self.explanations[..self.important] {
-            let is_cause = explanation.anomaly == CAUSE;
+            let is_cause = explanation.topic.is_cause();
             if is_cause || kinds.len() < MAX_SHOWN && kinds.insert(explanation.kind()) {
-                lines.push(String::new());
+                lines.push(Line::Blank);
                 lines.extend(explanation.lines(if is_cause { MAX_CAUSE_LINES } else { MAX_LINES }));
                 left -= 1;
             }
         }
         if left > 0 {
             lines.extend([
-                String::new(),
-                format!("{left} more: gloomers explain {}", shell_word(&run.display().to_string())),
+                Line::Blank,
+                Line::Title(format!("{left} more: gloomers explain {}", shell_word(&run.display().to_string()))),
             ]);
         }
         lines
     }
 
     /// Every explanation, whole, each after an empty line.
-    pub fn in_full(&self) -> Vec<String> {
-        let paragraph = |explanation: &Explanation| std::iter::once(String::new()).chain(explanation.lines(usize::MAX));
-        let left = (self.left > 0).then(|| [String::new(), format!("{} more are not shown.", self.left)]);
+    pub fn in_full(&self) -> Vec<Line> {
+        let paragraph = |explanation: &Explanation| std::iter::once(Line::Blank).chain(explanation.lines(usize::MAX));
+        let left = (self.left > 0).then(|| [Line::Blank, Line::Title(format!("{} more are not shown.", self.left))]);
         self.explanations.iter().flat_map(paragraph).chain(left.into_iter().flatten()).collect()
     }
 }

@@ -8,7 +8,7 @@ use crate::check::{Availability, Budget, Verdict};
 use crate::cluster::{Halt, can_trace};
 use crate::edn::{self, Value};
 use crate::experiments::Cause;
-use crate::explain::{self, Evidence, Setting, deaths_in_one_line, silent_nodes};
+use crate::explain::{self, Evidence, Line, Setting, deaths_in_one_line, silent_nodes};
 use crate::network::{Muted, Unread};
 use crate::report::Run;
 use crate::report::cause;
@@ -204,8 +204,9 @@ pub fn finish(
     let run = Run { outcome: &outcome, results: Some(&results), config, verdict: Some(verdict), remarks, findings };
     store.write_page(&run);
     let mut explained = findings.briefly(&named(store, report));
+    let texts = Line::texts(&explained);
     let suite =
-        Suite { output: errors, ..Suite::of_run(config, Some(seconds), &outcomes, cut_short.as_deref(), &explained) };
+        Suite { output: errors, ..Suite::of_run(config, Some(seconds), &outcomes, cut_short.as_deref(), &texts) };
     if let Some(error) = junit::write(&[suite], report.junit.as_deref()) {
         store.miss(error);
     }
@@ -214,7 +215,7 @@ pub fn finish(
         results: Some(&results),
         outcomes: &outcomes,
         broken: cut_short.as_deref(),
-        explained: &explained,
+        explained: &texts,
     };
     if let Some(error) = markdown.write(report.markdown.as_deref()) {
         store.miss(error);
@@ -228,7 +229,7 @@ pub fn finish(
     }
     if verdict == Verdict::False && !config.virtual_time && config.has_faults() && can_trace().is_ok() {
         let hint = "With --virtual-time, experiments say which fault or which message a failure needs.";
-        explained.extend([String::new(), hint.to_owned()]);
+        explained.extend([Line::Blank, Line::Title(hint.to_owned())]);
     }
     let closing = match &outcome.cut_short {
         None => closing_line(verdict).to_owned(),
@@ -269,7 +270,7 @@ fn without_verdict(
     let on_page: Vec<_> = std::iter::once(format!("{deaths}.")).chain(remarks.iter().cloned()).collect();
     store.write_page(&Run { outcome, results: None, config, verdict: None, remarks: &on_page, findings });
     let explained = findings.briefly(&named(store, report));
-    report_broken(config, report, &deaths, &explained, &mut io::sink())?;
+    report_broken(config, report, &deaths, &Line::texts(&explained), &mut io::sink())?;
     if report.json {
         let entries = [("valid?", Value::Nil), ("error", Value::str(deaths.as_str()))];
         let found = found.map(|cause| ("gloomers", Value::record([("cause", cause)])));
@@ -316,7 +317,7 @@ pub fn print_report(
     page: &mut dyn Write,
     screen: Screen,
     results: Option<&Value>,
-    explained: &[String],
+    explained: &[Line],
     summary: &str,
     closing: &str,
 ) -> io::Result<()> {
@@ -331,13 +332,12 @@ pub fn print_report(
 }
 
 /// Prints the lines of explanations. A command is never broken, so that it can be copied.
-pub fn print_lines(page: &mut dyn Write, screen: Screen, lines: &[String]) -> io::Result<()> {
-    lines.iter().try_for_each(|line| {
-        if line.starts_with(cause::COMMAND) {
-            return writeln!(page, "{line}");
-        }
-        let indent = if line.starts_with(' ') { explain::text::INDENT } else { 4 };
-        writeln!(page, "{}", screen.wrap(line, indent))
+pub fn print_lines(page: &mut dyn Write, screen: Screen, lines: &[Line]) -> io::Result<()> {
+    lines.iter().try_for_each(|line| match line {
+        Line::Blank => writeln!(page),
+        Line::Title(text) => writeln!(page, "{}", screen.wrap(text, 4)),
+        Line::Step(text) => writeln!(page, "{}", screen.wrap(text, explain::text::INDENT)),
+        Line::Command(command) => writeln!(page, "{command}"),
     })
 }
 

@@ -89,7 +89,7 @@ impl CheckReport for LinearizableReport {
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.violating().map(|(_, violation)| ("not linearizable", violation.window.clone())).collect()
+        self.violating().map(|(_, violation)| Paragraph::new("not linearizable", violation.window.clone())).collect()
     }
 }
 

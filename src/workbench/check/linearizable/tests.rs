@@ -86,7 +86,7 @@ fn of_two_denied_operations_that_would_explain_it_a_refused_cas_is_the_less_like
         "0 ok read [0 2]",
     ];
     let report = check(&crate::check::tests::run(&lines), &Budget::default()).expect("a report");
-    assert!(report.paragraphs()[0].1[0].contains("error :temporarily-unavailable"), "{:?}", report.paragraphs());
+    assert!(report.paragraphs()[0].title.contains("error :temporarily-unavailable"), "{:?}", report.paragraphs());
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_cas_that_was_refused_does_not_happen_later() {
         let refused = format!("1 fail cas [0 [1 2]] :error :{error}");
         let lines = [&refused, "0 ok write [0 1]", "0 ok read [0 2]"];
         let report = check(&crate::check::tests::run(&lines), &Budget::default()).expect("a report");
-        report.paragraphs()[0].1[0].contains("definite error")
+        report.paragraphs()[0].title.contains("definite error")
     };
     assert_eq!(["temporarily-unavailable", "key-does-not-exist"].map(is_named), [true, false]);
 }

@@ -64,7 +64,10 @@ impl CheckReport for SetReport {
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.extended.iter().flat_map(|of| of.sentences().map(|sentence| (of.anomaly.name(), vec![sentence]))).collect()
+        self.extended
+            .iter()
+            .flat_map(|of| of.sentences().map(|sentence| Paragraph::labelled(of.anomaly.name(), sentence)))
+            .collect()
     }
 
     fn stable_latencies(&self) -> Option<&Quantiles> {

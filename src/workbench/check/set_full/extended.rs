@@ -142,18 +142,18 @@ impl SetViolation {
     pub(super) fn sentences(&self) -> impl Iterator<Item = String> + '_ {
         self.cases.iter().take(MAX_EXPLAINED).map(|case| {
             let SetCase { value, times, read: (process, index) } = case;
-            let (name, value) = (self.anomaly.name(), value.to_json());
+            let value = value.to_json();
             let read = format!("the read that process {} completed at index {index}", process.to_value());
             match self.anomaly {
-                SetAnomaly::Duplicated => format!("{name}: {value} stands {times} times in {read}"),
+                SetAnomaly::Duplicated => format!("{value} stands {times} times in {read}"),
                 SetAnomaly::Invented => {
-                    format!("{name}: {value} is in {read}, before anyone began to add it, if anyone ever did")
+                    format!("{value} is in {read}, before anyone began to add it, if anyone ever did")
                 }
                 SetAnomaly::Failed => {
-                    format!("{name}: {value} is in {read}, but its add failed, which means that it never happens")
+                    format!("{value} is in {read}, but its add failed, which means that it never happens")
                 }
                 SetAnomaly::Missing => {
-                    format!("{name}: {value} was known before the last reads began, but {read} lacks it")
+                    format!("{value} was known before the last reads began, but {read} lacks it")
                 }
             }
         })

@@ -79,13 +79,13 @@ impl TxnReport {
     /// An anomaly in words: how many cases there are and what it means, followed by the first cases.
     fn paragraphs_of(&self, anomaly: Anomaly) -> Vec<Paragraph> {
         let cases = self.cases(anomaly);
-        let mut heading = vec![heading(anomaly, cases.len())];
-        let mut paragraphs = Vec::new();
-        for case in cases.iter().take(MAX_EXPLAINED) {
-            heading.extend(case.lines(anomaly, self.dialect));
-            paragraphs.push((anomaly.name(), std::mem::take(&mut heading)));
-        }
-        paragraphs
+        let paragraph = |(place, case): (usize, &TxnCase)| {
+            let heading = (place == 0).then(|| anomaly.in_plain_words());
+            let label = (place == 0).then(|| format!("{} × {}", cases.len(), anomaly.name()));
+            let lines = heading.into_iter().chain(case.lines(anomaly, self.dialect));
+            Paragraph { label, ..Paragraph::new(anomaly.name(), lines) }
+        };
+        cases.iter().take(MAX_EXPLAINED).enumerate().map(paragraph).collect()
     }
 
     fn extended_to_edn(&self, extended: &AnomalyVerdict) -> Value {

@@ -61,8 +61,8 @@ fn answers_that_differ_from_what_was_asked_are_told_step_by_step() {
     let text = |asked: &str, answered: &str| {
         let lines = [format!("0 invoke txn {asked}"), format!("0 ok txn {answered}")];
         let words = append_report(&lines, "read-uncommitted").paragraphs();
-        let (_, words) = words.into_iter().find(|(anomaly, _)| *anomaly == "changed-answer").unwrap_or_default();
-        words.into_iter().skip(2).collect::<Vec<_>>()
+        let changed = words.into_iter().find(|paragraph| paragraph.anomaly == "changed-answer");
+        changed.into_iter().flat_map(|paragraph| paragraph.details).skip(1).collect::<Vec<_>>()
     };
     assert!(text("[[:r 1 nil] [:append 2 1]]", "[[:r 1 [7]] [:append 2 1]]").is_empty());
     assert_eq!(
