@@ -34,6 +34,7 @@ mod system;
 mod timerfds;
 mod timers;
 mod waits;
+mod work;
 
 pub use nodes::{Status, explain_refusal, prepare, prepare_with_disk};
 pub use system::block_stops;
@@ -61,6 +62,7 @@ use random_instructions::Places;
 use stalls::Deviations;
 use switches::Switches;
 use system::{Ticks, Until};
+use work::Work;
 
 /// The interval at which a running thread is checked.
 const TICK_MS: i64 = 20;
@@ -166,6 +168,8 @@ pub struct Tracer {
     /// Whether time has passed although a thread was ready.
     preempted: bool,
     switches: Switches,
+    /// See [`Tracer::work`].
+    work: u64,
     devices: Derived<Option<Device>>,
     random_instructions: Derived<Places>,
     _ticks: Ticks,
@@ -234,6 +238,7 @@ impl Tracer {
             names,
             preempted: false,
             switches: Switches::new(seed),
+            work: 0,
             devices: Derived::new(),
             random_instructions: Derived::new(),
             _ticks: Ticks::every_ms(TICK_MS)?,
@@ -314,6 +319,7 @@ impl Tracer {
         let state = &mut self.nodes[self.threads[thread].node];
         state.news.add(News::Activity);
         state.wrote = true;
+        self.count_work(Work::Turn);
         self.show_time(self.threads[thread].process)?;
         self.draw_switch(self.threads[thread].process);
         loop {

@@ -171,6 +171,12 @@ pub trait Cluster {
         true
     }
 
+    /// The work that traced programs have caused so far, in roughly microseconds of processor time on an idle machine.
+    /// It is counted, not measured, so load does not change it. Other clusters return zero.
+    fn work(&self) -> u64 {
+        0
+    }
+
     /// Remarks for people, such as incomplete logs.
     fn remarks(&self) -> Vec<String> {
         Vec::new()

@@ -12,6 +12,7 @@ use super::process::{
 use super::registers::{CLONE_CHILD_TID, Call};
 use super::switches::Functions;
 use super::system::{self, Until, Waited};
+use super::work::Work;
 use super::{Tracer, ignore_no_such_thread};
 use crate::kernel::descriptors::News;
 use crate::kernel::polling::Polling;
@@ -52,6 +53,7 @@ impl Tracer {
     fn on_call(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let tid = self.threads[thread].tid;
         let call = Call::of(tid)?;
+        self.count_work(Work::Call(call.number));
         if self.map_page(thread, &call)? {
             return Ok(Some(Resume::On));
         }
@@ -108,6 +110,7 @@ impl Tracer {
     }
 
     fn add_thread(&mut self, process: ProcessId, tid: pid_t, number: pid_t) -> ThreadId {
+        self.count_work(Work::Spawn);
         let thread = self.threads.len();
         self.threads.push(Thread {
             tid,
@@ -230,6 +233,7 @@ impl Tracer {
     /// A process has executed a program and is stopped before its first instruction.
     pub(super) fn on_program(&mut self, process: ProcessId) -> io::Result<()> {
         let Process { pid, node, .. } = self.processes[process];
+        self.count_work(Work::Exec);
         self.processes[process].memory = Memory::of(pid)?;
         let mut header = [0; 5];
         let program = format!("/proc/{pid}/exe");

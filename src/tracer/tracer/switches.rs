@@ -17,6 +17,7 @@ use super::elf::{Derived, Symbol, Symbols};
 use super::process::{OnTimeout, Parked, Process, ProcessId, Resume, State, Thread, ThreadId, Waiting};
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call, on_step};
 use super::system::{self, Until};
+use super::work::Work;
 use super::{Purpose, Tracer, stream};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -202,6 +203,7 @@ impl Tracer {
                 break;
             }
             self.switches.left = self.switches.left.saturating_sub(1);
+            self.count_work(Work::Step);
             system::resume(tid, Until::NextInstruction, 0)?;
             let Some(status) = self.wait_for(thread)? else { return Ok(None) };
             if !libc::WIFSTOPPED(status) || status >> 8 != libc::SIGTRAP {

@@ -31,6 +31,8 @@ const MAX_UNREAD: usize = 64 << 10;
 /// The maximum of lines that nodes may write within a second of the run: ten times as many as those of a wasteful
 /// broadcast, and written in some ten seconds. More are taken for a flood without an end, in which time hardly passes.
 const MAX_LINES: u64 = 100_000;
+/// How many bytes of messages are written, routed and parsed in one unit of [`Cluster::work`].
+const BYTES_PER_WORK: u64 = 10;
 
 /// Programs in virtual time. All are killed when it is dropped, and by the kernel if it never is.
 pub struct TracedCluster {
@@ -43,6 +45,8 @@ pub struct TracedCluster {
     dead: VecDeque<usize>,
     /// The lines that nodes have written since this time.
     lines: (Time, u64),
+    /// The bytes of all lines that were delivered to nodes or that nodes wrote to stdout.
+    piped_bytes: u64,
     chunk: Vec<u8>,
     /// If kills are power failures, the files that have lost writes, each with its node.
     torn: Option<Vec<String>>,
@@ -110,6 +114,7 @@ impl TracedCluster {
             names,
             dead: VecDeque::new(),
             lines: (Time::ZERO, 0),
+            piped_bytes: 0,
             chunk: vec![0; PIPE_CAPACITY],
             torn: None,
         })
@@ -145,11 +150,13 @@ impl TracedCluster {
             if !self.tracer.has_run(node) {
                 continue;
             }
-            let lines = &mut drained.lines;
+            let (lines, mut bytes) = (&mut drained.lines, 0);
             drained.bytes += self.read(node, &mut |line| {
                 *lines += 1;
+                bytes += line.len() as u64;
                 on_line(node, now, line);
             });
+            self.piped_bytes += bytes;
         }
         self.dead.extend(self.tracer.take_ended());
         drained.has_ended = !self.dead.is_empty();
@@ -242,6 +249,7 @@ impl Cluster for TracedCluster {
             None => self.delays.node(node, now + host.lag + host.waking),
             Some((last, _)) => (*last).max(now + host.lag),
         };
+        self.piped_bytes += line.len() as u64;
         pipes.lines.push_back((due, line.to_vec()));
     }
 
@@ -392,6 +400,10 @@ impl Cluster for TracedCluster {
 
     fn is_exact(&self) -> bool {
         self.tracer.is_exact()
+    }
+
+    fn work(&self) -> u64 {
+        self.tracer.work() + self.piped_bytes / BYTES_PER_WORK
     }
 
     fn remarks(&self) -> Vec<String> {
