@@ -30,6 +30,8 @@ struct Run {
     status: i32,
     printed: String,
     history: String,
+    /// The text of `results.json`.
+    results: String,
     /// What the first node wrote to stderr.
     log: String,
 }
@@ -54,6 +56,7 @@ fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
         status: output.status.code().expect("it ends by itself"),
         printed: String::from_utf8_lossy(&output.stdout).into_owned(),
         history: read(files.join("history.edn")),
+        results: read(files.join("results.json")),
         log: read(files.join("node-logs/n0.log")),
     }
 }

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use serde_json::{Value as Json, json};
+
 use super::{Run, SAME, is_permitted, program, run};
 use crate::skip::skip;
 
@@ -26,12 +28,36 @@ fn etcd(seed: u64, options: &str, arguments: &[&Path]) -> Option<Run> {
     Some(run(&adapter, seed, &options, arguments))
 }
 
-/// Asserts that a test with these options and [`FAULTS`] is valid after a minute, or else after three: where a majority
-/// is down nearly all the time, no `cas` succeeds, which Maelstrom calls invalid. An anomaly would stay.
+/// Asserts that a test with these options and [`FAULTS`] is valid after a minute. If a majority is down nearly all the
+/// time, no `cas` succeeds, which Maelstrom calls invalid. Only such a test runs again, for three minutes.
 fn assert_valid(node: &Path, seed: u64, options: &str) {
     let after = |seconds: u32| run(node, seed, &format!("{options} {FAULTS} --time-limit {seconds}"), &[]);
-    let run = Some(after(60)).filter(|run| run.status == 0).unwrap_or_else(|| after(180));
+    let run = Some(after(60)).filter(|run| !lacks_only_a_cas(&run.results)).unwrap_or_else(|| after(180));
     assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
+}
+
+/// Whether the only failed check is the statistics rule, and only because no `cas` succeeded.
+fn lacks_only_a_cas(results: &str) -> bool {
+    let results: Json = serde_json::from_str(results).unwrap_or_default();
+    let failed = |checks: &Json| -> Vec<String> {
+        let checks = checks.as_object().into_iter().flatten();
+        let failed = checks.filter(|(_, check)| check.get("valid").is_some_and(|valid| valid != true));
+        failed.map(|(name, _)| name.clone()).collect()
+    };
+    failed(&results) == ["stats"] && failed(&results["stats"]["by-f"]) == ["cas"]
+}
+
+#[test]
+fn only_a_run_without_a_successful_cas_is_repeated() {
+    let results = |workload: Json, read: bool| {
+        let stats = json!({"valid": false, "by-f": {"cas": {"valid": false}, "read": {"valid": read}}});
+        json!({"valid": false, "stats": stats, "workload": {"valid": workload}}).to_string()
+    };
+    assert!(lacks_only_a_cas(&results(true.into(), true)));
+    let crashed = String::new();
+    for other in [results(false.into(), true), results("unknown".into(), true), results(true.into(), false), crashed] {
+        assert!(!lacks_only_a_cas(&other), "{other}");
+    }
 }
 
 #[test]

@@ -8,7 +8,8 @@ fn outcomes(fixture: &Fixture, few: u64) -> Vec<Outcome> {
     seeds(few).map(|seed| fixture.run(seed)).inspect(Outcome::assert_nothing_lost).collect()
 }
 
-/// Asserts bounds on the averages: messages per operation, and median and maximum latency (ms).
+/// Asserts bounds on the averages: messages per operation, and median and maximum latency (ms). The bounds are at most
+/// about a tenth above the measured values, so that a regression shows long before a challenge is missed.
 fn assert_within(fixture: &Fixture, few: u64, per_op: f64, median: f64, maximum: f64) {
     let outcomes = outcomes(fixture, few);
     let latency = |quantile| mean(outcomes.iter().map(|outcome| float(outcome.stable(quantile))));
@@ -19,15 +20,15 @@ fn assert_within(fixture: &Fixture, few: u64, per_op: f64, median: f64, maximum:
 
 #[test]
 fn the_default_meets_3d_with_one_message_per_operation() {
-    assert_within(&Fixture::new(25), 3, 1.05, 390.0, 590.0);
+    assert_within(&Fixture::new(25), 3, 1.05, 275.0, 505.0);
     // Without Maelstrom's held delivery, all of the default bound shows: less than six latencies.
-    assert_within(&Fixture::new(25).free(), 3, 1.05, 390.0, 597.0);
+    assert_within(&Fixture::new(25).free(), 3, 1.05, 385.0, 597.0);
 }
 
 #[test]
 fn a_staleness_of_1700_ms_meets_3e_with_a_third_of_a_message_per_operation() {
-    assert_within(&Fixture::new(25).stale(1700), 3, 0.38, 985.0, 1800.0);
-    assert_within(&Fixture::new(25).stale(1700).free(), 3, 0.38, 985.0, 1800.0);
+    assert_within(&Fixture::new(25).stale(1700), 3, 0.345, 865.0, 1620.0);
+    assert_within(&Fixture::new(25).stale(1700).free(), 3, 0.345, 965.0, 1700.0);
 }
 
 /// Asserts the limits of both challenges, and our own for messages, on a quiet and on a busy machine.
@@ -102,10 +103,11 @@ fn without_staleness_values_are_everywhere_after_one_hop() {
 
 #[test]
 fn variable_latencies_cost_little_more() {
-    for shape in [Shape::Uniform, Shape::Exponential] {
-        assert_within(&Fixture::new(25).latency(100, shape), 2, 1.6, 700.0, f64::MAX);
-        assert_within(&Fixture::new(25).latency(100, shape).free(), 2, 1.6, 700.0, f64::MAX);
-    }
+    let [uniform, exponential] = [Shape::Uniform, Shape::Exponential].map(|shape| Fixture::new(25).latency(100, shape));
+    assert_within(&uniform, 2, 1.15, 470.0, 1330.0);
+    assert_within(&uniform.free(), 2, 1.22, 600.0, 1420.0);
+    assert_within(&exponential, 2, 1.15, 495.0, 1690.0);
+    assert_within(&exponential.free(), 2, 1.3, 640.0, 1790.0);
 }
 
 #[test]

@@ -9,9 +9,9 @@ use gossip_gloomers::simulation::{
 
 use crate::simulation::recording_cluster::RecordingCluster;
 
-/// The seeds of a claim: a third of these `few`, or `SEEDS`.
+/// The seeds of a claim: `few` of them, or `SEEDS`.
 pub(crate) fn seeds(few: u64) -> std::ops::Range<u64> {
-    0..std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(few.div_ceil(3))
+    0..std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(few)
 }
 
 /// A simulation to run.

@@ -11,6 +11,18 @@ use crate::raft::{Command, Entry, Message, Piece, Raft, Role, Source, Timer};
 use crate::storage::{Batch, MemoryLog};
 use crate::time::{Duration, Time};
 
+/// The payload of a panic for a violated property of Raft. Any other panic is a bug in the code or in the test.
+#[derive(Debug)]
+pub(super) struct Violation;
+
+/// Fails the test with a [`Violation`] unless the property holds.
+pub(super) fn require(holds: bool, violation: impl FnOnce() -> String) {
+    if !holds {
+        eprintln!("violation: {}", violation());
+        std::panic::resume_unwind(Box::new(Violation));
+    }
+}
+
 /// A message on its way.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Letter {
@@ -289,7 +301,7 @@ impl Cluster {
             let number = usize::try_from(client.msg_id.expect("it has a number")).expect("it is not negative");
             let (begun, least) = operations[number];
             took.push((node, now.since(begun)));
-            assert!(position >= least, "operation {number} does not see what was shown before it began");
+            require(position >= least, || format!("operation {number} does not see what was shown before it began"));
             *shown = position.max(*shown);
             *answered += 1;
         };
@@ -299,14 +311,14 @@ impl Cluster {
             let numbers = raft.snapshot.text[at..].split_whitespace();
             *applied = numbers.map(|number| number.parse().expect("a number")).collect();
             applied.sort_unstable();
-            assert!(applied.windows(2).all(|pair| pair[0] < pair[1]), "a snapshot has a command twice");
+            require(applied.windows(2).all(|pair| pair[0] < pair[1]), || "a snapshot has a command twice".to_owned());
             while raft.next_skipped(*now).is_some() {}
         }
         while raft.apply_next(*now, |command, client| {
             let number = std::str::from_utf8(command).expect("text").parse().expect("a number");
             // An older number is rare: it was sent to another node, or waited for long.
             let is_new = applied.last().is_none_or(|last| *last < number) || !applied.contains(&number);
-            assert!(is_new, "n{node} applies command {number} twice");
+            require(is_new, || format!("n{node} applies command {number} twice"));
             applied.push(number);
             if let Some(client) = client {
                 show(client, applied.len());
@@ -328,7 +340,7 @@ impl Cluster {
             disk.commit(&mut batch);
         }
         let safe = self.invariants.check(raft);
-        assert!(safe.is_ok(), "{safe:?}");
+        require(safe.is_ok(), || format!("{safe:?}"));
         for letter in letters {
             self.post(&letter);
         }

@@ -2,7 +2,7 @@
 
 use rand::RngExt as _;
 
-use super::cluster::{Cluster, Conditions, Haste, Mutant};
+use super::cluster::{Cluster, Conditions, Haste, Mutant, require};
 use crate::raft::message::{Ballot, Body};
 use crate::raft::{ELECTION_TIMEOUT, Message, Piece, Position, Raft, Role};
 use crate::time::{Duration, Time};
@@ -39,7 +39,9 @@ pub(super) fn run(conditions: Conditions, seed: u64, mutant: Mutant) {
     });
     cluster.run_until(cluster.now + Duration::from_secs(5));
     let answered = cluster.answered - before;
-    assert!(answered >= nodes, "{answered} of {nodes} requests are answered after the heal: {}", cluster.describe());
+    require(answered >= nodes, || {
+        format!("{answered} of {nodes} requests are answered after the heal: {}", cluster.describe())
+    });
 }
 
 /// Sends requests to random nodes, and has something fail from time to time.

@@ -1,11 +1,11 @@
 //! Replicas with deliberate mistakes, each of which the checks must find within a thousand seeds.
 
-use super::cluster::{Conditions, Haste, Letter, Mutant};
+use super::cluster::{Conditions, Haste, Letter, Mutant, Violation};
 use super::faults::{conditions, run};
 use crate::raft::{Body, Position, Progress, Raft, Role, Session};
 use crate::time::Duration;
 
-/// Asserts that some run with the mutant fails.
+/// Asserts that some run with the mutant violates a property. A mere crash, such as a bad index, does not count.
 fn assert_found(mutant: Mutant) {
     assert_found_in(conditions, mutant);
 }
@@ -28,13 +28,18 @@ fn cut_off(seed: u64) -> Conditions {
 
 /// As [`assert_found`], under other conditions.
 fn assert_found_in(conditions: fn(u64) -> Conditions, mutant: Mutant) {
-    let hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(|_| {}));
-    let fails = |seed: u64, mutant| std::panic::catch_unwind(|| run(conditions(seed), seed, mutant)).is_err();
-    let found = (0..1000).find(|seed| fails(*seed, mutant));
-    let is_its_fault = found.is_some_and(|seed| !fails(seed, Mutant::NONE));
-    std::panic::set_hook(hook);
-    assert!(is_its_fault, "no seed finds it, or one fails without it: {found:?}");
+    let seed = (0..1000).find(|seed| violates(conditions(*seed), *seed, mutant)).expect("some seed finds it");
+    // Without the mutant, the same run must pass.
+    run(conditions(seed), seed, Mutant::NONE);
+}
+
+fn violates(conditions: Conditions, seed: u64, mutant: Mutant) -> bool {
+    std::panic::catch_unwind(|| run(conditions, seed, mutant)).is_err_and(|panic| panic.is::<Violation>())
+}
+
+#[test]
+fn a_crash_is_not_taken_for_a_finding() {
+    assert!(!violates(conditions(0), 0, after_step(|_| panic!("index out of range"))));
 }
 
 const fn on_message(change: fn(&mut Raft, &mut Letter)) -> Mutant {
