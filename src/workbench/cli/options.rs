@@ -14,6 +14,7 @@ pub(super) use read::{cannot_store, faults, for_builtin, invalid, judgement, opt
 pub use typo::Rejection;
 pub(super) use typo::{did_you_mean, parse, without_command};
 
+use crate::cli::{Command, Reporting, command};
 use crate::report::finish::ReportOptions;
 use crate::simulation::Simulation;
 use crate::test::{TestConfig, TestError};
@@ -54,9 +55,13 @@ pub struct Options {
 }
 
 impl Options {
-    /// Parses and validates the arguments after `gloomers test`.
+    /// Parses and validates the arguments after `gloomers test`, with the parser of the whole command line.
     pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, Rejection> {
-        read::options(&parse(arguments)?)
+        let words: Vec<_> = std::iter::once("test".into()).chain(arguments).collect();
+        let Command::Reporting(Reporting::Test(arguments)) = command(&words)? else {
+            unreachable!("the first word is the command")
+        };
+        read::options(&arguments)
     }
 }
 

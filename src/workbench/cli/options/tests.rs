@@ -235,6 +235,38 @@ fn numbers_outside_their_range_are_rejected() {
     assert_eq!(good("-w echo --init-timeout 0.5").init_timeout, Duration::from_millis(500));
 }
 
+/// Every command and subcommand of `gloomers`, each with the words that name it.
+fn commands(words: &[String], command: &clap::Command) -> Vec<(Vec<String>, clap::Command)> {
+    let below = |sub: &clap::Command| commands(&[words, &[sub.get_name().to_owned()]].concat(), sub);
+    command.get_subcommands().flat_map(below).chain([(words.to_vec(), command.clone())]).collect()
+}
+
+#[test]
+fn every_option_of_every_command_takes_a_negative_value_but_not_the_next_option() {
+    let mut count = 0;
+    for (words, definition) in commands(&[], &Gloomers::command()) {
+        let has_value = |option: &&clap::Arg| option.get_action().takes_values() && !option.is_require_equals_set();
+        for option in definition.get_arguments().filter(has_value).filter(|option| option.get_long().is_some()) {
+            let name = format!("--{}", option.get_long().expect("a name"));
+            let parsed = |rest: &[&str]| {
+                let line = words.iter().map(String::as_str).chain(rest.iter().copied());
+                format!("{:?}", command(&line.map(OsString::from).collect::<Vec<_>>()))
+            };
+            for value in ["-1", "-0.5s"] {
+                assert_eq!(parsed(&[&name, value]), parsed(&[&format!("{name}={value}")]), "{words:?} {name}");
+            }
+            if !option.is_allow_hyphen_values_set() {
+                let forgotten = parsed(&[&name, &name, "1"]);
+                assert!(forgotten.contains("Missing required argument"), "{words:?} {name}: {forgotten}");
+            }
+            count += 1;
+        }
+    }
+    assert!(count > 60, "only {count} options were tried");
+    assert!(errors("-w echo --rate -1")[0].starts_with("Failed to validate \"--rate -1\": "));
+    assert_eq!(good("-w echo --bin /x -- --rate -1").arguments, ["--rate", "-1"]);
+}
+
 #[test]
 fn jitter_requires_virtual_time_and_a_level() {
     assert_eq!(good("-w echo --virtual-time").jitter, Jitter::None);

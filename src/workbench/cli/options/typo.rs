@@ -6,7 +6,7 @@ use std::path::Path;
 
 use clap::builder::{PossibleValuesParser, StyledStr, TypedValueParser as _};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, Command, Parser};
+use clap::{Command, Parser};
 
 use super::help::{MAX_WIDTH, STYLES};
 use crate::quote::shell_word;
@@ -32,7 +32,7 @@ impl fmt::Display for Rejection {
     }
 }
 
-/// Parses arguments. Of an option that is given twice the last counts, and the value of an option may begin with a
+/// Parses arguments. Of an option that is given twice the last counts, and the value of an option may begin with one
 /// hyphen.
 pub(in crate::cli) fn parse<T: Parser>(arguments: impl IntoIterator<Item = OsString>) -> Result<T, Rejection> {
     let arguments: Vec<_> = arguments.into_iter().collect();
@@ -40,14 +40,42 @@ pub(in crate::cli) fn parse<T: Parser>(arguments: impl IntoIterator<Item = OsStr
     if !dashed.is_empty() {
         return Err(Rejection::Errors(dashed));
     }
-    let takes_any = |arg: Arg| {
-        let takes_any = arg.get_long().is_some() && arg.get_action().takes_values();
-        arg.allow_hyphen_values(takes_any)
-    };
-    let command = T::command().args_override_self(true).mut_args(takes_any).styles(STYLES).max_term_width(MAX_WIDTH);
+    let command = T::command().args_override_self(true).styles(STYLES).max_term_width(MAX_WIDTH);
+    let arguments = attach_hyphen_values(&command, arguments);
     let name = OsString::from(command.get_name());
     let matches = command.try_get_matches_from(std::iter::once(name).chain(arguments));
     matches.and_then(|mut matches| T::from_arg_matches_mut(&mut matches)).map_err(|error| rejection(&error))
+}
+
+/// Rewrites `--rate -1` as `--rate=-1`, in whichever subcommand the line names.
+///
+/// clap's `allow_hyphen_values` would also take the next option for a forgotten value: `swarm --json --quiet` would
+/// write a file named `--quiet`.
+fn attach_hyphen_values(mut command: &Command, words: Vec<OsString>) -> Vec<OsString> {
+    let mut attached = Vec::new();
+    let mut words = words.into_iter().peekable();
+    while let Some(subcommand) = words.peek().and_then(|word| command.find_subcommand(word)) {
+        command = subcommand;
+        attached.extend(words.next());
+    }
+    let needs_value = |word: &OsStr| {
+        let name = word.to_str().and_then(|word| word.strip_prefix("--"));
+        let mut options = command.get_arguments().filter(|option| name.is_some() && option.get_long() == name);
+        options.any(|option| option.get_action().takes_values() && !option.is_require_equals_set())
+    };
+    let is_hyphen_value = |word: &OsString| {
+        let word = word.to_string_lossy();
+        word.starts_with('-') && !word.starts_with("--") && word != "-h" && !takes(command, &word)
+    };
+    while let Some(mut word) = words.next_if(|word| word != "--") {
+        if let Some(value) = words.next_if(|next| needs_value(&word) && is_hyphen_value(next)) {
+            word.push("=");
+            word.push(value);
+        }
+        attached.push(word);
+    }
+    attached.extend(words);
+    attached
 }
 
 /// The error of an argument that begins with a typographic dash, as copied from a web page; taken literally, it would
