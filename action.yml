@@ -15,7 +15,7 @@ inputs:
       `challenges`
     required: true
   arguments:
-    description: Arguments for the node
+    description: Arguments for the node, on one or more lines, quoted as in a shell; nothing is expanded
     default: ""
   seeds:
     description: If not 0, this many seeds of `gloomers swarm` for each line instead of one test

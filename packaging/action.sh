@@ -4,8 +4,49 @@
 # Works elsewhere too, with gloomers on the search path; action.yml describes the variables.
 set -uo pipefail
 
+# Prints a workflow command, whose text must stay on one line.
+tell() {
+    local text=${2//%/%25}
+    text=${text//$'\r'/%0D}
+    printf '::%s::%s\n' "$1" "${text//$'\n'/%0A}"
+}
+
+# Splits a text into the array `words` as a shell does, with quotes, backslashes and comments, but expands nothing.
+# Ends the action if a quote is not closed.
+split() {
+    local rest=${1//$'\r'/} word='' in_word='' quote='' letter
+    words=()
+    while [[ -n $rest ]]; do
+        letter=${rest:0:1}
+        rest=${rest:1}
+        if [[ $letter == "$quote" ]]; then
+            quote=
+        elif [[ $letter == \\ && -n $rest && (-z $quote || ($quote == \" && $rest == [\"\\\$\`$'\n']*)) ]]; then
+            [[ $rest == $'\n'* ]] || word+=${rest:0:1} in_word=yes
+            rest=${rest:1}
+        elif [[ -n $quote ]]; then
+            word+=$letter
+        elif [[ $letter == [\"\'] ]]; then
+            quote=$letter in_word=yes
+        elif [[ $letter == [[:space:]] ]]; then
+            [[ -z $in_word ]] || words+=("$word")
+            word='' in_word=''
+        elif [[ $letter == \# && -z $in_word ]]; then
+            if [[ $rest == *$'\n'* ]]; then rest=${rest#*$'\n'}; else rest=; fi
+        else
+            word+=$letter in_word=yes
+        fi
+    done
+    if [[ -n $quote ]]; then
+        tell error "a quote ($quote) is not closed: $1"
+        exit 254
+    fi
+    [[ -z $in_word ]] || words+=("$word")
+}
+
 summary=${GITHUB_STEP_SUMMARY:-gloomers-summary.md}
-read -ra arguments <<<"${GLOOMERS_ARGUMENTS:-}"
+split "${GLOOMERS_ARGUMENTS:-}"
+common_arguments=(${words[@]+"${words[@]}"})
 seeds=${GLOOMERS_SEEDS:-0}
 shard=${GLOOMERS_SHARD:-1/1}
 clock=(--virtual-time)
@@ -17,16 +58,31 @@ if [[ $seeds != 0 && ${#clock[@]} -eq 0 ]]; then
 fi
 
 number=0
+merged=0
 status=0
 printed=$(mktemp)
 trap 'rm -f "$printed"' EXIT
 while IFS= read -r line; do
-    read -ra words <<<"$line"
-    [[ ${#words[@]} -gt 0 && ${words[0]} != \#* ]] || continue
+    split "$line"
+    [[ ${#words[@]} -gt 0 ]] || continue
     number=$((number + 1))
+    # The words after `--` go to the node, before those that all tests share.
+    arguments=(${common_arguments[@]+"${common_arguments[@]}"})
+    for ((place = 1; place < ${#words[@]}; place++)); do
+        [[ ${words[place]} == -- ]] || continue
+        arguments=("${words[@]:place+1}" ${arguments[@]+"${arguments[@]}"})
+        words=("${words[@]:0:place}")
+    done
     if [[ $shard == merge ]]; then
-        # The reports of this line, which its shards have left; challenges leave none.
-        compgen -G "gloomers-$number-*.json" >/dev/null || continue
+        # Each shard has left a report for this line, unless the line runs the challenges.
+        [[ ${words[0]} != challenges ]] || continue
+        if ! compgen -G "gloomers-$number-*.json" >/dev/null; then
+            tell error "no shard has left a report (gloomers-$number-*.json) to merge: $line"
+            [[ $status -ne 0 ]] || status=254
+            continue
+        fi
+        merged=$((merged + 1))
+        arguments=()
         command=(gloomers swarm merge gloomers-"$number"-*.json --markdown "$summary")
     elif [[ ${words[0]} == challenges ]]; then
         command=(gloomers challenges --markdown --junit "gloomers-$number.xml" --bin-dir "$GLOOMERS_BIN" "${words[@]:1}")
@@ -45,14 +101,17 @@ while IFS= read -r line; do
         command+=(-- "${arguments[@]}")
     fi
 
-    echo "::group::${command[*]}"
-    "${command[@]}" | tee "$printed"
+    tell group "${command[*]}"
+    "${command[@]}" </dev/null | tee "$printed"
     ended=$?
     # The options of the first test that failed.
     failure=
     if [[ ${words[0]} == challenges ]]; then
         cat "$printed" >>"$summary"
-        failure=$(awk -F'`' '/\| invalid \|/ { print $2; exit }' "$printed")
+        # The second cell is code, in which bars are escaped.
+        # shellcheck disable=SC2016 # the backticks are Markdown
+        failure=$(awk -F' [|] ' '$3 == "invalid" && $2 ~ /^`/ { print $2; exit }' "$printed" |
+            sed -E 's/^`+ ?//; s/ ?`+$//; s/\\[|]/|/g')
     elif [[ $seeds != 0 && $shard != merge ]]; then
         failure=$(awk 'sub(/^    gloomers test /, "") { found = $0 } /^$/ && found { exit } END { print found }' "$printed")
     fi
@@ -62,13 +121,16 @@ while IFS= read -r line; do
     fi
     echo "::endgroup::"
     if [[ $ended -ne 0 ]]; then
-        echo "::error::gloomers ended with status $ended: $line"
+        tell error "gloomers ended with status $ended: $line"
         [[ $status -ne 0 ]] || status=$ended
     fi
 done <<<"${GLOOMERS_TESTS:-}"
 
 if [[ $number -eq 0 ]]; then
     echo "::error::there is no test: GLOOMERS_TESTS is empty"
+    status=254
+elif [[ $shard == merge && $merged -eq 0 && $status -eq 0 ]]; then
+    echo "::error::there is no report to merge: challenges leave none"
     status=254
 fi
 exit "$status"

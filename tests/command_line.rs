@@ -1,5 +1,6 @@
 //! The command line of `gloomers`: its output and exit codes.
 
+mod action;
 pub(crate) mod cause;
 mod check;
 mod earlier;
@@ -19,6 +20,13 @@ fn gloomers(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
     let output = command.args(arguments).current_dir(folder).output().expect("it starts");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Writes an executable shell script.
+fn script(path: &Path, lines: &str) {
+    // A child process writes it: a file that this process has open while another test forks could not be executed.
+    let write = "printf '#!/bin/sh\\n%s\\n' \"$2\" >\"$1\" && chmod +x \"$1\"";
+    assert!(Command::new("sh").args(["-c", write, "sh"]).arg(path).arg(lines).status().expect("a shell").success());
 }
 
 /// As [`gloomers`], and asserts that it writes no files.

@@ -1,0 +1,85 @@
+//! `packaging/action.sh`, which the GitHub action runs.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use super::script;
+
+/// Runs the action in a folder with `gloomers` in `programs`; returns the exit status and the output.
+fn action(folder: &Path, programs: &Path, inputs: &[(&str, &str)]) -> (Option<i32>, String) {
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
+    let mut bash = Command::new("bash");
+    bash.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/action.sh")).current_dir(folder).env("PATH", path);
+    bash.env("GITHUB_STEP_SUMMARY", "summary.md").env("GLOOMERS_BIN", "./node");
+    let output = bash.envs(inputs.iter().map(|(name, value)| (format!("GLOOMERS_{name}"), value))).output();
+    let output = output.expect("bash runs");
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+/// Runs the action with a `gloomers` that records its arguments; also returns those, a line for each call.
+fn recorded(inputs: &[(&str, &str)]) -> (Option<i32>, String, String) {
+    let folder = tempfile::tempdir().expect("a folder");
+    script(&folder.path().join("gloomers"), "printf '[%s]' \"$@\" >>calls; echo >>calls");
+    let (status, text) = action(folder.path(), folder.path(), inputs);
+    (status, text, fs::read_to_string(folder.path().join("calls")).unwrap_or_default())
+}
+
+#[test]
+fn arguments_are_split_as_in_a_shell_but_not_expanded() {
+    for (arguments, expected) in [
+        ("--name \"a b\"\n--fast\n", "[--name][a b][--fast]"),
+        ("a\r\nb \\\r\n c # d\r\ne#f", "[a][b][c][e#f]"),
+        (r#"'' 'a\"b' "c\"\d" e\ f"#, r#"[][a\"b][c"\d][e f]"#),
+        ("$HOME * `id` \"$(id)\" ;", "[$HOME][*][`id`][$(id)][;]"),
+        ("'a\n::error::b'", "[a\n::error::b]"),
+    ] {
+        let (status, text, calls) = recorded(&[("TESTS", "echo"), ("ARGUMENTS", arguments)]);
+        assert!(status == Some(0) && calls.ends_with(&format!("[--]{expected}\n")), "{arguments}: {calls}{text}");
+        assert!(!text.contains("\n::error::"), "{text}");
+    }
+}
+
+#[test]
+fn a_test_may_have_quotes_a_comment_and_arguments_for_the_node() {
+    let tests = "# it's a list\r\necho --nodes 'a b' # it's one\r\n\r\nkafka -- --own\r\n";
+    let (status, text, calls) = recorded(&[("TESTS", tests), ("ARGUMENTS", "--all")]);
+    let calls: Vec<_> = calls.lines().collect();
+    assert!(status == Some(0) && calls.len() == 2, "{calls:?}{text}");
+    assert!(calls[0].starts_with("[test][-w][echo][--nodes][a b][--bin][./node]"), "{calls:?}");
+    assert!(calls[1].starts_with("[test][-w][kafka][--bin]") && calls[1].ends_with("[--][--own][--all]"), "{calls:?}");
+}
+
+#[test]
+fn an_open_quote_and_a_merge_of_no_reports_fail() {
+    for inputs in [
+        [("TESTS", "echo"), ("ARGUMENTS", "it's")],
+        [("TESTS", "echo \"a"), ("ARGUMENTS", "")],
+        [("TESTS", "echo"), ("SHARD", "merge")],
+        [("TESTS", "challenges"), ("SHARD", "merge")],
+    ] {
+        let (status, text, calls) = recorded(&inputs);
+        assert!(status == Some(254) && text.starts_with("::error::") && calls.is_empty(), "{inputs:?}: {text}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_first_failure_is_repeated_whatever_the_path_of_the_program_is() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let programs = Path::new(env!("CARGO_BIN_EXE_gloomers")).parent().expect("a folder");
+    let name = "a | `b` 'c' $(d)\n    gloomers test";
+    fs::create_dir(folder.path().join(name)).expect("a folder");
+    let node = format!("./{name}/echo");
+    script(&folder.path().join(&node), "gloomers node echo | sed -u 's/Please/Never/'");
+    for (bin, tests, seeds) in [(name, "challenges --only 1", "0"), (&node, "echo --node-count 1 --time-limit 2", "1")]
+    {
+        let (status, text) = action(folder.path(), programs, &[("BIN", bin), ("TESTS", tests), ("SEEDS", seeds)]);
+        if text.contains("does not let one process control another") {
+            return crate::skip::skip("the action in virtual time", "ptrace");
+        }
+        let summary = fs::read_to_string(folder.path().join("summary.md")).expect("a summary");
+        assert!(status == Some(1) && summary.contains("\n- **workload**: "), "{text}\n{summary}");
+        fs::remove_file(folder.path().join("summary.md")).expect("removed");
+    }
+}
