@@ -84,6 +84,6 @@ impl Launch {
 }
 
 /// A node's id as the name of a file.
-fn file_name(node: &str) -> String {
+pub fn file_name(node: &str) -> String {
     node.replace('/', "_")
 }

@@ -167,8 +167,32 @@ fn written(journal: &Journal) -> Vec<Written<'_>> {
     all.collect()
 }
 
-/// Writes the page.
-pub(super) fn write(run: &Run<'_>, files: &[String], mut file: impl Write) -> io::Result<()> {
+/// The compressed parts of the page. Packing them takes most of the time, so it overlaps with writing the journal.
+pub(super) struct Packed {
+    messages: Vec<u8>,
+    bodies: Vec<u8>,
+    lists: Vec<u8>,
+    stderr: Vec<u8>,
+}
+
+impl Packed {
+    pub(super) fn of(run: &Run<'_>) -> io::Result<Self> {
+        let packed = |data: &[u8]| {
+            let mut text = Vec::new();
+            pack::write(data, &mut text).map(|()| text)
+        };
+        let (messages, bodies) = Messages::of(run.outcome);
+        Ok(Self {
+            messages: packed(&serde_json::to_vec(&messages)?)?,
+            bodies: packed(bodies.texts.as_bytes())?,
+            lists: packed(&serde_json::to_vec(&bodies.lists)?)?,
+            stderr: packed(&serde_json::to_vec(&written(&run.outcome.journal))?)?,
+        })
+    }
+}
+
+/// Writes the page, with links to these files beside it.
+pub(super) fn write(run: &Run<'_>, packed: &Packed, files: &[String], mut file: impl Write) -> io::Result<()> {
     let Run { outcome, results, config, verdict, remarks, findings } = *run;
     let operations = Operations::of(&outcome.history);
     let lanes = lanes(run);
@@ -220,15 +244,12 @@ pub(super) fn write(run: &Run<'_>, files: &[String], mut file: impl Write) -> io
         }
         file.write_all(part.as_bytes())?;
     }
-    let (messages, bodies) = Messages::of(outcome);
-    file.write_all(between.as_bytes())?;
-    pack::write(&serde_json::to_vec(&messages)?, &mut file)?;
-    file.write_all(before_bodies.as_bytes())?;
-    pack::write(bodies.texts.as_bytes(), &mut file)?;
-    file.write_all(before_lists.as_bytes())?;
-    pack::write(&serde_json::to_vec(&bodies.lists)?, &mut file)?;
-    file.write_all(before_stderr.as_bytes())?;
-    pack::write(&serde_json::to_vec(&written(&outcome.journal))?, &mut file)?;
+    let Packed { messages, bodies, lists, stderr } = packed;
+    for (before, part) in [(between, messages), (before_bodies, bodies), (before_lists, lists), (before_stderr, stderr)]
+    {
+        file.write_all(before.as_bytes())?;
+        file.write_all(part)?;
+    }
     file.write_all(end.as_bytes())?;
     for script in SCRIPTS {
         file.write_all(script.as_bytes())?;

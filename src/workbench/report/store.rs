@@ -17,6 +17,7 @@ use thiserror::Error;
 use tz::{DateTime, TimeZone};
 
 use super::{Run, page};
+use crate::cluster::program::file_name;
 use crate::edn::{self, Value};
 use crate::explain;
 use crate::history::{Format, History};
@@ -179,24 +180,24 @@ impl RunFolder {
         }
     }
 
-    /// The files for people in the folder, of which some may be missing.
+    /// The files for people that exist in the folder.
     fn files(&self, nodes: &[String]) -> Vec<String> {
         let histories = ["history.txt", "history.edn"].into_iter();
         let histories = histories.flat_map(|name| [name.to_owned(), format!("{name}{COMPRESSED}")]);
         let others = ["results.edn", "results.json", explain::file::NAME].into_iter().map(str::to_owned);
-        let logs = nodes.iter().map(|node| format!("node-logs/{node}.log"));
-        let is_there =
-            |name: &String| self.path(name).is_file() || name == explain::file::NAME && self.journal.is_some();
-        histories.chain(others).chain(logs).filter(is_there).collect()
+        let logs = nodes.iter().map(|node| format!("node-logs/{}.log", file_name(node)));
+        histories.chain(others).chain(logs).filter(|name| self.path(name).is_file()).collect()
     }
 
     /// Writes the page of the run, and its row in the list of all runs.
     pub fn write_page(&mut self, run: &Run<'_>) {
-        let files = self.files(&run.config.nodes);
-        self.write("report.html", |file| page::write(run, &files, file));
+        let packed = page::Packed::of(run);
+        // The page links to the journal only if that was written.
         if let Some(writing) = self.journal.take() {
             self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
+        let files = self.files(&run.config.nodes);
+        self.write("report.html", |file| page::write(run, &packed?, &files, file));
         self.write(index::ROW, |file| Ok(serde_json::to_writer(file, &Row::of(run))?));
         self.attempt(|store| {
             index::update(&store.root, &store.folder).map_err(because("write", &store.root.join("index.html")))
