@@ -34,7 +34,7 @@ use crate::cluster::last_words::excerpt;
 use crate::cluster::processes::{Interrupts, Processes};
 use crate::cluster::program::{Folders, Launch, executable};
 use crate::report::finish::{BROKEN, Failed, INTERRUPTED, VALID, finish, report_broken};
-use crate::report::screen::{Colour, Screen};
+use crate::report::screen::{Colour, Screen, hanging};
 use crate::report::store::{ERROR, ROOT, RunFolder};
 use crate::test::{Outcome, TestConfig, TestError, run_as_far_as_possible};
 use crate::workload::WorkloadKind;
@@ -159,7 +159,7 @@ fn command(words: &[OsString]) -> Result<Command, Rejection> {
 fn reporting(outlives_reader: bool, command: impl FnOnce(&mut Output<'_>) -> io::Result<u8>) -> ExitCode {
     // A file beyond the size limit shall be a write error, as on a full disk, instead of ending this process.
     signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::new(AtomicBool::new(false))).ok();
-    let mut page = ReportWriter::new(io::stdout().lock(), io::stderr(), outlives_reader);
+    let mut page = ReportWriter::new(io::stdout().lock(), io::stderr(), outlives_reader).on(output::screen());
     let mut output = Output { page: &mut page, screen: output::screen(), store: ROOT.as_ref() };
     let status = command(&mut output).unwrap_or_else(|error| {
         writeln!(io::stderr(), "{error}").ok();
@@ -204,7 +204,7 @@ fn reject(rejection: &Rejection, output: &mut Output<'_>) -> io::Result<u8> {
         Rejection::Nothing(help) => (help, BAD_ARGUMENTS),
         Rejection::Errors(errors) => {
             for error in errors {
-                writeln!(output.page, "{}", error.trim_end())?;
+                writeln!(output.page, "{}", hanging(error.trim_end()))?;
             }
             return Ok(BAD_ARGUMENTS);
         }

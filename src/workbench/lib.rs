@@ -10,6 +10,8 @@ mod edn;
 mod format;
 mod json;
 mod quote;
+mod terminal;
+mod text_file;
 
 mod history;
 mod network;

@@ -21,14 +21,43 @@ pub fn quote(text: &str) -> String {
     quote
 }
 
-/// A word as a POSIX shell reads it back.
+/// Keeps a text on one line: escapes line ends and all other control and invisible characters except tabs. A text
+/// that is quoted or escaped already does not change.
+#[must_use]
+pub fn one_line(text: &str) -> Cow<'_, str> {
+    let stays = |c: char| is_visible(c) || c == '\t';
+    if text.chars().all(stays) {
+        return Cow::Borrowed(text);
+    }
+    let mut line = String::with_capacity(text.len());
+    for c in text.chars() {
+        if stays(c) { line.push(c) } else { line.extend(c.escape_default()) }
+    }
+    Cow::Owned(line)
+}
+
+/// A word as a POSIX shell reads it back, on one line and in visible characters.
+///
+/// Only a word with control or invisible characters needs `$'…'`, which older versions of dash lack.
 #[must_use]
 pub fn shell_word(word: &str) -> Cow<'_, str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:,=+@%".contains(&byte);
     if !word.is_empty() && word.bytes().all(is_plain) {
         return Cow::Borrowed(word);
     }
-    Cow::Owned(format!("'{}'", word.replace('\'', r"'\''")))
+    if word.chars().all(is_visible) {
+        // The terminal's filter would change `##[`, which is a workflow command.
+        return Cow::Owned(format!("'{}'", word.replace('\'', r"'\''").replace("##[", "##''[")));
+    }
+    let mut quoted = "$'".to_owned();
+    for byte in word.bytes() {
+        if is_plain(byte) || byte == b' ' {
+            quoted.push(char::from(byte));
+        } else {
+            write!(quoted, "\\{byte:03o}").expect("a string takes everything");
+        }
+    }
+    Cow::Owned(quoted + "'")
 }
 
 /// A text cut to `most` characters, with an ellipsis if any were cut.
@@ -41,7 +70,8 @@ pub fn cut(text: &str, most: usize) -> String {
 }
 
 /// Whether a character is visible and affects neither the terminal nor the direction of the text around it.
-fn is_visible(c: char) -> bool {
+#[must_use]
+pub fn is_visible(c: char) -> bool {
     let is_format = matches!(
         c,
         '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
@@ -57,15 +87,19 @@ mod tests {
     fn control_and_invisible_characters_are_escaped() {
         assert_eq!(quote("a\x1b[31m\nb \u{202e}é"), "a\\u{1b}[31m\\nb \\u{202e}é");
         assert_eq!(quote("\u{feff}{}"), "\\u{feff}{}");
+        assert_eq!(one_line("a\tb\r\n\u{2028}\\n"), "a\tb\\r\\n\\u{2028}\\n");
     }
 
     #[test]
     fn words_are_read_back_by_a_shell_as_they_were() {
-        let words = ["--loss", "a b", "", "it's", "$HOME", "`id`", "\"\\", "*", "\n", "é", "~", "#", "n0,n1", "a=b"];
-        let line: Vec<_> = words.map(shell_word).to_vec();
-        let mut shell = std::process::Command::new("/bin/sh");
-        let printed = shell.args(["-c", &format!("printf '%s|' {}", line.join(" "))]).output().expect("a shell");
-        assert_eq!(String::from_utf8_lossy(&printed.stdout), words.map(|word| format!("{word}|")).concat());
+        let words = ["--loss", "a b", "", "it's", "$HOME", "`id`", "\"\\", "*", "##[a]", "é", "~", "#", "n0,n1", "a=b"];
+        let invisible = ["\n", "a\x1b[31m'\\1\t\r\n", "é\u{202e}7"];
+        for (shell, words) in [("/bin/sh", &words[..]), ("bash", &invisible)] {
+            let line = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
+            assert!(line.chars().all(is_visible) && !line.contains("##["), "{line:?}");
+            let printed = std::process::Command::new(shell).args(["-c", &format!("printf '%s|' {line}")]).output();
+            assert_eq!(String::from_utf8_lossy(&printed.expect("a shell").stdout), words.join("|") + "|");
+        }
         assert_eq!(shell_word("./bin/my-node_2.py"), "./bin/my-node_2.py");
     }
 

@@ -18,7 +18,9 @@ use crate::format::{self, Version};
 use crate::json;
 use crate::nemesis::{Effect, Fault, Grudges, NemesisAction, Turn};
 use crate::network::Mishap;
+use crate::quote::is_visible;
 use crate::services::Services;
+use crate::terminal::Filter;
 use gossip_gloomers_runtime::time::Duration;
 
 pub use lines::lines;
@@ -130,11 +132,11 @@ impl Scenario {
         let step = |step: &ScenarioStep| {
             let text = match step.text.as_str() {
                 // Within single quotes, nothing is escaped.
-                text if text.contains('"') && !text.contains(|letter: char| letter == '\'' || letter.is_control()) => {
+                text if text.contains('"') && text.chars().all(|letter| letter != '\'' && is_visible(letter)) => {
                     format!("'{text}'")
                 }
-                // A JSON string is also one of TOML, but for a character that no JSON writer leaves as it is.
-                text => serde_json::Value::from(text).to_string(),
+                // A JSON string is also a TOML string once the filter has escaped DEL, which JSON allows.
+                text => Filter::default().apply(&serde_json::Value::from(text).to_string()),
             };
             format!("[[step]]\nat = \"{}\"\ndo = {text}\n", in_words(step.at))
         };

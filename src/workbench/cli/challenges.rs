@@ -4,17 +4,19 @@ mod names;
 mod programs;
 mod run;
 
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::{BAD_ARGUMENTS, Output};
+use super::options::Rejection;
+use super::{Output, reject};
 use crate::cluster::can_trace;
 use crate::cluster::processes::Interrupts;
 use crate::report::challenges::{ALL, Challenge, ClassTable, Table, TableFormat};
 use crate::report::finish::{BROKEN, INTERRUPTED, VALID};
 use crate::report::junit::{self, Case, Suite};
+use crate::terminal;
 use programs::{NAMES, Programs};
 use run::{Attempt, NotRun, Runner};
 
@@ -67,15 +69,13 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
     let plan = entries(arguments).and_then(|entries| Ok((entries, chosen(&arguments.only)?)));
     let (entries, challenges) = match plan {
         Ok(plan) => plan,
-        Err(why) => {
-            writeln!(output.page, "{why}")?;
-            return Ok(BAD_ARGUMENTS);
-        }
+        // The errors are plain text also with --markdown: the exit status says that there is no table.
+        Err(why) => return reject(&Rejection::Errors(vec![why]), output),
     };
     let has_programs = entries.iter().any(|entry| entry.programs.is_some());
     let mut real = arguments.real;
     if let (true, false, Err(why)) = (has_programs, real, can_trace()) {
-        writeln!(io::stderr(), "In real time: {why}").ok();
+        terminal::note(format_args!("In real time: {why}"));
         real = true;
     }
     let interrupts = if real || has_programs { Some(Interrupts::new()?) } else { None };
@@ -88,7 +88,7 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
     };
     let Some((suites, status)) = ran else { return Ok(INTERRUPTED) };
     if let Some(why) = junit::write(&suites, arguments.junit.as_deref()) {
-        writeln!(output.page, "{why}")?;
+        write_notes(&[why], format, output)?;
         return Ok(BROKEN);
     }
     Ok(status)
@@ -157,7 +157,8 @@ fn one_row_a_challenge(
             Err(NotRun::NoProgram) => missing += 1,
             Ok(result) if challenge.is_met(result) => met += 1,
             Ok(result) if format == TableFormat::Text => {
-                failures.push(format!("{} {}\n  gloomers test {command}", challenge.name, result.against(challenge)));
+                failures.push(format!("{} {}", challenge.name, result.against(challenge)));
+                failures.push(format!("  gloomers test {command}"));
             }
             // The table has the command.
             Ok(_) => {}
@@ -165,12 +166,12 @@ fn one_row_a_challenge(
         status = status.max(attempt.status());
         cases.push(attempt.into_case());
     }
-    write_failures(&failures, output)?;
+    write_notes(&failures, format, output)?;
     if format == TableFormat::Text {
         let without = if missing > 0 { format!(", {missing} without a program") } else { String::new() };
         writeln!(output.page, "\n{met} of {} met{without}", challenges.len())?;
     }
-    write_unused(std::slice::from_ref(entry), output)?;
+    write_unused(entry, format, output)?;
     Ok(Some((vec![suite(&entry.name, runner.seed, cases)], status)))
 }
 
@@ -207,25 +208,25 @@ fn one_row_each(
         write!(output.page, "{}", table.end(met))?;
         suites.push(suite(&entry.name, runner.seed, cases));
     }
-    write_failures(&failures, output)?;
+    write_notes(&failures, format, output)?;
     for entry in entries {
-        write_unused(std::slice::from_ref(entry), output)?;
+        write_unused(entry, format, output)?;
     }
     Ok(Some((suites, status)))
 }
 
-/// Says which files of the folders are not used, and how to name them.
-fn write_unused(entries: &[Entry], output: &mut Output<'_>) -> io::Result<()> {
-    let unused: Vec<_> = entries.iter().filter_map(|entry| entry.programs.as_ref()?.unused()).collect();
-    if unused.is_empty() { Ok(()) } else { writeln!(output.page, "\n{}\n{NAMES}", unused.join("\n")) }
+/// Says which files of the folder are not used, and how to name them.
+fn write_unused(entry: &Entry, format: TableFormat, output: &mut Output<'_>) -> io::Result<()> {
+    let unused = entry.programs.as_ref().and_then(Programs::unused);
+    unused.map_or(Ok(()), |unused| write_notes(&[unused, NAMES.to_owned()], format, output))
 }
 
-/// Says below the table why some challenges have no result.
-fn write_failures(failures: &[String], output: &mut Output<'_>) -> io::Result<()> {
-    if !failures.is_empty() {
-        writeln!(output.page, "\n{}", failures.join("\n"))?;
+/// Writes a paragraph below the table, unless it has no lines.
+fn write_notes(lines: &[String], format: TableFormat, output: &mut Output<'_>) -> io::Result<()> {
+    if !lines.is_empty() {
+        writeln!(output.page)?;
     }
-    Ok(())
+    lines.iter().try_for_each(|line| writeln!(output.page, "{}", format.note(line)))
 }
 
 fn suite(name: &str, seed: u64, cases: Vec<Case>) -> Suite {

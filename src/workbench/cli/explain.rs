@@ -1,7 +1,7 @@
 //! `gloomers explain`: why a stored run failed, or what became of one value, operation or node.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -19,6 +19,7 @@ use crate::report::cause;
 use crate::report::findings::Findings;
 use crate::report::finish::{VALID, print_lines, time_limit};
 use crate::report::store::ERROR;
+use crate::terminal;
 use gossip_gloomers_runtime::time::Duration;
 
 /// How long the search for violations may take.
@@ -118,12 +119,17 @@ pub(super) fn messages(folder: &Path) -> Result<(Setting, Journal), String> {
         return Err("there is no such run: name its folder, or run gloomers test first".to_owned());
     }
     let path = if folder.is_dir() { folder.join(NAME) } else { folder.with_file_name(NAME) };
-    let file = File::open(&path);
-    let file =
-        file.map_err(|why| format!("{}: {why}; only runs of gloomers test keep their messages", path.display()))?;
+    if !path.is_file() {
+        return Err(format!(
+            "the journal of its messages, {}, is missing: gloomers test could not write it, it was removed, or another \
+             program made this run; gloomers check needs only the history",
+            path.display()
+        ));
+    }
+    let file = File::open(&path).map_err(|why| format!("{}: {why}", path.display()))?;
     let stored = crate::explain::file::read(file).map_err(|why| format!("{}: {why}", path.display()))?;
     if let Some(ignored) = stored.ignored {
-        writeln!(io::stderr(), "{}: {ignored}", path.display()).ok();
+        terminal::note(format_args!("{}: {ignored}", path.display()));
     }
     Ok((stored.setting, stored.journal))
 }

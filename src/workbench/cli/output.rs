@@ -5,6 +5,7 @@
 use std::io::{self, IsTerminal as _, Write};
 
 use crate::report::screen::Screen;
+use crate::terminal::Filter;
 
 /// The width of a terminal that does not say how wide it is.
 const USUAL_WIDTH: usize = 80;
@@ -25,11 +26,12 @@ pub(super) fn screen() -> Screen {
     Screen::Terminal { colours: std::env::var_os("NO_COLOR").is_none(), width }
 }
 
-/// A buffered writer to stdout that falls back to stderr.
+/// A buffered writer to stdout that falls back to stderr. Everything passes a [`Filter`].
 pub struct ReportWriter<O: Write, E: Write> {
     stdout: O,
     stderr: E,
     buffer: Vec<u8>,
+    filter: Filter,
     target: Target,
     /// Whether the rest is needed although nobody reads stdout any more.
     outlives_reader: bool,
@@ -47,7 +49,12 @@ impl<O: Write, E: Write> ReportWriter<O, E> {
     /// A writer with an empty buffer. `outlives_reader` tells whether the rest goes to stderr when the reader of a pipe
     /// ends, as `head` does; other errors always lead there.
     pub fn new(stdout: O, stderr: E, outlives_reader: bool) -> Self {
-        Self { stdout, stderr, buffer: Vec::new(), target: Target::Stdout, outlives_reader }
+        Self { stdout, stderr, buffer: Vec::new(), filter: Filter::default(), target: Target::Stdout, outlives_reader }
+    }
+
+    /// Lets colours and links through if the screen shows them.
+    pub fn on(self, screen: Screen) -> Self {
+        Self { filter: Filter::new(matches!(screen, Screen::Terminal { colours: true, .. })), ..self }
     }
 }
 
@@ -61,8 +68,9 @@ impl<O: Write, E: Write> Write for ReportWriter<O, E> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        let text = self.filter.apply(&String::from_utf8_lossy(&self.buffer));
         if let Target::Stdout = self.target
-            && let Err(error) = self.stdout.write_all(&self.buffer).and_then(|()| self.stdout.flush())
+            && let Err(error) = self.stdout.write_all(text.as_bytes()).and_then(|()| self.stdout.flush())
         {
             if error.kind() == io::ErrorKind::BrokenPipe && !self.outlives_reader {
                 self.target = Target::Nowhere;
@@ -72,7 +80,7 @@ impl<O: Write, E: Write> Write for ReportWriter<O, E> {
             }
         }
         if let Target::Stderr = self.target
-            && self.stderr.write_all(&self.buffer).and_then(|()| self.stderr.flush()).is_err()
+            && self.stderr.write_all(text.as_bytes()).and_then(|()| self.stderr.flush()).is_err()
         {
             self.target = Target::Nowhere;
         }

@@ -3,7 +3,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "progress is shown in real time, also of a test in virtual time")]
 
-use std::io::{self, BufReader, IsTerminal as _, Read, Write as _};
+use std::io::{self, BufReader, IsTerminal as _, Read};
 use std::time::Instant;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
@@ -18,6 +18,7 @@ use crate::history::{Op, OpKind, Process};
 use crate::nemesis::Turn;
 use crate::network::Muted;
 use crate::scenario::{Scenario, in_words};
+use crate::terminal;
 use crate::test::{Moment, Phase, Resume, Watch};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -145,9 +146,9 @@ impl<'a> Progress<'a> {
 
     fn print(&self, line: &str) {
         match &self.bar {
-            Some(bar) => bar.suspend(|| writeln!(io::stderr(), "{line}").ok()),
-            None => writeln!(io::stderr(), "{line}").ok(),
-        };
+            Some(bar) => bar.suspend(|| terminal::note(line)),
+            None => terminal::note(line),
+        }
     }
 
     fn on_fault(&mut self, op: &Op) {
@@ -243,7 +244,7 @@ impl Watch for Progress<'_> {
 
     fn on_stop(&mut self, moment: &Moment) -> Resume {
         let Some((_, prompt)) = &mut self.stop else { return Resume::Until(None) };
-        prompt.ask(moment, &mut self.typed, &mut io::stderr())
+        prompt.ask(moment, &mut self.typed, &mut terminal::Stderr::default())
     }
 
     fn on_answer(&mut self, node: &str, answer: &str) {

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::io::{BufRead, Write};
 
+use crate::quote::one_line;
+use crate::report::screen::hanging;
 use crate::scenario::{ACTIONS, Action, Scenario, ScenarioStep, duration, in_words, not_a_duration};
 use crate::test::{Moment, Resume, TestConfig};
 
@@ -106,7 +108,9 @@ impl Prompt {
             ("state", name) => {
                 match self.nodes.iter().position(|node| node == name) {
                     Some(node) => writeln!(page, "{}", moment.states[node]).ok(),
-                    None => writeln!(page, "there is no node {name:?}; there are {}", self.nodes.join(", ")).ok(),
+                    None => {
+                        writeln!(page, "there is no node {name:?}; there are {}", one_line(&self.nodes.join(", "))).ok()
+                    }
                 };
                 None
             }
@@ -135,7 +139,7 @@ impl Prompt {
                     Some(Resume::Do(step))
                 }
                 Err(why) => {
-                    writeln!(page, "{why}\nhelp shows all commands").ok();
+                    writeln!(page, "{}\nhelp shows all commands", hanging(&why)).ok();
                     None
                 }
             },
@@ -145,7 +149,7 @@ impl Prompt {
     fn show_nodes(&self, moment: &Moment, page: &mut dyn Write) {
         for (name, state) in self.nodes.iter().zip(&moment.states) {
             let line = state.split_whitespace().collect::<Vec<_>>().join(" ");
-            writeln!(page, "{name}  {}", short(&line)).ok();
+            writeln!(page, "{}  {}", one_line(name), short(&line)).ok();
         }
     }
 }
@@ -162,10 +166,11 @@ fn show_messages(moment: &Moment, page: &mut dyn Write) {
     };
 }
 
-/// The beginning of a long line.
-fn short(line: &str) -> String {
+/// The beginning of a text, on one line.
+fn short(text: &str) -> String {
+    let line = one_line(text);
     if line.chars().count() <= MAX_WIDTH {
-        return line.to_owned();
+        return line.into_owned();
     }
     line.chars().take(MAX_WIDTH - 3).chain("...".chars()).collect()
 }

@@ -2,7 +2,7 @@
 
 use crate::explain::words::seconds;
 use crate::explain::{Explanation, Hint, Step};
-use crate::quote::cut;
+use crate::quote::{cut, one_line};
 
 /// The maximum length of a line: an explanation has few of them, which may wrap.
 const MAX_CHARS: usize = 400;
@@ -81,6 +81,12 @@ impl Explanation {
         lines.extend(self.listing.iter().map(|line| Line::Step(format!("{:INDENT$}{line}", ""))));
         if let Some(command) = &self.command {
             lines.extend([Line::Step(format!("{:INDENT$}To see only that:", "")), Line::Command(command.clone())]);
+        }
+        // Sentences contain types, keys and values as nodes wrote them.
+        for line in &mut lines {
+            if let Line::Title(text) | Line::Step(text) | Line::Command(text) = line {
+                *text = one_line(text).into_owned();
+            }
         }
         lines
     }

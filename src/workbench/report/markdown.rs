@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::check::Verdict;
 use crate::check::stats::OutcomeCounts;
-use crate::quote::cut;
+use crate::quote::{cut, one_line};
 use crate::report::metrics::Metrics;
 use crate::report::results::Results;
 use crate::report::violations::CheckOutcome;
@@ -111,26 +111,46 @@ pub fn append(path: &Path, section: &str) -> io::Result<()> {
     file.write_all(fitting.as_bytes())
 }
 
-/// A text that reads the same in a paragraph or a cell of a table, on one line.
+/// A text that reads the same in a paragraph or a cell of a table, on one line and without links.
 pub fn escape(text: &str) -> String {
+    let text = text.replace(['\n', '\r'], " ");
+    // Indentation would begin a block of code.
+    let text = one_line(text.trim_start());
     let mut escaped = String::new();
-    for letter in text.chars() {
-        match letter {
-            '\n' | '\r' => escaped.push(' '),
-            '\\' | '`' | '*' | '_' | '[' | ']' | '<' | '>' | '|' | '~' | '#' | '&' | '$' => {
-                escaped.extend(['\\', letter]);
-            }
-            _ => escaped.push(letter),
-        }
+    let first_word = text.split([' ', '\t']).next().unwrap_or_default();
+    let digits = first_word.len() - first_word.trim_start_matches(|letter: char| letter.is_ascii_digit()).len();
+    for (at, letter) in text.char_indices() {
+        let numbers_a_list = at > 0 && at == digits && at + 1 == first_word.len();
+        let is_markup = match letter {
+            '\\' | '`' | '*' | '_' | '[' | ']' | '<' | '>' | '|' | '~' | '#' | '&' | '$' => true,
+            '-' | '+' | '=' => at == 0,
+            ')' => numbers_a_list,
+            '.' => numbers_a_list || text[..at].ends_with("www"),
+            ':' => at == 0 || text[at..].starts_with("://"),
+            _ => false,
+        };
+        escaped.extend(is_markup.then_some('\\').into_iter().chain([letter]));
     }
     escaped
 }
 
 /// A block of code in a language; its fence is longer than any in it.
 pub fn code(language: &str, text: &str) -> String {
-    let longest = text.split(|letter| letter != '`').map(str::len).max().unwrap_or(0);
-    let fence = "`".repeat(longest.max(2) + 1);
-    format!("{fence}{language}\n{text}\n{fence}\n")
+    let fence = "`".repeat(most_backticks(text).max(2) + 1);
+    let lines: Vec<_> = text.split('\n').map(one_line).collect();
+    format!("{fence}{language}\n{}\n{fence}\n", lines.join("\n"))
+}
+
+/// Code in a cell of a table, where a bar would end the cell even between backticks.
+pub fn code_in_cell(text: &str) -> String {
+    let backticks = most_backticks(text);
+    let (fence, space) = ("`".repeat(backticks + 1), if backticks > 0 { " " } else { "" });
+    format!("{fence}{space}{}{space}{fence}", one_line(text).replace('|', "\\|"))
+}
+
+/// The length of the longest run of backticks.
+fn most_backticks(text: &str) -> usize {
+    text.split(|letter| letter != '`').map(str::len).max().unwrap_or(0)
 }
 
 #[cfg(all(test, feature = "command"))]
@@ -164,6 +184,21 @@ mod tests {
     #[test]
     fn markup_in_a_text_is_escaped() {
         assert_eq!(escape("a|b *c*\n<d> `e`"), "a\\|b \\*c\\* \\<d\\> \\`e\\`");
+        for (text, escaped) in [
+            ("    - a-b", r"\- a-b"),
+            ("12. a", r"12\. a"),
+            ("1.5 s: (a)", "1.5 s: (a)"),
+            ("https://a.b www.a.b", r"https\://a.b www\.a.b"),
+            ("\x1b", r"\\u{1b}"),
+        ] {
+            assert_eq!(escape(text), escaped);
+        }
+    }
+
+    #[test]
+    fn code_stays_in_its_cell() {
+        assert_eq!(code_in_cell("ls"), "`ls`");
+        assert_eq!(code_in_cell("a|b`\n"), r"`` a\|b`\n ``");
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use crate::quote::one_line;
+
 /// What a report is printed on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Screen {
@@ -76,7 +78,8 @@ impl Screen {
     /// The path of a file, which a terminal opens on a click.
     #[must_use]
     pub fn link(self, path: &Path) -> String {
-        let text = path.display();
+        let text = path.to_string_lossy();
+        let text = one_line(&text);
         let Self::Terminal { colours: true, .. } = self else { return text.to_string() };
         let Ok(absolute) = std::path::absolute(path) else { return text.to_string() };
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
@@ -86,6 +89,14 @@ impl Screen {
             .collect();
         format!("\x1b]8;;file://{url}\x1b\\{text}\x1b]8;;\x1b\\")
     }
+}
+
+/// A message that may have several lines. All but the first are indented, so none can pass for a line of a report.
+#[must_use]
+pub fn hanging(message: &str) -> String {
+    // Messages that indent their own lines keep their layout.
+    let is_indented = message.split('\n').skip(1).all(|line| line.starts_with("  "));
+    if is_indented { message.to_owned() } else { message.replace('\n', "\n  ") }
 }
 
 /// How many columns a word takes, without its colours.

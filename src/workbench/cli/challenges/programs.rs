@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, access};
 
 use super::names::{self, names, not_a_challenge};
+use crate::quote::one_line;
 use crate::report::challenges::Challenge;
+use crate::text_file;
 
 /// The maximum number of files that are listed as not used.
 const MAX_LISTED: usize = 10;
@@ -68,7 +70,8 @@ impl Programs {
     pub(super) fn unused(&self) -> Option<String> {
         let (shown, others) = self.unused.split_at(self.unused.len().min(MAX_LISTED));
         let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        (!shown.is_empty()).then(|| format!("Not used of {}: {}{others}.", self.folder.display(), shown.join(", ")))
+        let line = format!("Not used of {}: {}{others}.", self.folder.display(), shown.join(", "));
+        (!shown.is_empty()).then(|| one_line(&line).into_owned())
     }
 
     /// The programs, or an error that says that this folder has none.
@@ -83,8 +86,7 @@ impl Programs {
     /// The programs of a file with a line for each: `NAME = COMMAND LINE`. A word that is the path of a file, beginning
     /// at the folder of this file, stands for that file.
     pub(super) fn listed(file: &Path) -> Result<Self, String> {
-        let text =
-            std::fs::read_to_string(file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+        let text = text_file::read(file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
         let folder = file.parent().unwrap_or(Path::new(""));
         let mut programs = BTreeMap::new();
         for (index, line) in text.lines().enumerate() {

@@ -11,9 +11,11 @@ use crate::experiments::MOST_RUNS;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Delivery, Shape};
+use crate::quote::one_line;
 use crate::report::finish::{ReportOptions, builtin};
 use crate::scenario::{self, Scenario};
 use crate::test::{MAX_NODES, Problem, TestConfig, requirement};
+use crate::text_file;
 use crate::workload::WorkloadKind;
 use crate::workload::topology::Topology;
 use gossip_gloomers_runtime::time::Duration;
@@ -23,7 +25,7 @@ const TIMEOUT: &str = "Must be a number of seconds from 0 to a thousand million"
 
 /// Maelstrom's message for an invalid value.
 pub(in crate::cli) fn invalid(option: &str, text: &str, must: &str) -> String {
-    format!("Failed to validate \"--{option} {text}\": {must}")
+    format!("Failed to validate \"--{option} {}\": {must}", one_line(text))
 }
 
 /// Converts values of options and collects the errors.
@@ -100,7 +102,7 @@ impl<'a> Reader<'a> {
     fn nodes(&mut self, arguments: &TestArguments) -> Vec<String> {
         let mut nodes = Vec::new();
         if let Some(file) = &arguments.cluster.nodes_file {
-            match std::fs::read_to_string(Path::new(file)) {
+            match text_file::read(file) {
                 Ok(text) => nodes.extend(text.lines().map(str::trim).filter(|id| !id.is_empty()).map(str::to_owned)),
                 Err(error) => self.errors.push(format!("Error while parsing option \"--nodes-file {file}\": {error}")),
             }
@@ -283,7 +285,7 @@ fn stepping<'a>(arguments: &'a TestArguments, config: &mut TestConfig, reader: &
     let TestConfig { scenario, nodes, virtual_time, .. } = config;
     let mut ignored = None;
     reader.set(scenario, "scenario", faults.scenario.as_ref(), |file| {
-        let text = std::fs::read_to_string(file).map_err(|error| format!("Cannot be read: {error}"))?;
+        let text = text_file::read(file).map_err(|error| format!("Cannot be read: {error}"))?;
         let (scenario, unknown) = Scenario::parse(&text, nodes)?;
         ignored = unknown.map(|unknown| format!("{file}: {unknown}"));
         Ok(scenario)

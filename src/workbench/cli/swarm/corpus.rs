@@ -3,12 +3,13 @@
 //! Each line is a workload and a seed; from `#` on, a line is a comment. One at the top says the version of the format.
 
 use std::fmt::Write as _;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 
 use crate::format::Version;
+use crate::quote::one_line;
 use crate::swarm::SwarmReport;
+use crate::text_file;
 use crate::workload::WorkloadKind;
 
 /// What a new corpus begins with, before the number of its version.
@@ -20,7 +21,7 @@ const VERSION: u64 = 1;
 /// # Errors
 /// The file cannot be read, it is of a later version, or a line is neither empty nor a workload and a seed.
 pub(super) fn read(path: &Path, workload: WorkloadKind) -> Result<Vec<u64>, String> {
-    let text = match fs::read_to_string(path) {
+    let text = match text_file::read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(format!("{} cannot be read: {error}", path.display())),
@@ -49,8 +50,6 @@ pub(super) fn read(path: &Path, workload: WorkloadKind) -> Result<Vec<u64>, Stri
 /// Appends the seeds that failed and are not among `known`.
 pub(super) fn add(path: &Path, known: &[u64], report: &SwarmReport) -> io::Result<()> {
     let new = report.failures.iter().filter(|failed| !known.contains(&failed.case.seed));
-    // What is wrong is one line, for it may quote what a node printed.
-    let one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let mut lines = String::new();
     for failed in new {
         let (seed, failure) = (failed.case.seed, one_line(&failed.failure));
@@ -59,12 +58,7 @@ pub(super) fn add(path: &Path, known: &[u64], report: &SwarmReport) -> io::Resul
     if lines.is_empty() {
         return Ok(());
     }
-    let mut file = OpenOptions::new().create(true).append(true).open(path)?;
-    if file.metadata()?.len() == 0 {
-        lines.insert_str(0, &format!("{HEADLINE}{VERSION}\n"));
-    }
-    // In one write, for other shards may do the same.
-    file.write_all(lines.as_bytes())
+    text_file::append(path, &format!("{HEADLINE}{VERSION}\n"), &lines)
 }
 
 #[cfg(test)]
@@ -74,7 +68,7 @@ mod tests {
     fn read_text(text: &str) -> Result<Vec<u64>, String> {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("corpus");
-        fs::write(&path, text).expect("a file");
+        std::fs::write(&path, text).expect("a file");
         read(&path, WorkloadKind::Broadcast)
     }
 

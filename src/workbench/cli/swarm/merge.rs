@@ -1,15 +1,17 @@
 //! `gloomers swarm merge`: the reports of shards as one.
 
-use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::PathBuf;
 
 use clap::Args;
 
 use super::{ReportFiles, finish};
-use crate::cli::{BAD_ARGUMENTS, Output};
+use crate::cli::options::Rejection;
+use crate::cli::{Output, reject};
 use crate::format;
 use crate::swarm::SwarmReport;
+use crate::terminal;
+use crate::text_file;
 
 /// Prints the reports of the shards of a swarm as one
 #[derive(Debug, Args)]
@@ -25,10 +27,7 @@ pub(super) struct MergeArguments {
 pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::Result<u8> {
     match read(&arguments.files) {
         Ok(report) => finish(&report, &arguments.report, output),
-        Err(why) => {
-            writeln!(output.page, "{why}")?;
-            Ok(BAD_ARGUMENTS)
-        }
+        Err(why) => reject(&Rejection::Errors(vec![why]), output),
     }
 }
 
@@ -36,11 +35,11 @@ fn read(files: &[PathBuf]) -> Result<SwarmReport, String> {
     let mut merged: Option<SwarmReport> = None;
     for file in files {
         let named = |why: String| format!("{} cannot be merged: {why}", file.display());
-        let text = fs::read(file).map_err(|error| named(error.to_string()))?;
+        let text = text_file::read(file).map_err(|error| named(error.to_string()))?;
         let unreadable = |error| named(format!("it cannot be read as a report of `gloomers swarm --json`: {error}"));
-        let report: SwarmReport = serde_json::from_slice(&text).map_err(unreadable)?;
-        if let Some(ignored) = format::ignored(&serde_json::from_slice(&text).map_err(unreadable)?, &report) {
-            writeln!(io::stderr(), "{}: {ignored}", file.display()).ok();
+        let report: SwarmReport = serde_json::from_str(&text).map_err(unreadable)?;
+        if let Some(ignored) = format::ignored(&serde_json::from_str(&text).map_err(unreadable)?, &report) {
+            terminal::note(format_args!("{}: {ignored}", file.display()));
         }
         match &mut merged {
             None => merged = Some(report),

@@ -12,6 +12,7 @@ use std::time::Instant;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::swarm::FailedCase;
+use crate::terminal;
 use gossip_gloomers_runtime::time::Duration;
 
 /// The least and the greatest time between two lines, of which a long swarm needs fewer.
@@ -99,7 +100,7 @@ impl Progress {
 
 /// Writes at once, and in one piece although others write as well.
 fn print(text: &str) {
-    io::stderr().write_all(text.as_bytes()).ok();
+    terminal::Stderr::default().write_all(text.as_bytes()).ok();
 }
 
 fn bar(seeds: Option<u64>) -> ProgressBar {

@@ -1,10 +1,9 @@
 //! What a node has written to stderr since the test began: its first lines with the time of each, and all traces.
 
-use std::io::{self, Write as _};
-
 use super::output::{Recent, printable};
 use crate::cluster::last_words::{Traces, cause};
 use crate::network::Stderr;
+use crate::terminal;
 use gossip_gloomers_runtime::time::Time;
 
 /// How many bytes of lines are kept of each node: 25 nodes that log every message take 25 MB.
@@ -33,7 +32,7 @@ impl Words {
     /// The node has written a line.
     pub(super) fn hear(&mut self, now: Time, line: &[u8]) {
         if self.copied {
-            writeln!(io::stderr(), "{} stderr: {}", self.node, String::from_utf8_lossy(line)).ok();
+            terminal::note(format_args!("{} stderr: {}", self.node, String::from_utf8_lossy(line)));
         }
         let line = printable(line);
         self.traces.read(now, &line);

@@ -2,6 +2,8 @@
 
 use super::table::word;
 use super::{Challenge, ChallengeResult, TableFormat};
+use crate::quote::one_line;
+use crate::report::markdown::escape;
 
 /// The title of the first column.
 const TITLE: &str = "programs";
@@ -38,7 +40,7 @@ pub struct ClassTable {
 impl ClassTable {
     /// A table for the people of these names.
     pub fn new<'a>(format: TableFormat, names: impl Iterator<Item = &'a str>, challenges: &[&Challenge]) -> Self {
-        let names = names.map(|name| name.chars().count()).chain([TITLE.len()]).max().unwrap_or_default();
+        let names = names.map(|name| one_line(name).chars().count()).chain([TITLE.len()]).max().unwrap_or_default();
         let cells = if format == TableFormat::Markdown { Cells::Markdown } else { Cells::Words };
         let mut table = Self { cells, names, challenges: challenges.iter().map(|challenge| challenge.name).collect() };
         let width: usize = table.challenges.iter().map(|name| table.padded(name, name).len()).sum();
@@ -71,8 +73,8 @@ impl ClassTable {
     /// The beginning of a row.
     pub fn name(&self, name: &str) -> String {
         match self.cells {
-            Cells::Words | Cells::Marks => format!("{name:<width$}", width = self.names),
-            Cells::Markdown => format!("| {name} "),
+            Cells::Words | Cells::Marks => format!("{:<width$}", one_line(name), width = self.names),
+            Cells::Markdown => format!("| {} ", escape(name)),
         }
     }
 

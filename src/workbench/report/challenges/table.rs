@@ -2,6 +2,8 @@
 
 use super::{Challenge, ChallengeResult, Published};
 use crate::check::Verdict;
+use crate::quote::one_line;
+use crate::report::markdown::{code_in_cell, escape};
 use crate::report::metrics::Metrics;
 
 /// The format of the table.
@@ -11,6 +13,16 @@ pub enum TableFormat {
     Text,
     /// Markdown, as in docs/results.md.
     Markdown,
+}
+
+impl TableFormat {
+    /// A line of plain text below the table.
+    pub fn note(self, text: &str) -> String {
+        match self {
+            Self::Text => one_line(text).into_owned(),
+            Self::Markdown => escape(text),
+        }
+    }
 }
 
 /// Formats the lines of the table.
@@ -38,7 +50,7 @@ impl Table {
         }
         let verdict = attempt.map_or_else(|why| why, |attempt| verdict(challenge, attempt));
         let best = challenge.best.map(|Published { metrics, source }| format!("[{metrics}]({source})"));
-        markdown(&[challenge.name, &format!("`{command}`"), verdict, &limit, &measured, &best.unwrap_or_default()])
+        markdown(&[challenge.name, &code_in_cell(command), verdict, &limit, &measured, &best.unwrap_or_default()])
     }
 }
 
@@ -48,7 +60,8 @@ fn aligned([name, result, limit, measured]: [&str; 4]) -> String {
 }
 
 fn markdown(cells: &[&str]) -> String {
-    cells.iter().map(|cell| format!("| {cell} ").replace("|  ", "| ")).collect::<String>() + "|\n"
+    let cell = |cell: &&str| if cell.is_empty() { "| ".to_owned() } else { format!("| {cell} ") };
+    cells.iter().map(cell).collect::<String>() + "|\n"
 }
 
 /// The result in a word of at most seven letters.

@@ -1,0 +1,131 @@
+//! The last step before stdout and stderr: no text may control the terminal or the CI runner that shows it.
+//!
+//! Code that builds a line keeps foreign text on that line with [`one_line`]. A [`Filter`] cannot know which line
+//! ends are ours, but it escapes everything else, whoever printed it.
+
+use std::fmt::{Display, Write as _};
+use std::io::{self, Write};
+
+use crate::quote::{is_visible, one_line};
+
+/// Escapes control characters, invisible characters and the workflow commands of GitHub Actions in a stream.
+///
+/// An escape has the form `\u001b`, so JSON and EDN that pass through keep their meaning.
+#[derive(Debug, Default)]
+pub struct Filter {
+    /// Whether colours and links pass.
+    keeps_styles: bool,
+    recent: Recent,
+}
+
+/// How far the text so far matches a workflow command: `::` after the indentation, or `##[` anywhere.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Recent {
+    #[default]
+    Indentation,
+    LeadingColon,
+    Hash,
+    TwoHashes,
+    Other,
+}
+
+impl Filter {
+    /// A filter for a stream that may have colours and links, or not.
+    #[must_use]
+    pub fn new(keeps_styles: bool) -> Self {
+        Self { keeps_styles, ..Self::default() }
+    }
+
+    /// Filters the next piece of the stream.
+    pub fn apply(&mut self, text: &str) -> String {
+        let (mut filtered, mut rest) = (String::with_capacity(text.len()), text);
+        while let Some(c) = rest.chars().next() {
+            if let Some(length) = style_length(rest).filter(|_| self.keeps_styles) {
+                filtered.push_str(&rest[..length]);
+                rest = &rest[length..];
+                continue;
+            }
+            rest = &rest[c.len_utf8()..];
+            let is_command = matches!((self.recent, c), (Recent::LeadingColon, ':') | (Recent::TwoHashes, '['));
+            if is_command || !is_visible(c) && c != '\n' && c != '\t' {
+                write!(filtered, "\\u{:04x}", u32::from(c)).expect("a string takes everything");
+                self.recent = Recent::Other;
+                continue;
+            }
+            filtered.push(c);
+            self.recent = match (self.recent, c) {
+                (_, '\n') => Recent::Indentation,
+                (Recent::Indentation, c) if c.is_whitespace() => Recent::Indentation,
+                (Recent::Indentation, ':') => Recent::LeadingColon,
+                (Recent::Hash | Recent::TwoHashes, '#') => Recent::TwoHashes,
+                (_, '#') => Recent::Hash,
+                _ => Recent::Other,
+            };
+        }
+        filtered
+    }
+}
+
+/// The length of the colour (SGR) or the end of a link to a file (OSC 8) at the start of the text.
+fn style_length(text: &str) -> Option<usize> {
+    let rest = if let Some(parameters) = text.strip_prefix("\x1b[") {
+        parameters.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m')?
+    } else {
+        let target = text.strip_prefix("\x1b]8;;")?;
+        let path = target.strip_prefix("file://");
+        path.map_or(target, |path| path.trim_start_matches(|c: char| c.is_ascii_graphic())).strip_prefix("\x1b\\")?
+    };
+    Some(text.len() - rest.len())
+}
+
+/// Stderr behind a [`Filter`].
+#[derive(Debug, Default)]
+pub struct Stderr(Filter);
+
+impl Write for Stderr {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(self.0.apply(&String::from_utf8_lossy(bytes)).as_bytes())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Prints one line to stderr, in one write because other threads print too. A failure is ignored: there is nowhere
+/// left to report it.
+pub fn note(line: impl Display) {
+    Stderr::default().write_all(format!("{}\n", one_line(&line.to_string())).as_bytes()).ok();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn controls_and_workflow_commands_are_escaped_also_across_pieces() {
+        let text = "\x1b[31ma\rb\u{9b}\u{202e}\tc\n  ::error::x ###[error] std::io # [é]\n";
+        let expected = "\\u001b[31ma\\u000db\\u009b\\u202e\tc\n  :\\u003aerror::x ###\\u005berror] std::io # [é]\n";
+        assert_eq!(Filter::default().apply(text), expected);
+        let mut filter = Filter::default();
+        assert_eq!(text.chars().map(|c| filter.apply(&c.to_string())).collect::<String>(), expected);
+    }
+
+    #[test]
+    fn json_keeps_its_meaning() {
+        let value = serde_json::json!({"::a": "\u{7f}\u{9b}\u{2028}\\##[error]\n::b"});
+        let filtered = Filter::default().apply(&serde_json::to_string_pretty(&value).expect("JSON"));
+        assert!(filtered.is_ascii() && !filtered.contains("##["), "{filtered}");
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&filtered).expect("JSON"), value);
+    }
+
+    #[test]
+    fn a_colour_terminal_gets_only_colours_and_links_to_files() {
+        let styled = "\x1b[1;33ma\x1b[0m \x1b]8;;file:///a%20b\x1b\\a b\x1b]8;;\x1b\\";
+        assert_eq!(Filter::new(true).apply(styled), styled);
+        for other in ["\x1b[2J", "\x1b[1A", "\x1b]0;title\x07", "\x1b]8;;https://example.com\x1b\\", "\x1b"] {
+            assert!(!Filter::new(true).apply(other).contains('\x1b'), "{other:?}");
+        }
+    }
+}
