@@ -12,14 +12,17 @@ mod cost;
 mod counters;
 mod deaths;
 mod evidence;
+mod facts;
 mod faults;
 pub mod file;
+mod hints;
 mod ids;
 mod journey;
 mod logs;
 mod losses;
 mod muted;
 mod registers;
+mod remarks;
 mod requests;
 mod sets;
 mod stuck;
@@ -30,13 +33,20 @@ mod transactions;
 pub mod words;
 
 use std::any::Any;
+use std::mem::{Discriminant, discriminant};
 
 use serde::Serialize;
 
 pub use cost::cost;
 pub use deaths::in_one_line as deaths_in_one_line;
 pub use evidence::{Evidence, Setting};
+pub use facts::{
+    BatchValue, Fold, IdParts, LocalAnswer, MessageAt, MessageFrom, OutcomeCount, PollExchange, QuotedOp, ServiceCall,
+    Share, Transaction, TypeCount, Weight, Witness,
+};
 pub use faults::{Cut, Faults, Outage, Stop};
+pub use hints::Hint;
+pub use remarks::{Remark, WriteFault};
 pub use stuck::silent_nodes;
 pub use text::Line;
 pub use topic::Topic;
@@ -51,12 +61,6 @@ use words::seconds;
 
 /// The maximum number of explanations of a run.
 const MAX_EXPLAINED: usize = 100;
-
-/// What stands for a claim that would need all messages.
-const NOT_KEPT: &str = "The run is too long for all messages to be kept: what else was sent is not known.";
-
-/// The name of the hint that only the value 0 is affected.
-const ZERO: &str = "only 0";
 
 /// How something went wrong, or how a value travelled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -75,6 +79,7 @@ pub struct Explanation {
     /// In the order in which they are to be read.
     pub steps: Vec<Step>,
     /// Patterns that it shows.
+    #[serde(serialize_with = "hints::serialize")]
     pub hints: Vec<Hint>,
     /// Lines that are shown as they are, such as a drawing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -82,6 +87,9 @@ pub struct Explanation {
     /// The command that shows it again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
+    /// Text from the nodes that tells explanations of one topic apart, such as an error or an exception.
+    #[serde(skip)]
+    pub symptom: String,
 }
 
 /// One step of an explanation.
@@ -134,7 +142,10 @@ pub enum Claim {
     /// The node was killed or paused at that time.
     Outage,
     /// Something about the run as a whole.
-    Remark,
+    Remark {
+        /// The data from which the sentence is made.
+        fact: Box<Remark>,
+    },
 }
 
 #[expect(clippy::ref_option, clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
@@ -142,25 +153,32 @@ fn fate_name<S: serde::Serializer>(fate: &Option<Fate>, serializer: S) -> Result
     serializer.serialize_str(fate.map_or("under-way", Fate::name))
 }
 
-/// A known pattern, and what shows it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Hint {
-    /// Its name.
-    pub pattern: &'static str,
-    /// The evidence.
-    pub sentence: String,
-}
-
-impl Hint {
-    const fn new(pattern: &'static str, sentence: String) -> Self {
-        Self { pattern, sentence }
-    }
-}
-
 impl Explanation {
     /// One without hints, about no single value.
     pub const fn new(topic: Topic, title: String, steps: Vec<Step>) -> Self {
-        Self { topic, title, key: None, value: None, steps, hints: Vec::new(), listing: Vec::new(), command: None }
+        Self {
+            topic,
+            title,
+            key: None,
+            value: None,
+            steps,
+            hints: Vec::new(),
+            listing: Vec::new(),
+            command: None,
+            symptom: String::new(),
+        }
+    }
+
+    /// Whether both have the same cause, so that a report needs to show only one of them.
+    #[must_use]
+    pub fn is_like(&self, other: &Self) -> bool {
+        let symptom = |it: &Self| it.symptom.replace(|letter: char| letter.is_ascii_digit(), "");
+        // Values that are lost for the same reason still take different paths.
+        let shape = |it: &Self| it.value.is_none().then(|| it.steps.iter().map(Step::shape).collect::<Vec<_>>());
+        self.topic == other.topic
+            && self.hints.iter().map(discriminant).eq(other.hints.iter().map(discriminant))
+            && symptom(self) == symptom(other)
+            && shape(self) == shape(other)
     }
 
     /// What a checker says of the history alone.
@@ -195,9 +213,19 @@ impl Step {
         Self::of(Claim::Outage, format!("{}.", outage.in_words())).at(outage.from_us).on(&outage.node)
     }
 
-    /// About the run as a whole.
+    /// A [note](Remark::Note) about other runs than the one that is explained.
     pub fn remark(sentence: impl Into<String>) -> Self {
-        Self::of(Claim::Remark, sentence.into())
+        Remark::Note { text: sentence.into() }.step()
+    }
+
+    /// The fact of a remark.
+    fn fact(&self) -> Option<&Remark> {
+        if let Claim::Remark { fact } = &self.claim { Some(fact) } else { None }
+    }
+
+    /// The type of the claim, without its data.
+    fn shape(&self) -> (Discriminant<Claim>, Option<Discriminant<Remark>>) {
+        (discriminant(&self.claim), self.fact().map(discriminant))
     }
 
     /// At this time of the history, in microseconds.
@@ -228,6 +256,14 @@ impl Step {
     }
 }
 
+impl Remark {
+    /// The step that states this fact.
+    fn step(self) -> Step {
+        let sentence = self.sentence();
+        Step::of(Claim::Remark { fact: Box::new(self) }, sentence)
+    }
+}
+
 /// `acknowledged broadcast 4 (operation 57)`
 fn acknowledged(node: &str, op: &Op, what: &str) -> Step {
     let verb = match op.kind {
@@ -245,9 +281,8 @@ fn kept_to_themselves(evidence: &Evidence<'_>, steps: &[Step]) -> Option<Hint> {
     let mut nodes = steps.iter().filter_map(|step| step.node.as_ref());
     let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
     let is_silent = evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty();
-    let sentence = "no node sent a message to another node or to a service.".to_owned();
     (are_several && is_silent && evidence.setting.workload.descriptor().data != Data::Ids)
-        .then(|| Hint::new("each node for itself", sentence))
+        .then_some(Hint::NoCommunication)
 }
 
 /// Something to be asked about a run, passed or failed.
@@ -266,43 +301,70 @@ pub enum Question {
     Node(String),
 }
 
+/// Why a [`Question`] has no answer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum QuestionError {
+    /// The workload has no values to follow.
+    #[error("clients of this workload send no values")]
+    NoValues,
+    /// A key was given, but the workload has none.
+    #[error("the values of this workload have no keys: leave out --key")]
+    UnexpectedKey,
+    /// The workload needs a key.
+    #[error("a value of this workload belongs to a key: say --key, too")]
+    MissingKey,
+    /// No node generated this id.
+    #[error("no node gave the id {0}")]
+    UnknownId(String),
+    /// No client sent this value.
+    #[error("no client sent {0}")]
+    UnknownValue(String),
+    /// No operation of a client has this index.
+    #[error("no operation of a client has the index {0}")]
+    UnknownOperation(u64),
+    /// No node has this name.
+    #[error("no node is called {0}")]
+    UnknownNode(String),
+}
+
 impl Question {
     /// The explanations that answer it.
     ///
     /// # Errors
-    /// There is no such thing in the run; the text says so.
-    pub fn answer(&self, evidence: &Evidence<'_>) -> Result<Vec<Explanation>, String> {
+    /// There is no such thing in the run.
+    pub fn answer(&self, evidence: &Evidence<'_>) -> Result<Vec<Explanation>, QuestionError> {
         match self {
             Self::Value { key, value } => {
                 let data = evidence.setting.workload.descriptor().data;
                 let only = |journey: Option<Explanation>| journey.into_iter().collect::<Vec<_>>();
                 let explanations = match (data, key) {
-                    (Data::Nothing, _) => return Err("clients of this workload send no values".to_owned()),
+                    (Data::Nothing, _) => return Err(QuestionError::NoValues),
                     (Data::Set, None) => sets::journey(evidence, value),
                     (Data::Ids, None) => only(ids::journey(evidence, value)),
                     (Data::Counter, None) => only(counters::journey(evidence, value)),
                     (Data::Set | Data::Ids | Data::Counter, Some(_)) => {
-                        return Err("the values of this workload have no keys: leave out --key".to_owned());
+                        return Err(QuestionError::UnexpectedKey);
                     }
                     (Data::Logs, Some(key)) => only(logs::journey(evidence, key, value)),
                     (Data::Registers, Some(key)) => only(registers::journey(evidence, key, value)),
                     (Data::Lists | Data::Versions, Some(key)) => only(transactions::journey(evidence, key, value)),
                     (Data::Logs | Data::Registers | Data::Lists | Data::Versions, None) => {
-                        return Err("a value of this workload belongs to a key: say --key, too".to_owned());
+                        return Err(QuestionError::MissingKey);
                     }
                 };
                 if explanations.is_empty() {
-                    let nobody = if data == Data::Ids { "no node gave the id" } else { "no client sent" };
-                    return Err(format!("{nobody} {}", value.to_json()));
+                    let unknown =
+                        if data == Data::Ids { QuestionError::UnknownId } else { QuestionError::UnknownValue };
+                    return Err(unknown(value.to_json()));
                 }
                 Ok(explanations)
             }
             Self::Operation(index) => requests::operation(evidence, *index)
                 .map(|operation| vec![operation])
-                .ok_or_else(|| format!("no operation of a client has the index {index}")),
-            Self::Node(name) => {
-                requests::node(evidence, name).map(|node| vec![node]).ok_or_else(|| format!("no node is called {name}"))
-            }
+                .ok_or(QuestionError::UnknownOperation(*index)),
+            Self::Node(name) => requests::node(evidence, name)
+                .map(|node| vec![node])
+                .ok_or_else(|| QuestionError::UnknownNode(name.clone())),
         }
     }
 }

@@ -110,7 +110,7 @@ fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<(String, Fin
         }
         return Ok((tested, findings));
     };
-    Ok((tested, question.answer(&evidence)?.into()))
+    Ok((tested, question.answer(&evidence).map_err(|error| error.to_string())?.into()))
 }
 
 /// The configuration and the messages of a stored run, by its folder or a file in it.

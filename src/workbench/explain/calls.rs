@@ -7,8 +7,7 @@ use serde_json::Value as Json;
 
 use crate::explain::bodies::Item;
 use crate::explain::evidence::{Evidence, Pair, span};
-use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Hint, Step, Stop};
+use crate::explain::{Hint, MessageAt, Remark, ServiceCall, Step, Stop, WriteFault};
 use crate::history::OpKind;
 use crate::network::Passage;
 use crate::quote::cut;
@@ -59,6 +58,17 @@ impl Call<'_> {
     /// The value that it stored.
     pub(super) const fn stored(&self) -> Option<&Json> {
         if let Action::Write(value) | Action::Swap { to: value, .. } = &self.action { Some(value) } else { None }
+    }
+
+    /// Its request, as facts name it.
+    pub(super) fn named(&self) -> ServiceCall {
+        let (node, service) = (self.node.to_owned(), self.service.to_owned());
+        ServiceCall { node, service, key: self.key.to_string(), message: self.request.id }
+    }
+
+    /// Its request or its reply, with the time at which the service handled it.
+    const fn handled(&self, passage: &Passage) -> MessageAt {
+        MessageAt { message: passage.id, time_us: self.at_us }
     }
 
     /// What it was to store for a key of the workload: in a key for that one, or in a map of all.
@@ -119,9 +129,9 @@ impl Finding {
         self.calls.iter().take(if overwrites { 1 } else { 2 }).any(|call| ops.iter().any(|op| has(op, call)))
     }
 
-    fn new(kind: FindingKind, call: &Call<'_>, other: &Call<'_>, sentence: String, messages: &[&Passage]) -> Self {
+    fn new(kind: FindingKind, call: &Call<'_>, other: &Call<'_>, fact: Remark, messages: &[&Passage]) -> Self {
         let calls = [call, other].map(|call| (call.node.to_owned(), [call.at_us; 2])).to_vec();
-        let step = Step::remark(sentence).at(call.at_us).on(call.node).with(messages.iter().map(|it| it.id));
+        let step = fact.step().at(call.at_us).on(call.node).with(messages.iter().map(|it| it.id));
         Self { kind, key: call.key.clone(), step, calls }
     }
 }
@@ -239,35 +249,25 @@ pub(super) fn last_answers<'c>(calls: &'c [Call<'_>], node: &str) -> HashMap<&'c
 pub(super) fn never_stored(evidence: &Evidence<'_>, calls: &[Call<'_>], op: Pair<'_>, item: &Item) -> Option<Hint> {
     let refused = during(evidence, calls, op).into_iter().rfind(|call| call.has(item))?;
     let is_lost = evidence.kept_until().is_none() && !calls.iter().any(|it| it.stored().is_some() && it.has(item));
-    let (node, when, end) = (refused.node, evidence.when(refused.request), op.1.filter(|it| it.kind == OpKind::Ok)?);
-    let sentence = format!(
-        "{node}'s cas with {} for key {} {when} failed, and no call stored it, but {node} acknowledged it (operation \
-         {}).",
-        item.value,
-        item.key.as_ref()?,
-        end.index
-    );
-    is_lost.then(|| Hint::new("failed cas ignored", sentence))
+    let op = op.1.filter(|end| is_lost && end.kind == OpKind::Ok)?.index;
+    let (node, cas) = (refused.node.to_owned(), evidence.when(refused.request));
+    Some(Hint::ValueNeverStored { node, key: item.key.clone()?, value: item.value.clone(), cas, op })
 }
 
 fn stale(call: &Call<'_>, past: &[State<'_>]) -> Option<Finding> {
     let Call { node, service, key, at_us, request, reply, value, .. } = call;
     let next = value.as_ref().map_or(Some(0), |value| Some(past.iter().rposition(|(old, _)| *old == value)? + 1))?;
     let (_, writer) = past.get(next)?;
-    let (at, age) = (seconds(*at_us), duration(at_us - writer.at_us));
-    let (value, did) = value.as_ref().map_or(("error 20".to_owned(), "written it"), |it| (short(it), "replaced that"));
-    let sentence = format!(
-        "{service} answered {node}'s read of {key} at {at} with {value} (message {}), though {} had {did} {age} \
-         before.",
-        reply.id, writer.node
-    );
-    Some(Finding::new(
-        FindingKind::StaleRead { is_missing: call.value.is_none() },
-        call,
-        writer,
-        sentence,
-        &[request, reply],
-    ))
+    let fact = Remark::StaleRead {
+        node: (*node).to_owned(),
+        service: (*service).to_owned(),
+        key: key.to_string(),
+        value: value.as_ref().map(short),
+        reply: call.handled(reply),
+        writer: writer.node.to_owned(),
+        age_us: at_us - writer.at_us,
+    };
+    Some(Finding::new(FindingKind::StaleRead { is_missing: value.is_none() }, call, writer, fact, &[request, reply]))
 }
 
 /// What is wrong with a write, if anything is; `read` is the last one of its node.
@@ -279,15 +279,20 @@ fn overwritten(
     only_adds: bool,
 ) -> Option<Finding> {
     let Call { node, service, key, at_us, request, action, .. } = call;
-    let finding = |kind, why: String, proof: Option<&Passage>| {
-        let [value, old, at, before] = [short(value), short(old), seconds(*at_us), seconds(writer.at_us)];
-        let sentence = format!(
-            "{node} wrote {value} to {key} of {service} at {at} (message {}) over {old}, which {} had written at \
-             {before} (message {}): {why}.",
-            request.id, writer.node, writer.request.id
-        );
+    let finding = |kind, fault: WriteFault, proof: Option<&Passage>| {
+        let fact = Remark::Overwrite {
+            node: (*node).to_owned(),
+            service: (*service).to_owned(),
+            key: key.to_string(),
+            value: short(value),
+            write: call.handled(request),
+            old_value: short(old),
+            old_writer: writer.node.to_owned(),
+            old_write: writer.handled(writer.request),
+            fault,
+        };
         let messages: Vec<_> = proof.into_iter().chain([writer.request, request]).collect();
-        Some(Finding::new(kind, call, writer, sentence, &messages))
+        Some(Finding::new(kind, call, writer, fact, &messages))
     };
     // What clients had asked the node by then, the latest first.
     let passages = evidence.journal.passages();
@@ -308,21 +313,20 @@ fn overwritten(
     };
     match (action, read.filter(is_known)) {
         (Action::Swap { from, .. }, _) if from != old => {
-            return finding(FindingKind::StaleSwap, format!("its cas from {} succeeded", short(from)), None);
+            return finding(FindingKind::StaleSwap, WriteFault::StaleSwap { from: short(from) }, None);
         }
         (Action::Write(_), Some(read))
             if (writer.node != *node || is_undone(read)) && read.value.as_ref() != Some(old) =>
         {
-            let seen = read.value.as_ref().map_or("found no such key".to_owned(), |it| format!("read {}", short(it)));
-            let why = format!("{node} had {seen} at {} (message {})", seconds(read.at_us), read.reply.id);
-            let mut finding = finding(FindingKind::LostUpdate, why, Some(read.reply))?;
+            let fault =
+                WriteFault::LostUpdate { value: read.value.as_ref().map(short), reply: read.handled(read.reply) };
+            let mut finding = finding(FindingKind::LostUpdate, fault, Some(read.reply))?;
             finding.calls[0].1[0] = read.at_us;
             return Some(finding);
         }
         (Action::Write(_), None) if writer.node != *node && old != value => {
             if let Some(init) = init().filter(|last| last.kind().as_deref() == Some("init")) {
-                let why = format!("{node} had been asked nothing since init (message {})", init.id);
-                return finding(FindingKind::InitRace, why, Some(init));
+                return finding(FindingKind::InitRace, WriteFault::InitRace { init: init.id }, Some(init));
             }
         }
         _ => {}
@@ -332,30 +336,22 @@ fn overwritten(
     }
     let unread = !read.as_ref().is_some_and(is_known) && writer.node == *node;
     let restart = evidence.faults().kill_of(node, writer.at_us, *at_us).filter(|_| unread);
-    let why = restart.map_or_else(String::new, |it| format!("; {}, and had not read it since", it.in_words()));
-    finding(FindingKind::Fall, format!("the number fell{why}"), None)
+    finding(FindingKind::Fall, WriteFault::Fall { restart: restart.cloned() }, None)
 }
 
 /// A hint for each kind of finding.
 pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
-    let of = |kind: FindingKind, pattern, what: &str, advice: &str| {
+    let of = |kind: FindingKind, hint: fn(usize) -> Hint| {
         let count = findings.iter().filter(|finding| finding.kind == kind).count();
-        (count > 0).then(|| Hint { pattern, sentence: format!("{} {advice}", counted(count, what)) })
+        (count > 0).then(|| hint(count))
     };
-    let lost = "overwrote what was written after the read: use cas, and try again when it fails.";
-    let init = "overwrote another node's value: create the key with a cas from the initial value and \
-                create_if_not_exists, and answer init when that is done.";
-    let stale = "of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with what is \
-                 current after a write that changes something.";
-    let missing = "of a service said that a key does not exist, though it had been written, as seq-kv and lww-kv may \
-                   answer: where a key must exist, ask again.";
     let hints = [
-        of(FindingKind::LostUpdate, "read-modify-write race", "write", lost),
-        of(FindingKind::StaleSwap, "cas on an old state", "call", "of cas succeeded from a value that was replaced."),
-        of(FindingKind::InitRace, "init race", "initial write", init),
-        of(FindingKind::Fall, "a register that falls", "write", "made a number smaller, though no add is negative."),
-        of(FindingKind::StaleRead { is_missing: false }, "stale answer of a service", "answer", stale),
-        of(FindingKind::StaleRead { is_missing: true }, "stale answer of a service", "answer", missing),
+        of(FindingKind::LostUpdate, |count| Hint::LostUpdates { count }),
+        of(FindingKind::StaleSwap, |count| Hint::StaleSwaps { count }),
+        of(FindingKind::InitRace, |count| Hint::InitRaces { count }),
+        of(FindingKind::Fall, |count| Hint::FallingCounter { count }),
+        of(FindingKind::StaleRead { is_missing: false }, |count| Hint::StaleReads { count }),
+        of(FindingKind::StaleRead { is_missing: true }, |count| Hint::StaleMissingKeys { count }),
     ];
     hints.into_iter().flatten().collect()
 }

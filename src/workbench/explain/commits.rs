@@ -26,15 +26,14 @@ pub(super) fn hints(evidence: &Evidence<'_>, calls: &[Call<'_>], named: &[Pair<'
 fn aborted(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>, item: &Item) -> Option<Hint> {
     let end = txn.1.filter(|end| end.kind == OpKind::Fail)?;
     let stored = calls::during(evidence, calls, txn).into_iter().find(|it| it.stored().is_some() && it.has(item))?;
-    let (Call { node, service, .. }, when) = (stored, evidence.when(stored.request));
-    let sentence = format!(
-        "{node} stored {} for key {} in {service} {when}, and then answered with an error that says that nothing \
-         happened (operation {}).",
-        item.value,
-        item.key.as_ref()?,
-        end.index
-    );
-    Some(Hint::new("written before the abort", sentence))
+    Some(Hint::WrittenBeforeAbort {
+        node: stored.node.to_owned(),
+        key: item.key.clone()?,
+        value: item.value.clone(),
+        service: stored.service.to_owned(),
+        write: evidence.when(stored.request),
+        op: end.index,
+    })
 }
 
 /// A transaction that was stored in a map of all keys at a later attempt, together with a value that its read lacks.
@@ -51,13 +50,9 @@ fn retried(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>) -> Option
         let is_read = |value: &Json| read.as_array().map_or(read == *value, |list| list.contains(value));
         values.find(|it| !is_read(it) && !own.contains(&item(it)) && !failed.has(&item(it))).map(item)
     })?;
-    let [first, second] = [failed, stored].map(|call| evidence.when(call.request));
-    let sentence = format!(
-        "{}'s cas {first} failed. The one that succeeded {second} has {} for key {}, but the answer lacks it, as the \
-         first attempt did (operation {}).",
-        stored.node, missed.value, missed.key?, reader.index
-    );
-    Some(Hint::new("reads of an earlier attempt", sentence))
+    let (node, op) = (stored.node.to_owned(), reader.index);
+    let [failed, succeeded] = [failed, stored].map(|call| evidence.when(call.request));
+    Some(Hint::ReadsOfEarlierAttempt { node, failed, succeeded, key: missed.key?, value: missed.value, op })
 }
 
 /// A call for one of these transactions between two for another, which has a key of the service for each of its own.
@@ -77,12 +72,6 @@ fn interleaved(evidence: &Evidence<'_>, calls: &[Call<'_>], named: &[Pair<'_>]) 
         let conflicts =
             |other: &Call<'_>| own.iter().any(|it| it.key == other.key && it.stored().or(other.stored()).is_some());
         let between = others.find(|other| (first.at_us..=last.at_us).contains(&other.at_us) && conflicts(other))?;
-        let [a, b, c] = [first, last, between].map(|call| format!("{} (message {})", call.key, call.request.id));
-        let sentence = format!(
-            "{} asked {} for {a} and for {b} by separate calls, and between them came one of {} for {c}: only a single \
-             call is atomic.",
-            first.node, first.service, between.node
-        );
-        Some(Hint::new("key by key", sentence))
+        Some(Hint::KeyByKey { first: first.named(), last: last.named(), between: between.named() })
     })
 }

@@ -8,8 +8,8 @@ use crate::edn::Value;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::Journey;
 use crate::explain::sets::subjects;
-use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Explanation, Step, Topic};
+use crate::explain::words::duration;
+use crate::explain::{Explanation, Remark, Step, Topic, TypeCount};
 use crate::history::OpKind;
 use crate::network::Passage;
 use crate::workload::Data;
@@ -71,16 +71,16 @@ fn way(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<Step> {
     let (longest, holder) = holds.iter().max()?;
     let held = holds.iter().map(|(us, _)| us).sum();
     let at = evidence.us(*at);
-    let sentence = format!(
-        "It came to {last} last, at {}, over {}: {} on the way, and {} held by the nodes before, the longest {} by \
-         {holder}.",
-        seconds(at),
-        counted(hops, "hop"),
-        duration(moving),
-        duration(held),
-        duration(*longest)
-    );
-    Some(Step::remark(sentence).at(at).on(last))
+    let arrival = Remark::LastArrival {
+        node: (*last).to_owned(),
+        time_us: at,
+        hops,
+        in_transit_us: moving,
+        held_us: held,
+        longest_hold_us: *longest,
+        longest_holder: (*holder).to_owned(),
+    };
+    Some(arrival.step().at(at).on(last))
 }
 
 /// The most frequent messages between servers, as long as all are known.
@@ -93,10 +93,8 @@ fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> Step {
     counts.sort_unstable_by(|one, other| other.cmp(one));
     let invocations = evidence.history.ops().iter().filter(|op| op.is_invocation());
     let operations = invocations.filter(|op| until.is_none_or(|until| op.time / 1_000 <= until)).count();
-    let kind = |(count, kind): &(usize, String)| format!("{} of {kind}", per(*count, operations));
-    let kinds: Vec<_> = counts.iter().take(MAX_KINDS).map(kind).collect();
-    let until = until.map_or_else(String::new, |until| format!(", until {}", seconds(until)));
-    Step::remark(format!("Messages between servers for each operation{until}: {}.", kinds.join(", ")))
+    let counts = counts.into_iter().take(MAX_KINDS).map(|(count, message_type)| TypeCount { message_type, count });
+    Remark::MessagesPerOperation { operations, until_us: until, counts: counts.collect() }.step()
 }
 
 /// How often a value was sent, and how often to a node that had it already.
@@ -106,15 +104,8 @@ fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<Step> {
         journey.had(&passage.dest).is_some_and(|(_, first)| first.id != passage.id)
     };
     let late = journeys.iter().map(|journey| journey.carriers.iter().filter(|of| is_late(journey, of)).count());
-    let late: usize = late.sum();
-    let needed = evidence.setting.nodes.len() - 1;
-    let sentence = format!(
-        "A value was in {} messages between servers, where {needed} bring it to every node; {} went to nodes that were \
-         given it by another one.",
-        per(all, journeys.len()),
-        per(late, journeys.len())
-    );
-    (all > 0).then(|| Step::remark(sentence))
+    let (redundant, needed_per_value) = (late.sum(), evidence.setting.nodes.len() - 1);
+    (all > 0).then(|| Remark::Copies { values: journeys.len(), copies: all, redundant, needed_per_value }.step())
 }
 
 /// Types of messages that grow with time, as whole states do.
@@ -127,14 +118,8 @@ fn growth(evidence: &Evidence<'_>) -> Vec<Step> {
     let of = |(kind, lengths): (String, Vec<usize>)| {
         let part = lengths.len() / 5;
         let (first, last) = (mean(&lengths[..part]), mean(&lengths[lengths.len() - part..]));
-        let sentence = format!("{kind} messages have {first} bytes on average at the beginning and {last} at the end.");
-        (part >= 5 && last >= GROWTH.0 * first && last >= GROWTH.1).then(|| Step::remark(sentence))
+        let growth = Remark::GrowingMessages { message_type: kind, first_bytes: first, last_bytes: last };
+        (part >= 5 && last >= GROWTH.0 * first && last >= GROWTH.1).then(|| growth.step())
     };
     lengths.into_iter().filter_map(of).collect()
-}
-
-/// A quotient with one decimal.
-fn per(count: usize, of: usize) -> String {
-    let tenths = (10 * count + of / 2) / of.max(1);
-    format!("{}.{}", tenths / 10, tenths % 10)
 }

@@ -10,8 +10,8 @@ use crate::edn::Value;
 use crate::explain::calls::{Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::sums::{self, adds};
-use crate::explain::words::{counted, duration, list};
-use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Step, Topic, acknowledged, calls};
+use crate::explain::words::counted;
+use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Remark, Share, Step, Topic, acknowledged, calls};
 use crate::history::{Op, OpKind};
 
 /// The wrong final reads, one for each value.
@@ -44,19 +44,15 @@ fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], rule: O
         let entry = by_node.entry(evidence.node_of(add.0)).or_default();
         *entry = (entry.0 + 1, entry.1 + by);
     }
-    let shares = by_node.iter().map(|(node, (count, sum))| format!("{sum} by {} on {node}", counted(*count, "add")));
-    let mut steps = vec![Step::remark(if by_node.is_empty() {
-        "No add was acknowledged.".to_owned()
-    } else {
-        format!("Acknowledged were {}, in all {sum}.", list(shares))
-    })];
+    let shares = by_node.into_iter().map(|(node, (adds, sum))| Share { node: node.to_owned(), adds, sum }).collect();
+    let mut steps = vec![Remark::AcknowledgedAdds { shares, sum }.step()];
     let unsure = evidence
         .history
         .pairs()
         .filter(|(begin, end)| begin.f == "add" && end.is_none_or(|end| end.kind == OpKind::Info));
     let unsure = unsure.count();
     if unsure > 0 {
-        steps.push(Step::remark(format!("{} of unknown outcome may count or not.", counted(unsure, "further add"))));
+        steps.push(Remark::IndeterminateAdds { count: unsure }.step());
     }
     let exact = ignored(evidence, calls, sum - value)
         .or_else(|| meanwhile(evidence, calls, sum - value))
@@ -99,13 +95,8 @@ fn idle_swap(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
     let last = own.take_while(|passage| evidence.us(passage.sent) <= until).last()?;
     let body: Json = serde_json::from_str(&last.body).ok()?;
     let [kind, from, to] = ["type", "from", "to"].map(|name| body.get(name));
-    let sentence = format!(
-        "{node}'s cas from {} to the same value {} changes nothing, so that seq-kv may compare it with the same old \
-         state: it is no write.",
-        from?,
-        evidence.when(last)
-    );
-    (kind? == "cas" && from == to).then_some(Hint { pattern: "cas to the same value", sentence })
+    let hint = Hint::CasToSameValue { node: node.to_owned(), value: from?.to_string(), cas: evidence.when(last) };
+    (kind? == "cas" && from == to).then_some(hint)
 }
 
 /// The node's last write to seq-kv before a read, if the key had that value already.
@@ -117,12 +108,8 @@ fn idle_write(evidence: &Evidence<'_>, calls: &[Call<'_>], read: &Op) -> Option<
     else {
         return None;
     };
-    let sentence = format!(
-        "{node}'s write to {key} {} changes nothing, since that had the same value, so that seq-kv may still answer \
-         from the past: write another value each time.",
-        evidence.when(request)
-    );
-    (stores.find(|call| call.key == *key)?.stored()? == value).then(|| Hint::new("write of the same value", sentence))
+    let hint = Hint::WriteOfSameValue { node: (*node).to_owned(), key: key.to_string(), write: evidence.when(request) };
+    (stores.find(|call| call.key == *key)?.stored()? == value).then_some(hint)
 }
 
 /// Adds that were acknowledged after a compare-and-set had failed, if they are just what is missing: a node may also
@@ -133,13 +120,9 @@ fn ignored(evidence: &Evidence<'_>, calls: &[Call<'_>], missing: i64) -> Option<
         last.stored().is_none().then_some((add.1?.index, last.reply.id, by))
     };
     let ignored: Vec<_> = adds(evidence).filter_map(refusal).collect();
-    let ((add, answer, _), count) = (ignored.first()?, counted(ignored.len(), "add"));
+    let (op, refusal, _) = *ignored.first()?;
     let sum: i64 = ignored.iter().map(|(.., by)| by).sum();
-    let sentence = format!(
-        "the read lacks {sum}, the sum of {count} acknowledged right after a cas had failed; the first is operation \
-         {add} (message {answer})."
-    );
-    (sum == missing).then(|| Hint::new("failed cas ignored", sentence))
+    (sum == missing).then_some(Hint::AddsAfterFailedCas { missing, count: ignored.len(), op, refusal })
 }
 
 /// Adds that were acknowledged while their node waited for the answer to a write or a cas, if they are just what is
@@ -164,12 +147,9 @@ fn meanwhile(evidence: &Evidence<'_>, calls: &[Call<'_>], missing: i64) -> Optio
             is_open.then_some((add.1?.index, store.request.id, by))
         };
         let lost: Vec<_> = adds(evidence).filter_map(within).collect();
-        let ((add, call, _), count) = (lost.first()?, counted(lost.len(), "add"));
-        let sentence = format!(
-            "the read lacks {missing}, the sum of {count} acknowledged while the node was storing earlier ones; the \
-             first is operation {add} (message {call})."
-        );
-        (lost.iter().map(|(.., by)| by).sum::<i64>() == missing).then(|| Hint::new("added during a flush", sentence))
+        let (op, write, _) = *lost.first()?;
+        let sum: i64 = lost.iter().map(|(.., by)| by).sum();
+        (sum == missing).then_some(Hint::AddsDuringFlush { missing, count: lost.len(), op, write })
     })
 }
 
@@ -188,16 +168,9 @@ fn twice(evidence: &Evidence<'_>, calls: &[Call<'_>], read: i64) -> Option<Hint>
         let is_like = |(other, _): &Pair<'_>| other.value == add.0.value && evidence.node_of(other) == first.node;
         let is_beside = |other: &Pair<'_>| span(*other).contains(&first.at_us) || span(*other).contains(&again.at_us);
         let is_alone = evidence.history.pairs().filter(is_like).filter(is_beside).count() == 1;
-        let answer = match first.reply.arrivals().next() {
-            Some(at) => format!("came after {}", duration(evidence.us(at) - evidence.us(first.request.sent))),
-            None => "never came".to_owned(),
-        };
-        let [one, two] = [first, again].map(|call| evidence.when(call.request));
-        let sentence = format!(
-            "for one add of {by} (operation {}), {}'s cas {one} succeeded, and so did another {two}. The answer to the \
-             first {answer}; a cas without an answer may have happened.",
-            add.1?.index, first.node
-        );
-        is_alone.then(|| Hint::new("added twice", sentence))
+        let (node, op) = (first.node.to_owned(), add.1?.index);
+        let first_took_us = first.reply.arrivals().next().map(|at| evidence.us(at) - evidence.us(first.request.sent));
+        let [first, second] = [first, again].map(|call| evidence.when(call.request));
+        is_alone.then_some(Hint::AddedTwice { node, delta: by, op, first, second, first_took_us })
     })
 }

@@ -7,7 +7,7 @@ use crate::cluster::last_words::{cause, kind_of_cause};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::{reply_to, sending};
 use crate::explain::words::{duration, of_nodes, seconds};
-use crate::explain::{Claim, Explanation, Step, Topic};
+use crate::explain::{Claim, Explanation, Remark, Step, Topic};
 use crate::network::{Death, Journal, Passage};
 use crate::quote::cut;
 use gossip_gloomers_runtime::time::Time;
@@ -81,29 +81,23 @@ impl<'a> Deaths<'a> {
         let nodes = of_nodes(&self.nodes, &evidence.setting.nodes);
         let node_or_nodes = if self.nodes.len() > 1 { "Nodes" } else { "Node" };
         let title = format!("{node_or_nodes} {nodes} crashed with {status}{}", self.when(evidence));
-        let log = format!("All that it wrote is in the run's node-logs/{node}.log.");
-        let wrote = self::wrote(node, wrote).map(Step::remark);
-        let steps = wrote.chain(self.last(evidence)).chain([Step::remark(log)]);
+        let log = Remark::LogFile { node: node.to_string() }.step();
+        let steps = self::wrote(node, wrote).chain(self.last(evidence)).chain([log]);
         let steps = steps.map(|step| step.on(node)).collect();
-        Explanation::new(Topic::Crashed, title, steps)
+        let symptom = format!("{status} {}", kind_of_cause(wrote));
+        Explanation { symptom, ..Explanation::new(Topic::Crashed, title, steps) }
     }
 }
 
-/// What a node wrote to stderr, a sentence or a line each.
-pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = String> {
-    let what = if lines.is_empty() { " nothing to stderr." } else { " to stderr:" };
-    std::iter::once(format!("{node} wrote{what}"))
-        .chain(lines.iter().map(|line| format!("  {}", line.replace('\t', "    "))))
+/// An excerpt from the stderr of a node: a heading, and a step for each line.
+pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = Step> {
+    let heading = Remark::Stderr { node: node.to_owned(), is_empty: lines.is_empty() };
+    std::iter::once(heading).chain(lines.iter().map(|line| Remark::StderrLine { line: line.clone() })).map(Remark::step)
 }
 
 /// For each cause an explanation.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
     Deaths::of(evidence.journal).into_iter().map(|deaths| deaths.explain(evidence))
-}
-
-/// `n1 ended by itself at 1.31 s (exit status: 1)`
-pub(super) fn in_words(evidence: &Evidence<'_>, death: &Death) -> String {
-    format!("{} ended by itself at {} ({})", death.node, seconds(evidence.us(death.at)), death.status)
 }
 
 /// Which nodes died and why, in one line: `n0 to n4 died, the first after 1.31 s (exit status: 1): KeyError: 'n1'`

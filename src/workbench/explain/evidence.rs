@@ -10,8 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::check::sent_values;
 use crate::edn::Value;
 use crate::explain::bodies::{Given, Item, ValuePaths};
+use crate::explain::facts::MessageAt;
 use crate::explain::faults::Faults;
-use crate::explain::words::seconds;
 use crate::history::{History, Op, OpKind, Process};
 use crate::json;
 use crate::network::{Journal, Passage, client_number};
@@ -169,9 +169,9 @@ impl<'a> Evidence<'a> {
         self.history.ops().iter().filter(|op| op.is_client() && op.kind == OpKind::Ok)
     }
 
-    /// `at 1.31 s (message 57)`, when a message was sent.
-    pub(super) fn when(&self, passage: &Passage) -> String {
-        format!("at {} (message {})", seconds(self.us(passage.sent)), passage.id)
+    /// A message and the time at which it was sent.
+    pub(super) fn when(&self, passage: &Passage) -> MessageAt {
+        MessageAt { message: passage.id, time_us: self.us(passage.sent) }
     }
 
     /// The messages between a client and its node from the invocation of an operation to its end. Those of the next

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_told_by_its_sides_and_lasts_until_it_is_healed() {
+    fn a_partition_has_two_sides_and_lasts_until_it_is_healed() {
         let halves = "[:isolated {\"n0\" #{\"n1\"}, \"n1\" #{\"n0\" \"n2\"}, \"n2\" #{\"n1\"}}]";
         let faults = faults(&[
             (900, "start-partition", ":majority"),
@@ -230,15 +230,18 @@ mod tests {
             (8_200, "stop-partition", ":network-healed"),
         ]);
         let [cut] = &faults.cuts[..] else { panic!("{faults:?}") };
-        assert_eq!(cut.in_words(), "the partition [n0 n2 | n1], which lasted from 0.90 s to 8.20 s");
+        assert_eq!(cut.sides(), Some([vec!["n0", "n2"], vec!["n1"]]));
+        assert_eq!((cut.from_us, cut.to_us), (900_000, Some(8_200_000)));
         assert!(faults.cut_at("n0", "n1", 1_000_000).is_some() && faults.cut_at("n0", "n2", 1_000_000).is_none());
         assert!(faults.cut_at("n0", "n1", 8_300_000).is_none());
     }
 
     #[test]
-    fn a_cut_without_two_sides_is_told_by_who_refuses_whom() {
+    fn a_cut_without_two_sides_has_a_direction() {
         let faults = faults(&[(5, "start-one-way", "[:isolated {\"n0\" #{\"n1\"}, \"n1\" #{}}]")]);
-        assert_eq!(faults.cuts[0].in_words(), "the cut [n0 refuses n1], which lasted from 0.01 s to the end");
+        let cut = &faults.cuts[0];
+        assert_eq!((cut.sides(), cut.from_us, cut.to_us), (None, 5_000, None));
+        assert!(cut.is_between("n1", "n0") && !cut.is_between("n0", "n1"));
     }
 
     #[test]
@@ -249,9 +252,9 @@ mod tests {
             (2_000, "pause", "{\"n2\" :paused, \"n1\" :not-running}"),
             (3_000, "start", "{\"n0\" :already-running, \"n1\" :started}"),
         ]);
-        let words: Vec<_> = faults.outages.iter().map(Outage::in_words).collect();
-        let expected = ["n1 was killed at 1.00 s and started again at 3.00 s", "n2 was paused at 2.00 s until the end"];
-        assert_eq!(words, expected);
+        let killed = Outage { node: "n1".to_owned(), stop: Stop::Killed, from_us: 1_000_000, to_us: Some(3_000_000) };
+        let paused = Outage { node: "n2".to_owned(), stop: Stop::Paused, from_us: 2_000_000, to_us: None };
+        assert_eq!(faults.outages, [killed, paused]);
         assert_eq!(faults.outages_of("n1", 0, 999_999).count(), 0);
         assert_eq!(faults.outages_of("n1", 3_000_000, 9_000_000).count(), 1);
     }

@@ -7,8 +7,8 @@ use crate::edn::Value;
 use crate::explain::calls::{self, Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair};
 use crate::explain::faults::Outage;
-use crate::explain::words::{counted, duration, list, times};
-use crate::explain::{Cases, Explanation, Hint, Step, Topic};
+use crate::explain::words::{list, times};
+use crate::explain::{Cases, Explanation, Hint, IdParts, Step, Topic};
 use crate::history::{Op, OpKind};
 
 /// The maximum number of requests listed.
@@ -77,9 +77,7 @@ fn of_node<'e>(evidence: &'e Evidence<'_>, end: &'e Op) -> impl DoubleEndedItera
 fn refused(evidence: &Evidence<'_>, calls: &[Call<'_>], op: Pair<'_>) -> Option<Hint> {
     let own = Some(calls::during(evidence, calls, op)).filter(|own| own.iter().all(|call| call.stored().is_none()))?;
     let last = own.last().filter(|call| matches!(call.action, Action::Refused(_)))?;
-    let (node, when, index) = (last.node, evidence.when(last.request), op.1?.index);
-    let sentence = format!("{node}'s cas {when} failed, and it gave the id without asking again (operation {index}).");
-    Some(Hint::new("failed cas ignored", sentence))
+    Some(Hint::IdAfterFailedCas { node: last.node.to_owned(), cas: evidence.when(last.request), op: op.1?.index })
 }
 
 /// That the node which gave this id went on after a kill with ids that it had given, in the same order.
@@ -87,13 +85,8 @@ fn resumed(evidence: &Evidence<'_>, end: &Op, death: &Outage) -> Option<Hint> {
     let (before, after): (Vec<_>, Vec<_>) = of_node(evidence, end).partition(|op| op.time / 1_000 <= death.from_us);
     let place = before.iter().position(|op| after.first().is_some_and(|next| next.value == op.value))?;
     let [first, last, next] = [before[0], before.last()?, after[0]].map(|op| op.value.to_json());
-    let then = if place == 0 {
-        format!("It began again with {next}, as at its first start")
-    } else {
-        format!("It had come from {first} to {last}, and went on with {next}: what it had kept was behind")
-    };
     let repeats = before[place..].iter().zip(&after).take(MAX_REQUESTS).all(|(old, new)| old.value == new.value);
-    repeats.then(|| Hint::new("ids repeat after a restart", format!("{}, between the two. {then}.", death.in_words())))
+    repeats.then(|| Hint::IdsRepeatAfterRestart { outage: death.clone(), first, last, next })
 }
 
 /// That each of two nodes begins all its ids with its name or number, and the one is the beginning of the other.
@@ -104,11 +97,10 @@ fn joined(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
     };
     let parts = |end: &Op| {
         let own = rest(end, end).filter(|_| of_node(evidence, end).all(|other| rest(end, other).is_some()))?;
-        Some(format!("{} followed by {own}", evidence.node_of(end)))
+        Some(IdParts { node: evidence.node_of(end).to_owned(), rest: own })
     };
-    let (one, other) = (parts(two[0])?, parts(two[1])?);
-    let sentence = format!("it is both {one} and {other}: put a separator between the node and its count.");
-    (rest(two[0], two[0]) != rest(two[1], two[1])).then(|| Hint::new("name and count run together", sentence))
+    let splits = [parts(two[0])?, parts(two[1])?];
+    (splits[0].rest != splits[1].rest).then_some(Hint::IdWithoutSeparator { splits })
 }
 
 /// That the longest number in a node's ids goes up as a clock does, and both were given within one of its ticks.
@@ -123,10 +115,9 @@ fn clocked(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
         |rate: i128| (rise - ns * rate / 1_000_000_000).abs() <= 1 + rise / 100 && number(first) > Some(1 << 30);
     let rate = (0..=9).map(|power| 10_i128.pow(power)).find(|rate| rise > 1 && is_clock(*rate))?;
     let apart = (two[1].time - two[0].time).abs();
-    let (node, within) = (evidence.node_of(first), duration(apart / 1_000));
-    let sentence =
-        format!("a number in {node}'s ids goes up by {rate} each second, and it was given twice within {within}.");
-    (i128::from(apart) < 1_000_000_000 / rate + 1_000_000).then(|| Hint::new("ids from a clock", sentence))
+    let (node, per_second) = (evidence.node_of(first).to_owned(), i64::try_from(rate).ok()?);
+    let hint = Hint::IdsFromClock { node, per_second, apart_us: apart / 1_000 };
+    (i128::from(apart) < 1_000_000_000 / rate + 1_000_000).then_some(hint)
 }
 
 /// That ids end with numbers in no order, from a range in which some of so many must be expected to be equal.
@@ -137,23 +128,17 @@ fn drawn(evidence: &Evidence<'_>) -> Option<Hint> {
     let all: Vec<u32> = evidence.successes().map(ending).collect::<Option<_>>()?;
     let own: Vec<_> = of_node(evidence, evidence.successes().next()?).filter_map(ending).collect();
     let (count, falls) = (all.len(), own.windows(2).filter(|two| two[0] > two[1]).count());
-    let (least, most) = (all.iter().min()?, all.iter().max()?);
-    let sentence = format!(
-        "all {} are from {least} to {most}, in no order: numbers that are drawn at random repeat after about the \
-         square root of their range.",
-        counted(count, "id")
-    );
+    let (least, most) = (*all.iter().min()?, *all.iter().max()?);
     let is_likely = count >= MIN_LARGE && u64::from(most - least) < (10 * count as u64).saturating_mul(count as u64);
-    (is_likely && 3 * falls > own.len()).then(|| Hint::new("ids from a small range", sentence))
+    (is_likely && 3 * falls > own.len()).then_some(Hint::IdsFromSmallRange { count, least, most })
 }
 
 /// That two nodes give the same ids in the same order.
 fn in_step(evidence: &Evidence<'_>, [one, other]: [&Op; 2]) -> Option<Hint> {
     let mut both = of_node(evidence, one).zip(of_node(evidence, other));
     let (count, [a, b]) = (both.clone().count(), [one, other].map(|end| evidence.node_of(end)));
-    let sentence = format!("the first {} of {a} are those of {b}, in the same order.", counted(count, "id"));
     (a != b && count > 1 && both.all(|(a, b)| a.value == b.value))
-        .then(|| Hint::new("the same ids on each node", sentence))
+        .then(|| Hint::SameIdsOnEachNode { count, nodes: [a, b].map(str::to_owned) })
 }
 
 /// That all ids that are too large for a float are as a float is printed. A coarse clock makes such ids, too.
@@ -162,11 +147,6 @@ fn rounded(evidence: &Evidence<'_>) -> Option<Hint> {
     let large: Vec<_> = given.filter(|id| id.parse().is_ok_and(|id: f64| id.abs() > MAX_EXACT)).collect();
     let is_rounded =
         |id: &String| id.parse().is_ok_and(|float: f64| float.to_string() == *id || id.contains(['.', 'e']));
-    let sentence = format!(
-        "all {} above 2^53 have no more digits than a float keeps. If they were made with more, they lost them as \
-         floats (in JavaScript, or in Go without a type): send such ids as strings.",
-        counted(large.len(), "id")
-    );
     let is_so = large.len() >= MIN_LARGE && large.iter().all(is_rounded);
-    is_so.then_some(Hint { pattern: "ids that look rounded to floats", sentence })
+    is_so.then_some(Hint::IdsRounded { count: large.len() })
 }

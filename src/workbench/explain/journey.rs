@@ -7,7 +7,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::faults::{Cut, Stop};
 use crate::explain::requests::end_of;
 use crate::explain::words::{counted, duration, list, of_all, seconds, times};
-use crate::explain::{Claim, Explanation, NOT_KEPT, Step, Topic, acknowledged};
+use crate::explain::{Claim, Explanation, Remark, Step, Topic, acknowledged};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, Passage};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -79,7 +79,7 @@ impl<'a> Subject<'a> {
         steps.extend(self.journey.hops(evidence, begun, "it"));
         steps.extend(self.journey.hidden_ways(evidence));
         if !self.is_shown && evidence.server_messages().next().is_some() {
-            steps.push(Step::remark("No message between nodes shows the values in its body."));
+            steps.push(Remark::ValuesNotVisible.step());
         }
         if let Some(end) = self.adds.first().and_then(|(_, end)| *end) {
             let took = duration(end.time / 1_000 - begun);
@@ -167,10 +167,7 @@ impl<'a> Journey<'a> {
         let left_out = failures.len().saturating_sub(MAX_GROUPS);
         steps.extend(failures.iter().take(MAX_GROUPS).map(|group| group.step(evidence, what)));
         if left_out > 0 {
-            steps.push(Step::remark(format!(
-                "{} that failed are not shown.",
-                counted(left_out, "further group of messages")
-            )));
+            steps.push(Remark::MoreFailures { count: left_out }.step());
         }
         let last = failures
             .iter()
@@ -201,10 +198,10 @@ impl<'a> Journey<'a> {
     fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since: i64, sentence: String) -> Step {
         let kinds: Vec<_> = self.carriers.iter().filter(|it| &*it.dest == node).map(|it| it.kind()).collect();
         if evidence.kept_until().is_some() {
-            Step::remark(NOT_KEPT)
+            Remark::JournalIncomplete.step()
         } else if evidence.has_other_mail(node, since, &kinds) {
-            let which = if self.carriers.is_empty() { "no message between servers" } else { "none that arrived" };
-            Step::remark(format!("{node} was sent other messages after {}; {which} shows the value.", seconds(since)))
+            let is_visible = !self.carriers.is_empty();
+            Remark::OtherMessages { node: node.to_owned(), since_us: since, is_visible }.step()
         } else {
             Step::of(Claim::NotSent, sentence).on(node)
         }
@@ -215,8 +212,7 @@ impl<'a> Journey<'a> {
     fn silence(&self, evidence: &Evidence<'_>, node: &str) -> Option<Step> {
         let transfers = evidence.journal.transfers();
         transfers.first()?;
-        let unknown = "No message shows how it goes from one node to another: they talk over sockets of their own.";
-        let unknown = Some(Step::remark(unknown.to_owned()));
+        let unknown = Some(Remark::OwnSockets.step());
         let mut holders = self.holders.iter().filter(|(name, _)| transfers.iter().any(|sent| *sent.src == ***name));
         let (Some((holder, (since, _))), None) = (holders.next(), holders.next()) else { return unknown };
         let ways = transfers.iter().filter(|sent| &*sent.src == *holder && &*sent.dest == node);
@@ -247,7 +243,7 @@ impl<'a> Journey<'a> {
             })
             .collect();
         if all > MAX_HOLDERS {
-            steps.push(Step::remark(format!("{} had it later.", counted(all - MAX_HOLDERS, "further node"))));
+            steps.push(Remark::MoreHolders { count: all - MAX_HOLDERS }.step());
         }
         steps
     }
@@ -255,13 +251,9 @@ impl<'a> Journey<'a> {
     /// That the value came to a sender on a way that no message shows.
     pub(super) fn hidden_ways(&self, evidence: &Evidence<'_>) -> Option<Step> {
         let first = self.unexplained.first()?;
-        let (sent, id) = (evidence.us(first.sent), first.id);
-        let sentence = format!(
-            "{} sent it at {} (message {id}), though no message that shows the value had brought it there.",
-            first.src,
-            seconds(sent)
-        );
-        Some(Step::remark(sentence).at(sent).on(&first.src).with([id]))
+        let sent = evidence.when(first);
+        let step = Remark::UnknownSource { node: first.src.to_string(), sent }.step();
+        Some(step.at(sent.time_us).on(&first.src).with([first.id]))
     }
 
     /// Each hop, in the order of arrival: who had it when, from whom, and how long that took.
@@ -318,11 +310,7 @@ impl<'a> Journey<'a> {
                 .rfind(|passage| &*passage.dest == node && passage.arrivals().any(|at| evidence.us(at) > revived))
         });
         match (revived, again) {
-            (None, _) => {
-                steps.push(Step::remark(format!(
-                    "{node} was not killed after that: it did not keep the value, or does not return it."
-                )));
-            }
+            (None, _) => steps.push(Remark::NotKilled { node: node.to_owned() }.step()),
             (Some(revived), None) => {
                 let later = self.carriers.iter().filter(|passage| &*passage.dest == node);
                 let sentence = match later.filter(|passage| evidence.us(passage.sent) > revived).count() {
@@ -350,13 +338,13 @@ impl<'a> Journey<'a> {
             outages.any(|outage| outage.stop == Stop::Killed)
         };
         let (killed, alive): (Vec<_>, Vec<_>) = holders.partition(|(name, (at, _))| was_killed(name, *at));
-        let names = |all: Vec<(&&str, &(Time, &Passage))>| list(all.into_iter().map(|(name, _)| *name));
-        let sentence = match (killed.is_empty(), alive.is_empty()) {
-            (true, true) => return None,
-            (false, true) => format!("The same happened to {}, which had it, too.", names(killed)),
-            (_, false) => format!("It had also reached {}, where no kill followed.", names(alive)),
-        };
-        Some(Step::remark(sentence))
+        let names =
+            |all: Vec<(&&str, &(Time, &Passage))>| all.into_iter().map(|(name, _)| (*name).to_owned()).collect();
+        match (killed.is_empty(), alive.is_empty()) {
+            (true, true) => None,
+            (false, true) => Some(Remark::HoldersKilled { nodes: names(killed) }.step()),
+            (_, false) => Some(Remark::HoldersSurvived { nodes: names(alive) }.step()),
+        }
     }
 }
 

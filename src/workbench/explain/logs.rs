@@ -13,8 +13,8 @@ use crate::explain::evidence::{Evidence, Exchange, Pair};
 use crate::explain::journey::Subject;
 use crate::explain::requests::alone;
 use crate::explain::transactions::parts;
-use crate::explain::words::{counted, list};
-use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Step, Topic, calls};
+use crate::explain::words::list;
+use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, PollExchange, Remark, Step, Topic, calls};
 use crate::history::{Op, OpKind};
 
 /// The maximum number of operations listed for one message.
@@ -178,8 +178,7 @@ fn polls(evidence: &Evidence<'_>, key: &Value, is_wanted: impl Fn(i64, &Value) -
 fn told_polls(evidence: &Evidence<'_>, key: &Value, message: &Value, offset: Option<i64>) -> Vec<Step> {
     let polls = polls(evidence, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
     let steps: Vec<_> = polls.take(MAX_LISTED).collect();
-    let place = offset.map_or_else(String::new, |offset| format!(" at offset {offset}"));
-    if steps.is_empty() { vec![Step::remark(format!("No poll brought {}{place}.", text(message)))] } else { steps }
+    if steps.is_empty() { vec![Remark::NotPolled { value: text(message), offset }.step()] } else { steps }
 }
 
 /// A title, the message that it is about, and the steps.
@@ -283,74 +282,54 @@ fn two_owners(evidence: &Evidence<'_>, sends: &[Pair<'_>]) -> Option<Hint> {
     (place(one) == place(other)).then_some(())?;
     let mut all = evidence.history.pairs().filter(is_done).take(MAX_EXPLAINED);
     let asked = all.find(|send| alone(evidence, *send).is_none()).filter(|_| evidence.kept_until().is_none())?;
-    let sentence = format!(
-        "{} and {} each gave this offset before anyone could tell them anything (operations {} and {}), while for \
-         other sends, such as operation {}, a node first hears from another: all must agree on whose a log is.",
-        evidence.node_of(one),
-        evidence.node_of(other),
-        one.index,
-        other.index,
-        asked.1?.index
-    );
-    Some(Hint::new("two owners of a log", sentence))
+    let nodes = [one, other].map(|end| evidence.node_of(end).to_owned());
+    Some(Hint::TwoOwners { nodes, ops: [one.index, other.index], forwarded_op: asked.1?.index })
 }
 
 /// An answer to a poll that passes over a message: it has later ones of the log, and none at its offset.
 fn passed_over(evidence: &Evidence<'_>, polls: &[Poll], key: &Value, message: &Value) -> Option<Hint> {
     let end = sends(evidence, key, message).into_iter().find_map(|(_, end)| end.filter(|it| it.kind == OpKind::Ok))?;
     let offset = offset(end, key, message)?;
-    let mut passing = polls.iter().filter_map(|Poll { asked, from, begun, brought, id }| {
-        let first =
-            brought.iter().find(|at| **at > offset).filter(|_| *from <= offset && !brought.contains(&offset))?;
-        Some((format!("{asked}, and answered with offset {first}, but not with {offset} (message {id})"), begun))
+    let mut passing = polls.iter().filter_map(|poll| {
+        let is_left_out = || poll.exchange.from <= offset && !poll.brought.contains(&offset);
+        Some((poll, *poll.brought.iter().find(|at| **at > offset).filter(|_| is_left_out())?))
     });
     // If it is left out later, too, it was not only late.
-    let (words, first) = passing.next()?;
-    let begun = passing.next_back().map_or(first, |(_, last)| last);
-    Some(if *begun < end.time && polls.iter().any(|poll| poll.brought.contains(&offset)) {
-        let sentence =
-            format!("{words}, whose send was not over when the poll began: a poll must end at the first gap.");
-        Hint::new("a poll across a gap", sentence)
+    let (first, next) = passing.next()?;
+    let begun = passing.next_back().map_or(first, |(last, _)| last).begun;
+    let poll = first.exchange.clone();
+    Some(if begun < end.time && polls.iter().any(|poll| poll.brought.contains(&offset)) {
+        Hint::PollAcrossGap { poll, offset, next }
     } else {
-        Hint::new("an offset left out", words + ".")
+        Hint::OffsetLeftOut { poll, offset, next }
     })
 }
 
 /// An answer to a poll that begins before the offset that was asked for; `is_renumbered` if a message is known to be
 /// at two offsets.
 fn too_early(polls: &[Poll], is_renumbered: bool) -> Option<Hint> {
-    polls.iter().find_map(|Poll { asked, from, brought, id, .. }| {
-        let first = brought.first().filter(|first| *first < from)?;
-        let why = if is_renumbered && *first == 0 {
-            ": offsets count from the beginning of the log, not of the answer"
-        } else {
-            ""
-        };
-        let sentence = format!("{asked}, and its answer begins with offset {first} (message {id}){why}.");
-        Some(Hint::new("offsets before the one asked for", sentence))
+    polls.iter().find_map(|Poll { exchange, brought, .. }| {
+        let first = *brought.first().filter(|first| **first < exchange.from)?;
+        Some(Hint::OffsetsTooEarly { poll: exchange.clone(), first, is_renumbered: is_renumbered && first == 0 })
     })
 }
 
 /// An answer to a poll whose offsets do not go up.
 fn unsorted(polls: &[Poll]) -> Option<Hint> {
-    polls.iter().find_map(|Poll { asked, brought, id, .. }| {
+    polls.iter().find_map(|Poll { exchange, brought, .. }| {
         let (high, low) = brought.iter().zip(brought.iter().skip(1)).find(|(one, next)| one > next)?;
-        let is_text = brought.len() > 2 && brought.is_sorted_by_key(i64::to_string);
-        let how = if is_text { ": they are sorted as texts, not as numbers" } else { "" };
-        let sentence = format!("{asked}, and its answer has offset {low} after {high} (message {id}){how}.");
-        Some(Hint::new("offsets out of order", sentence))
+        let is_sorted_as_text = brought.len() > 2 && brought.is_sorted_by_key(i64::to_string);
+        Some(Hint::OffsetsOutOfOrder { poll: exchange.clone(), high: *high, low: *low, is_sorted_as_text })
     })
 }
 
 /// A poll of one log.
 struct Poll {
-    /// The request in words, its offset, and when the operation began.
-    asked: String,
-    from: i64,
+    exchange: PollExchange,
+    /// When the operation began.
     begun: i64,
-    /// The offsets of the answer, and its number.
+    /// The offsets of the answer.
     brought: Vec<i64>,
-    id: u64,
 }
 
 /// The polls that were answered, by log.
@@ -371,9 +350,9 @@ fn answers(evidence: &Evidence<'_>) -> HashMap<String, Vec<Poll>> {
         for (log, pairs) in logs {
             let Some(from) = offsets[&log].as_i64() else { continue };
             let brought = pairs.as_array().into_iter().flatten().filter_map(|pair| pair[0].as_i64()).collect();
-            let asked =
-                format!("{} was asked for log {log} from offset {from} on (message {})", request.dest, request.id);
-            polls.entry(log).or_default().push(Poll { asked, from, begun: begin.time, brought, id: reply.id });
+            let node = request.dest.to_string();
+            let exchange = PollExchange { node, log: log.clone(), from, request: request.id, reply: reply.id };
+            polls.entry(log).or_default().push(Poll { exchange, begun: begin.time, brought });
         }
     }
     polls
@@ -402,7 +381,7 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
             steps.extend(subject.journey.holder_steps(evidence, &name));
         }
     } else if evidence.server_messages().any(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest)) {
-        steps.push(Step::remark("No message between nodes shows the messages of logs in its body."));
+        steps.push(Remark::LogsNotVisible.step());
     }
     if let Some(op) = max_read {
         let beyond = polled(op).into_iter().filter(|(log, ..)| log == key).map(|(_, offset, _)| offset).max();
@@ -410,9 +389,6 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
         steps.push(Step::of_op(evidence, op, |node, at| format!("A poll of {node} at {at} went {beyond} without it")));
     }
     let polls = evidence.successes().filter(|op| !polled(op).is_empty()).count();
-    steps.push(Step::remark(match polls {
-        0 => "No poll brought anything.".to_owned(),
-        _ => format!("None of the {} that brought something brought {name}.", counted(polls, "poll")),
-    }));
+    steps.push(Remark::InNoPoll { value: name, polls }.step());
     steps
 }

@@ -11,8 +11,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::journey::{Journey, Subject};
 use crate::explain::requests::reply_to;
 use crate::explain::sets::{has, items};
-use crate::explain::words::{duration, list, seconds, times};
-use crate::explain::{Claim, Explanation, Hint, Step, ZERO, stuck};
+use crate::explain::{BatchValue, Claim, Explanation, Hint, MessageAt, MessageFrom, Step, Witness, stuck};
 use crate::history::{Op, OpKind};
 use crate::json;
 use crate::network::Passage;
@@ -33,9 +32,6 @@ const MAX_COMPARED: usize = 1_000;
 /// The maximum length of a batch that is listed.
 const MAX_BATCH: usize = 12;
 
-const PASSED_OVER: &str = "not passed on";
-const UNCONFIRMED: &str = "dropped with an answer";
-
 /// That of many values only 0 is among the `wrong` ones, though every message arrived.
 pub(super) fn only_zero(evidence: &Evidence<'_>, wrong: &[Value]) -> Option<Hint> {
     if wrong != [Value::Int(0)] {
@@ -44,8 +40,7 @@ pub(super) fn only_zero(evidence: &Evidence<'_>, wrong: &[Value]) -> Option<Hint
     let count = evidence.successes().filter(|op| !items(op).is_empty()).count();
     let is_calm = evidence.faults().outages.is_empty()
         && evidence.server_messages().all(|it| it.fates.is_empty() || it.has_arrived());
-    let sentence = format!("of {count} values nothing is wrong with any other; many languages take 0 for false.");
-    (count > ENOUGH && is_calm).then(|| Hint::new(ZERO, sentence))
+    (count > ENOUGH && is_calm).then_some(Hint::OnlyZeroLost { count })
 }
 
 /// The length of the longest list in a message.
@@ -60,32 +55,32 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     let later = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > given).filter_map(|(_, end)| end);
     let reads: Vec<_> =
         later.filter(|op| op.f == "read" && op.kind == OpKind::Ok && evidence.node_of(op) == node).collect();
-    let read = reads.iter().filter(|read| has(read, value)).map(|it| (it.time / 1_000, "operation", it.index));
+    let read = reads.iter().filter(|read| has(read, value)).map(|it| (it.time / 1_000, Witness::Op(it.index)));
     let lacking = reads.iter().find(|read| !has(read, value))?;
     // What a node passes on at once, or alone, it need not have kept.
     let sent = journey.carriers.iter().map(|it| (evidence.us(it.sent), *it));
     let sent = sent
         .filter(|(us, it)| &*it.src == node && (given + 1..lacking.time / 1_000).contains(us) && size(it).is_some());
-    let sent = sent.map(|(us, it)| (us, "message", it.id));
-    let (shown, what, number) = read.chain(sent).filter(|(us, ..)| *us < lacking.time / 1_000).max()?;
+    let sent = sent.map(|(us, it)| (us, Witness::Message(it.id)));
+    let (shown, witness) = read.chain(sent).filter(|(us, ..)| *us < lacking.time / 1_000).max()?;
     let until = lacking.time / 1_000;
     let is_between =
         |it: &&Passage| &*it.dest == node && it.arrivals().any(|at| (shown..=until).contains(&evidence.us(at)));
     let is_without = |it: &&Passage| journey.carriers.iter().all(|carrier| carrier.id != it.id);
     let holds_values = |it: &&Passage| it.kind().is_some_and(|kind| evidence.paths(items).are_in(&kind));
     let without = evidence.server_messages().filter(is_between).filter(is_without).find(holds_values)?;
-    let sentence = format!(
-        "{node} still had it at {} ({what} {number}) and no longer at {} (operation {}). In between it was given \
-         values without this one, first by {}'s {} {}: add what arrives to what is there.",
-        seconds(shown),
-        seconds(until),
-        lacking.index,
-        without.src,
-        without.kind()?,
-        evidence.when(without)
-    );
+    let hint = Hint::ValueReplaced {
+        node: node.to_owned(),
+        had_us: shown,
+        witness,
+        op: lacking.index,
+        lacked_us: until,
+        sender: without.src.to_string(),
+        message_type: without.kind()?,
+        replacement: evidence.when(without),
+    };
     let was_out = evidence.faults().outages_of(node, shown, until).next().is_some();
-    (!was_out && evidence.kept_until().is_none()).then(|| Hint::new("had it and lost it", sentence))
+    (!was_out && evidence.kept_until().is_none()).then_some(hint)
 }
 
 /// A node that had the value, and never told a neighbour anything, which never got it. Without a topology,
@@ -109,19 +104,17 @@ pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Opt
         };
         let neighbours = evidence.setting.nodes.iter().filter(is_neighbour);
         let untold: Vec<_> = neighbours.filter(|other| journey.had(other).is_none() && !is_told(other)).collect();
-        let mut copies: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut copies: BTreeMap<String, usize> = BTreeMap::new();
         for carrier in journey.carriers.iter().filter(|it| &*it.src == node) {
-            *copies.entry(&carrier.dest).or_default() += 1;
+            *copies.entry(carrier.dest.to_string()).or_default() += 1;
         }
-        let sentence = format!(
-            "{node} had it from {} on, and sent it to {}. In the whole test it sent nothing but answers to {}{}.",
-            seconds(evidence.us(since)),
-            list(copies.iter().map(|(dest, count)| format!("{dest} {}", times(*count)))),
-            list(&untold),
-            if topology.is_some() { ", which the topology names for it" } else { "" }
-        );
-        (!untold.is_empty() && stuck::is_well(evidence, node, since))
-            .then(|| Hint::new("a neighbour left out", sentence))
+        (!untold.is_empty() && stuck::is_well(evidence, node, since)).then(|| Hint::NeighbourLeftOut {
+            node: node.to_owned(),
+            since_us: evidence.us(since),
+            copies,
+            left_out: untold.into_iter().cloned().collect(),
+            has_topology: topology.is_some(),
+        })
     })
 }
 
@@ -131,12 +124,11 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &Subject<'_>) -> Opt
     let (node, at) = (evidence.node_of(end), end.time / 1_000);
     let death = evidence.faults().kill_of(node, at, i64::MAX)?;
     let is_out = |it: &&Passage| &*it.src == node && it.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us);
-    let [replied, killed] = [at, death.from_us].map(seconds);
-    let sentence = format!(
-        "{node} replied at {replied}, before any message with the value had reached another node, and was killed at \
-         {killed}."
-    );
-    (!subject.journey.carriers.iter().any(is_out)).then(|| Hint::new("reply before replication", sentence))
+    (!subject.journey.carriers.iter().any(is_out)).then(|| Hint::ReplyBeforeReplication {
+        node: node.to_owned(),
+        replied_us: at,
+        killed_us: death.from_us,
+    })
 }
 
 /// A node that had the value and went on sending one that never got it messages of a type that holds values, all
@@ -154,11 +146,6 @@ pub(super) fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, or
     let since = journey.had(src).map_or(passage.sent, |(since, _)| since);
     let is_plain = evidence.kept_until().is_none() && !evidence.has_other_mail(dest, 0, &[Some(kind.clone())]);
     let all_arrived = journey.carriers.iter().all(|passage| passage.has_arrived());
-    let sentence = format!(
-        "{src} had it from {} on. Its {kind} to {dest} {} does not show it, nor does any other message to {dest}.",
-        seconds(evidence.us(since)),
-        evidence.when(passage)
-    );
     if !(is_plain && all_arrived && evidence.is_node(src) && stuck::is_well(evidence, src, since)) {
         return Vec::new();
     }
@@ -168,24 +155,28 @@ pub(super) fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, or
     let open = before.into_iter().rev().take(MAX_OPEN).find_map(|before| {
         let answer = reply_to(evidence, passages, before)?;
         let came = answer.arrivals().next().filter(|came| (since..=passage.sent).contains(came))?;
-        let (when, came) = (evidence.when(before), seconds(evidence.us(came)));
-        let sentence = format!(
-            "it came to {src} between its {kind} to {dest} {when} and the answer at {came} (message {}), as did \
-             others that were not passed on: an answer confirms only what was sent.",
-            answer.id
-        );
-        Some(Hint::new(UNCONFIRMED, sentence))
+        Some(Hint::DroppedWithAnswer {
+            node: src.to_string(),
+            to: dest.to_string(),
+            message_type: kind.clone(),
+            batch: evidence.when(before),
+            answer: MessageAt { message: answer.id, time_us: evidence.us(came) },
+        })
     });
-    std::iter::once(Hint::new(PASSED_OVER, sentence)).chain(open).collect()
+    let (node, to, batch) = (src.to_string(), dest.to_string(), evidence.when(passage));
+    let passed_over = Hint::NotPassedOn { node, since_us: evidence.us(since), to, message_type: kind, batch };
+    std::iter::once(passed_over).chain(open).collect()
 }
 
 /// Keeps the hint about answers only if all values that were not passed on have it, and they are enough to rule out
 /// chance.
 pub(super) fn drop_chance(explanations: &mut [Explanation]) {
-    let count = |pattern| explanations.iter().flat_map(|it| &it.hints).filter(|hint| hint.pattern == pattern).count();
-    if count(UNCONFIRMED) < count(PASSED_OVER).max(ENOUGH) {
+    let is_dropped = |hint: &Hint| matches!(hint, Hint::DroppedWithAnswer { .. });
+    let hints = explanations.iter().flat_map(|it| &it.hints);
+    let passed_over = hints.clone().filter(|hint| matches!(hint, Hint::NotPassedOn { .. })).count();
+    if hints.filter(|hint| is_dropped(hint)).count() < passed_over.max(ENOUGH) {
         for explanation in explanations {
-            explanation.hints.retain(|hint| hint.pattern != UNCONFIRMED);
+            explanation.hints.retain(|hint| !is_dropped(hint));
         }
     }
 }
@@ -205,14 +196,9 @@ fn taken_for_confirmed(evidence: &Evidence<'_>, carriers: &[&Passage], failed: &
     })?;
     let mut to_others = carriers.iter().filter(|it| it.src == *src && it.dest != *dest);
     let answer = to_others.find_map(|it| reply_to(evidence, evidence.journal.passages(), it));
-    let answer = answer.filter(|it| it.has_arrived()).map_or_else(String::new, |it| {
-        format!(" {} did answer for it (message {}): each receiver must confirm for itself.", it.src, it.id)
-    });
-    let (id, other, often) = (more.id, &more.src, times(tries));
-    let sentence = format!(
-        "{src} sent it to {dest} {often} in vain, though {other} went on longer with another message ({id}).{answer}"
-    );
-    Some(Hint::new("retries ended early", sentence))
+    let from = |it: &Passage| MessageFrom { node: it.src.to_string(), message: it.id };
+    let answer = answer.filter(|it| it.has_arrived()).map(from);
+    Some(Hint::RetriesEndedEarly { node: src.to_string(), to: dest.to_string(), tries, longer: from(more), answer })
 }
 
 /// A node that was given the value again and again in whole sets, none larger than its own, and never took it.
@@ -220,12 +206,13 @@ pub(super) fn ignored(evidence: &Evidence<'_>, journey: &Journey<'_>, read: &Op)
     let (node, own) = (evidence.node_of(read), read.value.items()?.count());
     let given = journey.carriers.iter().filter(|it| &*it.dest == node && it.has_arrived());
     let (count, largest) = (given.clone().count(), given.rev().take(MAX_OPEN).filter_map(|it| size(it)).max()?);
-    let sentence = format!(
-        "{count} messages brought it to {node}, the last ones among at most {largest} values, and {node} has {own}: a \
-         set that is no larger may still have something new."
-    );
     let is_whole = count > 2 && own >= ENOUGH && (own - own / 10..=own).contains(&largest);
-    (is_whole && evidence.faults().outages.is_empty()).then(|| Hint::new("smaller sets ignored", sentence))
+    (is_whole && evidence.faults().outages.is_empty()).then(|| Hint::SmallerSetsIgnored {
+        node: node.to_owned(),
+        count,
+        largest_size: largest,
+        own_size: own,
+    })
 }
 
 /// A node that was given the value among a few others, and has some of these.
@@ -243,15 +230,9 @@ pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
         evidence.server_messages().filter(|it| &*it.dest == node && it.id != passage.id && it.kind() == passage.kind());
     let came: Vec<_> = came.filter(|it| it.arrivals().any(|came| came <= at)).collect();
     let before: Vec<_> = came.into_iter().rev().take(MAX_COMPARED).flat_map(lists).flatten().chain(added).collect();
-    let fate = |value: &Value| match (has(read, value), before.contains(value)) {
-        (false, _) => format!("{} (lacking)", value.to_json()),
-        (true, true) => format!("{} (given before)", value.to_json()),
-        (true, false) => format!("{} (there)", value.to_json()),
-    };
-    let fates = batch.iter().map(fate).collect::<Vec<_>>().join(", ");
-    let sentence =
-        format!("message {} brought {node} these, of which its last read has only some: {fates}.", passage.id);
-    batch.iter().any(|value| has(read, value)).then(|| Hint::new("part of a batch", sentence))
+    let of = |it: &Value| BatchValue { value: it.to_json(), is_read: has(read, it), was_known: before.contains(it) };
+    let values: Vec<_> = batch.iter().map(of).collect();
+    values.iter().any(|it| it.is_read).then(|| Hint::PartOfBatch { node: node.to_owned(), message: passage.id, values })
 }
 
 /// What was tried in vain to bring the value to a node, if the steps say that nothing followed, and the senders could
@@ -270,15 +251,8 @@ pub(super) fn in_vain(evidence: &Evidence<'_>, node: &str, carriers: &[&Passage]
     if let Some(hint) = taken_for_confirmed(evidence, carriers, failed.last()?) {
         return Some(hint);
     }
-    let Some(longest) = longest else {
-        let sentence = match count {
-            1 => format!("the one message that carried it to {node} did not arrive, and no other followed."),
-            _ => format!("{count} nodes sent it to {node} once each, in vain, and no other message followed."),
-        };
-        return Some(Hint { pattern: "no retry after a drop", sentence });
-    };
-    let before = none_followed.time_us.filter(|healed| *healed > last);
-    let before = before.map_or_else(String::new, |healed| format!(", {} before the heal", duration(healed - last)));
-    let sentence = format!("{count} messages to {node} failed, the last at {}{before}; none followed.", seconds(last));
-    (last + BACKOFF * longest < evidence.end_us()).then_some(Hint { pattern: "gave up", sentence })
+    let to = node.to_owned();
+    let Some(longest) = longest else { return Some(Hint::NoRetry { to, count }) };
+    let healed_us = none_followed.time_us.filter(|healed| *healed > last);
+    (last + BACKOFF * longest < evidence.end_us()).then_some(Hint::GaveUp { to, count, last_us: last, healed_us })
 }

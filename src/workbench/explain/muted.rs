@@ -1,14 +1,9 @@
 //! Explains why nothing that a node printed was read any more: the line, the rule, and what would be right.
 
 use crate::explain::evidence::Evidence;
-use crate::explain::words::{counted, seconds};
-use crate::explain::{Explanation, Hint, Step, Topic};
+use crate::explain::words::seconds;
+use crate::explain::{Explanation, Hint, Remark, Step, Topic};
 use crate::network::{Mute, Passage};
-
-/// What every line on stdout has to be.
-const RULE: &str = "Every line on stdout must be one message, a JSON object such as \
-    {\"src\":\"n1\",\"dest\":\"n2\",\"body\":{\"type\":\"…\"}}, to and from somebody who exists; all else belongs on \
-    stderr.";
 
 /// For each node that was muted an explanation.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
@@ -19,34 +14,24 @@ fn of(evidence: &Evidence<'_>, mute: &Mute) -> Explanation {
     let Mute { at, node, line, reason, unknown } = mute;
     let at = evidence.us(*at);
     let title = format!("{node} was muted at {}, so that nothing it printed later was read", seconds(at));
-    let printed = Step::remark(format!("{node} printed {reason}: {line}")).at(at).on(node);
-    let mut steps = vec![printed];
+    let printed = Remark::InvalidOutput { node: node.to_string(), reason: reason.clone(), line: line.clone() };
+    let mut steps = vec![printed.step().at(at).on(node)];
     let mut hints = Vec::new();
     let requests = || evidence.journal.passages().iter().filter(|passage| Some(&*passage.src) == unknown.as_deref());
     let last = requests().filter(|passage| evidence.us(passage.sent) <= at && passage.dest == *node).last();
     if let (Some(client), Some(last)) = (unknown, last) {
         steps.push(late(evidence, client, last, at));
-        let sentence = format!(
-            "{node} answered {client} at {}, but {client} had stopped waiting: answer in time, or not at all.",
-            seconds(at)
-        );
-        hints.push(Hint { pattern: "reply after the time-out", sentence });
+        hints.push(Hint::LateReply { node: node.to_string(), client: client.clone(), time_us: at });
     } else {
-        steps.push(Step::remark(RULE));
+        steps.push(Remark::OutputRule.step());
     }
     let unheard = evidence.journal.unheard().iter().filter(|passage| passage.src == *node);
-    let ids: Vec<u64> = unheard.clone().map(|passage| passage.id).collect();
     if let Some(first) = unheard.clone().next() {
-        let kind = first.kind().unwrap_or_else(|| "message".to_owned());
-        let sentence = format!(
-            "Nobody heard the {} that it printed afterwards, the first of them {kind} to {} at {}.",
-            counted(ids.len(), "message"),
-            first.dest,
-            seconds(evidence.us(first.sent))
-        );
-        steps.push(Step::remark(sentence).at(evidence.us(first.sent)).on(node));
+        let (to, time_us) = (first.dest.to_string(), evidence.us(first.sent));
+        let unheard = Remark::Unheard { count: unheard.count(), message_type: first.kind(), to, time_us };
+        steps.push(unheard.step().at(time_us).on(node));
     }
-    Explanation { hints, ..Explanation::new(Topic::Muted, title, steps) }
+    Explanation { hints, symptom: line.clone(), ..Explanation::new(Topic::Muted, title, steps) }
 }
 
 fn late(evidence: &Evidence<'_>, client: &str, request: &Passage, at: i64) -> Step {

@@ -9,7 +9,7 @@ use crate::explain::calls::{self, Action, Call, Finding};
 use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::requests::{alone, error_of, sending};
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Cases, Explanation, Hint, Step, Topic, ZERO};
+use crate::explain::{Cases, Explanation, Hint, Remark, Step, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 
@@ -38,9 +38,7 @@ fn vanished(evidence: &Evidence<'_>, Vanished { key, written, missing }: &Vanish
     let title = format!("key {} was missing after a client {}", key.to_json(), deed(write));
     let is_zero = |value: &Option<Value>| *value == Some(Value::Int(0));
     let is_found = |pair: Pair<'_>| !has_failed(pair.1) && is_zero(&effect(pair)[0]);
-    let zero = (is_zero(&effect(write)[1]) && !evidence.history.pairs().any(is_found)).then(|| {
-        Hint::new(ZERO, "no read or cas ever found 0 in any key; many languages take 0 for false.".to_owned())
-    });
+    let zero = (is_zero(&effect(write)[1]) && !evidence.history.pairs().any(is_found)).then_some(Hint::ZeroNeverFound);
     Some(Explanation { hints: zero.into_iter().collect(), ..Explanation::new(Topic::Vanished, title, steps) })
 }
 
@@ -183,24 +181,13 @@ fn explain(
     let mut findings = calls::about(evidence, calls, findings, &pairs);
     findings.retain(|finding| calls::is_for(&finding.key, &name));
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
-    let stale = stale.map(|alone| Hint {
-        pattern: "read served by a stale replica",
-        sentence: format!("{alone}: it answered from its own state, which may be old."),
-    });
-    let early = early.map(|alone| Hint {
-        pattern: "write acknowledged by one node alone",
-        sentence: format!("{alone}: no other node can have confirmed it."),
-    });
+    let stale = stale.map(|answer| Hint::StaleReplica { answer });
+    let early = early.map(|answer| Hint::UnconfirmedWrite { answer });
     let of_cas = |cas: &Pair<'_>| created(evidence, calls, &name, values, *cas).or_else(|| unchecked(evidence, *cas));
     let unchecked = pairs.last().filter(|(culprit, _)| culprit.f == "cas" && denied.is_none()).and_then(of_cas);
     let untrue = denied.and_then(|(begin, end)| {
-        let (node, error) = (evidence.node_of(begin), error_of(end?)?);
-        let sentence = format!(
-            "{node} answered a {} with {error} (operation {}), which says that it did not happen; if it did, an order \
-             explains all operations until then. The answer for what may have happened is error 0 or 13, or none.",
-            begin.f, end?.index
-        );
-        Some(Hint::new("a definite error for what happened", sentence))
+        let (node, error) = (evidence.node_of(begin).to_owned(), error_of(end?)?);
+        Some(Hint::FalseDefiniteError { node, f: begin.f.to_string(), error, op: end?.index })
     });
     let split = pairs.iter().rev().find_map(|cas| split(evidence, calls, &name, *cas));
     let hints = untrue
@@ -213,7 +200,7 @@ fn explain(
         .collect();
     let held: Vec<_> = values.iter().map(Value::to_json).collect();
     if denied.is_none() && !held.is_empty() {
-        steps.push(Step::remark(format!("Whatever the order, key {name} was {} by then.", held.join(" or "))));
+        steps.push(Remark::PossibleValues { key: name.clone(), values: held }.step());
     }
     let title =
         format!("key {name} is not linearizable: a client of {node} {what} at {}", seconds(culprit.time / 1_000));
@@ -234,13 +221,10 @@ fn split(evidence: &Evidence<'_>, calls: &[Call<'_>], key: &str, cas: Pair<'_>) 
     let mut own = calls::during(evidence, calls, cas).into_iter().filter(|call| calls::is_for(&call.key, key));
     let read = own.find(|call| call.value.as_ref() == Some(&from))?;
     let write = own.find(|call| call.stored() == Some(&to)).filter(|call| matches!(call.action, Action::Write(_)))?;
-    let sentence = format!(
-        "{} carried out a cas (operation {}) as a read (message {}) and a write (message {}), between which {} may \
-         serve others: use its cas.",
-        read.node, cas.1?.index, read.request.id, write.request.id, read.service
-    );
+    let (node, service, op) = (read.node.to_owned(), read.service.to_owned(), cas.1?.index);
+    let hint = Hint::CasAsReadAndWrite { node, service, op, read: read.request.id, write: write.request.id };
     let never_swaps = calls.iter().all(|it| it.key != read.key || matches!(it.action, Action::Read | Action::Write(_)));
-    never_swaps.then(|| Hint::new("cas as a read and a write", sentence))
+    never_swaps.then_some(hint)
 }
 
 /// A cas that succeeded where the key can only have had these `values`: none.
@@ -250,11 +234,8 @@ fn created(evidence: &Evidence<'_>, calls: &[Call<'_>], key: &str, values: &[Val
             && calls::is_for(&call.key, key)
             && call.request.member("create_if_not_exists") == Some(true.into())
     };
-    let how = calls::during(evidence, calls, cas).into_iter().find(creates).map_or_else(String::new, |call| {
-        format!(", and {} asked {} with create_if_not_exists (message {})", call.node, call.service, call.request.id)
-    });
-    let sentence = format!("the key had no value{how}: the answer to such a cas is error 20.");
-    (values == [Value::Nil]).then(|| Hint::new("a cas that created its key", sentence))
+    let call = calls::during(evidence, calls, cas).into_iter().find(creates).map(Call::named);
+    (values == [Value::Nil]).then_some(Hint::CasCreatedKey { call })
 }
 
 /// That no cas like this one was ever refused: none at all, or none from its value.
@@ -267,17 +248,13 @@ fn unchecked(evidence: &Evidence<'_>, culprit: Pair<'_>) -> Option<Hint> {
         refused[place] +=
             usize::from(has_failed(end) && end.and_then(error_of).is_none_or(|error| error != "key-does-not-exist"));
     }
-    let sentence = match (accepted, refused) {
-        ([own, other], [0, 0]) if own + other >= MANY => format!("{} succeeded, and none was refused.", own + other),
-        ([own, _], [0, other]) if own >= MANY => {
-            format!(
-                "{own} from {} succeeded, and none was refused, though {other} from other values were.",
-                from.to_json()
-            )
+    match (accepted, refused) {
+        ([own, other], [0, 0]) if own + other >= MANY => Some(Hint::CasNeverRefused { accepted: own + other }),
+        ([accepted, _], [0, others_refused]) if accepted >= MANY => {
+            Some(Hint::CasFromValueNeverRefused { from: from.to_json(), accepted, others_refused })
         }
-        _ => return None,
-    };
-    Some(Hint::new("cas without a comparison", sentence))
+        _ => None,
+    }
 }
 
 /// The first message of a node during a write of its client that arrived twice; or, if the node has denied that write,

@@ -1,13 +1,13 @@
 //! Explains single operations: whether the request reached the node, what the node did next, where its answer went; and
 //! the operations that did not succeed, one for each kind of error.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use crate::check::stats;
 use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::faults::Outage;
-use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, Topic, deaths};
+use crate::explain::words::{duration, seconds};
+use crate::explain::{Claim, Explanation, LocalAnswer, MAX_EXPLAINED, OutcomeCount, Remark, Step, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, Passage};
 use crate::quote::cut;
@@ -18,8 +18,6 @@ const MAX_LISTED: usize = 5;
 const MAX_BODY: usize = 100;
 /// The maximum length of an error, whose end says most.
 const MAX_ERROR: usize = 300;
-/// What Maelstrom writes before it says what is wrong with a reply.
-const MALFORMED: &str = "It cannot be used: ";
 
 /// The first operation of each name and error that did not succeed: those that fail a test, because every operation
 /// must succeed or none of the name did; and the others. Errors that a correct node may answer with are among them only
@@ -39,6 +37,7 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
     let [mut decisive, mut others] = [Vec::new(), Vec::new()];
     for (first, error, count) in kinds.into_iter().take(MAX_EXPLAINED) {
         let Some(mut explanation) = operation(evidence, first.index) else { continue };
+        explanation.symptom = format!("{} {error}", first.f);
         if count > 1 {
             let all = evidence.history.pairs().filter(|(begin, _)| begin.f == first.f).count();
             explanation.title = format!("{count} of {all} × {} ({error}); the first:", first.f);
@@ -49,14 +48,13 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
     [decisive, others]
 }
 
-/// The error of an operation in JSON's words.
+/// The error of an operation in JSON's words. For a malformed reply, this is only the fault in it.
 pub(super) fn error_of(end: &Op) -> Option<String> {
     let error = end.error.as_ref()?;
     let first = error.items().and_then(|mut items| items.next());
     let name = error.as_keyword().or_else(|| first.as_ref()?.as_keyword()).or_else(|| error.as_str());
-    let text = name.map_or_else(|| error.to_json(), str::to_owned);
-    let fault = text.split_once(MALFORMED).map_or(&*text, |(_, fault)| fault.trim_end_matches('.'));
-    Some(cut(fault, MAX_ERROR))
+    let fault = end.extra("exception").and_then(|exception| exception.get("data")?.get("fault")?.as_str());
+    Some(cut(&fault.or(name).map_or_else(|| error.to_json(), str::to_owned), MAX_ERROR))
 }
 
 /// Errors of a request that could not be carried out, and was not.
@@ -76,7 +74,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     let sentence = format!("A client began {what} at {} on {node} (operation {}).", seconds(from), begin.index);
     let mut steps = vec![Step::operation(begin, node, sentence)];
     let is_kept = evidence.kept_until().is_none_or(|end| until < end);
-    steps.extend((!is_kept).then(|| Step::remark(NOT_KEPT)));
+    steps.extend((!is_kept).then(|| Remark::JournalIncomplete.step()));
     for request in exchange.requests.iter().filter(|_| is_kept) {
         let kind = request.kind().unwrap_or_else(|| "request".to_owned());
         let Some(at) = request.arrivals().next() else {
@@ -101,7 +99,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             is_other && *span(*other).start() < answered && *span(*other).end() > at
         };
         if sent.iter().any(|step| !step.messages.is_empty()) && evidence.history.pairs().any(|it| is_beside(&it)) {
-            steps.push(Step::remark(format!("{node} had other requests, too; what follows may be for those.")));
+            steps.push(Remark::ConcurrentRequests { node: node.to_owned() }.step());
         }
         steps.extend(sent);
         if let Some(answer) = answer {
@@ -163,8 +161,8 @@ fn meanwhile(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Ste
         }
     }
     if sent.len() > MAX_LISTED {
-        let more = counted(sent.len() - MAX_LISTED, "more message");
-        steps.push(Step::remark(format!("{node} sent {more} to other nodes and services by {}.", seconds(to))));
+        let count = sent.len() - MAX_LISTED;
+        steps.push(Remark::MoreMessages { node: node.to_owned(), count, until_us: to }.step());
     }
     steps
 }
@@ -222,26 +220,25 @@ fn unanswered(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, u
         own.filter(is_answer).find(|passage| passage.dest == request.src || !evidence.is_client(&passage.dest));
     let mute = evidence.journal.mutes().iter().find(|mute| &*mute.node == node && evidence.us(mute.at) <= until);
     if let Some(mute) = mute {
-        let muted_at = evidence.us(mute.at);
-        let sentence = format!("Nothing that {node} printed after {} was read: it was muted.", seconds(muted_at));
-        return vec![Step::remark(sentence).at(muted_at).on(node)];
+        let time_us = evidence.us(mute.at);
+        return vec![Remark::MutedBeforeAnswer { node: node.to_owned(), time_us }.step().at(time_us).on(node)];
     }
     let death = evidence.journal.deaths().iter().find(|death| &*death.node == node && evidence.us(death.at) <= until);
+    if let (None, Some(death)) = (answer, death) {
+        let (time_us, status) = (evidence.us(death.at), death.status.clone());
+        return vec![Remark::ExitedBeforeAnswer { node: node.to_owned(), time_us, status }.step().on(node)];
+    }
     match answer {
-        None if death.is_some() => {
-            let words = death.map_or(String::new(), |death| deaths::in_words(evidence, death));
-            vec![Step::remark(format!("{words}, without an answer.")).on(node)]
-        }
         Some(answer) if answer.dest == request.src => {
             let sent = evidence.us(answer.sent);
             let sentence =
                 format!("{node} answered only at {}, too late for its client (message {}).", seconds(sent), answer.id);
             vec![Step::sent(evidence, answer, sentence).on(node)]
         }
-        _ if evidence.journal.ends()[0].is_some() => vec![Step::remark(NOT_KEPT)],
+        _ if evidence.journal.ends()[0].is_some() => vec![Remark::JournalIncomplete.step()],
         _ => vec![
             misdirected(evidence, request, node, at, until)
-                .unwrap_or_else(|| Step::remark(format!("{node} never answered it."))),
+                .unwrap_or_else(|| Remark::NeverAnswered { node: node.to_owned(), request: request.id }.step()),
         ],
     }
 }
@@ -280,44 +277,38 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     for cut in evidence.faults().cuts.iter().filter(|cut| {
         evidence.setting.nodes.iter().any(|other| cut.is_between(other, node) || cut.is_between(node, other))
     }) {
-        let words = cut.in_words();
-        steps.push(Step::remark(format!("It was cut off by {words}.")).at(cut.from_us).on(node));
+        steps.push(Remark::CutOff { cut: cut.clone() }.step().at(cut.from_us).on(node));
     }
     for mute in evidence.journal.mutes().iter().filter(|mute| &*mute.node == node.as_str()) {
         let at = evidence.us(mute.at);
-        let sentence = format!("It was muted at {}: it printed {}.", seconds(at), mute.reason);
-        steps.push(Step::remark(sentence).at(at).on(node));
+        steps.push(Remark::Muted { time_us: at, reason: mute.reason.clone() }.step().at(at).on(node));
     }
     steps.sort_by_key(Step::order);
-    let mut kinds: std::collections::BTreeMap<(bool, String), [usize; 2]> = std::collections::BTreeMap::new();
+    let mut kinds: BTreeMap<(bool, String), [usize; 2]> = BTreeMap::new();
     let own = evidence.journal.passages().iter();
     for passage in own.filter(|passage| &*passage.src == node.as_str() || &*passage.dest == node.as_str()) {
         let entry = kinds.entry((&*passage.src == node.as_str(), passage.kind().unwrap_or_default())).or_default();
         entry[0] += 1;
         entry[1] += usize::from(passage.has_arrived());
     }
-    for ((is_sender, kind), [all, arrived]) in kinds {
-        let verb = if is_sender { "sent" } else { "was sent" };
-        steps.push(Step::remark(format!(
-            "It {verb} {}, of which {arrived} arrived.",
-            counted(all, &format!("{kind} message"))
-        )));
+    for ((is_sender, message_type), [count, arrived]) in kinds {
+        steps.push(Remark::Traffic { node: node.clone(), is_sender, message_type, count, arrived }.step());
     }
-    steps.extend(evidence.kept_until().map(|_| Step::remark(NOT_KEPT)));
+    steps.extend(evidence.kept_until().map(|_| Remark::JournalIncomplete.step()));
     let ends = evidence.history.pairs().filter(|(begin, _)| evidence.node_of(begin) == node.as_str());
-    let mut outcomes: std::collections::BTreeMap<String, usize> = std::collections::BTreeMap::new();
+    let mut outcomes: BTreeMap<(&str, &str), usize> = BTreeMap::new();
     for (begin, end) in ends {
         let kind = end.map_or("unfinished", |end| end.kind.name());
-        *outcomes.entry(format!("{} {kind}", begin.f)).or_default() += 1;
+        *outcomes.entry((&begin.f, kind)).or_default() += 1;
     }
-    let outcomes: Vec<_> = outcomes.into_iter().map(|(what, count)| format!("{count} × {what}")).collect();
-    steps.push(Step::remark(format!("Operations of its clients: {}.", outcomes.join(", "))));
+    let counts = outcomes.into_iter().map(|((f, outcome), count)| OutcomeCount { f: f.to_owned(), outcome, count });
+    steps.push(Remark::Outcomes { node: node.clone(), counts: counts.collect() }.step());
     let title = format!("What {node} did");
     Some(Explanation::new(Topic::Node, title, steps))
 }
 
 /// That a node answered before anyone could tell it anything, if it did.
-pub(super) fn alone(evidence: &Evidence<'_>, (begin, end): Pair<'_>) -> Option<String> {
+pub(super) fn alone(evidence: &Evidence<'_>, (begin, end): Pair<'_>) -> Option<LocalAnswer> {
     let exchange = evidence.exchange(begin, end);
     let (request, reply) = (exchange.requests.first()?, exchange.replies.last()?);
     let (from, to) = (request.arrivals().next()?, reply.sent);
@@ -327,11 +318,11 @@ pub(super) fn alone(evidence: &Evidence<'_>, (begin, end): Pair<'_>) -> Option<S
     };
     let was_told = evidence.server_messages().chain(evidence.journal.transfers()).any(is_during);
     let is_kept = evidence.kept_until().is_none_or(|end| evidence.us(to) < end);
-    let took = duration(evidence.us(to) - evidence.us(from));
-    (is_kept && !was_told && evidence.setting.nodes.len() > 1).then(|| {
-        format!(
-            "{node} answered {took} after the request came (messages {} and {}), before anyone could tell it anything",
-            request.id, reply.id
-        )
+    let took_us = evidence.us(to) - evidence.us(from);
+    (is_kept && !was_told && evidence.setting.nodes.len() > 1).then(|| LocalAnswer {
+        node: node.to_string(),
+        request: request.id,
+        reply: reply.id,
+        took_us,
     })
 }

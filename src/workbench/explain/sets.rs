@@ -5,8 +5,10 @@ use crate::edn::Value;
 use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::Subject;
-use crate::explain::words::{counted, duration, list, seconds, times};
-use crate::explain::{Cases, Claim, Explanation, MAX_EXPLAINED, NOT_KEPT, Step, Topic, acknowledged, losses};
+use crate::explain::words::{duration, list, seconds, times};
+use crate::explain::{
+    Cases, Claim, Explanation, MAX_EXPLAINED, MessageFrom, Remark, Step, Topic, acknowledged, losses,
+};
 use crate::history::{Op, OpKind};
 use crate::network::Fate;
 
@@ -145,9 +147,8 @@ impl Element<'_, '_> {
         let begun = evidence.pair(read.index).map_or(until, |(begin, _)| begin.time / 1_000);
         let mut hints = Vec::new();
         let has_traffic = evidence.server_messages().next().is_some();
-        if let Some(other) = resembling(read, self.value) {
-            let sentence = format!("{node} returned {other} instead, which is another JSON value than {name}.");
-            steps.push(Step::remark(sentence).on(node));
+        if let Some(returned) = resembling(read, self.value) {
+            steps.push(Remark::WrongJsonType { node: node.to_owned(), returned, value: name.clone() }.step().on(node));
         } else if self.subject.journey.had(node).is_some_and(|(at, _)| evidence.us(at) < begun) {
             let journey = &self.subject.journey;
             hints.extend(
@@ -184,13 +185,9 @@ impl Element<'_, '_> {
     fn unseen(&self, node: &str, until: i64) -> Vec<Step> {
         let evidence = self.evidence;
         if evidence.kept_until().is_some() {
-            return vec![Step::remark(NOT_KEPT)];
+            return vec![Remark::JournalIncomplete.step()];
         }
         let from = self.subject.acknowledgement().map_or(0, |end| end.time / 1_000);
-        let mut steps = vec![Step::remark(
-            "No message between nodes shows the values in its body (the program may send differences, or encode its \
-             state).",
-        )];
         let to_node = evidence.server_messages().filter(|passage| &*passage.dest == node);
         let later: Vec<_> = to_node.filter(|passage| (from..=until).contains(&evidence.us(passage.sent))).collect();
         let delivered = later.iter().filter(|passage| passage.has_arrived()).count();
@@ -198,19 +195,16 @@ impl Element<'_, '_> {
         let (refused, lost) = (ended(Fate::Refused).count(), ended(Fate::Lost).count());
         let failed = later.iter().filter(|passage| !passage.has_arrived()).map(|passage| passage.id);
         let failed: Vec<_> = failed.take(MAX_FAILED).collect();
-        let missing = match &failed[..] {
-            [] => String::new(),
-            [only] => format!(" Message {only} did not arrive."),
-            all => format!(" Messages {} did not arrive.", list(all)),
+        let deliveries = Remark::Deliveries {
+            node: node.to_owned(),
+            since_us: from,
+            count: later.len(),
+            arrived: delivered,
+            refused,
+            lost,
+            failed: failed.clone(),
         };
-        let sentence = format!(
-            "From {} on, {node} was sent {}: {delivered} arrived, {refused} were dropped by partitions, {lost} were \
-             lost at random.{missing}",
-            seconds(from),
-            counted(later.len(), "message")
-        );
-        steps.push(Step::remark(sentence).with(failed));
-        steps
+        vec![Remark::LossNotTraceable.step(), deliveries.step().with(failed)]
     }
 
     /// A value that a read should not have, or not so often.
@@ -234,9 +228,9 @@ impl Element<'_, '_> {
         let brought = self.subject.journey.carriers.iter().filter(|passage| &*passage.dest == node);
         let brought: Vec<_> = brought.filter(|passage| passage.has_arrived()).collect();
         if anomaly == SetAnomaly::Duplicated && !brought.is_empty() {
-            let senders = list(brought.iter().map(|passage| format!("{} (message {})", passage.src, passage.id)));
-            let sentence = format!("{node} was given it by {senders}.");
-            steps.push(Step::remark(sentence).on(node).with(brought.iter().map(|passage| passage.id)));
+            let from = brought.iter().map(|it| MessageFrom { node: it.src.to_string(), message: it.id }).collect();
+            let step = Remark::Received { node: node.to_owned(), from }.step();
+            steps.push(step.on(node).with(brought.iter().map(|passage| passage.id)));
         }
         if let Some(read) = read {
             let at = seconds(read.time / 1_000);
@@ -251,7 +245,7 @@ impl Element<'_, '_> {
         let evidence = self.evidence;
         let mut explanation = self.subject.travelled(evidence, &self.name());
         let Some(known) = self.subject.acknowledgement().map(|end| end.time) else {
-            explanation.steps.push(Step::remark("It was never acknowledged, so no read must have it."));
+            explanation.steps.push(Remark::NeverAcknowledged.step());
             return explanation;
         };
         let reads = evidence.history.pairs().filter_map(|(begin, end)| Some((begin, end?)));
@@ -268,7 +262,7 @@ impl Element<'_, '_> {
                 );
                 Step::of(Claim::Lacks, sentence).at(end.time / 1_000).on(node).by(end)
             }
-            None => Step::remark("Every read that began after it was acknowledged has it."),
+            None => Remark::InEveryRead.step(),
         });
         explanation
     }

@@ -9,7 +9,7 @@ use crate::explain::deaths::{last_given, wrote};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::sending;
 use crate::explain::words::{counted, of_nodes, seconds};
-use crate::explain::{Explanation, Step, Stop, Topic};
+use crate::explain::{Explanation, Remark, Stop, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 use crate::workload::Data;
@@ -41,9 +41,8 @@ fn of_race(evidence: &Evidence<'_>, DataRace { race, nodes, at }: &DataRace) -> 
     let names: Vec<&str> = nodes.iter().map(|node| &**node).collect();
     let title = format!("{race}, in {}", of_nodes(&names, &evidence.setting.nodes));
     let (at, first) = (evidence.us(*at), &nodes[0]);
-    let reported =
-        format!("{first} reported it at {}; both stacks are in the run's node-logs/{first}.log.", seconds(at));
-    Explanation::new(Topic::DataRace, title, vec![Step::remark(reported).at(at).on(first)])
+    let reported = Remark::RaceReported { node: first.to_string(), time_us: at }.step().at(at).on(first);
+    Explanation { symptom: race.to_string(), ..Explanation::new(Topic::DataRace, title, vec![reported]) }
 }
 
 /// Nodes that wrote about the same exception, and lived on.
@@ -116,14 +115,12 @@ impl<'a> Failure<'a> {
 
     fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
         let (node, at) = (self.nodes[0], evidence.us(self.since));
-        let left = format!("Requests of clients that {node} never answered: {}.", self.requests);
-        let wrote = wrote(node, self.wrote).map(|line| Step::remark(line).on(node));
-        let steps = wrote.chain((self.requests > 0).then(|| Step::remark(left).at(at).on(node))).collect();
-        Explanation::new(
-            if self.effect == Effect::Unknown { Topic::Exception } else { Topic::Silent },
-            self.in_words(evidence),
-            steps,
-        )
+        let (count, is_silent) = (self.requests, self.effect == Effect::Silence);
+        let left =
+            (count > 0).then(|| Remark::UnansweredRequests { node: node.to_owned(), count, is_silent }.step().at(at));
+        let steps = wrote(node, self.wrote).chain(left).map(|step| step.on(node)).collect();
+        let topic = if self.effect == Effect::Unknown { Topic::Exception } else { Topic::Silent };
+        Explanation { symptom: kind_of_cause(self.wrote), ..Explanation::new(topic, self.in_words(evidence), steps) }
     }
 }
 
@@ -175,7 +172,7 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     let title = format!("{} {waits}, since {}", chain[0].src, seconds(since));
     let mut steps: Vec<_> = chain.iter().map(|call| sending(evidence, call, " and was never answered")).collect();
     let names: Vec<&str> = chain.iter().map(|call| &*call.src).collect();
-    steps.push(Step::remark(format!("{} answered nobody after that.", of_nodes(&names, &evidence.setting.nodes))));
+    steps.push(Remark::AnsweredNobody { nodes: of_nodes(&names, &evidence.setting.nodes) }.step());
     Some(Explanation::new(Topic::Waiting, title, steps))
 }
 

@@ -5,32 +5,50 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use crate::explain::Hint;
 use crate::explain::evidence::{Evidence, Pair};
+use crate::explain::{Fold, Hint, Weight};
 use crate::history::{Op, OpKind};
 use crate::workload::roles::ENVELOPE;
-
-const PATTERN: &str = "what the reads add up";
 
 /// An object with more members than this is a map, and no record.
 const MAX_MEMBERS: usize = 8;
 
-/// How an add may count, by its number and whether the reader itself was asked for it.
-type Weight = fn(i64, bool) -> i64;
-const WEIGHTS: [(&str, Weight); 7] = [
-    ("the adds of the node's own clients alone", |by, is_own| if is_own { by } else { 0 }),
-    ("the adds that are not negative", |by, _| by.max(0)),
-    ("all adds but the negative ones of other nodes", |by, is_own| if is_own { by } else { by.max(0) }),
-    ("the adds without their signs", |by, _| by.abs()),
-    ("1 for each add, whatever its delta", |_, _| 1),
-    ("all adds, with the node's own counted twice", |by, is_own| if is_own { 2 * by } else { by }),
-    ("all adds, with those of other nodes counted twice", |by, is_own| if is_own { by } else { 2 * by }),
-];
+impl Weight {
+    const ALL: [Self; 7] = [
+        Self::OwnOnly,
+        Self::NonNegative,
+        Self::OthersNonNegative,
+        Self::Absolute,
+        Self::One,
+        Self::OwnTwice,
+        Self::OthersTwice,
+    ];
 
-/// What a node may make of the numbers that another one sends it, from what it has and the next.
-type Fold = fn(i64, i64) -> i64;
-const FOLDS: [(&str, Fold); 3] =
-    [("the last", |_, next| next), ("the highest", i64::max), ("the sum of every", i64::saturating_add)];
+    /// How much an add counts, by its delta and whether the reading node received it.
+    fn of(self, delta: i64, is_own: bool) -> i64 {
+        match (self, is_own) {
+            (Self::OwnOnly, false) => 0,
+            (Self::NonNegative, _) | (Self::OthersNonNegative, false) => delta.max(0),
+            (Self::Absolute, _) => delta.abs(),
+            (Self::One, _) => 1,
+            (Self::OwnTwice, true) | (Self::OthersTwice, false) => 2 * delta,
+            (Self::OwnOnly | Self::OthersNonNegative | Self::OthersTwice, true) | (Self::OwnTwice, false) => delta,
+        }
+    }
+}
+
+impl Fold {
+    const ALL: [Self; 3] = [Self::Last, Self::Highest, Self::Sum];
+
+    fn of(self, numbers: &[i64]) -> Option<i64> {
+        let mut numbers = numbers.iter().copied();
+        match self {
+            Self::Last => numbers.next_back(),
+            Self::Highest => numbers.max(),
+            Self::Sum => numbers.reduce(i64::saturating_add),
+        }
+    }
+}
 
 /// The acknowledged adds, each with its number.
 pub(super) fn adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = (Pair<'a>, i64)> + use<'a> {
@@ -46,43 +64,41 @@ pub(super) fn finals<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = &'a Op
 /// The rule that all final reads follow, if one is known.
 pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
     let sum = |node: &str, weight: Weight| -> i64 {
-        adds(evidence).map(|((add, _), by)| weight(by, evidence.node_of(add) == node)).sum()
+        adds(evidence).map(|((add, _), by)| weight.of(by, evidence.node_of(add) == node)).sum()
     };
     let gives =
         |rule: &dyn Fn(&str) -> i64| finals(evidence).all(|it| it.value.as_int() == Some(rule(evidence.node_of(it))));
     let fits = |weight| gives(&|node| sum(node, weight)) && allows_every_read(evidence, weight);
-    if let Some((words, _)) = WEIGHTS.iter().find(|(_, weight)| fits(*weight)) {
-        return Some(Hint::new(PATTERN, format!("each final read is the sum of {words}.")));
+    if let Some(weight) = Weight::ALL.into_iter().find(|weight| fits(*weight)) {
+        return Some(Hint::WeightedSum { weight });
     }
     let is_kept = |add: &Op| evidence.faults().kill_of(evidence.node_of(add), add.time / 1_000, i64::MAX).is_none();
     let kept = adds(evidence).filter(|((add, _), _)| is_kept(add)).map(|(_, by)| by).sum();
     // A node that never counts anything has lost nothing.
     if gives(&|_| kept) && evidence.successes().any(|op| op.f == "read" && op.value.as_int() != Some(0)) {
-        return Some(Hint::new(
-            PATTERN,
-            "each final read is the sum of the adds after which their node was not killed: a killed node keeps \
-             nothing in memory."
-                .to_owned(),
-        ));
+        return Some(Hint::SumSinceKill);
     }
     let own: BTreeMap<&str, i64> =
-        evidence.setting.nodes.iter().map(|node| (&**node, sum(node, WEIGHTS[0].1))).collect();
+        evidence.setting.nodes.iter().map(|node| (&**node, sum(node, Weight::OwnOnly))).collect();
     let told = told(evidence);
-    let mut rules = FOLDS.iter().flat_map(|fold| told.iter().map(move |place| (fold, place)));
-    rules.find_map(|((words, fold), ((kind, path), links))| {
-        let each = links.iter().filter_map(|(link, numbers)| Some((*link, numbers.iter().copied().reduce(fold)?)));
+    let mut rules = Fold::ALL.into_iter().flat_map(|fold| told.iter().map(move |place| (fold, place)));
+    rules.find_map(|(fold, ((kind, path), links))| {
+        let each = links.iter().filter_map(|(link, numbers)| Some((*link, fold.of(numbers)?)));
         let each: Vec<_> = each.collect();
         let total = |node: &str| {
             each.iter().filter(|([_, dest], _)| *dest == node).fold(own[node], |sum, (_, it)| sum.saturating_add(*it))
         };
         let ([src, dest], number) =
             each.iter().find(|([src, _], number)| own[src] != *number).filter(|_| gives(&total))?;
-        let sentence = format!(
-            "each final read is the node's own adds and, for each other node, {words} {path} that its {kind} messages \
-             brought: for {dest} that of {src} is {number}, but {src}'s adds come to {}.",
-            own[src]
-        );
-        Some(Hint::new(PATTERN, sentence))
+        Some(Hint::SumOfMessages {
+            fold,
+            message_type: kind.clone(),
+            path: path.clone(),
+            node: (*dest).to_owned(),
+            sender: (*src).to_owned(),
+            folded: *number,
+            actual: own[src],
+        })
     })
 }
 
@@ -93,7 +109,7 @@ fn allows_every_read(evidence: &Evidence<'_>, weight: Weight) -> bool {
         evidence.history.client_ops().all(|(_, op)| {
             let (is_own, number) = (evidence.node_of(op) == node, op.value.as_int().unwrap_or_default());
             if op.f == "add" && op.kind == OpKind::Invoke {
-                (least, most) = (least + weight(number, is_own).min(0), most + weight(number, is_own).max(0));
+                (least, most) = (least + weight.of(number, is_own).min(0), most + weight.of(number, is_own).max(0));
             }
             op.f != "read" || !is_own || (least..=most).contains(&number)
         })
@@ -123,7 +139,7 @@ fn told<'a>(evidence: &Evidence<'a>) -> Told<'a> {
                 let named = |name: &str| format!("{path}.{}", if name == &*passage.src { "<sender>" } else { name });
                 parts.extend(members.map(|(name, member)| (named(&name), member)));
             } else if let (Some(number), Some(path)) = (part.as_i64(), path.get(1..)) {
-                let place = told.entry((kind.clone(), format!("`{path}`"))).or_default();
+                let place = told.entry((kind.clone(), path.to_owned())).or_default();
                 place.entry([&passage.src, &passage.dest]).or_default().push(number);
             }
         }

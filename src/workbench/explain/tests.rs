@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use serde_json::{Value as Json, json};
+
 use super::*;
 use crate::history::History;
 use crate::network::{Conditions, Delivery, Journal, Latency, Network, Shape};
@@ -79,7 +81,7 @@ impl Run {
         self.asked(question).expect("there is such a thing")
     }
 
-    fn asked(mut self, question: Option<&Question>) -> Result<Vec<Explanation>, String> {
+    fn asked(mut self, question: Option<&Question>) -> Result<Vec<Explanation>, QuestionError> {
         let all = self.network.take_journal(Time::ZERO);
         let (passages, unheard, ends) = (all.passages().to_vec(), all.unheard().to_vec(), [self.kept_until; 2]);
         let journal = Journal::stored(Time::ZERO, passages, unheard, all.mutes().into(), all.threads().into(), ends);
@@ -99,15 +101,30 @@ impl Run {
     }
 }
 
-fn sentences(explanation: &Explanation) -> Vec<&str> {
-    explanation.steps.iter().map(|step| &*step.sentence).collect()
+/// The steps as JSON, without their sentences.
+fn claims(explanation: &Explanation) -> Vec<Json> {
+    let claim = |step: &Step| {
+        let mut claim = json!(step);
+        claim.as_object_mut().expect("an object").remove("sentence");
+        claim
+    };
+    explanation.steps.iter().map(claim).collect()
+}
+
+fn had(node: &str, ms: i64, message: u64) -> Json {
+    json!({"claim": "had", "node": node, "time_us": ms * 1_000, "messages": [message]})
+}
+
+/// A claim about messages from n2 to n0.
+fn sent(fate: &str, ms: i64, messages: &[u64]) -> Json {
+    json!({"claim": "sent", "node": "n2", "to": "n0", "fate": fate, "time_us": ms * 1_000, "messages": messages})
 }
 
 const HALVES: &str = "[:isolated {\"n0\" #{\"n1\" \"n2\" \"n4\"}, \"n3\" #{\"n1\" \"n2\" \"n4\"}, \"n1\" #{\"n0\" \
     \"n3\"}, \"n2\" #{\"n0\" \"n3\"}, \"n4\" #{\"n0\" \"n3\"}}]";
 
 #[test]
-fn a_value_that_was_dropped_twice_is_told_with_both_messages_and_the_partition() {
+fn a_value_that_was_dropped_twice_is_told_with_both_messages_and_the_heal() {
     let mut run = Run::new(0.0);
     run.network.cut(&[vec![1, 2, 4], vec![0, 3], vec![0, 3], vec![1, 2, 4], vec![0, 3]]);
     run.op(900, "info", ":nemesis", "start-partition", ":majority");
@@ -124,21 +141,16 @@ fn a_value_that_was_dropped_twice_is_told_with_both_messages_and_the_partition()
     run.read(0, "[]", 21_400);
     let explanations = run.explained(None);
     assert_eq!(
-        sentences(&explanations[0]),
+        claims(&explanations[0]),
         [
-            "Value 4 was acknowledged by n2 at 1.31 s (operation 3).",
-            "n2 sent it to n0 twice (1.31 s and 1.62 s; messages 2 and 4); both were dropped by the partition [n0 n3 \
-             | n1 n2 n4], which lasted from 0.90 s to 8.20 s.",
-            "Nobody sent it to n0 again after the heal.",
-            "n0's last read at 21.40 s lacks it (operation 9).",
+            json!({"claim": "operation", "kind": "ok", "node": "n2", "time_us": 1_310_000, "op": 3}),
+            sent("refused", 1_310, &[2, 4]),
+            json!({"claim": "not-sent", "node": "n0", "time_us": 8_200_000}),
+            json!({"claim": "lacks", "node": "n0", "time_us": 21_400_000, "op": 9}),
         ]
     );
-    let hints: Vec<_> = explanations[0].hints.iter().map(|hint| hint.pattern).collect();
-    assert_eq!(hints, ["gave up"]);
-    assert_eq!(
-        explanations[0].hints[0].sentence,
-        "2 messages to n0 failed, the last at 1.62 s, 6.58 s before the heal; none followed."
-    );
+    let gave_up = Hint::GaveUp { to: "n0".to_owned(), count: 2, last_us: 1_620_000, healed_us: Some(8_200_000) };
+    assert_eq!(explanations[0].hints, [gave_up]);
 }
 
 #[test]
@@ -152,12 +164,10 @@ fn a_value_that_nobody_passed_on_is_told_by_who_had_it() {
     run.deliver(1_110);
     run.read(0, "[3]", 21_000);
     let explanations = run.explained(None);
-    let expected = [
-        "n1 was given it at 1.11 s by n2 (message 4).",
-        "n0 was sent other messages after 1.01 s; none that arrived shows the value.",
-    ];
     let four = explanations.iter().find(|explanation| explanation.value.as_deref() == Some("4")).expect("it is lost");
-    assert_eq!(sentences(four)[1..3], expected);
+    assert_eq!(claims(four)[1], had("n1", 1_110, 4));
+    let others = Remark::OtherMessages { node: "n0".to_owned(), since_us: 1_005_000, is_visible: true };
+    assert_eq!(four.steps[2].fact(), Some(&others));
 }
 
 #[test]
@@ -174,22 +184,18 @@ fn a_value_that_died_with_its_node_is_told_so() {
     run.read(0, "[]", 21_000);
     let explanations = run.explained(None);
     assert_eq!(
-        sentences(&explanations[0])[1..4],
+        claims(&explanations[0])[1..4],
         [
-            "n0 was given it at 1.11 s by n2 (message 2).",
-            "n0 was killed at 2.00 s and started again at 3.00 s; a killed node keeps nothing in memory.",
-            "After that nobody sent it to n0 again.",
+            had("n0", 1_110, 2),
+            json!({"claim": "outage", "node": "n0", "time_us": 2_000_000}),
+            json!({"claim": "not-sent", "node": "n0", "time_us": 3_000_000}),
         ]
     );
 }
 
 #[test]
 fn what_was_lost_at_random_or_thrown_away_or_not_heard_is_told_apart() {
-    for (loss, is_muted, expected) in [
-        (1.0, false, "n2 sent it to n0 once (1.10 s; message 2); it was lost at random."),
-        (0.0, true, "n2 sent it to n0 once (1.10 s; message 2); it was not heard, because n2 was muted."),
-        (0.0, false, "n2 sent it to n0 once (1.10 s; message 2); it was still under way at the end."),
-    ] {
+    for (loss, is_muted, fate) in [(1.0, false, "lost"), (0.0, true, "ignored"), (0.0, false, "under-way")] {
         let mut run = Run::new(loss);
         run.broadcast(2, 4, 1_000);
         if is_muted {
@@ -201,7 +207,7 @@ fn what_was_lost_at_random_or_thrown_away_or_not_heard_is_told_apart() {
         let explanations = run.explained(None);
         let told =
             explanations.iter().find(|explanation| explanation.topic == Topic::Anomaly("lost")).expect("it is lost");
-        assert_eq!(sentences(told)[1], expected);
+        assert_eq!(claims(told)[1], sent(fate, 1_100, &[2]));
     }
 }
 
@@ -215,15 +221,15 @@ fn where_no_message_shows_values_it_is_said() {
     run.deliver(1_115);
     run.read(0, "[]", 21_000);
     let explanations = run.explained(None);
-    let words = sentences(&explanations[0]);
-    assert!(words[1].starts_with("No message between nodes shows the values in its body"), "{words:?}");
-    let expected = "From 1.00 s on, n0 was sent 2 messages: 1 arrived, 0 were dropped by partitions, 0 were lost at \
-                    random. Message 3 did not arrive.";
-    assert_eq!(words[2], expected);
+    let node = "n0".to_owned();
+    let deliveries =
+        Remark::Deliveries { node, since_us: 1_000_000, count: 2, arrived: 1, refused: 0, lost: 0, failed: vec![3] };
+    let facts: Vec<_> = explanations[0].steps.iter().filter_map(Step::fact).collect();
+    assert_eq!(facts, [&Remark::LossNotTraceable, &deliveries]);
 }
 
 #[test]
-fn the_journey_of_a_value_is_told_hop_by_hop_with_the_waits() {
+fn the_journey_of_a_value_is_told_hop_by_hop() {
     let mut run = Run::new(0.0);
     run.broadcast(2, 4, 1_000);
     run.send("n2", "n1", r#"{"type":"gossip","values":[4]}"#, 1_100);
@@ -235,14 +241,12 @@ fn the_journey_of_a_value_is_told_hop_by_hop_with_the_waits() {
     let question = Question::Value { key: None, value: Value::Int(4) };
     let explanations = run.explained(Some(&question));
     assert_eq!(
-        sentences(&explanations[0])[2..],
+        claims(&explanations[0])[2..],
         [
-            "n2 acknowledged broadcast 4 at 1.00 s (operation 1). That took 0.0 ms.",
-            "n1 had it from 1.11 s on, 110 ms after its beginning: n2, which had held it for 100 ms, sent gossip \
-             (message 2), which took 10 ms.",
-            "n0 had it from 1.43 s on, 430 ms after its beginning: n1, which had held it for 310 ms, sent gossip \
-             (message 3), which took 10 ms.",
-            "The last read that lacks it began at 1.30 s on n0, 300 ms after it was acknowledged (operation 3).",
+            json!({"claim": "operation", "kind": "ok", "node": "n2", "time_us": 1_000_000, "op": 1}),
+            had("n1", 1_110, 2),
+            had("n0", 1_430, 3),
+            json!({"claim": "lacks", "node": "n0", "time_us": 1_300_000, "op": 3}),
         ]
     );
 }
@@ -250,13 +254,13 @@ fn the_journey_of_a_value_is_told_hop_by_hop_with_the_waits() {
 #[test]
 fn what_is_asked_for_in_vain_is_said() {
     for (question, why) in [
-        (Question::Value { key: None, value: Value::Int(7) }, "no client sent 7"),
-        (Question::Operation(99), "no operation of a client has the index 99"),
-        (Question::Node("n9".to_owned()), "no node is called n9"),
+        (Question::Value { key: None, value: Value::Int(7) }, QuestionError::UnknownValue("7".to_owned())),
+        (Question::Operation(99), QuestionError::UnknownOperation(99)),
+        (Question::Node("n9".to_owned()), QuestionError::UnknownNode("n9".to_owned())),
     ] {
         let mut run = Run::new(0.0);
         run.broadcast(2, 4, 1_000);
-        assert_eq!(run.asked(Some(&question)), Err(why.to_owned()));
+        assert_eq!(run.asked(Some(&question)), Err(why));
     }
 }
 
@@ -270,6 +274,7 @@ fn nobody_gave_up_who_may_be_backing_off_or_whose_messages_were_not_kept() {
         }
         run.read(0, "[]", 21_000);
         let lost = run.explained(None).remove(0);
-        assert_eq!((lost.hints.len(), sentences(&lost)[2] == NOT_KEPT), (hints, kept_until.is_some()), "{lost:?}");
+        let is_incomplete = lost.steps[2].fact() == Some(&Remark::JournalIncomplete);
+        assert_eq!((lost.hints.len(), is_incomplete), (hints, kept_until.is_some()), "{lost:?}");
     }
 }

@@ -44,16 +44,6 @@ impl Line {
 }
 
 impl Explanation {
-    /// What explanations of the same cause share: whoever has read one has read all.
-    #[must_use]
-    pub fn kind(&self) -> String {
-        let patterns = self.hints.iter().map(|hint| hint.pattern);
-        // Values differ in their ways, and all else in numbers.
-        let words = std::iter::once(&*self.title).chain(self.steps.iter().map(|step| &*step.sentence));
-        let words = words.filter(|_| self.value.is_none()).chain(patterns).collect::<Vec<_>>().join(" ");
-        format!("{} {}", self.topic.name(), words.replace(|letter: char| letter.is_ascii_digit(), ""))
-    }
-
     /// The title, a line for each hint, which says most, and one for each step, at most `most`, which must be at
     /// least three; then the listing and the command.
     #[must_use]
@@ -67,7 +57,7 @@ impl Explanation {
             cut(&format!("{at:>WIDTH$}  {sentence}"), MAX_CHARS)
         };
         let hint =
-            |Hint { pattern, sentence }: &Hint| cut(&format!("{:>WIDTH$}  {pattern}: {sentence}", "hint:"), MAX_CHARS);
+            |hint: &Hint| cut(&format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()), MAX_CHARS);
         let mut lines = vec![Line::Title(cut(&format!("{}: {}", self.topic.name(), self.title), MAX_CHARS))];
         lines.extend(self.hints.iter().map(hint).chain(self.steps.iter().map(line)).map(Line::Step));
         if lines.len() > most {
@@ -95,17 +85,18 @@ impl Explanation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::{Claim, Topic};
+    use crate::explain::Topic;
 
     #[test]
     fn a_long_explanation_loses_its_middle() {
-        let step = |number: i64| Step::of(Claim::Remark, format!("step {number}")).at(number * 1_000_000);
+        let step = |number: i64| Step::remark(format!("step {number}")).at(number * 1_000_000);
         let steps = (1..=20).map(step).collect();
         let explanation = Explanation::new(Topic::Anomaly("lost"), "4 is lost".to_owned(), steps);
         let lines = Line::texts(&explanation.lines(12));
         assert_eq!(lines.len(), 12);
         assert_eq!(lines[0], "lost: 4 is lost");
-        assert_eq!(lines[5], "           … 10 more steps");
+        assert_eq!([&lines[4], &lines[6]], ["   4.00 s  step 4", "  15.00 s  step 15"]);
+        assert!(lines[5].contains("10"), "the number of omitted steps: {}", lines[5]);
         assert_eq!(lines[11], "  20.00 s  step 20");
         assert_eq!(explanation.lines(21).len(), 21);
     }

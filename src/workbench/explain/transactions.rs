@@ -8,8 +8,9 @@ use crate::edn::Value;
 use crate::explain::bodies::Item;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::Subject;
+use crate::explain::remarks::cycle_in_words;
 use crate::explain::words::seconds;
-use crate::explain::{Cases, Claim, Explanation, Hint, Step, Topic, calls, commits};
+use crate::explain::{Cases, Claim, Explanation, Hint, QuotedOp, Remark, Step, Topic, Transaction, calls, commits};
 use crate::history::{Op, OpKind};
 use crate::network::Passage;
 use crate::quote::cut;
@@ -67,13 +68,25 @@ fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op) -> Step {
     Step::of_op(evidence, op, |node, at| format!("{name} ended on {node} at {at}{how}: {steps}"))
 }
 
-fn edge(names @ [a, b]: [&str; 2], ops: [&Op; 2], edge: &CycleEdge) -> Step {
-    let [ended, began] = [ops[0], &edge.began].map(|op| seconds(op.time / 1_000));
-    let why = match edge.label {
-        REALTIME => format!("{a} ended at {ended}, before {b} began at {began}"),
-        _ => edge.in_words(names, ops),
-    };
-    Step::remark(format!("{a} comes before {b}: {why}."))
+/// The edge of a cycle between two transactions, each with its number.
+fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> Remark {
+    let ops = ends.map(|(_, op)| op);
+    let [before, after] = ends.map(|(number, op)| Transaction { number, op: op.index });
+    if edge.label == REALTIME {
+        let [ended_us, began_us] = [ops[0], &edge.began].map(|op| op.time / 1_000);
+        return Remark::RealTimeOrder { before, after, ended_us, began_us };
+    }
+    let reason = edge.reason.as_ref();
+    Remark::Dependency {
+        before,
+        after,
+        kind: edge.kind(),
+        key: reason.map(|it| it.key.to_json()),
+        value: reason.and_then(|it| it.value.as_ref()).map(Value::to_json),
+        next: reason.and_then(|it| it.next.as_ref()).map(Value::to_json),
+        micro_ops: reason.map_or([None; 2], |it| it.steps),
+        words: edge.in_words([&before.to_string(), &after.to_string()], ops),
+    }
 }
 
 fn explain(
@@ -90,22 +103,18 @@ fn explain(
         steps.extend(names.iter().zip(&cycle.transactions).map(|(name, op)| transaction(evidence, name, op)));
         for (index, shown) in cycle.edges.iter().enumerate() {
             let next = (index + 1) % count;
-            let ops = [&cycle.transactions[index], &cycle.transactions[next]];
-            steps.push(edge([&names[index], &names[next]], ops, shown));
+            steps.push(edge([index, next].map(|place| (place + 1, &cycle.transactions[place])), shown).step());
         }
         let lost = names.iter().cycle().skip(1).zip(cycle.transactions.iter().cycle().skip(1)).zip(&cycle.edges);
         let lost = lost.into_iter().find_map(|((name, writer), edge)| lost_append(evidence, name, writer, edge));
-        let circle = names.iter().chain(names.first()).map(String::as_str).collect::<Vec<_>>().join(" before ");
-        let circle = format!("{circle}, so no order explains them");
         match lost {
             Some(lost) => {
-                steps.insert(count, Step::remark(format!("{circle}.")));
+                steps.insert(count, Remark::Cycle { length: count }.step());
                 lost
             }
-            None => format!("{circle}: {meaning}"),
+            None => format!("{}: {meaning}", cycle_in_words(count)),
         }
     } else {
-        steps.extend(lines.iter().map(Step::remark));
         let transactions = match case {
             TxnCase::IncompatibleOrder { key, values } => {
                 steps.extend(fork(values));
@@ -122,7 +131,14 @@ fn explain(
             TxnCase::EmptyGraph | TxnCase::Unsearched(_) | TxnCase::Cycle(_) | TxnCase::Component(_) => Vec::new(),
         };
         let mut seen = HashSet::new();
-        let named = transactions.into_iter().filter(|op: &&Op| seen.insert(op.index)).enumerate();
+        let named: Vec<&Op> = transactions.into_iter().filter(|op: &&Op| seen.insert(op.index)).collect();
+        let quote = |op: &&Op| QuotedOp { op: op.index, value: cut(&op.value.to_json(), MAX_CHARS) };
+        // The first line has the transactions for all lines.
+        let mut quoted: Vec<_> = named.iter().map(quote).collect();
+        let line =
+            |line: &String| Remark::CheckerLine { transactions: std::mem::take(&mut quoted), words: line.clone() };
+        steps.splice(..0, lines.iter().map(line).map(Remark::step));
+        let named = named.into_iter().enumerate();
         steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op)));
         meaning
     };
@@ -151,17 +167,10 @@ fn in_part(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
     let given = |value| subject(evidence, &key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src));
     let ((early, first), (late, next)) = (given(&seen)?, given(&last)?);
     let (first, next) = (first.id, next.id);
-    let when = if first == next {
-        "by the same one, but kept the earlier".to_owned()
-    } else {
-        format!("only by message {next}: send the writes of a transaction together")
-    };
     let [seen, key, last] = [&seen, &key, &last].map(Value::to_json);
-    let sentence = format!(
-        "{node} was given {seen} of key {key} by message {first}, and the {last} that the same transaction wrote last \
-         {when}."
-    );
-    (seen != last && (early, first) <= (late, next)).then(|| Hint::new("a transaction taken in part", sentence))
+    let is_partial = seen != last && (early, first) <= (late, next);
+    let node = node.to_owned();
+    is_partial.then_some(Hint::PartOfTransaction { node, key, seen, seen_message: first, last, last_message: next })
 }
 
 /// When another node gave that of a reader the value that it missed, or should not have seen.
@@ -192,8 +201,7 @@ fn elements_at_fork([one, other]: &[Value; 2]) -> impl Iterator<Item = Value> {
 /// Where two lists part.
 fn fork(lists: &[Value; 2]) -> Option<Step> {
     let mut parted = elements_at_fork(lists).map(|element| element.to_json());
-    let (one, other) = (parted.next()?, parted.next()?);
-    Some(Step::remark(format!("They differ where T1 has {one} and T2 has {other}.")))
+    Some(Remark::Fork { elements: [parted.next()?, parted.next()?] }.step())
 }
 
 /// The micro-operations of an operation: the name of each, its key, and what it read or wrote.

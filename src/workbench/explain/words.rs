@@ -1,5 +1,9 @@
 //! Times, lists and counts as people read them.
 
+use std::fmt::{self, Display, Formatter};
+
+use serde::Serialize;
+
 /// The maximum number of names or numbers in a list.
 const MAX_LISTED: usize = 6;
 
@@ -34,16 +38,31 @@ pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     }
 }
 
-/// Some of the nodes: `n0 to n4` if they follow each other, otherwise a [`list`].
-pub fn of_nodes(some: &[&str], all: &[String]) -> String {
+/// Some of the nodes, in the order of the cluster: `n0 to n4` if they follow each other, otherwise a [`list`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct NodeList {
+    names: Vec<String>,
+    #[serde(skip)]
+    is_range: bool,
+}
+
+impl Display for NodeList {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match &self.names[..] {
+            [first, _, .., last] if self.is_range => write!(f, "{first} to {last}"),
+            names => f.write_str(&list(names)),
+        }
+    }
+}
+
+/// The list of `some` of `all` nodes.
+#[must_use]
+pub fn of_nodes(some: &[&str], all: &[String]) -> NodeList {
     let mut places: Vec<_> = some.iter().filter_map(|name| all.iter().position(|node| node == name)).collect();
     places.sort_unstable();
-    match places[..] {
-        [first, .., last] if last - first + 1 == places.len() && places.len() > 2 => {
-            format!("{} to {}", all[first], all[last])
-        }
-        _ => list(places.into_iter().map(|place| &all[place])),
-    }
+    let is_range = places.windows(2).all(|two| two[0] + 1 == two[1]);
+    NodeList { names: places.into_iter().map(|place| all[place].clone()).collect(), is_range }
 }
 
 /// `once`, `twice`, `3 times`
@@ -92,7 +111,7 @@ mod tests {
     #[test]
     fn nodes_that_follow_each_other_are_named_by_the_first_and_the_last() {
         let all: Vec<_> = (0..25).map(|number| format!("n{number}")).collect();
-        let named = |some: &[&str]| of_nodes(some, &all);
+        let named = |some: &[&str]| of_nodes(some, &all).to_string();
         assert_eq!([named(&["n2", "n0", "n1"]), named(&["n1", "n0"])], ["n0 to n2", "n0 and n1"]);
         assert_eq!([named(&["n0", "n2", "n3"]), named(&["n9"])], ["n0, n2 and n3", "n9"]);
         assert_eq!(named(&all.iter().map(String::as_str).collect::<Vec<_>>()), "n0 to n24");

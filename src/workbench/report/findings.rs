@@ -1,7 +1,6 @@
 //! What went wrong in a run, as one list of explanations: the terminal, the page, `JUnit`, Markdown and
 //! `gloomers explain` all show this.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::check::CheckReport;
@@ -57,6 +56,14 @@ impl Findings {
         first.iter().flat_map(|first| &first.steps).flat_map(|step| step.messages.iter().copied()).collect()
     }
 
+    /// For each explanation, the index of the first one that [is like](Explanation::is_like) it.
+    pub fn groups(&self) -> Vec<usize> {
+        let all = &self.explanations;
+        (0..all.len())
+            .map(|index| all[..index].iter().position(|it| it.is_like(&all[index])).unwrap_or(index))
+            .collect()
+    }
+
     /// Adds what experiments have shown. That is the first thing to know, unless nodes died, threw or wait for each
     /// other, or it names no fault and says less than the first explanation.
     pub fn add_cause(&mut self, cause: Explanation) {
@@ -71,11 +78,13 @@ impl Findings {
 
     /// The first explanation of the first kinds and the cause, each after an empty line, and how to see the others.
     pub fn briefly(&self, run: &Path) -> Vec<Line> {
-        let (mut lines, mut kinds) = (Vec::new(), BTreeSet::new());
+        let mut lines = Vec::new();
+        let mut shown: Vec<&Explanation> = Vec::new();
         let mut left = self.explanations.len() + self.left;
         for explanation in &self.explanations[..self.important] {
             let is_cause = explanation.topic.is_cause();
-            if is_cause || kinds.len() < MAX_SHOWN && kinds.insert(explanation.kind()) {
+            if is_cause || shown.len() < MAX_SHOWN && !shown.iter().any(|other| explanation.is_like(other)) {
+                shown.extend((!is_cause).then_some(explanation));
                 lines.push(Line::Blank);
                 lines.extend(explanation.lines(if is_cause { MAX_CAUSE_LINES } else { MAX_LINES }));
                 left -= 1;
@@ -101,5 +110,45 @@ impl Findings {
 impl From<Vec<Explanation>> for Findings {
     fn from(explanations: Vec<Explanation>) -> Self {
         Self { important: explanations.len(), explanations, left: 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::explain::{Hint, Step};
+
+    fn explanation(topic: Topic, title: &str) -> Explanation {
+        Explanation::new(topic, title.to_owned(), vec![Step::remark(title).at(0)])
+    }
+
+    #[test]
+    fn the_place_of_the_cause_depends_on_types_and_not_on_titles() {
+        let hinted = Explanation { hints: vec![Hint::NoCommunication], ..explanation(Topic::WrongSum, "") };
+        for (first, needs_no_fault, place) in [
+            (hinted.clone(), true, 1),
+            (hinted, false, 0),
+            (explanation(Topic::WrongSum, ""), true, 0),
+            (explanation(Topic::Waiting, ""), false, 1),
+            (explanation(Topic::Anomaly(Topic::Waiting.name()), ""), false, 0),
+        ] {
+            let mut findings = Findings::from(vec![first]);
+            findings.add_cause(explanation(Topic::Cause { needs_no_fault }, ""));
+            assert!(findings.explanations[place].topic.is_cause(), "{findings:?}");
+        }
+    }
+
+    #[test]
+    fn explanations_are_grouped_by_topic_hints_and_symptom_and_not_by_their_words() {
+        let failed =
+            |title, symptom: &str| Explanation { symptom: symptom.to_owned(), ..explanation(Topic::NoSuccess, title) };
+        let findings = Findings::from(vec![
+            failed("one wording", "KeyError: 4"),
+            failed("one wording", "TypeError"),
+            failed("another wording", "KeyError: 17"),
+            Explanation { hints: vec![Hint::NoCommunication], ..failed("one wording", "TypeError") },
+            Explanation { topic: Topic::Silent, ..failed("one wording", "TypeError") },
+        ]);
+        assert_eq!(findings.groups(), [0, 1, 0, 3, 4]);
     }
 }

@@ -73,7 +73,7 @@ struct Page<'a> {
     remarks: &'a [String],
     explanations: &'a [Explanation],
     /// What those of the same cause share.
-    causes: Vec<String>,
+    causes: Vec<usize>,
     unexplained: usize,
     /// The files beside the page.
     files: &'a [String],
@@ -203,7 +203,7 @@ pub(super) fn write(run: &Run<'_>, packed: &Packed, files: &[String], mut file: 
         verdict: verdict.map_or("none", Verdict::word),
         remarks,
         explanations: &findings.explanations,
-        causes: findings.explanations.iter().map(Explanation::kind).collect(),
+        causes: findings.groups(),
         unexplained: findings.left,
         files,
         setting: setting(run),

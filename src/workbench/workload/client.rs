@@ -138,15 +138,16 @@ impl ErrorPolicy {
             |kind, error, reason| OperationFailure { kind, error, exception: None, reason: Box::new(reason) };
         match &reason {
             Reason::Malformed { fault, .. } => {
-                exception(&format!("Malformed RPC response. It cannot be used: {fault}."), reason)
+                let data = Value::record([("fault", Value::str(fault.as_str()))]);
+                exception(&format!("Malformed RPC response. It cannot be used: {fault}."), Some(data), reason)
             }
             Reason::TimeoutHints(_) if self.maps_errors => understood(unsure, keyword("net-timeout"), reason),
-            Reason::TimeoutHints(_) => exception("Client read timeout", reason),
+            Reason::TimeoutHints(_) => exception("Client read timeout", None, reason),
             Reason::Error { code, text } => {
                 let (_, name, definite) = code.and_then(named).unwrap_or((-1, "unknown", false));
                 if !self.maps_errors {
                     let text = if let Value::Str(text) = text { format!(": {text}") } else { String::new() };
-                    return exception(&format!("RPC error {name}{text}"), reason);
+                    return exception(&format!("RPC error {name}{text}"), None, reason);
                 }
                 let kind = if definite { OpKind::Fail } else { unsure };
                 let error = Value::Vector(vec![keyword(name), text.clone()]);
@@ -259,16 +260,17 @@ fn keyword(name: &'static str) -> Value {
 }
 
 /// An unhandled exception, in the form in which Clojure prints one.
-fn exception(message: &str, reason: Reason) -> OperationFailure {
+fn exception(message: &str, data: Option<Value>, reason: Reason) -> OperationFailure {
     let text = Value::Str(message.into());
     let via = Value::Map(vec![
         (keyword("type"), Value::Symbol("clojure.lang.ExceptionInfo".into())),
         (keyword("message"), text.clone()),
     ]);
+    let entries = [("via", Value::Vector(vec![via])), ("cause", text)];
     OperationFailure {
         kind: OpKind::Info,
         error: Value::Str(format!("indeterminate: {message}").into()),
-        exception: Some(Value::Map(vec![(keyword("via"), Value::Vector(vec![via])), (keyword("cause"), text)])),
+        exception: Some(Value::record(entries.into_iter().chain(data.map(|data| ("data", data))))),
         reason: Box::new(reason),
     }
 }

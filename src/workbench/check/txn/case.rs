@@ -297,6 +297,12 @@ impl CycleEdge {
         }
     }
 
+    /// The kind of dependency, by its name in the results.
+    #[must_use]
+    pub const fn kind(&self) -> &'static str {
+        name_of(self.label)
+    }
+
     /// Why the transaction that is called `a` precedes `b`, with the steps of each that show it.
     pub fn in_words(&self, [a, b]: [&str; 2], ops: [&Op; 2]) -> String {
         let Some(Reason { key, value, next, steps }) = &self.reason else {

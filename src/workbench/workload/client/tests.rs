@@ -129,7 +129,8 @@ fn what_is_wrong_with_a_reply_is_one_sentence_and_makes_even_a_read_indeterminat
         assert_eq!(failure.reason.kind(), message);
         let error = format!("indeterminate: Malformed RPC response. It cannot be used: {message}.");
         assert_eq!((failure.kind, failure.error), (OpKind::Info, Value::str(error)));
-        assert!(failure.exception.is_some(), "{body}");
+        let exception = failure.exception.expect(body);
+        assert_eq!(exception.get("data").and_then(|data| data.get("fault")), Some(&Value::str(message)));
     }
 }
 
