@@ -4,19 +4,18 @@ mod challenges;
 mod check;
 mod completions;
 mod determinism;
+mod experiments;
 mod explain;
-mod laboratory;
 mod manual;
 pub mod options;
 mod output;
-mod programs;
 mod progress;
 mod prompt;
 mod swarm;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -29,14 +28,13 @@ use crate::cli::options::{
 use crate::cli::output::ReportWriter;
 use crate::cli::progress::Progress;
 use crate::cluster::Halt;
-use crate::cluster::builtin::engines;
 use crate::cluster::last_words::excerpt;
-use crate::cluster::processes::{Interrupts, Processes};
-use crate::cluster::program::{Folders, Launch, executable};
+use crate::cluster::processes::Interrupts;
+use crate::judge::Judgement;
 use crate::report::finish::{BROKEN, Failed, INTERRUPTED, VALID, finish, report_broken};
 use crate::report::screen::{Colour, Screen, hanging};
 use crate::report::store::{ERROR, ROOT, RunFolder};
-use crate::test::{Outcome, TestConfig, TestError, run_as_far_as_possible};
+use crate::test::{Host, Outcome, Subject, TestConfig, TestError, execute};
 use crate::workload::WorkloadKind;
 
 /// The exit status of bad arguments.
@@ -274,30 +272,22 @@ fn run_test(
 ) -> io::Result<(u8, Option<RunFolder>)> {
     let Options { config, report, .. } = options;
     if !report.json {
-        let colour = if options.bin.is_none() { Colour::Yellow } else { Colour::Plain };
-        name_tested(&output.screen.paint(colour, &report.tested), output.page)?;
+        let colour = if config.subject == Subject::Builtin { Colour::Yellow } else { Colour::Plain };
+        name_tested(&output.screen.paint(colour, &config.tested()), output.page)?;
         writeln!(output.page, "{:<16}{}", "seed", config.seed)?;
         output.page.flush()?;
     }
-    let program = match program(options) {
-        Ok(program) => program,
-        Err(why) => {
-            stop(options, &why, output.page)?;
-            return Ok((BROKEN, None));
-        }
-    };
+    if let Err(why) = config.executable() {
+        stop(options, &why.to_string(), output.page)?;
+        return Ok((BROKEN, None));
+    }
     let mut store = create_store(output, config);
-    let ran = if config.virtual_time {
-        in_virtual_time(options, program.clone(), &store, interrupts)?
-    } else {
-        in_real_time(options, program.clone(), &store, interrupts)?
-    };
-    let status = match ran {
-        Ok(mut outcome) => {
-            // The second run will tell. This also rules out experiments: two searches may end at different places.
-            outcome.extended.is_repeatable &= !options.check_determinism;
-            let find = |failed: &Failed<'_>| laboratory::cause(options, &program, interrupts, failed);
-            finish(outcome, config, report, &mut store, (output.page, output.screen), &find)?.status
+    let status = match run_in_folder(options, &store, interrupts) {
+        Ok(outcome) => {
+            let find = |failed: &Failed<'_>| experiments::cause(options, interrupts, failed);
+            let status = finish(outcome, config, report, &mut store, (output.page, output.screen), &find)?.status;
+            // Experiments that Ctrl-C has skipped would differ from those of another run.
+            if options.check_determinism && interrupts.catch().is_raised() { INTERRUPTED } else { status }
         }
         Err(TestError::Halt(Halt::Interrupted)) => {
             stop(options, "Interrupted; all nodes have been ended.", output.page)?;
@@ -307,7 +297,8 @@ fn run_test(
             store.write(ERROR, |file| writeln!(file, "{failure}"));
             let written =
                 if let TestError::Unready { output_tail, .. } = &failure { &*output_tail.stderr } else { &[] };
-            report_broken(config, report, &failure.to_string(), written, output.page)?;
+            let signature = Judgement::of_error(&failure).failure().map(|failure| failure.signature);
+            report_broken(config, report, (&failure.to_string(), signature.as_ref()), written, output.page)?;
             if !report.json {
                 print_failure(&failure, &store, output)?;
             }
@@ -324,7 +315,7 @@ fn name_tested(tested: &str, page: &mut dyn Write) -> io::Result<()> {
 
 /// Reports, to people or programs, that a test has no verdict and why.
 fn stop(Options { config, report, .. }: &Options, why: &str, page: &mut dyn Write) -> io::Result<()> {
-    report_broken(config, report, why, &[], page)?;
+    report_broken(config, report, (why, None), &[], page)?;
     if report.json { Ok(()) } else { writeln!(page, "{why}") }
 }
 
@@ -358,53 +349,18 @@ fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
     store
 }
 
-/// How nodes are started whose logs and data are in the folder of the run.
-fn launch(options: &Options, program: PathBuf, arguments: Vec<String>, store: &RunFolder) -> Launch {
-    let (durable, data) = (options.config.durable, store.folder().join("data"));
-    // Nodes run in another folder.
-    let folders =
-        if durable { Folders::Kept(std::path::absolute(&data).unwrap_or(data)) } else { Folders::temporary() };
-    Launch { program, arguments, logs: Some(store.node_logs()), log_stderr: options.log_stderr, folders, durable }
-}
-
-fn in_real_time(
-    options: &Options,
-    program: PathBuf,
-    store: &RunFolder,
-    interrupts: &Interrupts,
-) -> io::Result<Result<Outcome, TestError>> {
-    let Options { config, bin, .. } = options;
-    let builtin = ["node", config.workload.name()].into_iter().filter(|_| bin.is_none()).map(str::to_owned);
-    let arguments = builtin.chain(config.arguments.iter().cloned()).collect();
-    let launch = launch(options, program, arguments, store);
+/// Runs a test with its progress shown, and with the nodes' logs and data in the folder of the run.
+fn run_in_folder(options: &Options, store: &RunFolder, interrupts: &Interrupts) -> Result<Outcome, TestError> {
+    let (logs, data) = (Some(store.node_logs()), Some(store.path("data")));
+    let host = Host { logs, data, log_stderr: options.log_stderr, interrupts: Some(interrupts) };
     let mut progress = Progress::new(options);
-    // Its drop ends all nodes, however the test ends.
-    let mut processes = Processes::new(launch, config.nodes.clone(), interrupts)?;
-    Ok(run_as_far_as_possible(config, &mut processes, &mut progress))
-}
-
-fn in_virtual_time(
-    options: &Options,
-    program: PathBuf,
-    store: &RunFolder,
-    interrupts: &Interrupts,
-) -> io::Result<Result<Outcome, TestError>> {
-    let config = &options.config;
-    let mut progress = Progress::new(options).in_virtual_time().until(interrupts.catch());
-    if options.bin.is_some() {
-        use crate::cluster::traced::TracedCluster;
-        let arguments = config.arguments.clone();
-        let launch = launch(options, program, arguments, store);
-        let mut programs = TracedCluster::new(launch, config.nodes.clone(), config.seed)?;
-        let ran = run_as_far_as_possible(config, &mut programs, &mut progress);
-        keep(&progress, store);
-        return Ok(ran);
+    if options.config.virtual_time {
+        // In real time the cluster itself waits for Ctrl-C.
+        progress = progress.in_virtual_time().until(interrupts.catch());
     }
-    let nodes = engines(*config.workload.node(), config.nodes.len(), config.seed, &config.arguments, config.durable);
-    let mut simulation = nodes.map_err(io::Error::other)?;
-    let ran = run_as_far_as_possible(config, &mut simulation, &mut progress);
+    let ran = execute(&options.config, &host, &mut progress);
     keep(&progress, store);
-    Ok(ran)
+    ran
 }
 
 /// Writes what was done at the prompt as a scenario, next to the results.
@@ -414,14 +370,6 @@ fn keep(progress: &Progress<'_>, store: &RunFolder) {
     let kept = std::fs::write(&path, scenario.to_toml());
     let how = kept.map_or_else(|why| format!("cannot be kept: {why}"), |()| format!("is in {}", path.display()));
     writeln!(io::stderr(), "What was done {how}; --scenario FILE does it again").ok();
-}
-
-/// The executable of the nodes (without `--bin`, this program), or why it cannot be executed.
-fn program(options: &Options) -> Result<PathBuf, String> {
-    match &options.bin {
-        Some(bin) => executable(bin).map_err(|why| format!("{} cannot be executed: {why}", bin.display())),
-        None => std::env::current_exe().map_err(|why| format!("the built-in node cannot be executed: {why}")),
-    }
 }
 
 #[cfg(test)]

@@ -12,21 +12,22 @@ mod course;
 mod delays;
 mod minimise;
 mod sequels;
-mod smaller;
 mod things;
 
 use crate::scenario::Scenario;
+use crate::shrink::{Scope, shrink};
 use crate::test::{Outcome, TestConfig};
-use crate::workers::{IsCancelled, parallel_map};
+use crate::trials::{Limits, Over, Trials, TryVariant};
 pub use course::{Course, Deed};
 pub use delays::NeededLatency;
 use gossip_gloomers_runtime::time::Duration;
-use minimise::{Over, Smallest, smallest};
+use minimise::{Smallest, smallest};
 pub use things::Thing;
 use things::{Incident, single_messages, suspected, whole_faults};
 
-/// How long experiments may take, unless they are told otherwise.
-pub const MOST_TIME: Duration = Duration::from_secs(10);
+/// The counted work that the experiments on one failure may do: about ten seconds on an idle machine. A limit in real
+/// time would make the cause depend on the machine's load.
+pub const MAX_WORK: u64 = 12_000_000;
 
 /// How many there are at most, unless another number is asked for.
 pub const MOST_RUNS: usize = 200;
@@ -42,20 +43,6 @@ const SHIFTS: [i32; 4] = [-1, 1, -2, 2];
 
 /// More single messages than this are not told apart: it would take too long.
 const MOST_TOLD_APART: usize = 2_000;
-
-/// How a repeated test ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Trial {
-    /// It is valid.
-    Valid,
-    /// It failed as the first one did.
-    Fails(Course),
-    /// It failed in another way, or could not be decided.
-    Otherwise,
-}
-
-/// Runs a test; `None` if it was not run to its end.
-pub type Run<'a> = dyn Fn(&TestConfig) -> Option<Trial> + Sync + 'a;
 
 /// What a failure needs.
 #[derive(Debug, Clone, PartialEq)]
@@ -75,7 +62,7 @@ pub struct Cause {
     pub latency: Option<NeededLatency>,
     /// How that test differs from the one that was asked for, beside its faults and its end.
     pub differs: Difference,
-    /// Whether the time or the runs were used up before all had been tried.
+    /// Whether the work or the runs were used up before all had been tried.
     pub is_cut_short: bool,
     /// How often the test was run.
     pub runs: usize,
@@ -100,18 +87,16 @@ impl Cause {
     }
 }
 
-/// Finds what a failed test needs in order to fail, with at most so many runs on this many threads, and until
-/// `is_over`. Of the `suspects`, which are numbers of messages, those that did not arrive are tried first. `None` if
-/// it does not fail again when the same happens at the same times.
+/// Finds what a failed test needs in order to fail, within the limits. The `suspects` are numbers of messages; those
+/// that did not arrive are tried first. `None` if the test does not fail again when the same happens at the same times.
 pub fn find(
     config: &TestConfig,
     outcome: &Outcome,
     suspects: &[u64],
-    run: &Run<'_>,
-    (most_runs, threads): (usize, usize),
-    is_over: &IsCancelled<'_>,
+    try_variant: &TryVariant<'_, Course>,
+    limits: Limits,
 ) -> Option<Cause> {
-    let mut search = Search::new(config, run, (most_runs, threads), is_over);
+    let mut search = Search::new(config, try_variant, limits);
     let incidents = Incident::all(&outcome.journal);
     let faults = whole_faults(config, outcome, &incidents);
     if faults.is_empty() {
@@ -158,37 +143,12 @@ fn without_faults(config: &TestConfig) -> TestConfig {
 
 struct Search<'a> {
     base: TestConfig,
-    run: &'a Run<'a>,
-    runs: usize,
-    most_runs: usize,
-    threads: usize,
-    else_valid: bool,
-    /// The tests that failed.
-    failed: Vec<(TestConfig, Course)>,
-    /// Whether an experiment was wanted, and there was no time for it.
-    is_cut_short: bool,
-    is_over: &'a IsCancelled<'a>,
+    trials: Trials<'a, Course>,
 }
 
 impl<'a> Search<'a> {
-    fn new(
-        config: &TestConfig,
-        run: &'a Run<'a>,
-        (most_runs, threads): (usize, usize),
-        is_over: &'a IsCancelled<'a>,
-    ) -> Self {
-        let base = without_faults(config);
-        Self {
-            base,
-            run,
-            runs: 0,
-            most_runs,
-            threads,
-            else_valid: true,
-            failed: Vec::new(),
-            is_cut_short: false,
-            is_over,
-        }
+    fn new(config: &TestConfig, try_variant: &'a TryVariant<'a, Course>, limits: Limits) -> Self {
+        Self { base: without_faults(config), trials: Trials::new(try_variant, limits) }
     }
 
     /// The test in which exactly these things go wrong.
@@ -198,42 +158,10 @@ impl<'a> Search<'a> {
         TestConfig { scenario, ..self.base.clone() }
     }
 
-    fn is_over(&self) -> bool {
-        self.runs >= self.most_runs || (self.is_over)()
-    }
-
     /// The place of the first of these sets with which the test fails; an error if that is not known.
     fn first_failing(&mut self, sets: &[Vec<Thing>]) -> Result<Option<usize>, Over> {
         let tests: Vec<_> = sets.iter().map(|set| self.with(set)).collect();
-        self.first(&tests)
-    }
-
-    /// The place of the first of these tests that fails.
-    fn first(&mut self, tests: &[TestConfig]) -> Result<Option<usize>, Over> {
-        let mut done = 0;
-        while done < tests.len() {
-            if self.is_over() {
-                self.is_cut_short = true;
-                return Err(Over);
-            }
-            let count = self.threads.min(self.most_runs - self.runs).min(tests.len() - done);
-            self.runs += count;
-            let trials = parallel_map(count, tests[done..done + count].iter(), &|| false, self.run);
-            self.else_valid &= !trials.contains(&Trial::Otherwise);
-            let is_complete = trials.len() == count;
-            for (place, trial) in (done..).zip(trials) {
-                if let Trial::Fails(course) = trial {
-                    self.failed.push((tests[place].clone(), course));
-                    return Ok(Some(place));
-                }
-            }
-            if !is_complete {
-                self.is_cut_short = true;
-                return Err(Over);
-            }
-            done += count;
-        }
-        Ok(None)
+        self.trials.first_failing(&tests)
     }
 
     fn minimise(&mut self, things: Vec<Thing>) -> Smallest<Thing> {
@@ -251,11 +179,11 @@ impl<'a> Search<'a> {
             let is_within = |thing: &&Thing| thing.steps.iter().all(|step| step.at < limit);
             let mut sets = [Vec::new(), things.iter().filter(is_within).cloned().collect()];
             self.base.time_limit = limit;
-            let else_valid = self.else_valid;
+            let else_valid = self.trials.others_are_valid;
             if limit < whole && self.first_failing(&sets) == Ok(Some(1)) {
                 return std::mem::take(&mut sets[1]);
             }
-            self.else_valid = else_valid;
+            self.trials.others_are_valid = else_valid;
         }
         self.base.time_limit = whole;
         things
@@ -266,7 +194,7 @@ impl<'a> Search<'a> {
     fn fewest_messages(&mut self, things: Vec<Thing>) -> Smallest<Thing> {
         let found = self.minimise(things);
         let count = found.things.len();
-        if !found.is_complete || !(2..=MOST_MESSAGES).contains(&count) || self.is_over() {
+        if !found.is_complete || !(2..=MOST_MESSAGES).contains(&count) {
             return found;
         }
         let without = |(by, out): (i32, usize)| {
@@ -274,9 +202,9 @@ impl<'a> Search<'a> {
             others.map(|(_, thing)| thing.shifted(by, &self.base.nodes)).collect::<Option<Vec<_>>>()
         };
         let choices = SHIFTS.into_iter().flat_map(|by| (0..count).map(move |out| (by, out)));
-        let (mut sets, else_valid): (Vec<_>, _) = (choices.filter_map(without).collect(), self.else_valid);
+        let (mut sets, else_valid): (Vec<_>, _) = (choices.filter_map(without).collect(), self.trials.others_are_valid);
         let place = self.first_failing(&sets);
-        self.else_valid = else_valid;
+        self.trials.others_are_valid = else_valid;
         if let Ok(Some(place)) = place { self.fewest_messages(sets.swap_remove(place)) } else { found }
     }
 
@@ -287,7 +215,7 @@ impl<'a> Search<'a> {
         let limits = [1, 2, 4, 8].map(|more| Duration::from_secs(last.as_secs() + more));
         let limits: Vec<_> = limits.into_iter().filter(|limit| *limit < self.base.time_limit).collect();
         let tests: Vec<_> = limits.iter().map(|limit| TestConfig { time_limit: *limit, ..self.with(things) }).collect();
-        let Ok(Some(place)) = self.first(&tests) else { return };
+        let Ok(Some(place)) = self.trials.first_failing(&tests) else { return };
         let without_one = |place: usize| [&things[..place], &things[place + 1..]].concat();
         let smaller: Vec<_> = (0..things.len()).map(without_one).collect();
         let whole = std::mem::replace(&mut self.base.time_limit, limits[place]);
@@ -299,18 +227,20 @@ impl<'a> Search<'a> {
     /// The smallest test that fails without any fault, and what it needs of the latency; `whole` is the course of
     /// the whole one.
     fn smallest_test(&mut self, whole: Course) -> Cause {
-        self.failed.push((self.base.clone(), whole));
-        let (known, whole) = (self.failed.len(), self.base.clone());
-        self.reduce();
-        let differs = if self.failed.len() > known { Difference::Operations } else { Difference::None };
+        self.trials.assume_failure(self.base.clone(), whole);
+        let whole = self.base.clone();
+        // A smaller test would end before the scenario's requests are due.
+        if whole.scenario.steps().is_empty() {
+            self.base = shrink(whole.clone(), Scope::Size, &mut self.trials).config;
+        }
+        let differs = if self.base == whole { Difference::None } else { Difference::Operations };
         let (latency, late) = self.needed_latency(&whole, &self.course(&[]).delays);
         Cause { latency, differs, ..self.cause(&late, true) }
     }
 
     /// What happened in the test with these things, which has failed.
     fn course(&self, things: &[Thing]) -> Course {
-        let config = self.with(things);
-        self.failed.iter().rfind(|(test, _)| *test == config).map(|(_, course)| course.clone()).unwrap_or_default()
+        self.trials.failure_of(&self.with(things)).cloned().unwrap_or_default()
     }
 
     fn cause(&self, things: &[Thing], is_smallest: bool) -> Cause {
@@ -321,7 +251,7 @@ impl<'a> Search<'a> {
         let is_retold = things.iter().zip(&needs).any(|(thing, need)| thing.at != need.at || thing.kind != need.kind);
         let differs = if is_retold { Difference::Messages } else { Difference::None };
         needs.sort_by_key(|need| need.at);
-        let &Self { runs, else_valid, is_cut_short, .. } = self;
+        let Trials { runs, others_are_valid: else_valid, is_cut_short, .. } = self.trials;
         Cause { needs, is_smallest, else_valid, config, course, latency: None, differs, is_cut_short, runs }
     }
 }

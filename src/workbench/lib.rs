@@ -28,11 +28,19 @@ mod workload;
 
 mod test;
 
+mod judge;
+
 #[cfg(feature = "command")]
 mod explain;
 
 #[cfg(feature = "command")]
 mod workers;
+
+#[cfg(feature = "command")]
+mod trials;
+
+#[cfg(feature = "command")]
+mod shrink;
 
 #[cfg(feature = "command")]
 mod experiments;

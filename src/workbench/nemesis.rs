@@ -72,6 +72,11 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// Lists faults as `--nemesis` takes them.
+    pub(crate) fn list(faults: &[Self]) -> String {
+        faults.iter().map(|fault| fault.name()).collect::<Vec<_>>().join(",")
+    }
+
     /// All of them, in the order in which they are healed at the end.
     pub const ALL: [Self; 6] = [Self::Partition, Self::OneWay, Self::Pause, Self::Kill, Self::Slow, Self::Skew];
 

@@ -20,17 +20,15 @@ mod operations;
 mod page;
 #[cfg(test)]
 mod recorded_runs;
-pub mod results;
 pub mod screen;
 #[cfg(feature = "command")]
 pub mod store;
 pub mod summary;
-pub mod violations;
 
-use crate::check::Verdict;
+#[cfg(feature = "command")]
+use crate::judge::{Assessment, Results};
 #[cfg(feature = "command")]
 use crate::report::findings::Findings;
-use crate::report::results::Results;
 use crate::test::{Outcome, TestConfig};
 
 /// A finished run, as the page shows it.
@@ -39,16 +37,22 @@ use crate::test::{Outcome, TestConfig};
 pub struct Run<'a> {
     /// What happened.
     pub outcome: &'a Outcome,
-    /// The results; `None` if there is no verdict.
-    pub results: Option<&'a Results>,
+    /// The checks and the verdict; `None` if a node crashed.
+    pub assessment: Option<&'a Assessment>,
     /// The configuration.
     pub config: &'a TestConfig,
-    /// The verdict, in which `--strict` counts.
-    pub verdict: Option<Verdict>,
     /// Notes beside the verdict: nodes that crashed or were muted, and the reason of each check that failed.
     pub remarks: &'a [String],
     /// Why it failed.
     pub findings: &'a Findings,
+}
+
+#[cfg(feature = "command")]
+impl<'a> Run<'a> {
+    /// The reports of the checkers, if the history was checked.
+    fn results(&self) -> Option<&'a Results> {
+        self.assessment.map(|assessment| &assessment.results)
+    }
 }
 
 #[cfg(all(test, feature = "command"))]

@@ -24,15 +24,10 @@ mod report;
 
 use std::any::{type_name, type_name_of_val};
 use std::fmt;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 
-use crate::cluster::builtin::{engines, factory};
-use crate::cluster::{
-    program::{Launch, executable},
-    traced::{self, TracedCluster},
-};
-use crate::test::{Problem, TestConfig, run};
+use crate::cluster::builtin::factory;
+use crate::test::{Host, Problem, Subject, TestConfig, run};
 use gossip_gloomers_runtime::node::{Node, Options as _};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_runtime::wire::Requests;
@@ -59,10 +54,9 @@ pub type Failure = TestError;
 /// A builder for simulated tests; [`Simulation::run`] runs one.
 ///
 /// The defaults are those of `gloomers test`: five nodes and a client for each, five operations per second for a
-/// minute, no latency and no faults; the seed is 0.
+/// minute, no latency and no faults; the seed is 0. A program has the jitter of a quiet machine, other nodes have none.
 #[derive(Clone)]
 pub struct Simulation {
-    nodes: Nodes,
     config: TestConfig,
     threads: Option<usize>,
     latency: Duration,
@@ -75,16 +69,6 @@ fn as_imported(name: &str) -> String {
     name.replace("gossip_gloomers_runtime::", "gossip_gloomers::")
 }
 
-/// Makes a cluster in virtual time: the number of nodes, the seed and the command line of each are given.
-type Factory = Arc<dyn Fn(usize, u64, &[String]) -> Result<SimulatedCluster, String> + Send + Sync>;
-
-/// What a simulation runs.
-#[derive(Clone)]
-enum Nodes {
-    Engines(Factory),
-    Program(PathBuf),
-}
-
 impl Simulation {
     /// A cluster of nodes of this type.
     #[must_use]
@@ -94,7 +78,7 @@ impl Simulation {
         N::Options: Clone,
     {
         let calls = format!("Simulation::of::<{}>()", as_imported(type_name::<N>()));
-        Self::new(Nodes::Engines(Arc::new(factory::<N>)), Self::defaults(), calls)
+        Self::with_defaults(Subject::engines(factory::<N>), calls)
     }
 
     /// A cluster of nodes that each [`serve`](gossip_gloomers_runtime::serve) with a copy of this handler.
@@ -130,7 +114,7 @@ impl Simulation {
             options.hold(handler.clone());
             Ok(SimulatedCluster::of::<Served<R, _>>(count, seed, &options))
         };
-        Self::new(Nodes::Engines(Arc::new(factory)), Self::defaults(), calls)
+        Self::with_defaults(Subject::engines(factory), calls)
     }
 
     /// A cluster of processes of this executable, in any language, on Linux: `gloomers test --bin PROGRAM
@@ -152,26 +136,20 @@ impl Simulation {
     pub fn of_program(program: impl AsRef<Path>) -> Self {
         let program = program.as_ref().to_owned();
         let calls = format!("Simulation::of_program({:?})", program.display().to_string());
-        Self::new(Nodes::Program(program), Self::defaults(), calls)
+        Self::with_defaults(Subject::Program(program), calls)
     }
 
-    fn defaults() -> TestConfig {
-        TestConfig { nodes: TestConfig::numbered(5), virtual_time: true, ..TestConfig::default() }
+    fn with_defaults(subject: Subject, calls: String) -> Self {
+        let config =
+            TestConfig { subject, nodes: TestConfig::numbered(5), virtual_time: true, ..TestConfig::default() };
+        Self::configured(TestConfig { jitter: config.default_jitter(), ..config }, calls)
     }
 
-    /// A test of this crate's node for the configured workload.
-    #[cfg(feature = "command")]
+    /// A simulation of this test; `calls` is the source text that makes it.
     pub(crate) fn configured(config: TestConfig, calls: String) -> Self {
         let threads = Some(config.concurrency).filter(|threads| *threads != config.nodes.len());
-        let program = *config.workload.node();
-        let factory = move |count, seed, arguments: &[String]| engines(program, count, seed, arguments, false);
-        let simulation = Self::new(Nodes::Engines(Arc::new(factory)), config, calls);
-        Self { threads, ..simulation }
-    }
-
-    fn new(nodes: Nodes, config: TestConfig, calls: String) -> Self {
         let latency = Duration::from_millis(config.latency.mean_ms);
-        Self { nodes, config, threads: None, latency, calls }
+        Self { config, threads, latency, calls }
     }
 
     /// The workload of a simulation made from a command line.
@@ -243,7 +221,8 @@ impl Simulation {
         self.with_call(format_args!("delivery(Delivery::{delivery:?})"))
     }
 
-    /// Scheduling delays of messages and nodes, as on a quiet or busy machine; none by default.
+    /// Scheduling delays of messages and nodes, as on a quiet or busy machine. The default is quiet for a
+    /// program, and none for other nodes.
     #[must_use]
     pub fn jitter(mut self, jitter: Jitter) -> Self {
         self.config.jitter = jitter;
@@ -327,22 +306,8 @@ impl Simulation {
     /// # Errors
     /// The configuration is invalid ([`TestError::InvalidConfig`]), or a node failed to start.
     pub fn run(&self, workload: Workload) -> Result<Report, TestError> {
-        match &self.nodes {
-            Nodes::Engines(_) => self.run_on(&mut self.cluster()?, workload, &mut Unwatched),
-            Nodes::Program(program) => self.run_program(program, workload),
-        }
-    }
-
-    fn run_program(&self, program: &Path, workload: Workload) -> Result<Report, TestError> {
-        if !traced::IS_POSSIBLE {
-            let what = "needs Linux on an x86-64 or a 64-bit ARM processor for virtual time";
-            return Err(TestError::InvalidConfig(format!("{} {what}", program.display())));
-        }
-        let refused = |why| TestError::InvalidConfig(format!("{} cannot be executed: {why}", program.display()));
-        let arguments = self.config.arguments.clone();
-        let launch = Launch::new(executable(program).map_err(refused)?, arguments);
-        let cluster = TracedCluster::new(launch, self.config.nodes.clone(), self.config.seed);
-        self.run_on(&mut cluster.map_err(Halt::Io)?, workload, &mut Unwatched)
+        let config = self.config(workload)?;
+        self.run_config(&config, &mut *config.cluster(&Host::default())?, &mut Unwatched)
     }
 
     /// The cluster that [`Simulation::run`] uses for nodes of a type, for callers that wrap it before
@@ -351,12 +316,7 @@ impl Simulation {
     /// # Errors
     /// The nodes reject their command line, or are programs.
     pub fn cluster(&self) -> Result<SimulatedCluster, TestError> {
-        let Nodes::Engines(factory) = &self.nodes else {
-            return Err(TestError::InvalidConfig(
-                "a program does not run in this process; use Simulation::run".to_owned(),
-            ));
-        };
-        factory(self.config.nodes.len(), self.config.seed, &self.config.arguments).map_err(TestError::InvalidConfig)
+        self.config.simulated_cluster()
     }
 
     /// Runs the test on the given cluster, with an observer.
@@ -369,9 +329,17 @@ impl Simulation {
         workload: Workload,
         watch: &mut dyn Watch,
     ) -> Result<Report, TestError> {
-        let config = self.config(workload)?;
-        let outcome = run(&config, cluster, watch)?;
-        Ok(Report::new(format!("{self:?}.run(Workload::{workload:?})"), &config, outcome))
+        self.run_config(&self.config(workload)?, cluster, watch)
+    }
+
+    fn run_config(
+        &self,
+        config: &TestConfig,
+        cluster: &mut dyn Cluster,
+        watch: &mut dyn Watch,
+    ) -> Result<Report, TestError> {
+        let outcome = run(config, cluster, watch)?;
+        Ok(Report::new(format!("{self:?}.run(Workload::{:?})", config.workload), config, outcome))
     }
 
     /// The validated configuration.
@@ -399,8 +367,9 @@ fn describe(problem: Problem) -> String {
                 "key-count" | "max-writes-per-key" => "keys",
                 option => option,
             };
-            format!("{}: {}", call.replace('-', "_"), must.replacen("Must", "it must", 1))
+            format!("{}: it must {must}", call.replace('-', "_"))
         }
+        Problem::Models(sentence) => format!("consistency_models: {sentence}"),
         Problem::NoLatency => "latency_shape: random latencies need a mean above 0".to_owned(),
         Problem::Conflict(sentence) => sentence,
     }

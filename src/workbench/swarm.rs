@@ -1,43 +1,37 @@
-//! Many tests in virtual time, each generated from a seed: faults, then a heal, after which all replicas must converge.
+//! Many tests in virtual time, each generated from a seed: faults, a heal, and a period in which the cluster must work.
 //!
-//! Each scenario prints as the command line of `gloomers test` that reproduces it. The report has the failures, each
-//! shrunk to a smaller scenario that still fails, and the worst of the valid ones. It depends only on the seeds, not on
-//! the number of threads. A swarm of programs runs one simulator on each core.
+//! Each test prints as the command line of `gloomers test` that reproduces it. The report has the failures, the first
+//! of them shrunk to smaller tests that still fail, and the worst of the valid tests. It depends only on the seeds, not
+//! on the number of threads. A swarm of programs runs one simulator on each core.
 
 mod case;
-mod discount;
 mod draw;
-mod failure;
 mod report;
-mod scenario;
 mod seeds;
-mod shrink;
 
 use std::ops::RangeInclusive;
-use std::path::Path;
 
-use crate::cluster::Cluster;
 use crate::nemesis::Fault;
+use crate::network::jitter::Jitter;
+use crate::test::Subject;
 use crate::workers::{IsCancelled, parallel_map};
 use crate::workload::WorkloadKind;
 
 pub(crate) use case::print_command_on_panic;
-pub use case::{CancelWatch, CaseOutcome, run_case};
+use case::{run_case, shrink_case};
 pub use report::{FailedCase, SwarmReport};
-pub use scenario::Scenario;
 pub use seeds::{Seeds, Shard};
-use shrink::Shrunk;
+
+/// The number of seeds that a swarm runs unless it is told otherwise.
+pub const DEFAULT_SEEDS: u64 = 1000;
 
 /// The maximum number of failures that are shrunk.
 pub const MAX_SHRUNK: usize = 3;
 
 /// A cluster is not shrunk below this, unless fewer nodes were asked for.
-const LEAST_NODES: usize = 2;
+const MIN_NODES: usize = 2;
 
-/// Creates the nodes of a scenario from their number, the seed and their arguments.
-pub type NodeFactory<'a, C> = dyn Fn(usize, u64, &[String]) -> Result<C, String> + Sync + 'a;
-
-/// What a swarm does: first it runs tests, then it shrinks the first that failed.
+/// The phases of a swarm: first it runs tests, then it shrinks the first that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// Running the test of each seed.
@@ -46,53 +40,63 @@ pub enum Phase {
     Shrinking,
 }
 
-/// The parameters of a swarm.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The parameters of a swarm. One that is `None` is drawn for each seed.
+#[derive(Debug, Clone, PartialEq)]
 pub struct Swarm {
     /// The workload.
     pub workload: WorkloadKind,
-    /// Its seeds.
+    /// The nodes under test.
+    pub subject: Subject,
+    /// Arguments for the nodes.
+    pub arguments: Vec<String>,
+    /// The seeds.
     pub seeds: Seeds,
     /// The number of threads.
     pub jobs: usize,
-    /// The length of the main phase in seconds; `None` to draw one for each seed.
+    /// The length of the main phase in seconds.
     pub time_limit: Option<u64>,
-    /// How many nodes a cluster may have; `None` for what suits the workload.
+    /// How many nodes a cluster may have.
     pub nodes: Option<RangeInclusive<usize>>,
     /// The faults that may be drawn; `None` for all that suit the workload.
     pub faults: Option<Vec<Fault>>,
+    /// The probability that a message between servers is lost.
+    pub loss: Option<f64>,
+    /// The probability that a message between servers arrives twice.
+    pub duplication: Option<f64>,
+    /// The delays of the simulated machine.
+    pub jitter: Option<Jitter>,
     /// Whether nodes keep what they store when they are killed, and nothing acknowledged may be lost.
     pub durable: bool,
     /// Whether a program that is killed may lose what it has written to its folder and not synced.
     pub power_loss: bool,
-    /// How many processors programs see; `None` to draw that for each seed.
+    /// How many processors programs see.
     pub processors: Option<u32>,
-    /// The nodes' executable; `None` for the built-in node.
-    pub bin: Option<String>,
-    /// Arguments for the nodes.
-    pub arguments: Vec<String>,
 }
 
 impl Swarm {
-    /// The scenario of a seed.
-    #[must_use]
-    pub fn scenario(&self, seed: u64) -> Scenario {
-        let mut scenario = draw::scenario(self.workload, seed);
-        if let Some(nodes) = &self.nodes {
-            scenario.nodes = nodes.start() + scenario.nodes % (nodes.end() - nodes.start() + 1);
+    /// The swarm of the built-in nodes that draws every parameter, on one thread.
+    pub fn of(workload: WorkloadKind) -> Self {
+        Self {
+            workload,
+            subject: Subject::Builtin,
+            arguments: Vec::new(),
+            seeds: Seeds { first: 1, count: DEFAULT_SEEDS, corpus: Vec::new(), shard: Shard::WHOLE },
+            jobs: 1,
+            time_limit: None,
+            nodes: None,
+            faults: None,
+            loss: None,
+            duplication: None,
+            jitter: None,
+            durable: false,
+            power_loss: false,
+            processors: None,
         }
-        if let Some(faults) = &self.faults {
-            scenario.faults.retain(|fault| faults.contains(fault));
-        }
-        scenario.time_limit_s = self.time_limit.unwrap_or(scenario.time_limit_s);
-        let (bin, arguments) = (self.bin.clone(), self.arguments.clone());
-        let processors = self.processors.unwrap_or(if bin.is_some() { scenario.processors } else { 1 });
-        Scenario { durable: self.durable, power_loss: self.power_loss, processors, bin, arguments, ..scenario }
     }
 
     /// The options that decide what a seed tests, the workload first: the same for all shards of a swarm.
     fn options(&self) -> String {
-        let Self { workload, time_limit, nodes, faults, durable, processors, bin, arguments, .. } = self;
+        let Self { workload, time_limit, nodes, faults, durable, processors, arguments, .. } = self;
         let mut options = workload.name().to_owned();
         let mut option = |name: &str, value: Option<String>| {
             options.extend(value.map(|value| format!(" {name} {value}").trim_end().to_owned()));
@@ -100,12 +104,14 @@ impl Swarm {
         option("--time-limit", time_limit.map(|limit| limit.to_string()));
         option("--processors", processors.map(|processors| processors.to_string()));
         option("--node-count", nodes.as_ref().map(|nodes| format!("{}-{}", nodes.start(), nodes.end())));
-        let names = |faults: &Vec<Fault>| faults.iter().map(|fault| fault.name()).collect::<Vec<_>>().join(",");
-        option("--nemesis", faults.as_ref().map(names));
+        option("--nemesis", faults.as_deref().map(Fault::list));
+        option("--loss", self.loss.map(|loss| loss.to_string()));
+        option("--duplication", self.duplication.map(|duplication| duplication.to_string()));
+        option("--jitter", self.jitter.map(|jitter| jitter.name().to_owned()));
         option("--durable", durable.then(String::new));
         option("--power-loss", self.power_loss.then(String::new));
-        // Its folder may be another one on each machine.
-        option("--bin", bin.as_ref().and_then(|bin| Some(Path::new(bin).file_name()?.display().to_string())));
+        // The program's folder may be another one on each machine.
+        option("--bin", self.subject.program().and_then(|bin| Some(bin.file_name()?.display().to_string())));
         option("--", (!arguments.is_empty()).then(|| arguments.join(" ")));
         options
     }
@@ -113,39 +119,27 @@ impl Swarm {
     /// Runs the tests of all seeds and shrinks the first that fail. No further test of a phase begins once `ends` is
     /// true of it; once `is_cancelled` is true, those that run are given up as well. Calls `on_outcome` for each that
     /// is done, in any order, with its failure if it failed.
-    pub fn run<C: Cluster>(
+    pub fn run(
         &self,
-        nodes: &NodeFactory<'_, C>,
         on_outcome: &(dyn Fn(Option<&FailedCase>) + Sync),
         ends: &(dyn Fn(Phase) -> bool + Sync),
         is_cancelled: &IsCancelled<'_>,
     ) -> SwarmReport {
         let is_over = || ends(Phase::Tests) || is_cancelled();
         let outcomes = parallel_map(self.jobs, self.seeds.iter(), &is_over, |seed| {
-            let scenario = self.scenario(seed);
-            let outcome = run_case(&scenario, nodes, is_cancelled)?;
-            let failed = outcome.failure.as_ref().map(|failure| FailedCase::of(&scenario, failure));
-            on_outcome(failed.as_ref());
-            Some((scenario, outcome))
+            let config = self.config(seed);
+            let outcome = run_case(&config, is_cancelled)?;
+            on_outcome(outcome.failure.as_ref().map(|failure| FailedCase::of(&config, failure)).as_ref());
+            Some((seed, outcome))
         });
         let is_complete = !is_cancelled();
-        let shrunk = self.shrink(&outcomes, nodes, &|| ends(Phase::Shrinking) || is_cancelled());
+        let is_over = || ends(Phase::Shrinking) || is_cancelled();
+        let failing = outcomes.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.failure.as_ref()?)));
+        let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
+        let shrunk = parallel_map(self.jobs, failing.take(MAX_SHRUNK), &is_over, |(seed, failure)| {
+            Some(shrink_case(&self.config(seed), failure, min_nodes, &is_over))
+        });
         SwarmReport::of(self, &outcomes, shrunk, is_complete)
-    }
-
-    /// Shrinks the first failures, as far as it gets until `is_over`.
-    fn shrink<C: Cluster>(
-        &self,
-        outcomes: &[(Scenario, CaseOutcome)],
-        nodes: &NodeFactory<'_, C>,
-        is_over: &IsCancelled<'_>,
-    ) -> Vec<Shrunk> {
-        let failing = outcomes.iter().filter_map(|(scenario, outcome)| Some((scenario, outcome.failure.as_ref()?)));
-        let least_nodes = self.nodes.as_ref().map_or(LEAST_NODES, |nodes| *nodes.start());
-        parallel_map(self.jobs, failing.take(MAX_SHRUNK), is_over, |(scenario, failure)| {
-            let run = |scenario: &Scenario| run_case(scenario, nodes, is_over)?.failure;
-            Some(shrink::shrink(scenario, failure, least_nodes, run, is_over))
-        })
     }
 }
 

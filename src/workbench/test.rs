@@ -5,13 +5,18 @@
 mod command;
 mod config;
 mod convergence;
+mod fault_free_period;
 mod faults;
 mod greeting;
 mod lateness;
 mod operation_errors;
+mod outcome;
+mod remark;
+mod request_log;
 mod router;
 mod staleness;
 mod stepping;
+mod subject;
 mod throughput;
 mod workers;
 
@@ -19,14 +24,13 @@ use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
 
-use crate::cluster::last_words::{DataRace, data_races, excerpt};
-use crate::cluster::{Cluster, Halt, OutputTail, Status};
-use crate::edn::Value;
+use crate::cluster::last_words::{data_races, excerpt};
+use crate::cluster::{Cluster, OutputTail, Status};
 use crate::generator::{MainPhase, Step};
-use crate::history::{History, Op};
-use crate::nemesis::{Fault, Nemesis, NemesisAction};
+use crate::history::Op;
+use crate::nemesis::{Fault, Nemesis};
 use crate::network::jitter::{Delays, stream};
-use crate::network::{Counts, Death, Delivery, Journal, Muted, Network, Unread};
+use crate::network::{Death, Muted, Network};
 use crate::services::Services;
 use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
 use crate::workload::{FinalStep, Workload};
@@ -37,16 +41,20 @@ use router::Router;
 use stepping::Stepping;
 use workers::{Recorder, Workers};
 
-pub use config::{MAX_NODES, Problem, TestConfig, requirement};
+pub use config::{MAX_NODES, Problem, Rules, TestConfig, requirement};
 pub use convergence::{Convergence, Difference};
 pub use lateness::Lateness;
-pub use operation_errors::{OperationError, OperationErrors};
+pub use operation_errors::OperationErrors;
+pub use outcome::{Crash, Extended, Outcome, TestError};
+pub use remark::{OverlapRemedy, Remark};
+pub use request_log::{RequestLog, RequestRecord, RequestResult};
 pub use staleness::StaleReader;
 pub use stepping::{Moment, Resume};
+pub use subject::{Host, Subject};
 pub use throughput::Throughput;
 
 /// The pause between the last heal and the final operations.
-const RECOVERY: Duration = Duration::from_secs(10);
+pub const RECOVERY: Duration = Duration::from_secs(10);
 /// How often to look for nodes that have died before they answered `init`.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 /// How soon to ask the workload again when no free thread may perform any operation.
@@ -97,6 +105,10 @@ pub trait Watch {
     fn is_interrupted(&self) -> bool {
         false
     }
+    /// The counted work after which the test is stopped, in the units of [`Cluster::work`].
+    fn work_limit(&self) -> Option<u64> {
+        None
+    }
     /// Whether [`Watch::on_message`] is called for messages when they are sent, and when they are received.
     fn follows_messages(&self) -> (bool, bool) {
         (false, false)
@@ -111,119 +123,21 @@ pub struct Unwatched;
 
 impl Watch for Unwatched {}
 
-/// A node that died before the test was over.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Crash {
-    /// Its id.
-    pub node: String,
-    /// How it ended.
-    pub status: String,
-    /// When that was noticed, in the time of the history.
-    pub after: Duration,
-    /// What it wrote last.
-    pub output_tail: OutputTail,
-}
-
-/// A test that ran, to its end or until it was cut short.
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct Outcome {
-    /// What cut it short after its first operation; faults may be active and the final operations missing.
-    pub cut_short: Option<TestError>,
-    /// The operations of clients and nemesis.
-    pub history: History,
-    /// Message counts.
-    pub counts: Counts,
-    /// Nodes found dead at the end: if any, there is a history but no verdict, and the status is 255.
-    pub crashes: Vec<Crash>,
-    /// The messages, up to the journal's bounds.
-    pub journal: Journal,
-    /// What else was recorded.
-    pub extended: Extended,
-}
-
-/// What a test records beyond Maelstrom's results; `:gloomers` in the results.
-#[derive(Debug, Clone, Default)]
-pub struct Extended {
-    /// The seed of every random choice.
-    pub seed: u64,
-    /// Whether time was virtual.
-    pub virtual_time: bool,
-    /// Whether the same seed gives the same test again.
-    pub is_repeatable: bool,
-    /// How messages reached nodes.
-    pub delivery: Delivery,
-    /// How many of the requested operations the main phase began.
-    pub throughput: Throughput,
-    /// How late the workbench delivered messages, which is due to the machine and not to the nodes.
-    pub lateness: Lateness,
-    /// Nodes whose output was ignored from a malformed line on.
-    pub muted: Vec<Muted>,
-    /// Nodes that printed more after a message on the same line, which was ignored.
-    pub unread: Vec<Unread>,
-    /// Data races that nodes reported on stderr, as a race detector in them does.
-    pub races: Vec<DataRace>,
-    /// Errors of operations, by operation and reason.
-    pub errors: OperationErrors,
-    /// Nodes whose last read of seq-kv returned an old state.
-    pub outdated: Vec<StaleReader>,
-    /// Whether all replicas were equal at the end; `None` if they were not compared.
-    pub convergence: Option<Convergence>,
-    /// Why the test ended early.
-    pub cut_short: Option<String>,
-    /// Further notes for people, a line each.
-    pub remarks: Vec<String>,
-    /// The bodies of the scenario's requests, which are not in the history.
-    pub sent: Vec<String>,
-    /// What a failure needs, if that was found out.
-    pub cause: Option<Value>,
-    /// What the nemesis did, and when.
-    pub faults: Vec<(Duration, NemesisAction)>,
-}
-
-/// Why a test did not run to its end; the status is 255.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum TestError {
-    /// A node could not be started.
-    #[error("{node} cannot be started: {source}")]
-    Start {
-        /// Its id.
-        node: String,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// A node did not answer `init` or the set-up request.
-    #[error("{node} {what}")]
-    Unready {
-        /// Its id.
-        node: String,
-        /// What it did instead.
-        what: String,
-        /// What it wrote last.
-        output_tail: OutputTail,
-    },
-    /// Every node has ended by itself. A test that comes so far has an outcome, which says how each did.
-    #[error("every node is dead")]
-    Deserted,
-    /// It cannot be run like this.
-    #[error("{0}")]
-    InvalidConfig(String),
-    /// The test was stopped.
-    #[error(transparent)]
-    Halt(#[from] Halt),
-}
-
 /// Runs one test to its end. Starts the nodes; after a failure, the owner of the cluster ends those that still run.
-pub fn run<C: Cluster>(config: &TestConfig, cluster: &mut C, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
+pub fn run(config: &TestConfig, cluster: &mut dyn Cluster, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
     let mut outcome = run_as_far_as_possible(config, cluster, watch)?;
     outcome.cut_short.take().map_or(Ok(outcome), Err)
 }
 
+/// Builds the cluster of a test and runs the test on it, as far as possible.
+pub fn execute(config: &TestConfig, host: &Host<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
+    run_as_far_as_possible(config, &mut *config.cluster(host)?, watch)
+}
+
 /// As [`run`], but a test that is cut short after its first operation has an outcome, too.
-pub fn run_as_far_as_possible<C: Cluster>(
+fn run_as_far_as_possible(
     config: &TestConfig,
-    cluster: &mut C,
+    cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
 ) -> Result<Outcome, TestError> {
     let mut workload = config.workload.begin(&config.workload_options());
@@ -254,6 +168,7 @@ pub fn run_as_far_as_possible<C: Cluster>(
         workload,
         router,
         recorder,
+        log: RequestLog::default(),
         workers,
         nemesis,
         restart,
@@ -266,29 +181,19 @@ pub fn run_as_far_as_possible<C: Cluster>(
     test.plan_messages();
     test.start()?;
     test.set_up()?;
-    test.router.network.lose(config.loss);
-    let pause = test.delays.beginning();
-    test.rest(pause)?;
-    let ended = test.main().and_then(|()| test.finish());
-    let mut cut_short = ended.err().filter(|failure| !matches!(failure, TestError::Deserted));
-    if let Some(failure) = cut_short.take_if(|_| test.recorder.history.ops().is_empty()) {
-        return Err(failure);
-    }
-    let mut outcome = test.close(cut_short);
-    if config.virtual_time && outcome.crashes.is_empty() && outcome.cut_short.is_none() {
-        outcome.extended.convergence = test.compare(outcome.history.ops());
-    }
+    let outcome = test.run_operations()?;
     for node in 0..config.nodes.len() {
         cluster.kill(node);
     }
     Ok(outcome)
 }
 
-struct Test<'a, C: Cluster> {
+struct Test<'a> {
     config: &'a TestConfig,
     workload: Box<dyn Workload>,
-    router: Router<'a, C>,
+    router: Router<'a>,
     recorder: Recorder,
+    log: RequestLog,
     workers: Workers,
     nemesis: Nemesis,
     restart: Restart,
@@ -300,7 +205,35 @@ struct Test<'a, C: Cluster> {
     delays: Delays,
 }
 
-impl<C: Cluster> Test<'_, C> {
+impl Test<'_> {
+    /// Runs all phases after the set-up.
+    fn run_operations(&mut self) -> Result<Outcome, TestError> {
+        let config = self.config;
+        self.lose_messages(config.loss);
+        let pause = self.delays.beginning();
+        self.rest(pause)?;
+        let has_final_state = config.workload.descriptor().data.has_final_state();
+        let mut ended = self.main().and_then(|()| self.finish());
+        if ended.is_ok() && config.rules.checks_progress && !has_final_state {
+            self.router.watch.on_phase(Phase::Final);
+            ended = self.run_fault_free_period();
+        }
+        let mut cut_short = ended.err().filter(|failure| !matches!(failure, TestError::Deserted));
+        if let Some(failure) = cut_short.take_if(|_| self.recorder.history.ops().is_empty()) {
+            return Err(failure);
+        }
+        let mut outcome = self.close(cut_short);
+        if outcome.crashes.is_empty() && outcome.cut_short.is_none() {
+            let convergence = config.virtual_time.then(|| self.compare(outcome.history.ops())).flatten();
+            let is_idle = convergence.as_ref().is_none_or(Convergence::is_complete);
+            outcome.extended.convergence = convergence;
+            if config.rules.checks_progress && has_final_state && is_idle {
+                outcome.cut_short = self.run_fault_free_period_off_the_record().err();
+            }
+        }
+        Ok(Outcome { requests: std::mem::take(&mut self.log), work: self.router.work(), ..outcome })
+    }
+
     /// Starts all nodes and waits until each has answered `init`; then the clock of the history starts.
     fn start(&mut self) -> Result<(), TestError> {
         self.router.watch.on_phase(Phase::Starting);
@@ -441,6 +374,7 @@ impl<C: Cluster> Test<'_, C> {
 
     /// Heals all faults, pauses, and performs the final operations.
     fn finish(&mut self) -> Result<(), TestError> {
+        self.log.main_phase = self.log.requests.len();
         if !self.workload.has_final_phase() {
             return Ok(());
         }
@@ -457,19 +391,9 @@ impl<C: Cluster> Test<'_, C> {
                 FinalStep::Over => break,
             }
         }
-        self.drain()
-    }
-
-    /// Heals all faults, and pauses.
-    fn recover(&mut self) -> Result<(), TestError> {
-        let happened = |fault: &Fault| self.nemesis.has(*fault) || self.stepping.began(*fault);
-        let faults: Vec<_> = Fault::ALL.into_iter().filter(happened).collect();
-        for fault in faults {
-            self.inject(fault.end())?;
-            self.drain()?;
-        }
-        self.router.network.end_random_faults();
-        self.rest(RECOVERY)
+        self.drain()?;
+        self.log.final_phase = self.log.main_phase..self.log.requests.len();
+        Ok(())
     }
 
     /// Runs the network without operations for this long.
@@ -483,9 +407,8 @@ impl<C: Cluster> Test<'_, C> {
         Ok(())
     }
 
-    /// Finds dead nodes and closes the history. Nothing that happens afterwards is recorded or counted.
-    fn close(&mut self, cut_short: Option<TestError>) -> Outcome {
-        self.router.watch.on_phase(Phase::Ending);
+    /// The nodes that are dead although the nemesis has not killed them.
+    fn crashes(&mut self) -> Vec<Crash> {
         let mut crashes = Vec::new();
         for (node, name) in self.config.nodes.iter().enumerate() {
             if let Status::Dead(status) = self.router.cluster.status(node)
@@ -497,9 +420,20 @@ impl<C: Cluster> Test<'_, C> {
                 crashes.push(Crash { node: name.clone(), status, after, output_tail });
             }
         }
-        let mut remarks = self.router.cluster.remarks();
-        remarks.extend(self.router.network.traces());
-        remarks.extend(self.router.network.borrowed_names());
+        crashes
+    }
+
+    /// Finds dead nodes and closes the history. Nothing that happens afterwards is in the history, the journal or the
+    /// message counts.
+    fn close(&mut self, cut_short: Option<TestError>) -> Outcome {
+        self.router.watch.on_phase(Phase::Ending);
+        let crashes = self.crashes();
+        let is_exact = self.config.virtual_time && self.router.cluster.is_exact();
+        let mut remarks =
+            Vec::from_iter((is_exact && self.config.subject.program().is_some()).then_some(Remark::Exact));
+        let Router { cluster, network, .. } = &self.router;
+        let reported = cluster.remarks().into_iter().chain(network.traces()).chain(network.borrowed_names());
+        remarks.extend(reported.map(Remark::Reported));
         let death = |Crash { node, status, after, output_tail }: &Crash| Death {
             at: self.recorder.zero + *after,
             node: node.as_str().into(),
@@ -521,12 +455,12 @@ impl<C: Cluster> Test<'_, C> {
         let messages = self.router.network.counts().all.msg + journal.unheard().len();
         let journal = journal.with_transfers(&self.config.nodes, messages, &transfers);
         if self.config.nemesis.contains(&Fault::Partition) && journal.shows_no_partition(self.config.nodes.len()) {
-            remarks.push("no partition dropped any message: test with more nodes, or for longer".to_owned());
+            remarks.push(Remark::PartitionsDroppedNothing);
         }
-        let is_exact = self.config.virtual_time && self.router.cluster.is_exact();
         let extended = Extended {
             seed: self.config.seed,
             virtual_time: self.config.virtual_time,
+            is_exact,
             is_repeatable: is_exact && cut_short.is_none() && self.stepping.keeps_to(&self.config.scenario),
             delivery: self.config.delivery,
             throughput: self.throughput.clone(),
@@ -550,6 +484,7 @@ impl<C: Cluster> Test<'_, C> {
             crashes,
             journal,
             extended,
+            ..Outcome::default()
         }
     }
 

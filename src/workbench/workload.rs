@@ -88,6 +88,11 @@ pub trait Workload {
     /// How its clients treat errors.
     fn error_policy(&self) -> ErrorPolicy;
 
+    /// Whether an error with this code is a regular result of the operation `f`, and so shows that the node works.
+    fn is_regular_error(&self, _f: &str, _code: i64) -> bool {
+        false
+    }
+
     /// Called first, with the numbers of nodes and of client threads.
     ///
     /// # Errors

@@ -78,12 +78,6 @@ impl SetReport {
     }
 }
 
-/// The stable latency of each stable element in milliseconds, sorted; empty where [`check`] fails.
-#[must_use]
-pub fn stable_latencies(history: &History) -> Vec<i64> {
-    stable_elements(history).into_iter().map(|(latency, _)| latency).collect()
-}
-
 /// The stable latency of each stable element in milliseconds, and the element, the least latency first; empty where
 /// [`check`] fails.
 #[must_use]

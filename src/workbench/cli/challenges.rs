@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::options::Rejection;
+use super::options::{Rejection, jitter};
 use super::{Output, reject};
 use crate::cluster::can_trace;
 use crate::cluster::processes::Interrupts;
+use crate::network::jitter::Jitter;
 use crate::report::challenges::{ALL, Challenge, ClassTable, Table, TableFormat};
 use crate::report::finish::{BROKEN, INTERRUPTED, VALID};
 use crate::report::junit::{self, Case, Suite};
@@ -24,7 +25,7 @@ const AFTER: &str = "A program of a folder is found by its name: a challenge (3d
     (broadcast), or several of them with words of the project, as maelstrom-broadcast-3d. Extensions do not matter, \
     and the most specific name counts. In the file, each line is NAME = COMMAND LINE, and a file named in it may lie \
     beside it.\n\n\
-    Such programs run in virtual time where that is possible. They must be valid, keep what is written, and be within \
+    Such programs run in virtual time where that is possible. They must be valid, keep answering, keep what is written, and be within \
     the published limits. A challenge without a program is no failure. Of several folders, --bin-dir submissions/*/, \
     the table has a row for each.\n\n\
     Exit status: 0 if every challenge is met, 1 if one is not, 254 for bad arguments, 255 if one could not be run, \
@@ -41,6 +42,9 @@ pub(super) struct ChallengesArguments {
     /// Run processes in real time instead of virtual time: nine minutes
     #[arg(long)]
     real: bool,
+    /// Delays of a real machine in virtual time: none, quiet or busy [default: quiet for programs, else none]
+    #[arg(long, value_name = "J", value_parser = jitter, conflicts_with = "real")]
+    jitter: Option<Jitter>,
     /// Run only these: a challenge (3d), all of a number (3) or of a workload (broadcast), separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<String>,
@@ -79,7 +83,7 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
         real = true;
     }
     let interrupts = if real || has_programs { Some(Interrupts::new()?) } else { None };
-    let runner = Runner { seed: arguments.seed, real, interrupts };
+    let runner = Runner { seed: arguments.seed, real, jitter: arguments.jitter, interrupts };
     let format = if arguments.markdown { TableFormat::Markdown } else { TableFormat::Text };
     let ran = if entries.len() > 1 {
         one_row_each(&runner, &entries, &challenges, format, output)?
@@ -158,7 +162,7 @@ fn one_row_a_challenge(
             Ok(result) if challenge.is_met(result) => met += 1,
             Ok(result) if format == TableFormat::Text => {
                 failures.push(format!("{} {}", challenge.name, result.against(challenge)));
-                failures.push(format!("  gloomers test {command}"));
+                failures.push(format!("  {}", attempt.replay));
             }
             // The table has the command.
             Ok(_) => {}

@@ -14,11 +14,10 @@ use crate::cli::options::{JudgementArguments, Rejection, judgement, workload_nam
 use crate::edn;
 use crate::explain::Evidence;
 use crate::history::{History, open};
+use crate::judge::judge_history;
 use crate::report::findings::Findings;
-use crate::report::finish::{print_json_error, print_report, time_limit, verdict_and_status};
-use crate::report::results::judge;
-use crate::report::summary::{Facts, closing_line, summary};
-use crate::report::violations::outcomes;
+use crate::report::finish::{print_json_error, print_report, status_of, time_limit};
+use crate::report::summary::{Facts, closing, summary};
 use crate::workload::{WorkloadKind, shape};
 
 /// The names of histories in a folder, the best first: `history.txt` has no times.
@@ -78,12 +77,10 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
         .as_ref()
         .map_or_else(Vec::new, |(setting, journal)| Evidence::new(setting, &history, journal).scenario_values());
     let rules = check::Options { availability, consistency_models, budget: time_limit(report.check_timeout), sent };
-    let mut results = judge(workload, &history, &rules, &counts.unwrap_or_default());
-    if counts.is_none() {
-        results.net = None;
-    }
-    let (verdict, status) = verdict_and_status(&results, report.strict);
-    let edn = results.to_edn();
+    let is_strict = arguments.judgement.strict;
+    let assessment = judge_history(workload, &history, &rules, counts.as_ref(), is_strict);
+    let (results, verdict, edn) = (&assessment.results, assessment.verdict, assessment.to_edn());
+    let status = status_of(verdict);
     if report.json {
         writeln!(output.page, "{}", edn.to_json())?;
         return Ok(status);
@@ -92,18 +89,24 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
         name_tested(&setting.tested, output.page)?;
     }
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_owned();
-    let outcomes = outcomes(&results, report.strict);
     let explained = match &messages {
         _ if verdict == Verdict::True => Vec::new(),
         Some((setting, journal)) => {
             let evidence = Evidence::new(setting, &history, journal);
-            Findings::of(&evidence, Some(&*results.workload), report.strict).briefly(&folder)
+            Findings::of(&evidence, Some(&*results.workload), is_strict).briefly(&folder)
         }
         None => Findings::of_history(&*results.workload).in_full(),
     };
-    let summary = summary(&results, &outcomes, &Facts { folder, ..Facts::default() }, output.screen);
+    let summary = summary(&assessment, &Facts { folder, ..Facts::default() }, output.screen);
     let printed = report.verbose.then_some(&edn);
-    print_report(output.page, output.screen, printed, &explained, &summary, closing_line(verdict))?;
+    print_report(
+        output.page,
+        output.screen,
+        printed,
+        &explained,
+        &summary,
+        &closing(&assessment, None, output.screen),
+    )?;
     Ok(status)
 }
 

@@ -10,6 +10,7 @@ use ruzstd::decoding::StreamingDecoder;
 
 use crate::explain::file;
 use crate::quote::quote;
+use crate::report::cause;
 use crate::report::store::COMPRESSED;
 
 /// How much of a line is shown before the difference, and from there on, in bytes.
@@ -26,11 +27,12 @@ pub(super) struct FirstDifference {
     lines: [Option<String>; 2],
 }
 
-/// Compares the messages, histories, results and logs in the folders of two runs. The messages come first: the first
+/// Compares the messages, histories, results, causes and logs in the folders of two runs. The messages come first: the first
 /// difference shows there.
 pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>> {
     let compressed = format!("history.edn{COMPRESSED}");
-    let mut files: Vec<_> = [file::NAME, "history.edn", &compressed, "results.edn"].map(str::to_owned).to_vec();
+    let mut files: Vec<_> =
+        [file::NAME, "history.edn", &compressed, "results.edn", cause::EXPLANATION].map(str::to_owned).to_vec();
     let mut logs = BTreeSet::new();
     for folder in folders {
         for log in folder.join("node-logs").read_dir()? {

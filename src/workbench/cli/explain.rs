@@ -14,6 +14,7 @@ use crate::explain::file::NAME;
 use crate::explain::{Evidence, Question, Setting};
 use crate::history::History;
 use crate::json;
+use crate::judge::{Layout, check_after_kills};
 use crate::network::Journal;
 use crate::report::cause;
 use crate::report::findings::Findings;
@@ -103,8 +104,10 @@ fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<(String, Fin
     let Some(question) = question(arguments)? else {
         let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
         let options = Options { availability: None, consistency_models, budget: time_limit(SEARCH), sent };
-        let report = setting.workload.check(&history, &options).ok();
-        let mut findings = Findings::all(&evidence, report.as_deref());
+        let layout =
+            setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
+        let report = check_after_kills(setting.workload, &history, &options, layout).report;
+        let mut findings = Findings::all(&evidence, Some(&*report));
         if let Some(cause) = cause::stored(folder) {
             findings.add_cause(cause);
         }

@@ -6,11 +6,12 @@ mod read;
 mod typo;
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 pub(super) use arguments::{JudgementArguments, TestArguments};
 pub(super) use help::{heading, workloads};
-pub(super) use read::{cannot_store, faults, for_builtin, invalid, judgement, options as read, workload_named};
+pub(super) use read::{
+    cannot_store, faults, for_builtin, invalid, jitter, judgement, options as read, probability, workload_named,
+};
 pub use typo::Rejection;
 pub(super) use typo::{did_you_mean, parse, without_command};
 
@@ -28,8 +29,6 @@ pub struct Options {
     pub config: TestConfig,
     /// How its results are reported.
     pub report: ReportOptions,
-    /// The node's executable; `None` for the built-in node.
-    pub bin: Option<PathBuf>,
     /// Whether to copy the stderr of nodes to stderr.
     pub log_stderr: bool,
     /// Whether to report each message sent.
@@ -74,10 +73,14 @@ impl Simulation {
     pub fn command(line: &str) -> Result<Self, TestError> {
         let words = std::iter::once("--virtual-time").chain(line.split_whitespace());
         let options = Options::parse(words.map(Into::into));
-        let config = options.map_err(|rejection| TestError::InvalidConfig(rejection.to_string()))?.config;
+        let mut config = options.map_err(|rejection| TestError::InvalidConfig(rejection.to_string()))?.config;
+        // Unlike the command, the test kit gives killed nodes a disk only on request.
+        config.durable &= line.split_whitespace().any(|word| word.starts_with("--durable"));
         Ok(Self::configured(config, format!("Simulation::command({line:?})?")))
     }
 }
 
+#[cfg(test)]
+mod round_trip;
 #[cfg(test)]
 mod tests;

@@ -11,21 +11,21 @@ use std::thread;
 
 use clap::{ArgAction, Args, Subcommand, value_parser};
 
-use super::options::{Rejection, cannot_store, faults, for_builtin, invalid, workload_named};
+use super::options::{Rejection, cannot_store, faults, for_builtin, invalid, jitter, probability, workload_named};
 use super::{Output, reject};
-use crate::check::Verdict;
-use crate::cluster::builtin::engines;
+use crate::cluster::can_trace;
 use crate::cluster::processes::Interrupts;
-use crate::cluster::{Cluster, can_trace};
-use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, UNKNOWN, VALID};
+use crate::cluster::traced::block_stops;
+use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
-use crate::swarm::{FailedCase, NodeFactory, Phase, Seeds, Shard, Swarm, SwarmReport, print_command_on_panic};
-use crate::test::MAX_NODES;
+use crate::swarm::{DEFAULT_SEEDS, FailedCase, Phase, Seeds, Shard, Swarm, SwarmReport, print_command_on_panic};
+use crate::test::{Host, MAX_NODES, Subject};
 use gossip_gloomers_runtime::time::Duration;
 use progress::Progress;
 
 const AFTER: &str = "Each seed determines the cluster, the rate, the network, the faults and the jitter. Each test \
-    must be valid, and all nodes must agree after the heal. Replies of a node that is killed later are treated as \
+    runs as `gloomers test --strict --excuse-faults --check-progress`: it must be valid, all nodes must agree after \
+    the heal, and the cluster must then make progress. Replies of a node that is killed later are treated as \
     indeterminate, since it may have lost what it acknowledged. The first three failures are shrunk to smaller ones of \
     the same kind, in at most 300 tries each, or 100 of programs. A program that replies to a client after the client \
     has stopped waiting, as after a pause, is silenced as by Maelstrom; that test is undecided.\n\n\
@@ -34,9 +34,6 @@ const AFTER: &str = "Each seed determines the cluster, the rate, the network, th
     from 1, --shard auto/16 takes the number of the task.\n\n\
     Exit status: 0 if every test was valid, 1 if one was not, 2 if none could be decided or a shard is missing or was \
     interrupted, 254 for bad arguments, 130 for Ctrl-C, after which the report covers the tests so far.";
-
-/// Seeds that a swarm runs if neither their number nor a time budget is given.
-const DEFAULT_SEEDS: u64 = 1000;
 
 /// Runs a workload in virtual time from many seeds, with faults, and looks for failures
 #[derive(Debug, Args)]
@@ -61,6 +58,15 @@ pub(super) struct SwarmArguments {
     /// Faults that may be drawn, as in `gloomers test`; `none` for no faults [default: all that suit it]
     #[arg(long, value_name = "F,...")]
     nemesis: Option<String>,
+    /// Probability that a message between servers is lost [default: drawn, 0 to 0.2]
+    #[arg(long, value_name = "P")]
+    loss: Option<String>,
+    /// Probability that a message between servers arrives twice [default: drawn, 0 to 0.2]
+    #[arg(long, value_name = "P")]
+    duplication: Option<String>,
+    /// Delays of a real machine: none, quiet or busy [default: drawn; never none for a program]
+    #[arg(long, value_name = "J")]
+    jitter: Option<String>,
     /// Give each node a folder that it keeps when it is killed, and demand that nothing acknowledged is lost
     #[arg(long)]
     durable: bool,
@@ -153,11 +159,14 @@ struct Ends {
 
 /// Validates the arguments.
 fn read(arguments: SwarmArguments) -> Result<Plan, Rejection> {
+    let rejected = |error| Rejection::Errors(vec![error]);
+    let loss = value("loss", arguments.loss.as_deref(), probability)?;
+    let duplication = value("duplication", arguments.duplication.as_deref(), probability)?;
+    let jitter = value("jitter", arguments.jitter.as_deref(), jitter)?;
     let SwarmArguments { workload, bin, node_count, time_limit, nemesis, durable, processors, extent, report, .. } =
         arguments;
     let Extent { seeds, first_seed, corpus, time_budget, until_failure, shard, jobs } = extent;
     let (quiet, power_loss, arguments) = (arguments.quiet, arguments.power_loss, arguments.arguments);
-    let rejected = |error| Rejection::Errors(vec![error]);
     let workload = workload_named(&workload.unwrap_or_default()).map_err(rejected)?;
     let checked = if bin.is_some() { can_trace() } else { for_builtin(workload, &arguments) };
     checked.map_err(rejected)?;
@@ -173,18 +182,23 @@ fn read(arguments: SwarmArguments) -> Result<Plan, Rejection> {
         range.ok_or_else(|| invalid("node-count", &text, "Must be a positive integer, or two such as 3-5"))
     });
     let nodes = nodes.transpose().map_err(rejected)?;
-    let faults = nemesis.map(|text| {
-        if text == "none" { Ok(Vec::new()) } else { faults(&text) }.map_err(|must| invalid("nemesis", &text, &must))
-    });
-    let faults = faults.transpose().map_err(rejected)?;
+    let faults =
+        value("nemesis", nemesis.as_deref(), |text| if text == "none" { Ok(Vec::new()) } else { faults(text) })?;
     let budget = time_budget.as_deref().map(read_budget).transpose().map_err(rejected)?;
     let shard = shard.map_or(Ok(Shard::WHOLE), |text| read_shard(&text)).map_err(rejected)?;
     let known = corpus.as_deref().map_or(Ok(Vec::new()), |path| corpus::read(path, workload)).map_err(rejected)?;
     let count = seeds.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
     let seeds = Seeds { first: first_seed, count, corpus: known, shard };
-    let swarm =
-        Swarm { workload, seeds, jobs, time_limit, nodes, faults, durable, power_loss, processors, bin, arguments };
+    let subject = Subject::of_bin(bin.as_ref());
+    let swarm = Swarm { subject, arguments, seeds, jobs, time_limit, nodes, faults, ..Swarm::of(workload) };
+    let swarm = Swarm { loss, duplication, jitter, durable, power_loss, processors, ..swarm };
     Ok(Plan { swarm, ends: Ends { budget, at_failure: until_failure }, quiet, corpus, report })
+}
+
+/// Reads the value of an option, if it is given; `read` returns the requirement that a bad text violates.
+fn value<T>(option: &str, text: Option<&str>, read: fn(&str) -> Result<T, String>) -> Result<Option<T>, Rejection> {
+    let read = |text| read(text).map_err(|must| Rejection::Errors(vec![invalid(option, text, &must)]));
+    text.map(read).transpose()
 }
 
 fn read_budget(text: &str) -> Result<Duration, String> {
@@ -212,44 +226,24 @@ pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::R
         Ok(plan) => plan,
         Err(rejection) => return reject(&rejection, output),
     };
-    if let Some(bin) = &plan.swarm.bin {
-        return programs(&plan, bin, output);
-    }
-    let (program, durable) = (*plan.swarm.workload.node(), plan.swarm.durable);
-    let nodes = |count, seed, arguments: &[String]| engines(program, count, seed, arguments, durable);
-    print_command_on_panic();
-    run(&plan, &nodes, output)
-}
-
-/// Runs a swarm of programs.
-fn programs(plan: &Plan, bin: &str, output: &mut Output<'_>) -> io::Result<u8> {
-    use super::programs::Programs;
-    use crate::cluster::program::executable;
-    use crate::test::TestConfig;
-
-    let program = match executable(bin.as_ref()) {
-        Ok(program) => program,
-        Err(why) => {
-            writeln!(output.page, "{bin} cannot be executed: {why}")?;
-            return Ok(BROKEN);
-        }
-    };
-    let programs = Programs::new(program);
-    let nodes = |count, seed, arguments: &[String]| {
-        let cluster = programs.cluster(TestConfig::numbered(count), seed, arguments, plan.swarm.durable);
-        cluster.map_err(|error| error.to_string())
-    };
-    // What keeps a program from being started would fail every test.
-    let started = nodes(1, plan.swarm.seeds.first, &plan.swarm.arguments)
-        .and_then(|mut cluster| cluster.start(0).map_err(|why| why.to_string()));
-    if let Err(why) = started {
-        writeln!(output.page, "{bin} cannot be started: {why}")?;
+    if plan.swarm.subject == Subject::Builtin {
+        print_command_on_panic();
+    } else if let Err(why) = try_program(&plan.swarm) {
+        writeln!(output.page, "{why}")?;
         return Ok(BROKEN);
     }
-    run(plan, &nodes, output)
+    run(&plan, output)
 }
 
-fn run<C: Cluster>(plan: &Plan, nodes: &NodeFactory<'_, C>, output: &mut Output<'_>) -> io::Result<u8> {
+/// Starts the program once, because an error that keeps it from starting would fail every test.
+fn try_program(swarm: &Swarm) -> Result<(), String> {
+    block_stops();
+    let config = swarm.config(swarm.seeds.first);
+    let mut cluster = config.cluster(&Host::default()).map_err(|error| error.to_string())?;
+    cluster.start(0).map_err(|why| format!("{} cannot be started: {why}", config.tested()))
+}
+
+fn run(plan: &Plan, output: &mut Output<'_>) -> io::Result<u8> {
     let Plan { swarm, ends, .. } = plan;
     let seeds = swarm.seeds.len();
     let progress = Progress::new(seeds, plan.quiet);
@@ -261,7 +255,7 @@ fn run<C: Cluster>(plan: &Plan, nodes: &NodeFactory<'_, C>, output: &mut Output<
         Phase::Shrinking => is_late(ends.budget.map(|budget| budget * 3 / 2)),
     };
     let on_outcome = |failed: Option<&FailedCase>| progress.on_outcome(failed);
-    let report = progress.during(|| swarm.run(nodes, &on_outcome, &ends, &|| caught.is_raised()));
+    let report = progress.during(|| swarm.run(&on_outcome, &ends, &|| caught.is_raised()));
     if let Some(path) = &plan.corpus
         && let Err(error) = corpus::add(path, &swarm.seeds.corpus, &report)
     {
@@ -297,12 +291,7 @@ fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) ->
         writeln!(output.page, "{error}")?;
         is_written = false;
     }
-    Ok(match report.verdict() {
-        _ if !is_written => BROKEN,
-        Verdict::False => INVALID,
-        Verdict::True => VALID,
-        Verdict::Unknown => UNKNOWN,
-    })
+    Ok(if is_written { status_of(report.verdict()) } else { BROKEN })
 }
 
 #[cfg(test)]
@@ -355,23 +344,36 @@ mod tests {
         let line = "-w g-set --seeds 5 --first-seed 70 --jobs 3 --time-limit 4 -- --max-staleness 1s";
         let swarm = swarm(line).expect("good");
         assert_eq!((seeds(&swarm), swarm.jobs, swarm.time_limit), ((70, 5), 3, Some(4)));
-        assert_eq!(swarm.scenario(70).arguments, ["--max-staleness", "1s"]);
-        assert_eq!(swarm.scenario(71).time_limit_s, 4);
+        assert_eq!(swarm.config(70).arguments, ["--max-staleness", "1s"]);
+        assert_eq!(swarm.config(71).time_limit, Duration::from_secs(4));
     }
 
     #[test]
     fn nodes_and_faults_can_be_limited() {
         let swarm = swarm("-w broadcast --node-count 3-5 --nemesis kill,skew").expect("good");
-        let drawn: Vec<_> = (0..200).map(|seed| swarm.scenario(seed)).collect();
+        let drawn: Vec<_> = (0..200).map(|seed| swarm.config(seed)).collect();
         for nodes in 3..=5 {
-            assert!(drawn.iter().any(|scenario| scenario.nodes == nodes));
+            assert!(drawn.iter().any(|config| config.nodes.len() == nodes));
         }
         let is_allowed = |fault: &Fault| matches!(fault, Fault::Kill | Fault::Skew);
-        assert!(drawn.iter().all(|scenario| (3..=5).contains(&scenario.nodes)));
-        assert!(drawn.iter().all(|scenario| scenario.faults.iter().all(is_allowed)));
-        assert!(drawn.iter().any(|scenario| scenario.faults.len() == 2));
+        assert!(drawn.iter().all(|config| (3..=5).contains(&config.nodes.len())));
+        assert!(drawn.iter().all(|config| config.nemesis.iter().all(is_allowed)));
+        assert!(drawn.iter().any(|config| config.nemesis.len() == 2));
         let swarm = super::tests::swarm("-w broadcast --node-count 1 --nemesis none").expect("good");
-        assert_eq!((swarm.scenario(7).nodes, &*swarm.scenario(7).faults), (1, &[][..]));
+        assert_eq!((swarm.config(7).nodes.len(), &*swarm.config(7).nemesis), (1, &[][..]));
+    }
+
+    #[test]
+    fn loss_and_duplication_can_be_left_out_without_changing_the_rest_of_a_test() {
+        let [all, without] =
+            ["", "--loss 0 --duplication 0"].map(|line| swarm(&format!("-w g-set {line}")).expect("good"));
+        assert!((0..20).any(|seed| all.config(seed) != without.config(seed)));
+        for seed in 0..20 {
+            assert_eq!(
+                without.config(seed),
+                crate::test::TestConfig { loss: 0.0, duplication: 0.0, ..all.config(seed) }
+            );
+        }
     }
 
     #[test]
@@ -386,6 +388,9 @@ mod tests {
             "-w echo --node-count 0",
             "-w echo --node-count 5-3",
             "-w echo --nemesis kil",
+            "-w echo --loss 1.5",
+            "-w echo --duplication often",
+            "-w echo --jitter loud",
             "-w echo --time-budget 5",
             "-w echo --time-budget 0s",
             "-w echo --shard 4/3",

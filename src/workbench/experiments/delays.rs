@@ -3,10 +3,10 @@
 //! It is run with a constant latency. If it does not fail then, each message is given the latency that it had drawn, by
 //! a step of the scenario, and as many of these steps are left out as possible.
 
-use super::smaller::FEWEST;
 use super::things::{Incident, single_messages};
 use super::{Search, Thing};
 use crate::network::{Latency, Shape};
+use crate::shrink::FEWEST_OPERATIONS;
 use crate::test::TestConfig;
 
 /// What a failure needs of the latency.
@@ -40,7 +40,7 @@ impl Search<'_> {
     ) -> (Option<NeededLatency>, Vec<Thing>) {
         let drawn = self.base.latency;
         if drawn.shape != Shape::Constant {
-            (self.base.latency.shape, self.else_valid) = (Shape::Constant, true);
+            (self.base.latency.shape, self.trials.others_are_valid) = (Shape::Constant, true);
             match self.first_failing(&[Vec::new()]) {
                 Ok(Some(_)) => {}
                 Ok(None) => {
@@ -60,7 +60,7 @@ impl Search<'_> {
         let between = if self.course(&[]).deeds.is_empty() { None } else { self.least_latency() };
         let between = between.filter(|[passes, _]| *passes >= SHORTEST);
         let between = between.filter(|[passes, _]| {
-            (self.base.rate <= FEWEST && self.course(&[]).times_out) || self.is_enough(whole, passes / 2)
+            (self.base.rate <= FEWEST_OPERATIONS && self.course(&[]).times_out) || self.is_enough(whole, passes / 2)
         });
         (between.map(NeededLatency::Between), Vec::new())
     }
@@ -81,11 +81,11 @@ impl Search<'_> {
         let (mut passes, mut fails) = (0, self.base.latency.mean_ms);
         let mut next = (fails > 0).then_some(0)?;
         let is_valid = loop {
-            self.else_valid = true;
+            self.trials.others_are_valid = true;
             self.base.latency = Latency { shape: Shape::Constant, mean_ms: next };
             match self.first_failing(&[Vec::new()]) {
                 Ok(Some(_)) => fails = next,
-                Ok(None) if self.else_valid => passes = next,
+                Ok(None) if self.trials.others_are_valid => passes = next,
                 Ok(None) => break false,
                 Err(_) => break next > 0,
             }
@@ -103,7 +103,7 @@ impl Search<'_> {
     fn is_enough(&mut self, whole: &TestConfig, mean_ms: u64) -> bool {
         let latency = Latency { shape: Shape::Constant, mean_ms };
         let with = |more| TestConfig { latency, seed: whole.seed.wrapping_add(more), ..whole.clone() };
-        self.else_valid = true;
-        self.first(&(0..SEEDS).map(with).collect::<Vec<_>>()) == Ok(None) && self.else_valid
+        self.trials.others_are_valid = true;
+        self.trials.first_failing(&(0..SEEDS).map(with).collect::<Vec<_>>()) == Ok(None) && self.trials.others_are_valid
     }
 }

@@ -1,8 +1,6 @@
 //! Delta debugging: a smallest part of a set that still fails.
 
-/// There is no time for more experiments, or one came to nothing.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Over;
+use crate::trials::Over;
 
 /// Returns the place of the first of these sets that fails.
 pub(super) type FirstFailing<'a, T> = dyn FnMut(&[Vec<T>]) -> Result<Option<usize>, Over> + 'a;

@@ -1,12 +1,12 @@
 //! Experiments on built-in nodes, which fail for whatever reason a test invents.
 
 use super::*;
-use crate::cluster::builtin::engines;
 use crate::history::Process;
 use crate::nemesis::Fault;
 use crate::network::{Latency, Mishap, Shape};
 use crate::scenario::Action;
-use crate::test::{Unwatched, run};
+use crate::test::{Host, Unwatched, execute};
+use crate::trials::{Trial, Unfinished};
 use crate::workload::WorkloadKind;
 
 fn config(seed: u64, nemesis: &[Fault], loss: f64) -> TestConfig {
@@ -29,11 +29,25 @@ fn config(seed: u64, nemesis: &[Fault], loss: f64) -> TestConfig {
 }
 
 fn outcome(config: &TestConfig) -> Outcome {
-    let nodes = engines(*config.workload.node(), config.nodes.len(), config.seed, &[], config.durable);
-    run(config, &mut nodes.expect("built-in"), &mut Unwatched).expect("it runs")
+    execute(config, &Host::default(), &mut Unwatched).expect("it runs")
 }
 
-fn trial(fails: bool, course: Course) -> Trial {
+/// Finds the cause of a failure that `run` defines, in at most this many runs.
+fn find(
+    config: &TestConfig,
+    first: &Outcome,
+    run: &(dyn Fn(&TestConfig) -> Trial<Course> + Sync),
+    runs: usize,
+) -> Option<Cause> {
+    super::find(config, first, &[], &|variant, _| Ok((run(variant), 0)), Limits { runs, work: None, threads: 2 })
+}
+
+/// A search that runs nothing.
+fn search(config: &TestConfig) -> Search<'static> {
+    Search::new(config, &|_, _| Err(Unfinished::Cancelled), Limits { runs: 0, work: None, threads: 1 })
+}
+
+fn trial(fails: bool, course: Course) -> Trial<Course> {
     if fails { Trial::Fails(course) } else { Trial::Valid }
 }
 
@@ -50,7 +64,7 @@ fn what_went_wrong_goes_wrong_again_at_the_same_times_as_a_scenario() {
         let first = outcome(&config);
         let things = whole_faults(&config, &first, &Incident::all(&first.journal));
         assert!(things.len() > 2, "{fault:?}: {things:?}");
-        let search = Search::new(&config, &|_| None, (0, 1), &|| false);
+        let search = search(&config);
         assert_eq!(operations(&outcome(&search.with(&things))), operations(&first), "{fault:?}");
     }
 }
@@ -69,10 +83,10 @@ fn a_failure_that_needs_one_message_is_traced_to_it() {
     let config = config(3, &[Fault::Pause], 0.1);
     let first = outcome(&config);
     let all = Incident::all(&first.journal);
-    let search = Search::new(&config, &|_| None, (0, 1), &|| false);
+    let search = search(&config);
     let needed = lost(&search.with(&single_messages(&[], &all, &config.nodes)))[5];
-    let run = |config: &TestConfig| Some(trial(lost(config).contains(&needed), Course::of(&outcome(config), config)));
-    let cause = find(&config, &first, &[], &run, (MOST_RUNS, 2), &|| false).expect("it has one");
+    let run = |config: &TestConfig| trial(lost(config).contains(&needed), Course::of(&outcome(config), config));
+    let cause = find(&config, &first, &run, MOST_RUNS).expect("it has one");
     assert_eq!((lost(&cause.config), cause.needs.len(), cause.is_smallest), (vec![needed], 1, true), "{cause:?}");
     assert!(cause.config.time_limit < config.time_limit && cause.runs < 40, "{cause:?}");
     // With the other faults, the message with that number was sent at another time.
@@ -86,8 +100,8 @@ fn a_failure_without_a_fault_or_without_a_pattern_is_called_so() {
     let config = config(4, &[Fault::Kill], 0.0);
     let first = outcome(&config);
     let find = |fails: &(dyn Fn(&TestConfig) -> bool + Sync), most| {
-        let run = |config: &TestConfig| Some(trial(fails(config), Course::default()));
-        find(&config, &first, &[], &run, (most, 2), &|| false)
+        let run = |config: &TestConfig| trial(fails(config), Course::default());
+        find(&config, &first, &run, most)
     };
     let always = find(&|_| true, MOST_RUNS).expect("it fails without any fault");
     assert_eq!((always.needs.len(), always.is_smallest), (0, true));
@@ -105,8 +119,8 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_and_the_latency_t
     let config = config(4, &[], 0.0);
     let first = outcome(&config);
     let fails = |config: &TestConfig| config.nodes.len() >= 2 && config.rate >= 4.0 && config.latency.mean_ms >= 7;
-    let run = |config: &TestConfig| Some(trial(fails(config), Course::of(&outcome(config), config)));
-    let cause = find(&config, &first, &[], &run, (MOST_RUNS, 2), &|| false).expect("a smaller one fails");
+    let run = |config: &TestConfig| trial(fails(config), Course::of(&outcome(config), config));
+    let cause = find(&config, &first, &run, MOST_RUNS).expect("a smaller one fails");
     let Cause { needs, config, course, latency, .. } = cause;
     assert_eq!(
         (needs.len(), config.nodes.len(), config.rate, latency),
@@ -115,8 +129,8 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_and_the_latency_t
     assert_eq!(course.operations, course.deeds.len());
     let is_told = |words: &str| course.deeds.iter().any(|deed| deed.words.starts_with(words));
     assert!(is_told("broadcast 0 on n") && is_told("read on n1: [0"), "{course:?}");
-    let never = |config: &TestConfig| Some(trial(false, Course::of(&outcome(config), config)));
-    let whole = find(&config, &first, &[], &never, (MOST_RUNS, 2), &|| false).expect("it has failed without a fault");
+    let never = |config: &TestConfig| trial(false, Course::of(&outcome(config), config));
+    let whole = find(&config, &first, &never, MOST_RUNS).expect("it has failed without a fault");
     assert_eq!((whole.differs, whole.config), (Difference::None, config));
 }
 
@@ -124,13 +138,9 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_and_the_latency_t
 fn no_latency_is_called_short_enough_with_which_the_test_fails_in_another_way() {
     let config = config(4, &[], 0.0);
     let run = |config: &TestConfig| {
-        Some(if config.latency.mean_ms < 7 {
-            Trial::Otherwise
-        } else {
-            Trial::Fails(Course::of(&outcome(config), config))
-        })
+        if config.latency.mean_ms < 7 { Trial::Otherwise } else { Trial::Fails(Course::of(&outcome(config), config)) }
     };
-    let cause = find(&config, &outcome(&config), &[], &run, (MOST_RUNS, 2), &|| false).expect("a smaller one fails");
+    let cause = find(&config, &outcome(&config), &run, MOST_RUNS).expect("a smaller one fails");
     assert!(cause.latency.is_none() && cause.config.latency.mean_ms >= 7, "{cause:?}");
 }
 
@@ -138,8 +148,8 @@ fn no_latency_is_called_short_enough_with_which_the_test_fails_in_another_way() 
 fn no_latency_is_called_short_enough_that_only_makes_a_race_less_likely() {
     let config = config(4, &[], 0.0);
     let fails = |test: &TestConfig| test.latency.mean_ms >= 7 || test.time_limit == config.time_limit;
-    let run = |test: &TestConfig| Some(trial(fails(test), Course::of(&outcome(test), test)));
-    let cause = find(&config, &outcome(&config), &[], &run, (MOST_RUNS, 2), &|| false).expect("a smaller one fails");
+    let run = |test: &TestConfig| trial(fails(test), Course::of(&outcome(test), test));
+    let cause = find(&config, &outcome(&config), &run, MOST_RUNS).expect("a smaller one fails");
     assert_eq!((cause.latency, cause.differs), (None, Difference::Operations));
 }
 
@@ -148,7 +158,7 @@ fn latencies_that_were_drawn_are_the_same_again_as_a_scenario() {
     for shape in [Shape::Uniform, Shape::Exponential] {
         let config = TestConfig { latency: Latency { shape, mean_ms: 20 }, ..config(5, &[], 0.0) };
         let first = outcome(&config);
-        let mut search = Search::new(&config, &|_| None, (0, 1), &|| false);
+        let mut search = search(&config);
         search.base.latency.shape = Shape::Constant;
         assert_ne!(operations(&outcome(&search.with(&[]))), operations(&first), "{shape:?}");
         let delays = single_messages(&[], &Incident::delays(&first.journal, &config), &config.nodes);
@@ -166,9 +176,9 @@ fn a_failure_that_needs_a_late_message_is_traced_to_it() {
             let Action::Message { mishap: Mishap::Takes(time), .. } = thing.steps[0].action else { return false };
             time.as_millis() > 50
         };
-        Some(trial(delays.iter().any(is_late), course))
+        trial(delays.iter().any(is_late), course)
     };
-    let cause = find(&config, &outcome(&config), &[], &run, (MOST_RUNS, 2), &|| false).expect("it has one");
+    let cause = find(&config, &outcome(&config), &run, MOST_RUNS).expect("it has one");
     assert_eq!((cause.needs.len(), cause.latency), (1, Some(NeededLatency::Varying)), "{cause:?}");
     assert!(cause.config.latency.shape == Shape::Constant && cause.needs[0].words.contains(" takes "), "{cause:?}");
 }
@@ -177,16 +187,16 @@ fn a_failure_that_needs_a_late_message_is_traced_to_it() {
 fn a_message_that_only_changes_the_number_of_another_one_is_not_needed() {
     let config = config(3, &[], 0.1);
     let first = outcome(&config);
-    let search = Search::new(&config, &|_| None, (0, 1), &|| false);
+    let search = search(&config);
     let all = lost(&search.with(&single_messages(&[], &Incident::all(&first.journal), &config.nodes)));
     let is_apart = |(ends, number): &&([usize; 2], u32)| *number > 1 && !all.contains(&(*ends, number - 1));
     let (shifts, (ends, number)) = (all[0], *all[1..].iter().find(is_apart).expect("there are many"));
     let course = Course::of(&first, &config);
     let run = |config: &TestConfig| {
         let lost = lost(config);
-        Some(trial(lost.contains(&(ends, number - u32::from(!lost.contains(&shifts)))), course.clone()))
+        trial(lost.contains(&(ends, number - u32::from(!lost.contains(&shifts)))), course.clone())
     };
-    let cause = find(&config, &first, &[], &run, (MOST_RUNS, 2), &|| false).expect("it has one");
+    let cause = find(&config, &first, &run, MOST_RUNS).expect("it has one");
     assert_eq!(lost(&cause.config), [(ends, number - 1)]);
 }
 
@@ -195,7 +205,7 @@ fn four_needed_losses_are_not_told_as_all_losses() {
     let config = config(3, &[], 0.1);
     let first = outcome(&config);
     let course = Course::of(&first, &config);
-    let run = |config: &TestConfig| Some(trial(lost(config).len() >= 4, course.clone()));
-    let cause = find(&config, &first, &[], &run, (MOST_RUNS, 2), &|| false).expect("it has one");
+    let run = |config: &TestConfig| trial(lost(config).len() >= 4, course.clone());
+    let cause = find(&config, &first, &run, MOST_RUNS).expect("it has one");
     assert_eq!((lost(&cause.config).len(), cause.needs.len()), (4, 4));
 }

@@ -34,6 +34,9 @@ pub struct Setting {
     /// Whether every operation must succeed.
     #[serde(default)]
     pub is_total: bool,
+    /// Whether the values that killed nodes lost were excused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub excuses_kills: bool,
     /// Whose nodes were tested, in words; empty if that is not known.
     #[serde(default)]
     pub tested: String,

@@ -297,7 +297,15 @@ mod tests {
         let journal = journal.with_deaths(vec![death]).with_stderr(vec![("n1".into(), stderr)]);
         let workload = crate::workload::WorkloadKind::Broadcast;
         let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);
-        let setting = Setting { workload, nodes, concurrency: 4, models, is_total: true, tested: "./node".into() };
+        let setting = Setting {
+            workload,
+            nodes,
+            concurrency: 4,
+            models,
+            is_total: true,
+            excuses_kills: true,
+            tested: "./node".into(),
+        };
         let file = compress(&text(&setting, &journal).expect("all is JSON"));
         let stored = read(&*file).expect("what was written");
         assert_eq!((stored.setting, stored.ignored), (setting, None));

@@ -92,6 +92,7 @@ impl Run {
             nodes,
             concurrency: NODES.len(),
             models: Vec::new(),
+            excuses_kills: false,
             is_total: false,
             tested: String::new(),
         };

@@ -6,13 +6,11 @@ use std::path::Path;
 
 use serde_json::Value as Json;
 
-use super::finish::ReportOptions;
 use super::store::RunFolder;
 use crate::edn::Value;
 use crate::experiments::{Cause, Deed, Difference, NeededLatency, Thing};
 use crate::explain::words::counted;
 use crate::explain::{Explanation, Line, Step, Topic};
-use crate::quote::shell_word;
 use crate::scenario::{ScenarioStep, in_words};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -21,20 +19,14 @@ const NO_FAULT: &str = "it takes no injected fault";
 
 /// The files of a run with the scenario, and with its explanation.
 const SCENARIO: &str = "cause.toml";
-const EXPLANATION: &str = "cause.json";
+pub const EXPLANATION: &str = "cause.json";
 
 /// Writes the scenario and its explanation, which has the command that runs it, and returns that.
-pub fn explain(cause: &Cause, report: &ReportOptions, store: &mut RunFolder) -> Explanation {
-    let path = store.path(SCENARIO);
-    let words = cause.config.to_arguments(report.bin(cause.config.workload));
-    // Before the arguments of the nodes.
-    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    let (ours, nodes) = words.split_at(end);
-    let has_steps = !cause.config.scenario.steps().is_empty();
-    let scenario = has_steps.then(|| ["--scenario".to_owned(), path.display().to_string()]);
-    let strict = report.strict.then(|| "--strict".to_owned());
-    let words = ours.iter().chain(&strict).chain(scenario.iter().flatten()).chain(nodes).map(|word| shell_word(word));
-    let command = format!("gloomers test {}", words.collect::<Vec<_>>().join(" "));
+pub fn explain(cause: &Cause, store: &mut RunFolder) -> Explanation {
+    let scenario = &cause.config.scenario;
+    // The run's own folder is named after the wall clock, and the same seed must give the same command.
+    let file = (!scenario.steps().is_empty()).then(|| store.share(SCENARIO, &scenario.to_toml()));
+    let command = cause.config.command(file.as_deref());
     let explanation = Explanation { command: cause.is_known().then_some(command), ..explanation(cause) };
     store.write(SCENARIO, |file| {
         let text = Line::texts(&explanation.lines(usize::MAX)).join("\n");

@@ -7,8 +7,8 @@ mod table;
 
 use crate::check::Verdict;
 use crate::check::stats::OutcomeCounts;
+use crate::judge::{Assessment, Check};
 use crate::report::metrics::Metrics;
-use crate::report::results::Results;
 use crate::test::TestConfig;
 use crate::workload::WorkloadKind;
 
@@ -172,6 +172,7 @@ impl Challenge {
     }
 
     /// The command line after `gloomers test`, complete.
+    #[cfg(test)]
     pub fn command(&self) -> String {
         let Self { options, arguments, .. } = self;
         if arguments.is_empty() { (*options).to_owned() } else { format!("{options} -- {arguments}") }
@@ -217,14 +218,22 @@ impl ChallengeResult {
     }
 
     /// The result of a run of a challenge, whose history has a shortcoming or none.
-    pub fn of(challenge: &Challenge, results: &Results, shortcoming: Option<Shortcoming>) -> Self {
+    pub fn of(challenge: &Challenge, assessment: &Assessment, shortcoming: Option<Shortcoming>) -> Self {
+        let results = &assessment.results;
+        // The checkers' verdict on a run that was cut short may be due to the cut.
+        let cut_short = assessment.warnings.iter().find(|warning| warning.check == Check::Completed);
+        let caveat = cut_short.or(assessment.caveat()).map(|caveat| Shortcoming::Caveat(caveat.why.clone()));
         let is_short = results.extended.as_ref().is_some_and(|extended| extended.throughput.shortfall().is_some());
         let count =
             |of: fn(OutcomeCounts) -> usize| results.stats.expected_to_succeed().map(|(_, tally)| of(tally)).sum();
         Self {
-            verdict: if challenge.strict { results.strict_verdict() } else { results.verdict() },
+            verdict: if challenge.strict && caveat.is_none() {
+                assessment.strict_verdict()
+            } else {
+                assessment.verdict
+            },
             metrics: Metrics::of(results),
-            shortcoming: is_short.then_some(Shortcoming::TooFewOperations).or(shortcoming),
+            shortcoming: caveat.or(is_short.then_some(Shortcoming::TooFewOperations)).or(shortcoming),
             answered: (count(|tally| tally.ok), count(OutcomeCounts::all)),
         }
     }

@@ -9,6 +9,7 @@ use crate::cluster::{Halt, can_trace};
 use crate::edn::{self, Value};
 use crate::experiments::Cause;
 use crate::explain::{self, Evidence, Line, Setting, deaths_in_one_line, silent_nodes};
+use crate::judge::{Assessment, Check, CheckOutcome, Judgement, Signature, judge};
 use crate::network::{Muted, Unread};
 use crate::report::Run;
 use crate::report::cause;
@@ -16,13 +17,10 @@ use crate::report::challenges::Challenge;
 use crate::report::findings::Findings;
 use crate::report::junit::{self, Suite};
 use crate::report::markdown::RunSummary;
-use crate::report::results::{Check, Results, results};
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
-use crate::report::summary::{Facts, abridged, closing_line, summary};
-use crate::report::violations::{CheckOutcome, outcomes, uncounted};
-use crate::test::{OperationError, Outcome, TestConfig, TestError};
-use crate::workload::WorkloadKind;
+use crate::report::summary::{Facts, abridged, closing, summary, warnings};
+use crate::test::{Outcome, Remark, Subject, TestConfig, TestError};
 use gossip_gloomers_runtime::time::Duration;
 
 /// Every test was valid.
@@ -36,11 +34,9 @@ pub const INTERRUPTED: u8 = 130;
 /// A test could not be run to its end.
 pub const BROKEN: u8 = 255;
 
-/// How results are judged and reported.
+/// How results are reported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReportOptions {
-    /// Whether violations that Maelstrom does not report fail the test.
-    pub strict: bool,
     /// Whether to print the results as JSON and nothing else.
     pub json: bool,
     /// Whether to print the whole map of results before the summary.
@@ -53,20 +49,6 @@ pub struct ReportOptions {
     pub check_timeout: Duration,
     /// How the report names the run.
     pub name: NameOfRun,
-    /// Whose nodes were tested, in words; empty if that is not known.
-    pub tested: String,
-}
-
-/// Whose nodes are tested if no others are given.
-pub fn builtin(workload: WorkloadKind) -> String {
-    format!("built-in {} node (no --bin)", workload.name())
-}
-
-impl ReportOptions {
-    /// The nodes' executable, if they are not the built-in ones.
-    pub fn bin(&self, workload: WorkloadKind) -> Option<&str> {
-        Some(&*self.tested).filter(|tested| *tested != builtin(workload))
-    }
 }
 
 /// A test that failed.
@@ -74,37 +56,14 @@ impl ReportOptions {
 pub struct Failed<'a> {
     /// What happened.
     pub outcome: &'a Outcome,
-    /// By what its failure is known again; nothing if nodes ended by themselves.
-    pub signs: Vec<Sign>,
+    /// The signature of its failure.
+    pub signature: &'a Signature,
     /// The numbers of messages that may have to do with it.
     pub suspects: Vec<u64>,
 }
 
 /// Finds what a failed test needs in order to fail.
 pub type FindCause<'a> = dyn Fn(&Failed<'_>) -> Option<Cause> + 'a;
-
-/// A check that failed, and one of the anomalies that it found.
-pub type Sign = (Check, &'static str);
-
-/// What is wrong with a test that ran to its end, by its results and their outcomes.
-pub fn signs(results: &Results, outcomes: &[CheckOutcome]) -> Vec<Sign> {
-    let failed = outcomes.iter().filter(|outcome| outcome.verdict == Verdict::False);
-    let of = |outcome: &CheckOutcome| {
-        let check = outcome.check;
-        let violations = match results.reports().find(|(other, _)| *other == check) {
-            Some((_, report)) => report.violations(),
-            None if check == Check::Gloomers => results.workload.extended_violations(),
-            None => Vec::new(),
-        };
-        let mut names: Vec<_> = violations.iter().map(|violation| violation.anomaly).collect();
-        if names.is_empty() {
-            // A check of the run as a whole finds one thing.
-            names.push(check.name());
-        }
-        names.into_iter().map(move |anomaly| (check, anomaly))
-    };
-    failed.flat_map(of).collect()
-}
 
 /// How a report names its run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -119,14 +78,12 @@ pub enum NameOfRun {
 impl Default for ReportOptions {
     fn default() -> Self {
         Self {
-            strict: false,
             json: false,
             verbose: false,
             junit: None,
             markdown: None,
             check_timeout: Duration::from_secs(60),
             name: NameOfRun::Latest,
-            tested: String::new(),
         }
     }
 }
@@ -136,179 +93,210 @@ impl Default for ReportOptions {
 pub struct Finished {
     /// The exit status.
     pub status: u8,
-    /// The results, or which nodes crashed.
-    pub results: Result<Results, String>,
+    /// The checks and the verdict, or which nodes crashed.
+    pub assessment: Result<Assessment, String>,
 }
 
-/// What explanations need to know.
-fn setting(config: &TestConfig, report: &ReportOptions) -> Setting {
-    let TestConfig { workload, concurrency, .. } = *config;
-    let (nodes, models) = (config.nodes.clone(), config.consistency_models.clone());
-    let (is_total, tested) = (config.availability == Some(Availability::Total), report.tested.clone());
-    Setting { workload, nodes, concurrency, models, is_total, tested }
+/// Everything that the reports of a run show. Each exporter renders this one value.
+struct RunReport<'a> {
+    outcome: &'a Outcome,
+    config: &'a TestConfig,
+    judgement: &'a Judgement,
+    /// The nodes that crashed, or the warning that the test was cut short.
+    broken: Option<String>,
+    findings: Findings,
+    /// The first findings, as lines.
+    explained: Vec<Line>,
+    /// The map of results, or of the error if a node crashed.
+    edn: Value,
 }
 
-/// Writes the files of a run, prints the report to `page` and returns the exit status of protocol §4.7. Files that
-/// cannot be written are named in the report, and change nothing else.
+/// The part of the configuration that explanations need.
+fn setting(config: &TestConfig) -> Setting {
+    Setting {
+        workload: config.workload,
+        nodes: config.nodes.clone(),
+        concurrency: config.concurrency,
+        models: config.consistency_models.clone(),
+        is_total: config.availability == Some(Availability::Total),
+        excuses_kills: config.excuses_kills(),
+        tested: config.tested(),
+    }
+}
+
+/// Has a test judged, writes its files, prints the report to `page` and returns the exit status of protocol §4.7. Files
+/// that cannot be written are named in the report, and change nothing else.
 ///
 /// If a node crashed, there is a history but no verdict. If the test was cut short, the history up to then is checked.
-/// `:valid?` is always Maelstrom's verdict, also where `--strict` fails the test.
 pub fn finish(
     mut outcome: Outcome,
     config: &TestConfig,
-    report: &ReportOptions,
+    options: &ReportOptions,
     store: &mut RunFolder,
     (page, screen): (&mut dyn Write, Screen),
     find: &FindCause<'_>,
 ) -> io::Result<Finished> {
-    let ops = outcome.history.ops();
-    let seconds = ops.last().map_or(0.0, |op| Duration::from_nanos(op.time.unsigned_abs()).as_secs_f64());
-    outcome.extended.remarks.extend(store.write_history(&outcome.history));
-    let setting = setting(config, report);
+    outcome.extended.remarks.extend(store.write_history(&outcome.history).map(Remark::Reported));
+    let setting = setting(config);
     store.write_journal(explain::file::text(&setting, &outcome.journal));
-    if !outcome.crashes.is_empty() {
-        return without_verdict(&outcome, &setting, config, report, store, (page, screen), find);
-    }
     let evidence = Evidence::new(&setting, &outcome.history, &outcome.journal);
-    outcome.extended.remarks.extend(silent_nodes(&evidence));
-    let cut_short = outcome.cut_short.as_ref().map(|failure| cut_short(failure, seconds));
-    let extended = &outcome.extended;
-    let mut results = results(&outcome, config, time_limit(report.check_timeout));
-    let (verdict, status) = verdict_and_status(&results, report.strict);
-    let outcomes = outcomes(&results, report.strict);
-    let findings = &mut match verdict {
-        Verdict::True => Findings::default(),
-        Verdict::False | Verdict::Unknown => Findings::of(&evidence, Some(&*results.workload), report.strict),
+    if outcome.crashes.is_empty() {
+        outcome.extended.remarks.extend(silent_nodes(&evidence).into_iter().map(Remark::Reported));
+    }
+    let mut judgement = judge(&outcome, config, time_limit(options.check_timeout));
+    let mut findings = match judgement.assessment() {
+        Some(good) if good.verdict == Verdict::True && good.caveat().is_none() => Findings::default(),
+        assessment => Findings::of(&evidence, assessment.map(|it| &*it.results.workload), config.rules.is_strict),
     };
-    if verdict == Verdict::False
-        && let Some(cause) = find_cause(findings, (&outcome, signs(&results, &outcomes)), report, store, find)
-        && let Some(extended) = &mut results.extended
-    {
-        extended.cause = Some(cause);
-    }
-    let edn = results.to_edn();
-    store.write_results(&edn);
-    let status = outcome.cut_short.as_ref().map_or(status, status_of);
-    let is_reported_below = |outcome: &&CheckOutcome| matches!(outcome.check, Check::Muted | Check::Unread);
-    let failed = outcomes.iter().filter(|outcome| outcome.verdict != Verdict::True && !is_reported_below(outcome));
-    let failed =
-        failed.map(|outcome| format!("{} is {}: {}", outcome.check.name(), outcome.verdict.word(), outcome.why));
-    let short = extended.throughput.shortfall().map(|why| format!("The test is shorter than asked for: {why}."));
-    let muted = extended.muted.iter().map(Muted::in_words);
-    let unread = extended.unread.iter().map(Unread::in_words);
-    let is_relevant = |error: &&OperationError| verdict != Verdict::True || !error.is_ordinary;
-    let errors: Vec<_> = extended.errors.iter().filter(is_relevant).map(ToString::to_string).collect();
-    let remarks = cut_short.iter().cloned().chain(short).chain(muted).chain(unread).chain(failed);
-    let remarks = remarks.chain(errors.iter().cloned()).chain(uncounted(&results, report.strict));
-    let remarks = &remarks.chain(extended.remarks.iter().cloned()).collect::<Vec<_>>();
-    let run = Run { outcome: &outcome, results: Some(&results), config, verdict: Some(verdict), remarks, findings };
-    store.write_page(&run);
-    let mut explained = findings.briefly(&named(store, report));
-    let texts = Line::texts(&explained);
-    let suite =
-        Suite { output: errors, ..Suite::of_run(config, Some(seconds), &outcomes, cut_short.as_deref(), &texts) };
-    if let Some(error) = junit::write(&[suite], report.junit.as_deref()) {
-        store.miss(error);
-    }
-    let markdown = RunSummary {
-        config,
-        results: Some(&results),
-        outcomes: &outcomes,
-        broken: cut_short.as_deref(),
-        explained: &texts,
+    let cause = judgement.failure().filter(|_| outcome.cut_short.is_none()).and_then(|failure| {
+        let failed = Failed { outcome: &outcome, signature: &failure.signature, suspects: findings.suspects() };
+        add_cause(&find(&failed)?, &mut findings, store)
+    });
+    let (edn, broken, status) = match &mut judgement {
+        Judgement::Checked(assessment) => {
+            assessment.results.extended.as_mut().expect("the results of a run").cause = cause;
+            let warning = outcome.cut_short.as_ref().map(|error| cut_short(error, seconds(&outcome)));
+            (assessment.to_edn(), warning, status_of(assessment.verdict))
+        }
+        Judgement::Broken(failure) => {
+            let deaths = deaths_in_one_line(&evidence);
+            (error_to_edn(&deaths, Some(&failure.signature), cause), Some(deaths), BROKEN)
+        }
     };
-    if let Some(error) = markdown.write(report.markdown.as_deref()) {
-        store.miss(error);
-    }
-    if report.json {
-        writeln!(page, "{}", edn.to_json())?;
+    let run = if options.name == NameOfRun::Folder { store.folder().to_owned() } else { store.latest() };
+    let explained = findings.briefly(&run);
+    let report = RunReport { outcome: &outcome, config, judgement: &judgement, broken, findings, explained, edn };
+    report.write_files(options, store);
+    if options.json {
+        writeln!(page, "{}", report.edn.to_json())?;
         for why in store.missing() {
             writeln!(io::stderr(), "{why}").ok();
         }
-        return Ok(Finished { status, results: Ok(results) });
-    }
-    if verdict == Verdict::False && !config.virtual_time && config.has_faults() && can_trace().is_ok() {
-        let hint = "With --virtual-time, experiments say which fault or which message a failure needs.";
-        explained.extend([Line::Blank, Line::Title(hint.to_owned())]);
-    }
-    let closing = match &outcome.cut_short {
-        None => closing_line(verdict).to_owned(),
-        Some(TestError::Halt(Halt::Interrupted)) => "Interrupted; all nodes have been ended.".to_owned(),
-        Some(TestError::Halt(Halt::Stopped)) => "Stopped where it was to; all nodes have been ended.".to_owned(),
-        Some(failure) => format!("The test could not be run to its end: {failure}"),
-    };
-    let facts = Facts {
-        is_builtin: report.bin(config.workload).is_none(),
-        is_measured: Challenge::measures(config),
-        has_files: true,
-        folder: store.folder().to_owned(),
-        missing: store.missing().to_vec(),
-        cut_short,
-    };
-    let printed = report.verbose.then_some(&edn);
-    print_report(page, screen, printed, &explained, &summary(&results, &outcomes, &facts, screen), &closing)?;
-    print_link(page, screen, store)?;
-    Ok(Finished { status, results: Ok(results) })
-}
-
-/// Reports on a test in which nodes ended by themselves.
-fn without_verdict(
-    outcome: &Outcome,
-    setting: &Setting,
-    config: &TestConfig,
-    report: &ReportOptions,
-    store: &mut RunFolder,
-    (page, screen): (&mut dyn Write, Screen),
-    find: &FindCause<'_>,
-) -> io::Result<Finished> {
-    let evidence = Evidence::new(setting, &outcome.history, &outcome.journal);
-    let findings = &mut Findings::of(&evidence, None, report.strict);
-    let found = find_cause(findings, (outcome, Vec::new()), report, store, find);
-    let deaths = deaths_in_one_line(&evidence);
-    let cut_short = outcome.cut_short.as_ref().map(|failure| format!("the test was cut short: {failure}"));
-    let remarks: Vec<_> = cut_short.into_iter().chain(outcome.extended.remarks.iter().cloned()).collect();
-    let on_page: Vec<_> = std::iter::once(format!("{deaths}.")).chain(remarks.iter().cloned()).collect();
-    store.write_page(&Run { outcome, results: None, config, verdict: None, remarks: &on_page, findings });
-    let explained = findings.briefly(&named(store, report));
-    report_broken(config, report, &deaths, &Line::texts(&explained), &mut io::sink())?;
-    if report.json {
-        let entries = [("valid?", Value::Nil), ("error", Value::str(deaths.as_str()))];
-        let found = found.map(|cause| ("gloomers", Value::record([("cause", cause)])));
-        writeln!(page, "{}", Value::record(entries.into_iter().chain(found)).to_json())?;
     } else {
-        print_lines(page, screen, &explained)?;
-        writeln!(page)?;
-        for line in remarks.iter().chain(store.missing()) {
-            writeln!(page, "{}", screen.wrap(line, 4))?;
-        }
-        writeln!(page, "{}", screen.wrap(&format!("There is no verdict: {deaths}"), 4))?;
-        print_link(page, screen, store)?;
+        report.print(options, store, page, screen)?;
     }
-    let status = outcome.cut_short.as_ref().map_or(BROKEN, status_of);
-    Ok(Finished { status, results: Err(deaths) })
+    let RunReport { broken, .. } = report;
+    let assessment = match judgement {
+        Judgement::Checked(assessment) => Ok(*assessment),
+        Judgement::Broken(_) => Err(broken.expect("the deaths were described")),
+    };
+    Ok(Finished { status: outcome.cut_short.as_ref().map_or(status, status_of_error), assessment })
 }
 
-/// How a report names its run.
-fn named(store: &RunFolder, report: &ReportOptions) -> PathBuf {
-    if report.name == NameOfRun::Folder { store.folder().to_owned() } else { store.latest() }
-}
-
-/// Adds what a test that ran to its end needs in order to fail, and returns it for the results.
-fn find_cause(
-    findings: &mut Findings,
-    (outcome, signs): (&Outcome, Vec<Sign>),
-    report: &ReportOptions,
-    store: &mut RunFolder,
-    find: &FindCause<'_>,
-) -> Option<Value> {
-    if outcome.cut_short.is_some() {
-        return None;
-    }
-    let cause = find(&Failed { outcome, signs, suspects: findings.suspects() })?;
-    let explanation = cause::explain(&cause, report, store);
-    let result = explanation.command.as_ref().map(|command| cause::to_edn(&cause, command));
+/// Stores a cause and adds it to the findings; returns its entry for the results, if anything was found.
+fn add_cause(cause: &Cause, findings: &mut Findings, store: &mut RunFolder) -> Option<Value> {
+    let explanation = cause::explain(cause, store);
+    let entry = explanation.command.as_ref().map(|command| cause::to_edn(cause, command));
     findings.add_cause(explanation);
-    result
+    entry
+}
+
+/// The length of the history.
+fn seconds(outcome: &Outcome) -> f64 {
+    outcome.history.ops().last().map_or(0.0, |op| Duration::from_nanos(op.time.unsigned_abs()).as_secs_f64())
+}
+
+impl RunReport<'_> {
+    /// Writes the results, the page, and the `JUnit` and Markdown files if they are wanted.
+    fn write_files(&self, options: &ReportOptions, store: &mut RunFolder) {
+        let Self { outcome, config, findings, .. } = self;
+        let (assessment, broken) = (self.judgement.assessment(), self.broken.as_deref());
+        if assessment.is_some() {
+            store.write_results(&self.edn);
+        }
+        store.write_page(&Run { outcome, assessment, config, remarks: &self.remarks_of_page(), findings });
+        let explained = &Line::texts(&self.explained);
+        let checks = assessment.map_or(&[][..], |assessment| &assessment.checks);
+        let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), checks, broken, explained);
+        suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(uncounted(it))));
+        let markdown = RunSummary { config, assessment, broken, explained };
+        let errors = [junit::write(&[suite], options.junit.as_deref()), markdown.write(options.markdown.as_deref())];
+        errors.into_iter().flatten().for_each(|error| store.miss(error));
+    }
+
+    /// The errors of operations, without the ordinary ones if the test is valid.
+    fn errors(&self) -> impl Iterator<Item = String> {
+        let is_valid = self.judgement.verdict() == Verdict::True;
+        let errors = self.outcome.extended.errors.iter();
+        errors.filter(move |error| !is_valid || !error.is_ordinary).map(ToString::to_string)
+    }
+
+    /// The remarks on a test in which nodes crashed.
+    fn remarks_without_verdict(&self) -> impl Iterator<Item = String> {
+        let cut_short = self.outcome.cut_short.iter().map(|error| format!("the test was cut short: {error}"));
+        cut_short.chain(shown(&self.outcome.extended.remarks))
+    }
+
+    /// The lines that the page shows beside the verdict.
+    fn remarks_of_page(&self) -> Vec<String> {
+        let Some(assessment) = self.judgement.assessment() else {
+            return self
+                .broken
+                .iter()
+                .map(|deaths| format!("{deaths}."))
+                .chain(self.remarks_without_verdict())
+                .collect();
+        };
+        let extended = assessment.results.extended.as_ref().expect("the results of a run");
+        let short = extended.throughput.shortfall().map(|why| format!("The test is shorter than asked for: {why}."));
+        let is_listed_apart = |outcome: &&CheckOutcome| matches!(outcome.check, Check::Muted | Check::Unread);
+        let failed = assessment.not_passed().filter(|outcome| !is_listed_apart(outcome));
+        (self.broken.iter().cloned().chain(short))
+            .chain(extended.muted.iter().map(Muted::in_words))
+            .chain(extended.unread.iter().map(Unread::in_words))
+            .chain(failed.map(|failed| format!("{} is {}: {}", failed.check.name(), failed.verdict.word(), failed.why)))
+            .chain(uncounted(assessment))
+            .chain(self.errors())
+            .chain(shown(&extended.remarks))
+            .collect()
+    }
+
+    /// Prints the report for people.
+    fn print(
+        &self,
+        options: &ReportOptions,
+        store: &RunFolder,
+        page: &mut dyn Write,
+        screen: Screen,
+    ) -> io::Result<()> {
+        let Self { outcome, config, .. } = self;
+        let Some(assessment) = self.judgement.assessment() else {
+            print_lines(page, screen, &self.explained)?;
+            writeln!(page)?;
+            let deaths = self.broken.iter().map(|deaths| format!("There is no verdict: {deaths}"));
+            for line in self.remarks_without_verdict().chain(store.missing().iter().cloned()).chain(deaths) {
+                writeln!(page, "{}", screen.wrap(&line, 4))?;
+            }
+            return print_link(page, screen, store);
+        };
+        let mut explained = self.explained.clone();
+        if assessment.verdict == Verdict::False && !config.virtual_time && config.has_faults() && can_trace().is_ok() {
+            let hint = "With --virtual-time, experiments say which fault or which message a failure needs.";
+            explained.extend([Line::Blank, Line::Title(hint.to_owned())]);
+        }
+        let facts = Facts {
+            is_builtin: config.subject == Subject::Builtin,
+            is_measured: Challenge::measures(config),
+            has_files: true,
+            folder: store.folder().to_owned(),
+            missing: store.missing().to_vec(),
+            cut_short: self.broken.clone(),
+        };
+        let (summary, closing) =
+            (summary(assessment, &facts, screen), closing(assessment, outcome.cut_short.as_ref(), screen));
+        print_report(page, screen, options.verbose.then_some(&self.edn), &explained, &summary, &closing)?;
+        print_link(page, screen, store)
+    }
+}
+
+/// The findings that do not count for the verdict, the caveat first, a sentence each.
+fn uncounted(assessment: &Assessment) -> impl Iterator<Item = String> {
+    let caveat = assessment.caveat().map(|caveat| format!("Maelstrom's rules pass this run, but {}", caveat.why));
+    caveat.into_iter().chain(warnings(assessment))
+}
+
+fn shown(remarks: &[Remark]) -> impl Iterator<Item = String> {
+    remarks.iter().filter(|remark| remark.is_shown()).map(ToString::to_string)
 }
 
 /// Prints the report of a run: the whole map of `results` if given, what explains the verdict, the summary, and the
@@ -355,7 +343,7 @@ fn cut_short(failure: &TestError, seconds: f64) -> String {
     )
 }
 
-const fn status_of(failure: &TestError) -> u8 {
+const fn status_of_error(failure: &TestError) -> u8 {
     let TestError::Halt(halt) = failure else { return BROKEN };
     match halt {
         Halt::Interrupted => INTERRUPTED,
@@ -376,33 +364,40 @@ pub fn time_limit(limit: Duration) -> Budget {
 pub fn report_broken(
     config: &TestConfig,
     report: &ReportOptions,
-    why: &str,
+    (why, signature): (&str, Option<&Signature>),
     details: &[String],
     page: &mut dyn Write,
 ) -> io::Result<()> {
     let suite = Suite::of_run(config, None, &[], Some(why), details);
-    let markdown = RunSummary { config, results: None, outcomes: &[], broken: Some(why), explained: details };
+    let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
     let written = [junit::write(&[suite], report.junit.as_deref()), markdown.write(report.markdown.as_deref())];
     for error in written.into_iter().flatten() {
         writeln!(io::stderr(), "{error}").ok();
     }
-    if report.json { print_json_error(why, page) } else { Ok(()) }
+    if report.json { writeln!(page, "{}", error_to_edn(why, signature, None).to_json()) } else { Ok(()) }
 }
 
 /// The JSON document of a test or history without a verdict.
 pub fn print_json_error(why: &str, page: &mut dyn Write) -> io::Result<()> {
-    writeln!(page, "{}", Value::record([("valid?", Value::Nil), ("error", Value::str(why))]).to_json())
+    writeln!(page, "{}", error_to_edn(why, None, None).to_json())
 }
 
-/// The verdict, in which the strict checks count if `strict` is set, and its exit status.
-pub fn verdict_and_status(results: &Results, strict: bool) -> (Verdict, u8) {
-    let verdict = if strict { results.strict_verdict() } else { results.verdict() };
-    let status = match verdict {
+/// The results of a test without a verdict.
+fn error_to_edn(why: &str, signature: Option<&Signature>, cause: Option<Value>) -> Value {
+    let ours = signature.map(|signature| {
+        let cause = cause.map(|cause| ("cause", cause));
+        ("gloomers", Value::record(cause.into_iter().chain([("signature", signature.to_edn())])))
+    });
+    Value::record([("valid?", Value::Nil), ("error", Value::str(why))].into_iter().chain(ours))
+}
+
+/// The exit status of a verdict.
+pub const fn status_of(verdict: Verdict) -> u8 {
+    match verdict {
         Verdict::True => VALID,
         Verdict::False => INVALID,
         Verdict::Unknown => UNKNOWN,
-    };
-    (verdict, status)
+    }
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use std::mem::take;
 use std::path::Path;
 
 use crate::check::Verdict;
+use crate::judge::CheckOutcome;
 use crate::quote::cut;
 use crate::report::escape::Escaped;
-use crate::report::violations::CheckOutcome;
 use crate::test::TestConfig;
 
 /// The maximum length of a message in characters: CI systems show it in a list.
@@ -185,11 +185,11 @@ fn write_case(document: &mut String, class: &Escaped<'_>, Case { name, result }:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::results::Check;
+    use crate::judge::Check;
     use crate::workload::WorkloadKind;
 
     fn outcome(check: Check, verdict: Verdict, why: &str) -> CheckOutcome {
-        CheckOutcome { check, verdict, why: why.into(), look_at: vec!["report.html".into()] }
+        CheckOutcome { anomalies: Vec::new(), check, verdict, why: why.into(), look_at: vec!["report.html".into()] }
     }
 
     #[test]

@@ -7,10 +7,9 @@ use std::path::Path;
 
 use crate::check::Verdict;
 use crate::check::stats::OutcomeCounts;
+use crate::judge::{Assessment, CheckOutcome, Results};
 use crate::quote::{cut, one_line};
 use crate::report::metrics::Metrics;
-use crate::report::results::Results;
-use crate::report::violations::CheckOutcome;
 use crate::test::TestConfig;
 
 /// The size from which on GitHub shows nothing of the file that a step writes.
@@ -30,10 +29,8 @@ const INFALLIBLE: &str = "a string takes everything";
 pub struct RunSummary<'a> {
     /// Its workload, seed and number of nodes are named.
     pub config: &'a TestConfig,
-    /// Its results, if there are any.
-    pub results: Option<&'a Results>,
-    /// The outcomes of its checks.
-    pub outcomes: &'a [CheckOutcome],
+    /// Its checks and verdict, if the history was checked.
+    pub assessment: Option<&'a Assessment>,
     /// Why the test broke off, if it did.
     pub broken: Option<&'a str>,
     /// The lines that explain what went wrong.
@@ -48,21 +45,22 @@ impl RunSummary<'_> {
     }
 
     fn text(&self) -> String {
-        let Self { config, results, outcomes, broken, explained } = self;
-        let failed: Vec<_> = outcomes.iter().filter(|outcome| outcome.verdict != Verdict::True).collect();
-        let verdict = match (broken, failed.iter().map(|outcome| outcome.verdict).max()) {
-            (Some(_), None) => "no verdict",
-            (_, worst) => worst.unwrap_or(Verdict::True).word(),
+        let Self { config, assessment, broken, explained } = self;
+        let failed = assessment.iter().flat_map(|assessment| assessment.not_passed().chain(&assessment.warnings));
+        let verdict = assessment.map_or("no verdict", Assessment::word);
+        let mark = match assessment.filter(|assessment| assessment.verdict == Verdict::True) {
+            Some(valid) if valid.caveat().is_none() => "✅",
+            Some(_) => "⚠️",
+            None => "❌",
         };
-        let mark = if verdict == Verdict::True.word() { "✅" } else { "❌" };
         let (workload, nodes, seed) = (config.workload.name(), config.nodes.len(), config.seed);
         let nodes = if nodes == 1 { "1 node".to_owned() } else { format!("{nodes} nodes") };
         let mut text = format!("### {mark} {workload}, {nodes}, seed {seed}: {verdict}\n\n");
         if let Some(why) = broken {
             writeln!(text, "{}\n", escape(&cut(why, MAX_LINE))).expect(INFALLIBLE);
         }
-        if let Some(results) = results {
-            text.push_str(&table(results));
+        if let Some(assessment) = assessment {
+            text.push_str(&table(&assessment.results));
         }
         for CheckOutcome { check, why, .. } in failed {
             writeln!(text, "- **{}**: {}", check.name(), escape(&cut(why, MAX_LINE))).expect(INFALLIBLE);
@@ -157,15 +155,13 @@ fn most_backticks(text: &str) -> usize {
 mod tests {
     use super::*;
     use crate::report::tests::undecided_results;
-    use crate::report::violations::outcomes;
 
     #[test]
     fn a_failed_run_is_summarized_with_what_failed_and_why() {
         let config = &TestConfig { seed: 7, ..TestConfig::default() };
-        let results = undecided_results();
-        let outcomes = &outcomes(&results, false);
+        let assessment = Some(&Assessment::of(undecided_results(), false));
         let explained = &[String::new(), "lost: 4 is lost".to_owned()];
-        let text = RunSummary { config, results: Some(&results), outcomes, broken: None, explained }.text();
+        let text = RunSummary { config, assessment, broken: None, explained }.text();
         let workload = config.workload.name();
         assert!(text.starts_with(&format!("### ❌ {workload}, 5 nodes, seed 7: invalid\n\n")), "{text}");
         assert!(text.contains("| ok | fail | info | server messages per operation |"), "{text}");
@@ -176,8 +172,7 @@ mod tests {
     #[test]
     fn a_run_without_a_verdict_is_summarized_with_the_reason() {
         let config = &TestConfig::default();
-        let text =
-            RunSummary { config, results: None, outcomes: &[], broken: Some("n1 <died>"), explained: &[] }.text();
+        let text = RunSummary { config, assessment: None, broken: Some("n1 <died>"), explained: &[] }.text();
         assert!(text.contains(": no verdict\n\nn1 \\<died\\>\n"), "{text}");
     }
 
@@ -213,12 +208,11 @@ mod tests {
         let path = folder.path().join("summary.md");
         let answer = "<é> ".repeat(300_000);
         let explained = [vec![answer.clone()], vec!["é".repeat(MAX_LINE); 1_000]].concat();
-        let failed = outcomes(&undecided_results(), false);
-        let failed: Vec<_> =
-            failed.into_iter().map(|outcome| CheckOutcome { why: answer.clone(), ..outcome }).collect();
+        let mut failed = Assessment::of(undecided_results(), false);
+        failed.checks.iter_mut().for_each(|outcome| outcome.why.clone_from(&answer));
         let section = |seed| {
             let config = &TestConfig { seed, ..TestConfig::default() };
-            RunSummary { config, results: None, outcomes: &failed, broken: Some(&answer), explained: &explained }.text()
+            RunSummary { config, assessment: Some(&failed), broken: Some(&answer), explained: &explained }.text()
         };
         let (detailed, tests) = (section(0), 1_000);
         for seed in 0..tests {

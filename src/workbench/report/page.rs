@@ -15,9 +15,10 @@ use serde::Serialize;
 use super::Run;
 use super::faults::{FaultSpan, faults};
 use super::operations::{OUTCOMES, Operations, QUANTILES, Windows};
-use crate::check::{Verdict, set_full};
+use crate::check::set_full;
 use crate::edn::Value;
 use crate::explain::{Cut, Explanation, Faults, Outage, Stop};
+use crate::judge::Assessment;
 use crate::nemesis::Fault;
 use crate::network::{Death, Delivery, End, Journal, Shape, Stderr};
 use crate::quote::cut;
@@ -193,21 +194,21 @@ impl Packed {
 
 /// Writes the page, with links to these files beside it.
 pub(super) fn write(run: &Run<'_>, packed: &Packed, files: &[String], mut file: impl Write) -> io::Result<()> {
-    let Run { outcome, results, config, verdict, remarks, findings } = *run;
+    let Run { outcome, assessment, config, remarks, findings } = *run;
     let operations = Operations::of(&outcome.history);
     let lanes = lanes(run);
     let faults_by_node = Faults::of(&outcome.history);
     let (staleness_ms, stale_values) = staleness(run);
     let page = Page {
         workload: config.workload.name(),
-        verdict: verdict.map_or("none", Verdict::word),
+        verdict: assessment.map_or("none", Assessment::word),
         remarks,
         explanations: &findings.explanations,
         causes: findings.groups(),
         unexplained: findings.left,
         files,
         setting: setting(run),
-        results: results.map(|results| abridged(&results.to_edn())),
+        results: assessment.map(|assessment| abridged(&assessment.to_edn())),
         challenges: Challenge::efficiency().map(|challenge| (challenge.name, challenge.limits)).collect(),
         challenged: Challenge::measures(config),
         end_us: operations.end_us,

@@ -9,7 +9,7 @@ use crate::check::net::{Counts, Traffic};
 use crate::check::{Availability, Options, Verdict};
 use crate::edn::{self, Value};
 use crate::history::{Format, History};
-use crate::report::results::judge;
+use crate::judge::judge_history;
 use crate::workload::WorkloadKind;
 use recordings::{Run, runs};
 
@@ -87,11 +87,11 @@ fn assert_same(ours: &Value, theirs: &Value, place: &str) {
 fn our_verdicts_and_statistics_equal_those_of_maelstrom() {
     for Recorded { run, history, results } in RECORDED.iter().filter(|it| !it.run.workload().starts_with("txn-")) {
         let place = run.name();
-        let ours = judge(kind(run), history, &options(run), &counts(results));
+        let ours = judge_history(kind(run), history, &options(run), Some(&counts(results)), false);
         assert_same(&ours.to_edn(), results, &place);
         let invalid = run.is_invalid();
-        assert_eq!(ours.verdict(), Verdict::from(!invalid), "{place}");
-        assert!(invalid || ours.strict() != Verdict::False, "{place}: {:?}", ours.workload.paragraphs());
+        assert_eq!(ours.verdict, Verdict::from(!invalid), "{place}");
+        assert!(invalid || ours.warnings.is_empty(), "{place}: {:?}", ours.warnings);
     }
 }
 
@@ -115,7 +115,7 @@ fn our_anomalies_equal_those_of_maelstrom() {
     for Recorded { run, history, results } in RECORDED.iter().filter(|it| it.run.workload().starts_with("txn-")) {
         let place = run.name();
         let theirs = results.get("workload").expect("recorded");
-        let ours = judge(kind(run), history, &options(run), &counts(results));
+        let ours = judge_history(kind(run), history, &options(run), Some(&counts(results)), false).results;
         assert_eq!(ours.verdict(), Verdict::from(!run.is_invalid()), "{place}");
         let ours = without_ours(&ours.workload.to_edn());
         let (Some(our_anomalies), Some(their_anomalies)) = (ours.get("anomalies"), theirs.get("anomalies")) else {
@@ -176,7 +176,7 @@ fn histories_and_results_are_printed_as_jepsen_prints_them() {
 #[test]
 fn statistics_of_every_workload_equal_those_of_maelstrom() {
     for Recorded { run, history, results: theirs } in RECORDED.iter() {
-        let ours = judge(kind(run), history, &options(run), &counts(theirs)).to_edn();
+        let ours = judge_history(kind(run), history, &options(run), Some(&counts(theirs)), false).to_edn();
         for part in ["perf", "timeline", "exceptions", "stats", "availability", "net"] {
             let (ours, theirs) = (ours.get(part).expect("present"), theirs.get(part).expect("recorded"));
             assert_same(ours, theirs, &format!("{} {part}", run.name()));

@@ -36,6 +36,13 @@ const MOST_LISTED: usize = 20_000_000;
 /// The extension of compressed files.
 pub const COMPRESSED: &str = ".zst";
 
+/// The folder beside those of the workloads for files that several runs share: the scenarios of causes.
+const SHARED: &str = "causes";
+
+/// The parameters of the 64-bit FNV-1a hash, which names these files and is the same in every build.
+const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+const FNV_PRIME: u64 = 0x0100_0000_01b3;
+
 /// How many later names to try when runs began in the same millisecond.
 const MAX_COLLISIONS: u32 = 100;
 
@@ -165,6 +172,21 @@ impl RunFolder {
     /// Writes a file of the run; a partial file is removed.
     pub fn write(&mut self, name: &str, contents: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) {
         self.attempt(|store| write_whole(&store.path(name), contents));
+    }
+
+    /// Writes a file that several runs can share, at a path that depends only on its name and its text, and returns
+    /// that path.
+    pub fn share(&mut self, name: &str, text: &str) -> PathBuf {
+        let digest = text.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
+        let folder = self.root.join(SHARED).join(format!("{digest:016x}"));
+        let (path, fresh) = (folder.join(name), self.path(".shared"));
+        self.attempt(|_| {
+            fs::create_dir_all(&folder).map_err(because("create", &folder))?;
+            // Another run may be reading the file, so it is replaced atomically.
+            write_whole(&fresh, |file| file.write_all(text.as_bytes()))?;
+            fs::rename(&fresh, &path).map_err(because("replace", &path))
+        });
+        path
     }
 
     /// Writes the journal that has this text, on another thread until the page is written: to compress it takes as long

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 
 use crate::check::Verdict;
 use crate::check::stats::OutcomeCounts;
+use crate::cluster::Halt;
 use crate::edn::Value;
+use crate::judge::Assessment;
 use crate::network::Muted;
 use crate::report::challenges::Challenge;
 use crate::report::metrics::Metrics;
-use crate::report::results::{Check, Results};
 use crate::report::screen::{Colour, Screen};
-use crate::report::violations::{CheckOutcome, uncounted};
-use crate::test::{Convergence, Throughput};
+use crate::test::{Convergence, TestError, Throughput};
 
 /// What the summary shows beside the results.
 #[derive(Debug, Clone, Default)]
@@ -39,18 +39,19 @@ const LISTED: usize = 8;
 const LABEL_WIDTH: usize = 16;
 
 /// Aligned lines, each with its newline.
-pub fn summary(results: &Results, outcomes: &[CheckOutcome], facts: &Facts, screen: Screen) -> String {
+pub fn summary(assessment: &Assessment, facts: &Facts, screen: Screen) -> String {
+    let results = &assessment.results;
     let mut summary = SummaryText { text: String::new(), screen };
     if let Some(cut_short) = &facts.cut_short {
         summary.alarm("!!! CUT SHORT", &[cut_short]);
     }
     let extended = results.extended.as_ref();
-    let failed: Vec<_> = outcomes.iter().filter(|outcome| outcome.verdict != Verdict::True).collect();
+    let failed: Vec<_> = assessment.not_passed().collect();
     // Of a test that failed, the explanations begin with them.
     for muted in extended.into_iter().flat_map(|extended| &extended.muted).filter(|_| failed.is_empty()) {
         summary.muted(muted);
     }
-    summary.verdict(&failed);
+    summary.verdict(assessment);
     if let Some(extended) = extended {
         summary.main_phase(&extended.throughput);
     }
@@ -88,23 +89,19 @@ pub fn summary(results: &Results, outcomes: &[CheckOutcome], facts: &Facts, scre
         if extended.is_repeatable {
             summary.line("note", &format!("repeat with --seed {}", extended.seed));
         }
-        for remark in &extended.remarks {
-            summary.line("note", remark);
+        for remark in extended.remarks.iter().filter(|remark| remark.is_shown()) {
+            summary.line("note", &remark.to_string());
         }
     }
     if facts.is_builtin {
         summary.line("note", "no --bin was given: this was a built-in node, not a program of yours");
-    }
-    let is_strict = outcomes.iter().any(|outcome| outcome.check.is_strict());
-    for anomaly in uncounted(results, is_strict) {
-        summary.line("note", &anomaly);
     }
     summary.line("results", &facts.folder.display().to_string());
     for why in &facts.missing {
         summary.line("missing", &screen.paint(Colour::Red, why));
     }
     let mut look_at: Vec<&str> = Vec::new();
-    for file in failed.iter().flat_map(|outcome| &outcome.look_at) {
+    for file in failed.into_iter().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
         if !look_at.contains(&&**file) {
             look_at.push(file);
         }
@@ -115,8 +112,31 @@ pub fn summary(results: &Results, outcomes: &[CheckOutcome], facts: &Facts, scre
     summary.text
 }
 
+/// The strict findings that do not count for the verdict, a sentence each, without the one in the closing line.
+pub fn warnings(assessment: &Assessment) -> Vec<String> {
+    let others = assessment.warnings.iter().filter(|warning| Some(*warning) != assessment.caveat());
+    others.map(|warning| format!("{}; Maelstrom does not count this, --strict does", warning.brief())).collect()
+}
+
+/// The end of a report: the warnings, and directly below them the closing line.
+pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, screen: Screen) -> String {
+    let mut end = SummaryText { text: String::new(), screen };
+    // The summary of a run that was cut short begins with the warning that its findings may be false.
+    for warning in warnings(assessment).iter().filter(|_| cut_short.is_none()) {
+        end.line("warning", &screen.paint(Colour::Yellow, warning));
+    }
+    let line = match (cut_short, assessment.caveat()) {
+        (Some(TestError::Halt(Halt::Interrupted)), _) => "Interrupted; all nodes have been ended.".to_owned(),
+        (Some(TestError::Halt(Halt::Stopped)), _) => "Stopped where it was to; all nodes have been ended.".to_owned(),
+        (_, Some(caveat)) => format!("Maelstrom's rules pass this run, but {}", caveat.why),
+        (Some(error), None) => format!("The test could not be run to its end: {error}"),
+        (None, None) => closing_line(assessment.verdict).to_owned(),
+    };
+    end.text + &line
+}
+
 /// Maelstrom's last line, on which scripts rely (protocol §14.4).
-pub const fn closing_line(verdict: Verdict) -> &'static str {
+const fn closing_line(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::True => "Everything looks good! ヽ(‘ー`)ノ",
         Verdict::Unknown => "Errors occurred during analysis, but no anomalies found. ಠ~ಠ",
@@ -151,33 +171,26 @@ impl SummaryText {
         self.alarm(&format!("!!! NODE {node} WAS MUTED"), &lines);
     }
 
-    /// The verdict, in which all that failed counts, and why each check did.
-    fn verdict(&mut self, failed: &[&CheckOutcome]) {
-        let verdict = failed.iter().map(|outcome| outcome.verdict).fold(Verdict::True, Verdict::merge);
-        let colour = match verdict {
-            Verdict::True => Colour::Green,
-            Verdict::Unknown => Colour::Yellow,
-            Verdict::False => Colour::Red,
+    /// The verdict, and why each check failed that counts for it.
+    fn verdict(&mut self, assessment: &Assessment) {
+        let colour = match (assessment.verdict, assessment.caveat()) {
+            (Verdict::True, None) => Colour::Green,
+            (Verdict::True | Verdict::Unknown, _) => Colour::Yellow,
+            (Verdict::False, _) => Colour::Red,
         };
-        let counted = failed.iter().filter(|outcome| !outcome.check.is_strict());
+        let counted = assessment.not_passed().filter(|outcome| !outcome.check.is_strict());
         let names: Vec<_> = counted.map(|outcome| outcome.check.name()).collect();
-        let because = match (&names[..], failed) {
-            ([], []) => String::new(),
-            ([], _) => " with --strict; Maelstrom's verdict is valid".to_owned(),
+        let maelstrom = assessment.results.verdict().word();
+        let because = match (&names[..], assessment.verdict) {
+            ([], Verdict::True) if assessment.caveat().is_none() => String::new(),
+            ([], Verdict::True) => format!("; Maelstrom's verdict is {maelstrom}, and --strict fails the test"),
+            ([], _) => format!(" with --strict; Maelstrom's verdict is {maelstrom}"),
             (names, _) => format!(", because of {}", names.join(", ")),
         };
-        self.line("verdict", &format!("{}{because}", self.screen.paint(colour, verdict.word())));
-        for CheckOutcome { check, why, .. } in failed.iter().filter(|outcome| !outcome.why.is_empty()) {
-            let name = if check.is_strict() { "--strict" } else { check.name() };
-            // What muted nodes and others printed is above, and below.
-            let why = if *check == Check::Muted {
-                "a node was muted"
-            } else if *check == Check::Unread {
-                "a node printed more after a message"
-            } else {
-                why
-            };
-            self.line("", &format!("{name}: {why}"));
+        self.line("verdict", &format!("{}{because}", self.screen.paint(colour, assessment.word())));
+        for outcome in assessment.not_passed().filter(|outcome| !outcome.why.is_empty()) {
+            let name = if outcome.check.is_strict() { "--strict" } else { outcome.check.name() };
+            self.line("", &format!("{name}: {}", outcome.brief()));
         }
     }
 
@@ -235,18 +248,18 @@ pub fn abridged(results: &Value) -> Value {
 mod tests {
     use super::*;
     use crate::check::Quantiles;
+    use crate::judge::Results;
     use crate::network::BadLine;
     use crate::quote::quote;
     use crate::report::tests::{FixedReport, results, undecided_results};
-    use crate::report::violations::outcomes;
     use gossip_gloomers_runtime::time::Duration;
 
     fn facts() -> Facts {
         Facts { is_measured: true, has_files: true, folder: "store/here".into(), ..Facts::default() }
     }
 
-    fn summarized(results: &Results, facts: &Facts) -> String {
-        summary(results, &outcomes(results, false), facts, Screen::File)
+    fn summarized(results: Results, facts: &Facts) -> String {
+        summary(&Assessment::of(results, false), facts, Screen::File)
     }
 
     #[test]
@@ -261,7 +274,7 @@ challenge 3d    met: 1.138 < 30 msgs/op, 232 < 400 ms median, 459 < 600 ms max
 challenge 3e    met: 1.138 < 20 msgs/op, 232 < 1000 ms median, 459 < 2000 ms max
 results         store/here
 ";
-        assert_eq!(summarized(&results(FixedReport::default()), &facts()), expected);
+        assert_eq!(summarized(results(FixedReport::default()), &facts()), expected);
     }
 
     #[test]
@@ -271,7 +284,7 @@ results         store/here
             let throughput = Throughput { asked: 2000.0, begun, lasted: limit, limit, ..Throughput::default() };
             let mut results = results(FixedReport::default());
             results.extended.as_mut().expect("a run").throughput = throughput;
-            let text = summarized(&results, &facts());
+            let text = summarized(results, &facts());
             text.lines().find(|line| line.starts_with("main phase")).expect("a line").to_owned()
         };
         assert_eq!(phase(1969), "main phase      1969 of about 2000 operations in 20.0 s");
@@ -282,11 +295,11 @@ results         store/here
     #[test]
     fn a_limit_that_is_reached_is_not_met() {
         let latencies = Some(Quantiles::from([0, 232, 429, 447, 600]));
-        let text = summarized(&results(FixedReport { latencies, ..FixedReport::default() }), &facts());
+        let text = summarized(results(FixedReport { latencies, ..FixedReport::default() }), &facts());
         let lines: Vec<_> = text.lines().filter(|line| line.starts_with("challenge")).collect();
         assert_eq!(lines[0], "challenge 3d    not met: 1.138 < 30 msgs/op, 232 < 400 ms median, 600 ≥ 600 ms max");
         assert!(lines[1].contains(" met:") && !lines[1].contains("not met"), "{}", lines[1]);
-        assert!(!summarized(&results(FixedReport::default()), &Facts::default()).contains("challenge"));
+        assert!(!summarized(results(FixedReport::default()), &Facts::default()).contains("challenge"));
     }
 
     #[test]
@@ -295,7 +308,7 @@ results         store/here
         let muted = Muted { node: "n1".into(), line, reason: BadLine::Empty, late_reply: false };
         let mut results = results(FixedReport::default());
         results.extended.as_mut().expect("a run").muted.push(muted);
-        let text = summarized(&results, &facts());
+        let text = summarized(results, &facts());
         let expected = concat!(
             "!!! NODE n1 WAS MUTED: it printed an empty line on stdout; ",
             "write exactly one line end after each message:\n    hello\\u{1b} \"x\"\n"
@@ -305,7 +318,7 @@ results         store/here
 
     #[test]
     fn an_invalid_verdict_names_the_failed_checks_and_why() {
-        let text = summarized(&undecided_results(), &facts());
+        let text = summarized(undecided_results(), &facts());
         assert!(text.starts_with("verdict         invalid, because of stats, workload\n"), "{text}");
         assert!(text.contains("                workload: the operation at index 0 is :cas nil: "), "{text}");
         assert!(text.ends_with("\nlook at         history.txt, report.html, node-logs, results.edn\n"), "{text}");
@@ -320,10 +333,12 @@ results         store/here
 
     #[test]
     fn colours_appear_only_if_asked() {
-        let results = results(FixedReport::default());
-        assert!(!summarized(&results, &facts()).contains('\x1b'));
+        assert!(!summarized(results(FixedReport::default()), &facts()).contains('\x1b'));
         let terminal = Screen::Terminal { colours: true, width: 80 };
-        assert!(summary(&results, &[], &facts(), terminal).contains("\x1b[32mvalid\x1b[0m"));
+        assert!(
+            summary(&Assessment::of(results(FixedReport::default()), false), &facts(), terminal)
+                .contains("\x1b[32mvalid\x1b[0m")
+        );
     }
 
     #[test]

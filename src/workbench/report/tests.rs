@@ -9,15 +9,14 @@ use super::*;
 use crate::check::availability::AvailabilityReport;
 use crate::check::net::{NetReport, Traffic};
 use crate::check::stats::{OutcomeCounts, StatsReport};
-use crate::check::{self, Availability, CheckReport, Quantiles, Violation};
+use crate::check::{self, Availability, CheckReport, Quantiles, Verdict, Violation};
 use crate::cli::options::Options;
 use crate::cluster::last_words::data_races;
 use crate::edn::Value;
+use crate::judge::{Check, CheckOutcome, judge_history};
 use crate::network::{BadLine, Conditions, Counts, Delivery, Latency, Muted, Network, Shape, Stderr, Unread};
-use crate::report::results::{Check, judge};
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
-use crate::report::violations::outcomes;
 use crate::test::{Convergence, Difference, Extended, StaleReader};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -93,12 +92,17 @@ pub(super) fn results(report: FixedReport) -> Results {
 pub(super) fn undecided_results() -> Results {
     let lines = "{:index 0, :time 0, :type :invoke, :process 0, :f :cas, :value nil}
                  {:index 1, :time 5, :type :fail, :process 0, :f :cas, :value nil}";
-    judge(WorkloadKind::LinKv, &lines.parse().expect("a history"), &check::Options::default(), &Counts::default())
+    let (history, options) = (lines.parse().expect("a history"), check::Options::default());
+    judge_history(WorkloadKind::LinKv, &history, &options, Some(&Counts::default()), false).results
+}
+
+fn outcomes(results: Results, is_strict: bool) -> Vec<CheckOutcome> {
+    Assessment::of(results, is_strict).checks
 }
 
 #[test]
 fn every_check_has_an_outcome_and_a_valid_one_no_reason() {
-    let outcomes = outcomes(&results(FixedReport::default()), false);
+    let outcomes = outcomes(results(FixedReport::default()), false);
     let valid = outcomes.iter().filter(|outcome| outcome.verdict == Verdict::True && outcome.why.is_empty());
     let checks: Vec<_> = valid.map(|outcome| outcome.check.name()).collect();
     assert_eq!(checks, ["perf", "timeline", "exceptions", "stats", "availability", "net", "workload"]);
@@ -106,26 +110,26 @@ fn every_check_has_an_outcome_and_a_valid_one_no_reason() {
 
 #[test]
 fn a_failure_says_why() {
-    let why = |results: &Results, check: Check| {
+    let why = |results: Results, check: Check| {
         let outcome = outcomes(results, false).into_iter().find(|outcome| outcome.check == check).expect("a check");
         assert_ne!(outcome.verdict, Verdict::True);
         outcome.why
     };
-    assert_eq!(why(&undecided_results(), Check::Stats), "not one of 1 operations cas succeeded");
+    assert_eq!(why(undecided_results(), Check::Stats), "not one of 1 operations cas succeeded");
     let wanted = Some(Availability::Total);
     let unavailable =
         Results { availability: AvailabilityReport { ok_fraction: 0.925, wanted }, ..undecided_results() };
     let expected = "92.5 % of the operations succeeded, less than was demanded";
-    assert_eq!(why(&unavailable, Check::Availability), expected);
+    assert_eq!(why(unavailable, Check::Availability), expected);
     let violations = vec![violation("lost", "one"), violation("failed", "two")];
     let outdated = StaleReader { node: "n1".into(), state: Duration::ZERO, read: Duration::from_secs(31) };
     let mut invalid = results(FixedReport { verdict: Verdict::False, violations, ..FixedReport::default() });
     invalid.extended.as_mut().expect("a run").outdated.push(outdated.clone());
-    let why = why(&invalid, Check::Workload);
+    let why = why(invalid, Check::Workload);
     assert!(why.starts_with("one; two; n1 read seq-kv's state of 0.0 s at 31.0 s"), "{why}");
     let mut valid = results(FixedReport::default());
     valid.extended.as_mut().expect("a run").outdated.push(outdated);
-    assert!(outcomes(&valid, false).iter().all(|outcome| outcome.why.is_empty()), "a valid one needs no reason");
+    assert!(outcomes(valid, false).iter().all(|outcome| outcome.why.is_empty()), "a valid one needs no reason");
 }
 
 #[test]
@@ -135,13 +139,11 @@ fn a_valid_test_says_what_a_strict_one_would_count() {
         let extended_violations = found.into_iter().collect();
         results(FixedReport { extended_verdict, extended_violations, ..FixedReport::default() })
     };
-    let shown = |results: &Results, strict| {
-        summary::summary(results, &outcomes(results, strict), &summary::Facts::default(), Screen::File)
-    };
+    let shown = |results, strict| summary::closing(&Assessment::of(results, strict), None, Screen::File);
     let note = "nobody had added 9; Maelstrom does not count this, --strict does";
-    assert!(shown(&with(Some(Verdict::False)), false).contains(note));
-    assert!(!shown(&with(Some(Verdict::False)), true).contains(note), "it is judged");
-    assert!(!shown(&with(Some(Verdict::True)), false).contains(note));
+    assert!(shown(with(Some(Verdict::False)), false).contains(note));
+    assert!(!shown(with(Some(Verdict::False)), true).contains(note), "it is judged");
+    assert!(!shown(with(Some(Verdict::True)), false).contains(note));
 }
 
 #[test]
@@ -159,7 +161,7 @@ fn a_strict_test_has_more_checks() {
     let traces = vec![(Time::ZERO, written.map(str::to_owned).to_vec())];
     extended.races = data_races(&[("n2".into(), Stderr { traces, ..Stderr::default() })]);
     extended.unread.push(Unread { node: "n2".into(), lines: 3, first: "{}".into() });
-    let all = outcomes(&results, true);
+    let all = outcomes(results, true);
     let strict: Vec<_> = all.iter().filter(|outcome| outcome.check.is_strict()).collect();
     let checks: Vec<_> = strict.iter().map(|outcome| outcome.check.name()).collect();
     assert_eq!(checks, ["gloomers", "converged", "muted", "unread", "races"]);
@@ -182,7 +184,7 @@ fn a_violation_that_maelstrom_reports_does_not_fail_the_strict_check_too() {
         extended_verdict: Some(Verdict::False),
         ..FixedReport::default()
     });
-    let outcomes = outcomes(&results, true);
+    let outcomes = outcomes(results, true);
     let extended_verdict = outcomes.iter().find(|outcome| outcome.check == Check::Gloomers).expect("a check");
     assert_eq!((extended_verdict.verdict, &*extended_verdict.why), (Verdict::True, ""));
 }
@@ -209,14 +211,7 @@ fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&
     let config = &Options::parse(line.split_whitespace().map(OsString::from)).expect("a good command line").config;
     let (counts, journal) = (network.counts(), network.take_journal(Time::from_millis(2)));
     let outcome = &Outcome { history: history.parse().expect("a history"), counts, journal, ..Outcome::default() };
-    let run = Run {
-        outcome,
-        results: None,
-        config,
-        verdict: Some(Verdict::True),
-        remarks,
-        findings: &super::findings::Findings::default(),
-    };
+    let run = Run { outcome, assessment: None, config, remarks, findings: &super::findings::Findings::default() };
     store.write_page(&run);
     assert!(store.missing().is_empty(), "{:?}", store.missing());
     move |name| {

@@ -6,18 +6,19 @@ use super::Verdict;
 use crate::check::Budget;
 use crate::edn::{Value, pretty};
 use crate::history::History;
+use crate::judge::{Assessment, Failure, assess};
 use crate::network::{Counts, Muted};
 use crate::report::metrics::{Metrics, stable_latency_ms};
-use crate::report::results::{Results, results};
 use crate::report::summary::abridged;
-use crate::report::violations::outcomes;
 use crate::test::{Outcome, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The history and results of a simulation. Its `Debug` output begins with the builder calls that reproduce it.
 pub struct Report {
     replay: String,
-    results: Results,
+    assessment: Assessment,
+    /// The crash of a node, which fails the test whatever its history shows.
+    crash: Option<Failure>,
     edn: Value,
     history: History,
     counts: Counts,
@@ -25,9 +26,10 @@ pub struct Report {
 
 impl Report {
     pub(super) fn new(replay: String, config: &TestConfig, outcome: Outcome) -> Self {
-        let results = results(&outcome, config, Budget::default());
-        let edn = results.to_edn();
-        Self { replay, results, edn, history: outcome.history, counts: outcome.counts }
+        let crash = Failure::of_crashes(&outcome.crashes);
+        let assessment = assess(&outcome, config, Budget::default());
+        let edn = assessment.to_edn();
+        Self { replay, assessment, crash, edn, history: outcome.history, counts: outcome.counts }
     }
 
     /// The builder calls that reproduce the simulation, as Rust source text.
@@ -39,26 +41,27 @@ impl Report {
     /// Maelstrom's verdict.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
-        self.results.verdict()
+        self.assessment.results.verdict()
     }
 
-    /// Whether the test passed Maelstrom's checks and this crate's extended checks, as `--strict` demands.
+    /// Whether the test passed Maelstrom's checks and this crate's extended checks, as `--strict` demands, and
+    /// no node crashed.
     #[must_use]
     pub fn is_valid(&self) -> bool {
-        self.results.strict_verdict() == Verdict::True
+        self.crash.is_none() && self.assessment.strict_verdict() == Verdict::True
     }
 
     /// Messages between servers, including services, per client operation; 0 if there was no operation.
     #[must_use]
     pub fn messages_per_op(&self) -> f64 {
-        Metrics::of(&self.results).msgs_per_op.unwrap_or_default()
+        Metrics::of(&self.assessment.results).msgs_per_op.unwrap_or_default()
     }
 
     /// A quantile (0, 0.5, 0.95, 0.99 or 1) of the stable latencies: the time until all later reads contained a value.
     /// `None` for workloads other than broadcast and g-set.
     #[must_use]
     pub fn stable_latency(&self, quantile: f64) -> Option<Duration> {
-        Duration::try_from_secs_f64(stable_latency_ms(&self.results, quantile)? / 1e3).ok()
+        Duration::try_from_secs_f64(stable_latency_ms(&self.assessment.results, quantile)? / 1e3).ok()
     }
 
     /// All results, as in `results.edn`.
@@ -70,13 +73,9 @@ impl Report {
     /// A sentence for each failed check, extended checks included.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
-        let failed = outcomes(&self.results, true).into_iter().filter(|outcome| outcome.verdict != Verdict::True);
-        failed.map(|outcome| format!("{}: {}", outcome.check.name(), outcome.why)).collect()
-    }
-
-    #[cfg(feature = "command")]
-    pub(crate) const fn typed(&self) -> &Results {
-        &self.results
+        let failed = self.assessment.not_passed().chain(&self.assessment.warnings);
+        let failed = failed.map(|outcome| format!("{}: {}", outcome.check.name(), outcome.why));
+        self.crash.iter().map(|crash| format!("crashed: {crash}")).chain(failed).collect()
     }
 
     /// The results of the workload's checker: `:workload` of the results.
@@ -103,7 +102,7 @@ impl Report {
     /// Nodes that printed an invalid line, after which Maelstrom ignores their output.
     #[must_use]
     pub fn muted(&self) -> &[Muted] {
-        self.results.extended.as_ref().map_or(&[], |extended| &extended.muted)
+        self.assessment.results.extended.as_ref().map_or(&[], |extended| &extended.muted)
     }
 }
 

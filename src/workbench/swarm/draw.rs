@@ -1,59 +1,77 @@
-//! Generates the scenario of a seed: mostly small clusters, for some seconds, each with about half of the faults.
+//! Generates the test of a seed: mostly small clusters, for some seconds, each with about half of the faults.
+//!
+//! Corpora store seeds, so the order of the draws must not change.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
-use super::scenario::Scenario;
+use super::Swarm;
+use crate::nemesis::Fault;
 use crate::network::jitter::{Jitter, stream};
-use crate::network::{Delivery, Shape};
-use crate::workload::{SwarmRules, WorkloadKind};
+use crate::network::{Delivery, Latency, Shape};
+use crate::test::{Rules, TestConfig};
+use crate::workload::SwarmRules;
+use gossip_gloomers_runtime::time::Duration;
 
-/// The random stream of the scenario; the test uses other streams of the same seed.
+/// The random stream of the configuration; the test uses other streams of the same seed.
 const STREAM: u64 = 16;
 
 /// One cluster in this many is large, if the workload supports it.
 const LARGE_ONE_IN: u32 = 25;
 const LARGE: usize = 25;
 
-const RATES: [u32; 5] = [5, 10, 20, 40, 80];
+const RATES: [f64; 5] = [5.0, 10.0, 20.0, 40.0, 80.0];
 const LATENCIES_MS: [u64; 8] = [0, 0, 1, 5, 20, 50, 100, 200];
 const SHAPES: [Shape; 4] = [Shape::Constant, Shape::Constant, Shape::Uniform, Shape::Exponential];
-const JITTERS: [Jitter; 4] = [Jitter::None, Jitter::None, Jitter::Quiet, Jitter::Busy];
+/// `None` stands for the default, which depends on the nodes.
+const JITTERS: [Option<Jitter>; 4] = [None, None, Some(Jitter::Quiet), Some(Jitter::Busy)];
 /// A test with several takes longer.
 const PROCESSORS: [u32; 4] = [1, 1, 1, 4];
 const DELIVERIES: [Delivery; 3] = [Delivery::Held, Delivery::Held, Delivery::Free];
 
-/// The scenario of a seed.
-pub(super) fn scenario(workload: WorkloadKind, seed: u64) -> Scenario {
-    let rng = &mut stream(seed, STREAM);
-    let &SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } =
-        &workload.descriptor().swarm;
-    let large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
-    let nodes = if large { LARGE } else { rng.random_range(2..=max_nodes) };
-    let latency_ms = one_of(&LATENCIES_MS, rng);
-    let shape = one_of(&SHAPES, rng);
-    Scenario {
-        workload,
-        seed,
-        nodes,
-        threads,
-        rate: one_of(&RATES, rng),
-        time_limit_s: rng.random_range(5..=25),
-        latency_ms,
-        shape: if latency_ms > 0 { shape } else { Shape::Constant },
-        delivery: one_of(&DELIVERIES, rng),
-        loss_percent: percent(rng),
-        duplication_percent: if duplication { percent(rng) } else { 0 },
-        faults: faults.iter().copied().filter(|_| rng.random()).collect(),
-        interval_ms: 100 * rng.random_range(10..=40),
-        jitter: one_of(&JITTERS, rng),
-        processors: one_of(&PROCESSORS, rng),
-        model,
-        durable: false,
-        power_loss: false,
-        bin: None,
-        arguments: Vec::new(),
+/// The rules by which a swarm judges every test.
+const RULES: Rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
+
+impl Swarm {
+    /// The test of a seed. A parameter that the swarm fixes is drawn all the same, so that the others stay as they are.
+    #[must_use]
+    pub fn config(&self, seed: u64) -> TestConfig {
+        let rng = &mut stream(seed, STREAM);
+        let &SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } =
+            &self.workload.descriptor().swarm;
+        let is_large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
+        let nodes = if is_large { LARGE } else { rng.random_range(2..=max_nodes) };
+        let nodes = self.nodes.as_ref().map_or(nodes, |range| range.start() + nodes % range.clone().count());
+        let (mean_ms, shape) = (one_of(&LATENCIES_MS, rng), one_of(&SHAPES, rng));
+        let is_allowed = |fault: &Fault| self.faults.as_ref().is_none_or(|allowed| allowed.contains(fault));
+        let default = TestConfig::default();
+        let mut config = TestConfig {
+            workload: self.workload,
+            subject: self.subject.clone(),
+            arguments: self.arguments.clone(),
+            nodes: TestConfig::numbered(nodes),
+            concurrency: threads * nodes,
+            latency: Latency { shape: if mean_ms > 0 { shape } else { Shape::Constant }, mean_ms },
+            rate: one_of(&RATES, rng),
+            time_limit: Duration::from_secs(self.time_limit.unwrap_or(rng.random_range(5..=25))),
+            delivery: one_of(&DELIVERIES, rng),
+            loss: self.loss.unwrap_or(probability(rng)),
+            duplication: self.duplication.unwrap_or(if duplication { probability(rng) } else { 0.0 }),
+            nemesis: faults.iter().copied().filter(|_| rng.random()).filter(is_allowed).collect(),
+            nemesis_interval: Duration::from_millis(100 * rng.random_range(10..=40)),
+            consistency_models: model.map_or(default.consistency_models, |model| vec![model.to_owned()]),
+            durable: self.durable,
+            power_loss: self.power_loss,
+            virtual_time: true,
+            rules: RULES,
+            seed,
+            ..default
+        };
+        config.jitter = self.jitter.or(one_of(&JITTERS, rng)).unwrap_or(config.default_jitter());
+        let processors = one_of(&PROCESSORS, rng);
+        config.processors = self.processors.unwrap_or(if self.subject.program().is_some() { processors } else { 1 });
+        config
     }
 }
 
@@ -61,44 +79,56 @@ fn one_of<T: Copy>(choices: &[T], rng: &mut ChaCha8Rng) -> T {
     *choices.choose(rng).expect("there are some")
 }
 
-/// Zero for half of the seeds, else from 1 to 20.
-fn percent(rng: &mut ChaCha8Rng) -> u32 {
-    if rng.random() { rng.random_range(1..=20) } else { 0 }
+/// Zero for half of the seeds, else from 1 to 20 per cent.
+fn probability(rng: &mut ChaCha8Rng) -> f64 {
+    if rng.random() { f64::from(rng.random_range(1..=20_u32)) / 100.0 } else { 0.0 }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::ffi::OsString;
-
     use super::*;
-    use crate::cli::options::Options;
-    use crate::nemesis::Fault;
+    use crate::test::Subject;
+    use crate::workload::WorkloadKind;
 
     #[test]
-    fn every_scenario_is_valid_and_equals_the_test_of_its_command_line() {
+    fn every_seed_draws_a_test_that_can_be_run() {
         for workload in WorkloadKind::ALL {
-            for seed in 0..100 {
-                let scenario = scenario(workload, seed);
-                let words = scenario.to_arguments().into_iter().map(OsString::from);
-                let printed = Options::parse(words).unwrap_or_else(|error| panic!("{scenario}: {error:?}"));
-                assert_eq!(printed.config, scenario.config(), "{scenario}");
+            for config in (0..100).map(|seed| Swarm::of(workload).config(seed)) {
+                assert!(config.problems().is_empty() && config.misfit().is_empty(), "{config:?}");
             }
         }
     }
 
     #[test]
-    fn each_fault_is_in_half_of_the_scenarios_and_few_clusters_are_large() {
-        let drawn: Vec<_> = (0..1000).map(|seed| scenario(WorkloadKind::Broadcast, seed)).collect();
+    fn each_fault_is_in_half_of_the_tests_and_few_clusters_are_large() {
+        let drawn: Vec<_> = (0..1000).map(|seed| Swarm::of(WorkloadKind::Broadcast).config(seed)).collect();
         for fault in Fault::ALL {
-            let with_fault = drawn.iter().filter(|scenario| scenario.faults.contains(&fault)).count();
+            let with_fault = drawn.iter().filter(|config| config.nemesis.contains(&fault)).count();
             assert!((450..550).contains(&with_fault), "{fault:?}: {with_fault}");
         }
         for jitter in [Jitter::Quiet, Jitter::Busy] {
-            let late = drawn.iter().filter(|scenario| scenario.jitter == jitter).count();
+            let late = drawn.iter().filter(|config| config.jitter == jitter).count();
             assert!((200..300).contains(&late), "{jitter:?}: {late}");
         }
-        let large = drawn.iter().filter(|scenario| scenario.nodes == LARGE).count();
+        let sizes: Vec<_> = drawn.iter().map(|config| config.nodes.len()).collect();
+        let large = sizes.iter().filter(|size| **size == LARGE).count();
         assert!((25..60).contains(&large), "{large}");
-        assert!(drawn.iter().all(|scenario| (2..=10).contains(&scenario.nodes) || scenario.nodes == LARGE));
+        assert!(sizes.iter().all(|size| (2..=10).contains(size) || *size == LARGE));
+    }
+
+    #[test]
+    fn a_program_always_has_jitter_unless_the_swarm_turns_it_off() {
+        let swarm = Swarm { subject: Subject::Program("node".into()), ..Swarm::of(WorkloadKind::GCounter) };
+        assert!((0..100).all(|seed| swarm.config(seed).jitter != Jitter::None));
+        let swarm = Swarm { jitter: Some(Jitter::None), ..swarm };
+        assert!((0..100).all(|seed| swarm.config(seed).jitter == Jitter::None));
+    }
+
+    #[test]
+    fn a_seed_of_a_stored_corpus_draws_the_same_test_as_in_earlier_releases() {
+        let drawn = "--seed 504 --node-count 10 --rate 20 --time-limit 25 --latency 50 --delivery free --loss 0.02 \
+                     --duplication 0.03 --nemesis one-way,kill,slow --nemesis-interval 2.5 --durable=false";
+        let command = Swarm::of(WorkloadKind::Broadcast).config(504).command(None);
+        assert!(command.ends_with(drawn), "{command}");
     }
 }

@@ -5,16 +5,16 @@ use std::fmt::{self, Write as _};
 
 use serde::{Deserialize, Serialize};
 
-use super::case::CaseOutcome;
-use super::failure::Failure;
-use super::scenario::Scenario;
+use super::case::{CaseOutcome, ShrunkFailure};
 use super::seeds::ENDLESS;
-use super::shrink::Shrunk;
 use super::{Seeds, Swarm};
 use crate::check::Verdict;
 use crate::format::Version;
+use crate::judge::{Failure, Signature};
 use crate::report::junit::{self, CaseResult, Reason, Suite};
 use crate::report::markdown;
+use crate::shrink::FaultKind;
+use crate::test::TestConfig;
 
 /// Why text can be appended to a string.
 const INFALLIBLE: &str = "a string takes everything";
@@ -36,14 +36,8 @@ pub struct Case {
 }
 
 impl Case {
-    fn of(scenario: &Scenario) -> Self {
-        Self { seed: scenario.seed, command: scenario.to_string() }
-    }
-
-    /// With the option that makes `gloomers test` check what a swarm does.
-    fn failed(scenario: &Scenario) -> Self {
-        let command = scenario.to_string().replacen("--virtual-time", "--virtual-time --strict", 1);
-        Self { seed: scenario.seed, command }
+    fn of(config: &TestConfig) -> Self {
+        Self { seed: config.seed, command: config.command(None) }
     }
 }
 
@@ -55,24 +49,33 @@ pub struct FailedCase {
     pub case: Case,
     /// What was wrong.
     pub failure: String,
+    /// The signature of the failure, which the command reproduces. Reports of earlier releases have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<Signature>,
     /// A smaller one that fails in the same way, if it was shrunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<ShrunkCase>,
 }
 
 impl FailedCase {
-    pub(super) fn of(scenario: &Scenario, failure: &Failure) -> Self {
-        Self { case: Case::failed(scenario), failure: failure.to_string(), shrunk: None }
+    pub(super) fn of(config: &TestConfig, failure: &Failure) -> Self {
+        let signature = Some(failure.signature.clone());
+        Self { case: Case::of(config), failure: failure.to_string(), signature, shrunk: None }
+    }
+
+    fn notes(&self) -> impl Iterator<Item = String> {
+        self.shrunk.iter().flat_map(ShrunkCase::notes)
     }
 }
 
 impl fmt::Display for FailedCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { case, failure, shrunk } = self;
+        let Self { case, failure, shrunk, .. } = self;
         writeln!(f, "seed {:<11}{failure}\n    {}", case.seed, case.command)?;
-        if let Some(ShrunkCase { case, failure, tries }) = shrunk {
+        if let Some(ShrunkCase { case, failure, tries, .. }) = shrunk {
             writeln!(f, "  shrunk in {tries} tries: {failure}\n    {}", case.command)?;
         }
+        self.notes().try_for_each(|note| writeln!(f, "  {note}"))?;
         writeln!(f)
     }
 }
@@ -85,8 +88,46 @@ pub struct ShrunkCase {
     pub case: Case,
     /// What is wrong with it.
     pub failure: String,
+    /// The signature of the failure, which the command reproduces. Reports of earlier releases have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<Signature>,
     /// How many tests were run to find it.
     pub tries: usize,
+    /// The faults that it needs and that the challenges do not have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extra_faults: Vec<ExtraFault>,
+}
+
+/// A fault that a failure needs, although a solution of a challenge does not have to survive it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExtraFault {
+    /// Its name.
+    pub fault: String,
+    /// The option of `gloomers swarm` that leaves it out.
+    pub left_out_by: String,
+}
+
+impl ShrunkCase {
+    fn of(ShrunkFailure { config, failure, needs, tries }: ShrunkFailure) -> Self {
+        let extra = needs.into_iter().filter(|fault| *fault != FaultKind::OF_CHALLENGES).map(|fault| {
+            let left_out_by = match fault {
+                FaultKind::Nemesis(_) => format!("--nemesis {}", FaultKind::OF_CHALLENGES),
+                FaultKind::Loss | FaultKind::Duplication => format!("--{fault} 0"),
+            };
+            ExtraFault { fault: fault.to_string(), left_out_by }
+        });
+        let Failure { signature, description: failure } = failure;
+        Self { case: Case::of(&config), failure, signature: Some(signature), tries, extra_faults: extra.collect() }
+    }
+
+    /// A sentence for each extra fault.
+    fn notes(&self) -> impl Iterator<Item = String> {
+        self.extra_faults.iter().map(|ExtraFault { fault, left_out_by }| {
+            format!(
+                "This failure needs the fault {fault}, which the challenges do not have; {left_out_by} leaves it out."
+            )
+        })
+    }
 }
 
 /// A number measured in a test.
@@ -125,7 +166,10 @@ pub struct SwarmReport {
     pub tests: usize,
     /// The number of operations that clients invoked.
     pub operations: usize,
-    /// The number of tests that the checkers could not decide.
+    /// The number of operations that succeeded; reports of earlier releases do not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub succeeded: Option<usize>,
+    /// The number of tests that the judge could not decide.
     pub undecided: usize,
     /// The number of tests in which the real clock decided something, so that they may not come out the same again.
     pub inexact: usize,
@@ -141,8 +185,8 @@ impl SwarmReport {
     /// The report of these outcomes; the first failures were shrunk to `shrunk`.
     pub(super) fn of(
         swarm: &Swarm,
-        outcomes: &[(Scenario, CaseOutcome)],
-        shrunk: Vec<Shrunk>,
+        outcomes: &[(u64, CaseOutcome)],
+        shrunk: Vec<ShrunkFailure>,
         is_complete: bool,
     ) -> Self {
         let Seeds { first, count, shard, .. } = swarm.seeds;
@@ -160,23 +204,21 @@ impl SwarmReport {
             is_merged: false,
             tests: outcomes.len(),
             operations: outcomes.iter().map(|(_, outcome)| outcome.operations).sum(),
+            succeeded: Some(outcomes.iter().map(|(_, outcome)| outcome.succeeded).sum()),
             undecided: outcomes.iter().filter(|(_, outcome)| outcome.is_undecided).count(),
-            inexact: outcomes.iter().filter(|(_, outcome)| !outcome.is_exact).count(),
+            inexact: outcomes.iter().filter(|(_, outcome)| outcome.is_inexact).count(),
             failures: Vec::new(),
             stalest: Vec::new(),
             costliest: Vec::new(),
         };
-        let mut shrunk = shrunk.into_iter().map(|Shrunk { scenario, failure, tries }| ShrunkCase {
-            case: Case::failed(&scenario),
-            failure: failure.to_string(),
-            tries,
-        });
-        for (scenario, outcome) in outcomes {
+        let mut shrunk = shrunk.into_iter().map(ShrunkCase::of);
+        for (seed, outcome) in outcomes {
+            let config = swarm.config(*seed);
             if let Some(failure) = &outcome.failure {
-                report.failures.push(FailedCase { shrunk: shrunk.next(), ..FailedCase::of(scenario, failure) });
+                report.failures.push(FailedCase { shrunk: shrunk.next(), ..FailedCase::of(&config, failure) });
                 continue;
             }
-            let case = Case::of(scenario);
+            let case = Case::of(&config);
             report.stalest.extend(outcome.staleness_ms.map(|value| Measured { case: case.clone(), value }));
             let messages = outcome.messages.filter(|messages| *messages > 0.0);
             report.costliest.extend(messages.map(|value| Measured { case, value }));
@@ -217,6 +259,7 @@ impl SwarmReport {
         self.interrupted_shards.extend(other.interrupted_shards);
         self.tests += other.tests;
         self.operations += other.operations;
+        self.succeeded = self.succeeded.zip(other.succeeded).map(|(ours, theirs)| ours + theirs);
         self.undecided += other.undecided;
         self.inexact += other.inexact;
         self.failures.extend(other.failures);
@@ -259,11 +302,12 @@ impl SwarmReport {
         text.push_str("| seeds | operations | undecided | failures |\n|---|--:|--:|--:|\n");
         let (seeds, operations, undecided) = (self.seeds(), self.operations, self.undecided);
         writeln!(text, "| {seeds} | {operations} | {undecided} | {} |", failures.len()).expect(INFALLIBLE);
-        for FailedCase { case, failure, shrunk } in failures.iter().take(MAX_PRINTED) {
+        for failed @ FailedCase { case, failure, shrunk, .. } in failures.iter().take(MAX_PRINTED) {
             let command = shrunk.as_ref().map_or(&case.command, |shrunk| &shrunk.case.command);
             let failure = markdown::escape(failure);
             write!(text, "\nSeed {}: {failure}\n\n{}", case.seed, markdown::code("console", command))
                 .expect(INFALLIBLE);
+            text.extend(failed.notes().map(|note| format!("\n{}\n", markdown::escape(&note))));
         }
         if failures.len() > MAX_PRINTED {
             writeln!(text, "\nand {} more", failures.len() - MAX_PRINTED).expect(INFALLIBLE);
@@ -274,13 +318,14 @@ impl SwarmReport {
     /// The report as test cases: each seed that failed, and all others together.
     #[must_use]
     pub fn to_suite(&self) -> Suite {
-        let failed = self.failures.iter().map(|FailedCase { case, failure, .. }| {
-            let reason = Reason { message: failure.clone(), text: format!("{failure}\n{}", case.command) };
+        let failed = self.failures.iter().map(|failed @ FailedCase { case, failure, .. }| {
+            let lines: Vec<_> = [failure.clone(), case.command.clone()].into_iter().chain(failed.notes()).collect();
+            let reason = Reason { message: failure.clone(), text: lines.join("\n") };
             junit::Case { name: format!("seed {}", case.seed), result: CaseResult::Failed(reason) }
         });
         let undecided = (self.undecided > 0).then(|| junit::Case {
             name: format!("undecided seeds ({})", self.undecided),
-            result: CaseResult::Skipped("the checkers could not decide in time".to_owned()),
+            result: CaseResult::Skipped("too little succeeded between the faults, or a search was too long".to_owned()),
         });
         let incomplete = self.incomplete().map(|what| junit::Case {
             name: "all seeds".to_owned(),
@@ -353,6 +398,9 @@ impl fmt::Display for SwarmReport {
         writeln!(f, "{:<16}{}", "workload", self.workload)?;
         writeln!(f, "{:<16}{}", "seeds", self.seeds())?;
         writeln!(f, "{:<16}{}", "operations", self.operations)?;
+        if let Some(succeeded) = self.succeeded {
+            writeln!(f, "{:<16}{succeeded}", "succeeded")?;
+        }
         if self.undecided > 0 {
             writeln!(f, "{:<16}{}", "undecided", self.undecided)?;
         }
@@ -377,7 +425,8 @@ mod tests {
 
     /// The report of a shard with one failure for each of these seeds.
     fn report(number: u64, of: u64, failing: impl IntoIterator<Item = u64>) -> SwarmReport {
-        let failed = |seed| FailedCase { case: case(seed), failure: "something is lost".into(), shrunk: None };
+        let failed =
+            |seed| FailedCase { case: case(seed), failure: "something is lost".into(), signature: None, shrunk: None };
         SwarmReport {
             version: Version,
             workload: "echo".into(),
@@ -390,6 +439,7 @@ mod tests {
             is_merged: false,
             tests: 33,
             operations: 5,
+            succeeded: None,
             undecided: 1,
             inexact: 0,
             failures: failing.into_iter().map(failed).collect(),

@@ -3,42 +3,32 @@
 mod misreadings;
 mod mutants;
 
-use super::failure::Failure;
 use super::*;
 use crate::cli::BAD_ARGUMENTS;
 use crate::cli::tests::gloomers;
-use crate::cluster::builtin::engines;
-use crate::cluster::simulated::SimulatedCluster;
-use crate::nemesis::Fault;
-use crate::network::{Delivery, Shape};
+use crate::judge::Failure;
+use crate::network::{Delivery, Latency, Shape};
 use crate::report::finish::VALID;
-use crate::test::{Unwatched, run};
+use crate::test::{Host, TestConfig, Unwatched, execute};
+use gossip_gloomers_runtime::time::Duration;
 
 fn swarm(workload: WorkloadKind, seeds: u64, jobs: usize) -> Swarm {
-    Swarm {
-        workload,
-        seeds: Seeds { first: 1, count: seeds, corpus: Vec::new(), shard: Shard::WHOLE },
-        jobs,
-        time_limit: None,
-        nodes: None,
-        faults: None,
-        durable: false,
-        power_loss: false,
-        processors: None,
-        bin: None,
-        arguments: Vec::new(),
-    }
+    let swarm = Swarm::of(workload);
+    Swarm { seeds: Seeds { count: seeds, ..swarm.seeds.clone() }, jobs, ..swarm }
 }
 
-/// The nodes of this crate.
-fn builtin_nodes(workload: WorkloadKind) -> impl Fn(usize, u64, &[String]) -> Result<SimulatedCluster, String> + Sync {
-    let program = *workload.node();
-    move |count, seed, arguments: &[String]| engines(program, count, seed, arguments, false)
+fn report(swarm: &Swarm) -> SwarmReport {
+    swarm.run(&|_| {}, &|_| false, &|| false)
 }
 
-/// The failure of a scenario on the nodes of this crate.
-fn failure(scenario: &Scenario) -> Option<Failure> {
-    run_case(scenario, &builtin_nodes(scenario.workload), &|| false).expect("it is not over").failure
+fn failure(config: &TestConfig) -> Option<Failure> {
+    run_case(config, &|| false).expect("it is not cancelled").failure
+}
+
+/// The test of a seed with this many nodes, and without latency, loss or duplication.
+fn drawn(workload: WorkloadKind, seed: u64, nodes: usize) -> TestConfig {
+    let swarm = Swarm { nodes: Some(nodes..=nodes), loss: Some(0.0), duplication: Some(0.0), ..Swarm::of(workload) };
+    TestConfig { latency: TestConfig::default().latency, delivery: Delivery::Held, ..swarm.config(seed) }
 }
 
 fn run_swarm(line: &str) -> (u8, String) {
@@ -48,7 +38,7 @@ fn run_swarm(line: &str) -> (u8, String) {
 #[test]
 fn the_nodes_of_every_workload_pass_a_few_seeds() {
     for workload in WorkloadKind::ALL {
-        let report = swarm(workload, 8, 2).run(&builtin_nodes(workload), &|_| {}, &|_| false, &|| false);
+        let report = report(&swarm(workload, 8, 2));
         assert!(report.failures.is_empty(), "{report}");
         assert!(report.operations > 0);
     }
@@ -57,10 +47,9 @@ fn the_nodes_of_every_workload_pass_a_few_seeds() {
 #[test]
 fn with_disks_nothing_acknowledged_is_lost_when_nodes_are_killed() {
     for workload in WorkloadKind::ALL.into_iter().filter(|workload| workload.node().stores()) {
-        let nodes = |count, seed, arguments: &[String]| engines(*workload.node(), count, seed, arguments, true);
         let faults = Some(vec![Fault::Partition, Fault::Kill]);
         let swarm = Swarm { durable: true, faults, ..swarm(workload, 12, 2) };
-        let report = swarm.run(&nodes, &|_| {}, &|_| false, &|| false);
+        let report = report(&swarm);
         assert!(report.failures.is_empty(), "{report}");
     }
 }
@@ -115,184 +104,143 @@ fn a_node_that_was_paused_does_not_answer_clients_that_have_left() {
 fn messages_of_one_instant_that_are_reordered_leave_no_node_behind() {
     // Regression: the second message, which named the node's new hub, was taken for the older one, so that the node
     // never received the last value.
-    let scenario = Scenario {
-        nodes: 9,
-        rate: 10,
-        time_limit_s: 8,
-        latency_ms: 0,
-        shape: Shape::Constant,
+    let config = TestConfig {
+        rate: 10.0,
+        time_limit: Duration::from_secs(8),
         delivery: Delivery::Free,
-        loss_percent: 10,
-        duplication_percent: 20,
-        faults: vec![Fault::Skew],
-        interval_ms: 2000,
-        ..swarm(WorkloadKind::PnCounter, 1, 1).scenario(470)
+        loss: 0.1,
+        duplication: 0.2,
+        nemesis: vec![Fault::Skew],
+        nemesis_interval: Duration::from_millis(2000),
+        ..drawn(WorkloadKind::PnCounter, 470, 9)
     };
-    assert_eq!(failure(&scenario), None, "{scenario}");
+    assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
 fn an_incarnation_that_assigned_no_offset_does_not_make_messages_stable() {
     // Regression: its vector made messages stable on other nodes although it was not recorded in lin-kv, so that the
     // next incarnation took itself for the first.
-    let scenario = Scenario {
-        nodes: 2,
-        rate: 10,
-        time_limit_s: 7,
-        latency_ms: 0,
-        shape: Shape::Constant,
-        delivery: Delivery::Held,
-        loss_percent: 17,
-        duplication_percent: 0,
-        faults: vec![Fault::Partition, Fault::Kill],
-        interval_ms: 1400,
-        ..swarm(WorkloadKind::Kafka, 1, 1).scenario(7000)
+    let config = TestConfig {
+        rate: 10.0,
+        time_limit: Duration::from_secs(7),
+        loss: 0.17,
+        nemesis: vec![Fault::Partition, Fault::Kill],
+        nemesis_interval: Duration::from_millis(1400),
+        ..drawn(WorkloadKind::Kafka, 7000, 2)
     };
-    assert_eq!(failure(&scenario), None, "{scenario}");
+    assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
 fn a_hub_reconnects_to_idle_followers_after_a_partition() {
     // Regression: the hub suspected them, they did not suspect the hub, and neither side had a message to send.
-    let scenario = Scenario {
-        nodes: 5,
-        rate: 40,
-        time_limit_s: 12,
-        latency_ms: 0,
-        shape: Shape::Constant,
-        delivery: Delivery::Held,
-        loss_percent: 0,
-        duplication_percent: 0,
-        faults: vec![Fault::Partition, Fault::Skew],
-        interval_ms: 3900,
-        ..swarm(WorkloadKind::Kafka, 1, 1).scenario(2712)
+    let config = TestConfig {
+        rate: 40.0,
+        time_limit: Duration::from_secs(12),
+        nemesis: vec![Fault::Partition, Fault::Skew],
+        nemesis_interval: Duration::from_millis(3900),
+        ..drawn(WorkloadKind::Kafka, 2712, 5)
     };
-    assert_eq!(failure(&scenario), None, "{scenario}");
+    assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
 fn a_lost_stability_update_is_retransmitted() {
     // Regression: the message carried nothing else, so that its acknowledgement was not awaited.
-    let base = |seed| Scenario {
-        nodes: 4,
-        latency_ms: 0,
-        shape: Shape::Constant,
-        delivery: Delivery::Held,
-        duplication_percent: 0,
-        ..swarm(WorkloadKind::Kafka, 1, 1).scenario(seed)
-    };
-    let cut = Scenario {
-        rate: 9,
-        time_limit_s: 8,
-        loss_percent: 0,
-        faults: vec![Fault::OneWay, Fault::Pause, Fault::Skew],
-        interval_ms: 4000,
+    let base = |seed| drawn(WorkloadKind::Kafka, seed, 4);
+    let cut = TestConfig {
+        rate: 9.0,
+        time_limit: Duration::from_secs(8),
+        nemesis: vec![Fault::OneWay, Fault::Pause, Fault::Skew],
+        nemesis_interval: Duration::from_millis(4000),
         ..base(7490)
     };
-    let lost = Scenario {
-        rate: 14,
-        time_limit_s: 6,
-        loss_percent: 5,
-        faults: vec![Fault::Pause, Fault::Slow, Fault::Skew],
-        interval_ms: 3000,
+    let lost = TestConfig {
+        rate: 14.0,
+        time_limit: Duration::from_secs(6),
+        loss: 0.05,
+        nemesis: vec![Fault::Pause, Fault::Slow, Fault::Skew],
+        nemesis_interval: Duration::from_millis(3000),
         ..base(1_099_511_628_954)
     };
-    for scenario in [cut, lost] {
-        assert_eq!(failure(&scenario), None, "{scenario}");
+    for config in [cut, lost] {
+        assert_eq!(failure(&config), None, "{}", config.command(None));
     }
 }
 
 #[test]
 fn messages_lost_after_a_long_pause_are_retransmitted_in_time() {
     // Regression: the pause of the hub raised the round-trip estimate to many seconds.
-    let scenario = Scenario {
-        nodes: 4,
-        rate: 10,
-        time_limit_s: 19,
-        latency_ms: 50,
-        shape: Shape::Uniform,
-        delivery: Delivery::Held,
-        loss_percent: 20,
-        duplication_percent: 14,
-        faults: vec![Fault::Pause, Fault::Kill, Fault::Slow],
-        interval_ms: 2100,
-        ..swarm(WorkloadKind::Broadcast, 1, 1).scenario(5361)
+    let config = TestConfig {
+        rate: 10.0,
+        time_limit: Duration::from_secs(19),
+        latency: Latency { shape: Shape::Uniform, mean_ms: 50 },
+        loss: 0.2,
+        duplication: 0.14,
+        nemesis: vec![Fault::Pause, Fault::Kill, Fault::Slow],
+        nemesis_interval: Duration::from_millis(2100),
+        ..drawn(WorkloadKind::Broadcast, 5361, 4)
     };
-    assert_eq!(failure(&scenario), None, "{scenario}");
+    assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
 fn registers_that_revert_because_a_node_was_killed_are_no_failure() {
     // A process read the values of other nodes after those that its own node had lost, so that the former seemed newer.
-    let many = Scenario {
-        nodes: 4,
-        rate: 20,
-        time_limit_s: 11,
-        latency_ms: 200,
-        shape: Shape::Constant,
-        delivery: Delivery::Held,
-        loss_percent: 0,
-        duplication_percent: 0,
-        faults: vec![Fault::Kill],
-        interval_ms: 1500,
-        ..swarm(WorkloadKind::TxnRwRegister, 1, 1).scenario(500_459)
+    let many = TestConfig {
+        rate: 20.0,
+        time_limit: Duration::from_secs(11),
+        latency: Latency { shape: Shape::Constant, mean_ms: 200 },
+        nemesis: vec![Fault::Kill],
+        nemesis_interval: Duration::from_millis(1500),
+        ..drawn(WorkloadKind::TxnRwRegister, 500_459, 4)
     };
-    let few = Scenario {
-        rate: 5,
-        time_limit_s: 8,
-        latency_ms: 50,
-        faults: vec![Fault::OneWay, Fault::Kill, Fault::Slow, Fault::Skew],
+    let few = TestConfig {
+        rate: 5.0,
+        time_limit: Duration::from_secs(8),
+        latency: Latency { shape: Shape::Constant, mean_ms: 50 },
+        nemesis: vec![Fault::OneWay, Fault::Kill, Fault::Slow, Fault::Skew],
         seed: 31_001_427,
         ..many.clone()
     };
-    for scenario in [many, few] {
-        assert_eq!(failure(&scenario), None, "{scenario}");
+    for config in [many, few] {
+        assert_eq!(failure(&config), None, "{}", config.command(None));
     }
 }
 
 #[test]
 fn a_node_that_was_recovering_when_all_others_lost_their_memory_joins_the_next_cluster() {
     // Regression: it kept the entries that it had received, and refused those of the new leader forever.
-    let scenario = Scenario {
-        nodes: 5,
-        rate: 10,
-        time_limit_s: 20,
-        latency_ms: 0,
-        shape: Shape::Constant,
-        delivery: Delivery::Held,
-        loss_percent: 0,
-        duplication_percent: 0,
-        faults: vec![Fault::Partition, Fault::Kill, Fault::Slow, Fault::Skew],
-        interval_ms: 2300,
-        ..swarm(WorkloadKind::TxnListAppend, 1, 1).scenario(438)
+    let config = TestConfig {
+        rate: 10.0,
+        time_limit: Duration::from_secs(20),
+        nemesis: vec![Fault::Partition, Fault::Kill, Fault::Slow, Fault::Skew],
+        nemesis_interval: Duration::from_millis(2300),
+        ..drawn(WorkloadKind::TxnListAppend, 438, 5)
     };
-    assert_eq!(failure(&scenario), None, "{scenario}");
+    assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
 fn a_vote_for_the_founder_is_no_proof_that_there_is_a_leader() {
     // Regression: a recovering node that still knew the leader of the former cluster took part as soon as it had voted.
-    let scenario = Scenario {
-        nodes: 4,
-        rate: 80,
-        time_limit_s: 22,
-        latency_ms: 50,
-        shape: Shape::Constant,
+    let config = TestConfig {
+        rate: 80.0,
+        time_limit: Duration::from_secs(22),
+        latency: Latency { shape: Shape::Constant, mean_ms: 50 },
         delivery: Delivery::Free,
-        loss_percent: 0,
-        duplication_percent: 11,
-        faults: vec![Fault::Pause, Fault::Kill],
-        interval_ms: 1500,
-        ..swarm(WorkloadKind::LinKv, 1, 1).scenario(755)
+        duplication: 0.11,
+        nemesis: vec![Fault::Pause, Fault::Kill],
+        nemesis_interval: Duration::from_millis(1500),
+        ..drawn(WorkloadKind::LinKv, 755, 4)
     };
-    assert_eq!(failure(&scenario), None, "{scenario}");
+    assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
 fn the_report_does_not_depend_on_the_number_of_threads() {
-    let nodes = builtin_nodes(WorkloadKind::Broadcast);
-    let alone = swarm(WorkloadKind::Broadcast, 12, 1).run(&nodes, &|_| {}, &|_| false, &|| false);
-    assert_eq!(alone, swarm(WorkloadKind::Broadcast, 12, 5).run(&nodes, &|_| {}, &|_| false, &|| false));
+    assert_eq!(report(&swarm(WorkloadKind::Broadcast, 12, 1)), report(&swarm(WorkloadKind::Broadcast, 12, 5)));
 }
 
 #[test]
@@ -303,7 +251,9 @@ fn the_output_has_the_commands_of_the_worst_cases_and_ends_with_a_table() {
     assert!(page.contains("\nfailures        0\ntook            "), "{page}");
     let commands: Vec<_> = page.lines().filter(|line| line.contains("gloomers test -w broadcast ")).collect();
     assert_eq!(commands.len(), 6, "{page}");
-    assert!(commands.iter().all(|line| line.contains(" --virtual-time --seed 2") && line.contains(" --time-limit 3")));
+    assert!(
+        commands.iter().all(|line| line.contains(" --check-progress --seed 2") && line.contains(" --time-limit 3"))
+    );
 }
 
 #[test]
@@ -312,12 +262,9 @@ fn bad_arguments_end_with_254_and_help_with_0() {
     assert_eq!(run_swarm("--help").0, VALID);
 }
 
-/// The history of a scenario, as bytes.
-fn history(scenario: &Scenario) -> Vec<u8> {
-    let config = scenario.config();
-    let mut nodes =
-        builtin_nodes(config.workload)(config.nodes.len(), config.seed, &config.arguments).expect("valid arguments");
-    let outcome = run(&config, &mut nodes, &mut Unwatched).expect("it runs");
+/// The history of a test, as bytes.
+fn history(config: &TestConfig) -> Vec<u8> {
+    let outcome = execute(config, &Host::default(), &mut Unwatched).expect("it runs");
     let mut bytes = Vec::new();
     outcome.history.write(crate::history::Format::Edn, &mut bytes).expect("memory takes it");
     bytes
@@ -328,12 +275,12 @@ fn the_printed_command_replays_the_test_to_the_byte() {
     for workload in [WorkloadKind::Broadcast, WorkloadKind::Kafka, WorkloadKind::TxnRwRegister] {
         let swarm = Swarm { arguments: vec!["--max-staleness".into(), "1s".into()], ..swarm(workload, 1, 1) };
         for seed in 1..4 {
-            let scenario = swarm.scenario(seed);
-            let printed = scenario.to_string();
+            let config = swarm.config(seed);
+            let printed = config.command(None);
             let store = tempfile::tempdir().expect("a folder");
             gloomers(printed.strip_prefix("gloomers ").expect("a command"), store.path());
             let stored = std::fs::read(store.path().join("latest/history.edn")).expect("a history");
-            assert!(stored == history(&scenario), "{printed}");
+            assert!(stored == history(&config), "{printed}");
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use super::Subject;
 use crate::check::{Availability, txn};
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
@@ -33,14 +34,15 @@ const MAX_PROCESSORS: u32 = 64;
 /// A nemesis that acts more often than every millisecond does nothing else.
 const INTERVALS: Range<Duration> = Duration::from_millis(1)..FOREVER;
 
-/// One test, but for the node that it is run on. The default is Maelstrom's, on real processes; [`problems`] says
-/// whether it can be run.
+/// One test. The default is Maelstrom's, on real processes; [`problems`] says whether it can be run.
 ///
 /// [`problems`]: Self::problems
 #[derive(Debug, Clone, PartialEq)]
 pub struct TestConfig {
     /// The workload.
     pub workload: WorkloadKind,
+    /// The nodes under test.
+    pub subject: Subject,
     /// The nodes' ids, in order.
     pub nodes: Vec<String>,
     /// The command line of each node.
@@ -91,14 +93,28 @@ pub struct TestConfig {
     pub processors: u32,
     /// Whether a program that is killed may lose what it has written to its folder and not synced.
     pub power_loss: bool,
+    /// The rules beyond Maelstrom's by which the test is judged.
+    pub rules: Rules,
     /// Decides every random choice.
     pub seed: u64,
+}
+
+/// The rules that a test can add to Maelstrom's, or take away. By default there are none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Rules {
+    /// `--strict`: findings that Maelstrom does not report fail the test.
+    pub is_strict: bool,
+    /// `--excuse-faults`: findings that the faults can cause in a correct program do not fail the test.
+    pub excuses_faults: bool,
+    /// `--check-progress`: the test ends with a fault-free period in which the cluster must make progress.
+    pub checks_progress: bool,
 }
 
 impl Default for TestConfig {
     fn default() -> Self {
         Self {
             workload: WorkloadKind::LinKv,
+            subject: Subject::Builtin,
             nodes: (1..=5).map(|number| format!("n{number}")).collect(),
             arguments: Vec::new(),
             concurrency: 5,
@@ -123,6 +139,7 @@ impl Default for TestConfig {
             jitter: Jitter::None,
             processors: 1,
             power_loss: false,
+            rules: Rules::default(),
             seed: 0,
         }
     }
@@ -131,32 +148,39 @@ impl Default for TestConfig {
 /// Why a test cannot be run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Problem {
-    /// One value is wrong: the name of its option, and what it must be.
+    /// One value is wrong: the name of its option, and the words that follow "must" in its requirement.
     Value(&'static str, String),
+    /// A consistency model is unknown, as the sentence says.
+    Models(String),
     /// A distribution that needs a positive mean has none.
     NoLatency,
     /// Values do not fit together, in a sentence with the names of options.
     Conflict(String),
 }
 
-/// What the value of an option must be, as a sentence of Maelstrom's.
+/// The requirement for the value of an option, as a sentence of Maelstrom's.
 pub fn requirement(option: &str) -> String {
-    let positive = |most: u64| format!("Must be a positive integer, at most {most}");
+    format!("Must {}", must(option))
+}
+
+/// The words that follow "must" in the requirement of an option.
+fn must(option: &str) -> String {
+    let positive = |most: u64| format!("be a positive integer, at most {most}");
     match option {
         "node-count" => positive(MAX_NODES as u64),
         "concurrency" => {
-            format!("Must be a positive integer, or one followed by n, and come to at most {MAX_THREADS}")
+            format!("be a positive integer, or one followed by n, and come to at most {MAX_THREADS}")
         }
-        "rate" => "Must be a number not below 0".to_owned(),
+        "rate" => "be a number not below 0".to_owned(),
         "time-limit" => positive(FOREVER.as_secs()),
-        "init-timeout" => "Must be a number of seconds above 0".to_owned(),
-        "latency" => format!("Must be an integer from 0 to {}, in milliseconds", u32::MAX),
-        "nemesis-interval" => "Must be a number of seconds from a thousandth to a thousand million".to_owned(),
-        "availability" => "Must be total, or a number from 0 to 1".to_owned(),
+        "init-timeout" => "be a number of seconds above 0".to_owned(),
+        "latency" => format!("be an integer from 0 to {}, in milliseconds", u32::MAX),
+        "nemesis-interval" => "be a number of seconds from a thousandth to a thousand million".to_owned(),
+        "availability" => "be total, or a number from 0 to 1".to_owned(),
         "key-count" => positive(MAX_KEYS),
         "max-txn-length" => positive(MAX_TXN_LENGTH),
         "processors" => positive(MAX_PROCESSORS.into()),
-        "loss" | "duplication" => "Must be a number from 0 to 1".to_owned(),
+        "loss" | "duplication" => "be a number from 0 to 1".to_owned(),
         _ => positive(u64::MAX),
     }
 }
@@ -215,9 +239,9 @@ impl TestConfig {
             ("duplication", is_probability(self.duplication)),
         ];
         let wrong = values.into_iter().filter(|(_, good)| !good);
-        let mut problems: Vec<_> = wrong.map(|(name, _)| Problem::Value(name, requirement(name))).collect();
+        let mut problems: Vec<_> = wrong.map(|(name, _)| Problem::Value(name, must(name))).collect();
         let models = txn::check_models(&self.consistency_models);
-        problems.extend(models.err().map(|problem| Problem::Value("consistency-models", problem.to_string())));
+        problems.extend(models.err().map(|problem| Problem::Models(problem.to_string())));
         problems.extend(self.conflicts().into_iter().map(Problem::Conflict));
         problems
     }

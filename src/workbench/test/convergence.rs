@@ -6,13 +6,14 @@
 use std::fmt::{self, Display};
 use std::rc::Rc;
 
-use super::{Test, TestError};
-use crate::cluster::{Cluster, Status};
+use super::{RequestRecord, RequestResult, Test, TestError};
+use crate::cluster::Status;
 use crate::edn::Value;
 use crate::history::Op;
 use crate::quote::cut;
 use crate::workload::ConvergenceProbe;
 use crate::workload::client::ErrorPolicy;
+use gossip_gloomers_runtime::time::Duration;
 
 /// The maximum number of listed values in which two replicas differ.
 const MAX_LISTED: usize = 8;
@@ -34,6 +35,13 @@ pub enum Convergence {
     Equal,
     /// They did not; where they differ first.
     Different(Difference),
+}
+
+impl Convergence {
+    /// Whether every node answered every probe, so that no request is left outstanding.
+    pub(super) const fn is_complete(&self) -> bool {
+        matches!(self, Self::Equal | Self::Different(Difference::Values { .. }))
+    }
 }
 
 /// Where replicas differ. Keys are nil where there are none.
@@ -108,9 +116,11 @@ struct Replica {
     received: Vec<Value>,
     /// Failed attempts of the current probe.
     failures: u32,
+    /// When the current attempt was sent.
+    sent: Duration,
 }
 
-impl<C: Cluster> Test<'_, C> {
+impl Test<'_> {
     /// Probes all running nodes and compares the answers; `None` if the workload has no probes.
     pub(super) fn compare(&mut self, history: &[Op]) -> Option<Convergence> {
         let questions = self.workload.convergence_probes(history);
@@ -133,15 +143,17 @@ impl<C: Cluster> Test<'_, C> {
         let mut replicas: Vec<Replica> = Vec::new();
         for node in living {
             let client = self.router.open_client(replicas.len(), node);
-            replicas.push(Replica { node, client, answers: Vec::new(), received: Vec::new(), failures: 0 });
+            let sent = self.age();
+            replicas.push(Replica { node, client, answers: Vec::new(), received: Vec::new(), failures: 0, sent });
         }
         let policy = ErrorPolicy { maps_errors: true, idempotent: &[], reusable: true };
         let mut first_answers: Vec<Option<Rc<[Value]>>> = vec![None; questions.len()];
-        let mut unasked = replicas.iter().map(|replica| replica.client).collect::<Vec<_>>().into_iter();
+        let mut unasked = 0..replicas.len();
         let mut busy = 0;
         loop {
-            for client in unasked.by_ref().take(AT_ONCE - busy) {
-                self.router.ask(client, &questions[0].request(&[]));
+            for replica in unasked.by_ref().take(AT_ONCE - busy) {
+                replicas[replica].sent = self.age();
+                self.router.ask(replicas[replica].client, &questions[0].request(&[]));
                 busy += 1;
             }
             if busy == 0 {
@@ -153,9 +165,16 @@ impl<C: Cluster> Test<'_, C> {
                     self.on_answer(client, owner, answer);
                     continue;
                 }
-                let Replica { node, client, answers, received, failures } = &mut replicas[owner];
+                let Replica { node, client, answers, received, failures, sent } = &mut replicas[owner];
                 let question = &questions[answers.len()];
-                match policy.judge("compare", answer, &question.request(received).reply) {
+                let judged = policy.judge("compare", answer, &question.request(received).reply);
+                let failure = judged.as_ref().err();
+                let result =
+                    failure.map_or(RequestResult::Success, |it| RequestResult::of_failure(&it.reason, |_| false));
+                let ended = self.age();
+                let sent = std::mem::replace(sent, ended);
+                self.log.requests.push(RequestRecord { node: *node, f: None, sent, ended, result });
+                match judged {
                     Ok(reply) => {
                         *failures = 0;
                         // A log that is longer than the history would never end.

@@ -1,7 +1,7 @@
 //! Carries out the operations of the nemesis and records them (protocol §11).
 
-use super::{Test, TestError};
-use crate::cluster::{Cluster, Skew, Status};
+use super::{RECOVERY, Test, TestError};
+use crate::cluster::{Skew, Status};
 use crate::edn::Value;
 use crate::nemesis::{Effect, Fault, NemesisAction, Turn, isolated, lag_value, skew_value};
 use crate::workload::client::ClientReply;
@@ -26,12 +26,13 @@ impl Restart {
     }
 }
 
-impl<C: Cluster> Test<'_, C> {
+impl Test<'_> {
     /// Carries out an operation. A restart completes when [`Test::on_restarted`] has seen every reply.
     pub(super) fn inject(&mut self, action: NemesisAction) -> Result<(), TestError> {
         let NemesisAction { turn, wanted, effect } = action;
         let f = turn.name();
         self.record_nemesis(f, wanted);
+        self.log.fault_free.on_turn(turn, self.age());
         let everyone = 0..self.config.nodes.len();
         let done = match effect {
             Effect::Cut(grudges) => {
@@ -57,6 +58,25 @@ impl<C: Cluster> Test<'_, C> {
             self.restart.done = done;
         }
         Ok(())
+    }
+
+    /// Makes the network lose this share of the messages between servers from now on.
+    pub(super) fn lose_messages(&mut self, share: f64) {
+        self.router.network.lose(share);
+        self.log.fault_free.on_network(share > 0.0 || self.config.duplication > 0.0, self.age());
+    }
+
+    /// Heals all faults, and pauses.
+    pub(super) fn recover(&mut self) -> Result<(), TestError> {
+        let happened = |fault: &Fault| self.nemesis.has(*fault) || self.stepping.began(*fault);
+        let faults: Vec<_> = Fault::ALL.into_iter().filter(happened).collect();
+        for fault in faults {
+            self.inject(fault.end())?;
+            self.drain()?;
+        }
+        self.router.network.end_random_faults();
+        self.log.fault_free.on_network(false, self.age());
+        self.rest(RECOVERY)
     }
 
     /// Handles the result of a restarted node's `init`.

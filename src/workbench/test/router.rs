@@ -14,10 +14,16 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 /// A node that has ended a line this recently is in the middle of the next one: it does not lack a line end.
 const MID_LINE: Duration = Duration::from_millis(500);
 
-pub(super) struct Router<'a, C: Cluster> {
+/// The weights of [`Router::work`], in nanoseconds of an idle machine: for each node in each turn, for each line that a
+/// node prints, and for each byte of such a line. They include the later cost of checking the history.
+const WORK_PER_NODE_TURN: u64 = 150;
+const WORK_PER_LINE: u64 = 8_000;
+const WORK_PER_BYTE: u64 = 15;
+
+pub(super) struct Router<'a> {
     pub(super) network: Network,
     pub(super) services: Services,
-    pub(super) cluster: &'a mut C,
+    pub(super) cluster: &'a mut dyn Cluster,
     pub(super) watch: &'a mut dyn Watch,
     pub(super) lateness: Lateness,
     /// For each node, whether the nemesis has killed it; then nothing is delivered.
@@ -31,14 +37,16 @@ pub(super) struct Router<'a, C: Cluster> {
     line: Vec<u8>,
     /// For each node, when it last ended a line.
     last_line: Vec<Option<Time>>,
+    /// The counted work of this process, in nanoseconds.
+    work_ns: u64,
 }
 
-impl<'a, C: Cluster> Router<'a, C> {
+impl<'a> Router<'a> {
     pub(super) fn new(
         mut network: Network,
         services: Services,
         nodes: &[String],
-        cluster: &'a mut C,
+        cluster: &'a mut dyn Cluster,
         watch: &'a mut dyn Watch,
     ) -> Self {
         for name in nodes.iter().map(String::as_str).chain(Services::NAMES) {
@@ -57,11 +65,17 @@ impl<'a, C: Cluster> Router<'a, C> {
             answers: VecDeque::new(),
             line: Vec::new(),
             last_line: vec![None; nodes.len()],
+            work_ns: 0,
         }
     }
 
     pub(super) fn nodes(&self) -> usize {
         self.down.len()
+    }
+
+    /// The work of the test so far, in roughly microseconds of an idle machine. It is counted, not measured.
+    pub(super) fn work(&self) -> u64 {
+        self.work_ns / 1_000 + self.cluster.work()
     }
 
     pub(super) fn open_client(&mut self, owner: usize, node: usize) -> usize {
@@ -117,6 +131,10 @@ impl<'a, C: Cluster> Router<'a, C> {
         if self.watch.is_interrupted() {
             return Err(Halt::Interrupted);
         }
+        if self.watch.work_limit().is_some_and(|limit| self.work() > limit) {
+            return Err(Halt::Stopped);
+        }
+        self.work_ns += WORK_PER_NODE_TURN * self.nodes() as u64;
         self.deliver_due();
         let now = self.cluster.now();
         self.expire(now);
@@ -128,8 +146,9 @@ impl<'a, C: Cluster> Router<'a, C> {
             .chain(until)
             .min();
         if self.answers.is_empty() {
-            let Self { network, cluster, watch, clients, waiting, answers, last_line, .. } = self;
+            let Self { network, cluster, watch, clients, waiting, answers, last_line, work_ns, .. } = self;
             cluster.wait(due, &mut |node, now, line| {
+                *work_ns += WORK_PER_LINE + WORK_PER_BYTE * line.len() as u64;
                 last_line[node] = Some(now);
                 match network.accept(node, line, now) {
                     Ok(Some(sent)) => {

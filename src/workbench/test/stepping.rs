@@ -1,7 +1,7 @@
 //! Stops on the way, and the steps of a scenario: the one place where the time of a test passes.
 
 use super::{Test, TestError};
-use crate::cluster::{Cluster, Halt, Status};
+use crate::cluster::{Halt, Status};
 use crate::nemesis::{Fault, Turn};
 use crate::scenario::{Action, Scenario, ScenarioStep};
 use crate::services::Services;
@@ -99,7 +99,7 @@ impl Stepping {
     }
 }
 
-impl<C: Cluster> Test<'_, C> {
+impl Test<'_> {
     /// Goes on until `until` or until something happens. Stops and the steps of the scenario on the way are no such
     /// things: the loop that called this draws the same random numbers with and without them.
     pub(super) fn turn(&mut self, until: Option<Time>) -> Result<(), TestError> {
@@ -135,7 +135,8 @@ impl<C: Cluster> Test<'_, C> {
         stop.into_iter().chain(due).min().map(|at| self.recorder.zero + at)
     }
 
-    fn age(&self) -> Duration {
+    /// The time of the history.
+    pub(super) fn age(&self) -> Duration {
         self.router.cluster.now().since(self.recorder.zero)
     }
 
@@ -155,8 +156,11 @@ impl<C: Cluster> Test<'_, C> {
             self.stepping.done += 1;
             match action {
                 Action::Fault(action) => self.inject(action)?,
-                Action::Message { ends, number, mishap } => self.router.network.plan(ends, number, mishap),
-                Action::Loss(share) => self.router.network.lose(share),
+                Action::Message { ends, number, mishap } => {
+                    self.log.fault_free.on_message(self.age());
+                    self.router.network.plan(ends, number, mishap);
+                }
+                Action::Loss(share) => self.lose_messages(share),
                 Action::Send { node, body } => {
                     let client = self.router.open_client(node, node);
                     self.stepping.asking.push(client);

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use serde_json::{Value as Json, json};
 
 use super::*;
+use crate::cluster::Halt;
 use crate::edn::Value;
 use crate::history::{OpKind, Process};
 use crate::nemesis::Fault;

@@ -1,7 +1,6 @@
 //! Client threads, and the recorder of the history (protocol §2.4, §2.5).
 
-use super::{OperationErrors, Test};
-use crate::cluster::Cluster;
+use super::{OperationErrors, RequestRecord, RequestResult, Test};
 use crate::edn::Value;
 use crate::generator::Threads;
 use crate::history::{History, Op, OpKind, Process};
@@ -28,7 +27,8 @@ struct Worker {
     client: Option<usize>,
     /// Whether its client is to be replaced before the next operation.
     spent: bool,
-    doing: Option<(Invocation, Schema)>,
+    /// Its operation, the reply that it waits for, and when it sent the request.
+    doing: Option<(Invocation, Schema, Duration)>,
 }
 
 /// The client threads.
@@ -50,7 +50,7 @@ fn op(kind: OpKind, process: Process, f: &'static str, value: Value, extra: Vec<
     Op { index: 0, time: 0, kind, process, f: f.into(), value, error: None, extra }
 }
 
-impl<C: Cluster> Test<'_, C> {
+impl Test<'_> {
     /// Records an operation of the nemesis.
     pub(super) fn record_nemesis(&mut self, f: &'static str, value: Value) {
         self.record(op(OpKind::Info, Process::Nemesis, f, value, Vec::new()));
@@ -88,8 +88,15 @@ impl<C: Cluster> Test<'_, C> {
 
     /// Handles the result of a thread's request.
     pub(super) fn on_reply(&mut self, thread: usize, reply: ClientReply) {
-        let Some((mut invocation, schema)) = self.workers.workers[thread].doing.take() else { return };
-        match self.workload.error_policy().judge(invocation.f, reply, &schema) {
+        let Some((mut invocation, schema, sent)) = self.workers.workers[thread].doing.take() else { return };
+        let f = invocation.f;
+        let judged = self.workload.error_policy().judge(f, reply, &schema);
+        let result = judged.as_ref().err().map_or(RequestResult::Success, |failure| {
+            RequestResult::of_failure(&failure.reason, |code| self.workload.is_regular_error(f, code))
+        });
+        let node = thread % self.router.nodes();
+        self.log.requests.push(RequestRecord { node, f: Some(f), sent, ended: self.age(), result });
+        match judged {
             Ok(reply) => {
                 let action = self.workload.on_reply(thread, &invocation, reply);
                 self.perform(thread, invocation, action);
@@ -107,8 +114,9 @@ impl<C: Cluster> Test<'_, C> {
     fn perform(&mut self, thread: usize, mut invocation: Invocation, action: ClientAction) {
         let (kind, value) = match action {
             ClientAction::Send(request) => {
+                let sent = self.age();
                 let worker = &mut self.workers.workers[thread];
-                worker.doing = Some((invocation, request.reply));
+                worker.doing = Some((invocation, request.reply, sent));
                 if let Some(client) = worker.client {
                     self.router.ask(client, &request);
                 }
@@ -131,9 +139,8 @@ impl<C: Cluster> Test<'_, C> {
             worker.spent = !self.workload.error_policy().reusable;
         }
         threads.end(thread);
-        self.record(Op { error, ..op });
-        if let Some(op) = self.recorder.history.ops().last() {
-            self.workload.on_completion(thread, op);
-        }
+        let op = Op { error, ..op };
+        self.workload.on_completion(thread, &op);
+        self.record(op);
     }
 }

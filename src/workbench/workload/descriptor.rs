@@ -58,6 +58,24 @@ pub enum Data {
     Versions,
 }
 
+impl Data {
+    /// Whether the checker looks for faults that only concurrent operations show, such as a lost update.
+    pub const fn needs_overlap(self) -> bool {
+        !matches!(self, Self::Nothing | Self::Set)
+    }
+
+    /// Whether a correct cluster may serve clients on a leader alone, while the other nodes refuse every request.
+    pub const fn may_have_leader(self) -> bool {
+        matches!(self, Self::Logs | Self::Registers | Self::Lists | Self::Versions)
+    }
+
+    /// Whether a test ends with final reads or a comparison of the replicas. The other workloads either keep no shared
+    /// state or check it with every read.
+    pub const fn has_final_state(self) -> bool {
+        matches!(self, Self::Set | Self::Counter | Self::Logs | Self::Versions)
+    }
+}
+
 /// What a swarm may draw for a workload, and what it expects of this crate's node.
 #[derive(Debug)]
 pub struct SwarmRules {

@@ -157,6 +157,12 @@ impl Workload for LinKv {
         ErrorPolicy { maps_errors: true, idempotent: &["read"], reusable: true }
     }
 
+    fn is_regular_error(&self, f: &str, code: i64) -> bool {
+        const KEY_DOES_NOT_EXIST: i64 = 20;
+        const PRECONDITION_FAILED: i64 = 22;
+        matches!((f, code), ("read" | "cas", KEY_DOES_NOT_EXIST) | ("cas", PRECONDITION_FAILED))
+    }
+
     fn on_completion(&mut self, thread: usize, op: &Op) {
         let group = thread / (2 * self.nodes);
         if op.kind != OpKind::Info || group >= self.groups.len() {

@@ -4,23 +4,27 @@ use std::ffi::OsString;
 use std::io::{self, Write as _};
 
 use super::programs::{Program, Programs};
+use crate::check::Budget;
 use crate::cli::options::Options;
-use crate::cli::{Output, create_store, in_real_time, in_virtual_time, program};
+use crate::cli::{Output, create_store, run_in_folder};
 use crate::cluster::Halt;
 use crate::cluster::processes::Interrupts;
+use crate::judge::{Judgement, judge};
+use crate::network::jitter::Jitter;
 use crate::quote::shell_word;
 use crate::report::challenges::{Challenge, ChallengeResult, Shortcoming};
 use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, NameOfRun, VALID, finish};
 use crate::report::junit::{Case, CaseResult, Reason};
 use crate::report::screen::Screen;
-use crate::simulation::Simulation;
-use crate::test::TestError;
+use crate::test::{Host, TestConfig, TestError, Unwatched, execute};
 
 /// Runs challenges.
 pub(super) struct Runner {
     pub(super) seed: u64,
     /// Whether processes run in real time.
     pub(super) real: bool,
+    /// The jitter in virtual time, if it is not the default.
+    pub(super) jitter: Option<Jitter>,
     /// Needed to run processes.
     pub(super) interrupts: Option<Interrupts>,
 }
@@ -31,6 +35,8 @@ pub(super) struct Attempt {
     pub(super) challenge: Challenge,
     /// The arguments of `gloomers test`.
     pub(super) command: String,
+    /// The command that repeats the run with its verdict.
+    pub(super) replay: String,
     pub(super) result: Result<ChallengeResult, NotRun>,
     /// What `gloomers test` prints.
     page: String,
@@ -66,8 +72,8 @@ impl Attempt {
 
     /// As a test case.
     pub(super) fn into_case(self) -> Case {
-        let Self { challenge, command, result, page } = self;
-        let text = format!("gloomers test {command}\n{page}");
+        let Self { challenge, replay, result, page, .. } = self;
+        let text = format!("{replay}\n{page}");
         let result = match result {
             Ok(result) if challenge.is_met(&result) => CaseResult::Passed,
             Ok(result) => CaseResult::Failed(Reason { message: result.against(&challenge), text }),
@@ -89,52 +95,83 @@ impl Runner {
     ) -> io::Result<Attempt> {
         let challenge = if programs.is_some() { challenge.published() } else { *challenge };
         let program = programs.map(|programs| programs.of(&challenge));
-        let words = words(&challenge, program.flatten(), self.seed, self.real);
+        let words = self.words(&challenge, program.flatten());
         let command = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
-        let mut page = Vec::new();
-        let result = match (program, &self.interrupts) {
-            (Some(None), _) => Err(NotRun::NoProgram),
-            (_, None) => self.run_in_this_process(&challenge),
-            (_, Some(interrupts)) => run_as_test(&challenge, words, interrupts, output, &mut page)?,
+        let mut attempt = Attempt {
+            challenge,
+            replay: format!("gloomers test {command}"),
+            command,
+            result: Err(NotRun::NoProgram),
+            page: String::new(),
         };
-        Ok(Attempt { challenge, command, result, page: String::from_utf8_lossy(&page).into_owned() })
+        if matches!(program, Some(None)) {
+            return Ok(attempt);
+        }
+        // The table shows the commands of the built-in nodes as Maelstrom takes them, so their words lack these options.
+        let implied = ["--virtual-time".to_owned(), "--seed".to_owned(), self.seed.to_string()];
+        let implied = implied.into_iter().filter(|_| self.interrupts.is_none());
+        let options = match Options::parse(implied.chain(words).map(OsString::from)) {
+            Ok(options) => options,
+            Err(rejection) => return Ok(Attempt { result: Err(NotRun::Failed(rejection.to_string())), ..attempt }),
+        };
+        let (mut config, mut page) = (options.config.clone(), Vec::new());
+        attempt.result = match &self.interrupts {
+            None => run_without_files(&challenge, &config),
+            Some(interrupts) => run_as_test(&challenge, options, interrupts, output, &mut page)?,
+        };
+        // A challenge that is missed for a strict finding needs --strict to fail again.
+        let has_caveat = |result: &ChallengeResult| matches!(result.shortcoming, Some(Shortcoming::Caveat(_)));
+        config.rules.is_strict = challenge.strict || attempt.result.as_ref().is_ok_and(has_caveat);
+        Ok(Attempt { replay: config.command(None), page: String::from_utf8_lossy(&page).into_owned(), ..attempt })
     }
 
-    fn run_in_this_process(&self, challenge: &Challenge) -> Result<ChallengeResult, NotRun> {
-        let run = || {
-            let simulation = Simulation::command(&challenge.command())?.seed(self.seed);
-            simulation.run(simulation.workload())
-        };
-        match run() {
-            // The built-in nodes are known to keep and share what is written, and all their checks count.
-            Ok(report) => Ok(ChallengeResult::of(challenge, report.typed(), None)),
-            Err(failure) => Err(NotRun::Failed(failure.to_string())),
+    /// The arguments of `gloomers test` that run a challenge, on a program if there is one.
+    fn words(&self, challenge: &Challenge, program: Option<&Program>) -> Vec<String> {
+        let mut words: Vec<_> = challenge.options.split_whitespace().map(str::to_owned).collect();
+        let mut arguments: Vec<_> = challenge.arguments.split_whitespace().map(str::to_owned).collect();
+        if self.real || program.is_some() {
+            words.extend(["--seed".to_owned(), self.seed.to_string()]);
         }
+        if let Some(program) = program {
+            words.extend(["--bin".to_owned(), program.bin.to_string_lossy().into_owned()]);
+            words.extend((!self.real).then(|| "--virtual-time".to_owned()));
+            arguments.extend_from_slice(&program.arguments);
+        }
+        if let Some(jitter) = self.jitter {
+            words.extend(["--jitter".to_owned(), jitter.name().to_owned()]);
+        }
+        words.extend((!arguments.is_empty()).then(|| "--".to_owned()));
+        words.extend(arguments);
+        words
     }
 }
 
-/// Runs a challenge as `gloomers test` does with this command line, including its files.
+/// Runs a challenge on the built-in nodes in virtual time. They are known to keep and share what is written.
+fn run_without_files(challenge: &Challenge, config: &TestConfig) -> Result<ChallengeResult, NotRun> {
+    let outcome =
+        execute(config, &Host::default(), &mut Unwatched).map_err(|error| NotRun::Failed(error.to_string()))?;
+    match judge(&outcome, config, Budget::default()) {
+        Judgement::Checked(assessment) => Ok(ChallengeResult::of(challenge, &assessment, None)),
+        Judgement::Broken(failure) => Err(NotRun::Failed(failure.description)),
+    }
+}
+
+/// Runs a challenge as `gloomers test` does with these options, including its files.
 fn run_as_test(
     challenge: &Challenge,
-    words: Vec<String>,
+    mut options: Options,
     interrupts: &Interrupts,
     output: &Output<'_>,
     page: &mut Vec<u8>,
 ) -> io::Result<Result<ChallengeResult, NotRun>> {
-    let mut options = match Options::parse(words.into_iter().map(OsString::from)) {
-        Ok(options) => options,
-        Err(rejection) => return Ok(Err(NotRun::Failed(rejection.to_string()))),
-    };
     // The table itself shows the progress, and what went wrong.
     options.quiet = true;
     options.report.name = NameOfRun::Folder;
-    let program = match program(&options) {
-        Ok(program) => program,
-        Err(why) => return Ok(Err(NotRun::Failed(why))),
-    };
+    if let Err(why) = options.config.executable() {
+        return Ok(Err(NotRun::Failed(why.to_string())));
+    }
     let mut store = create_store(output, &options.config);
-    let run = if options.config.virtual_time { in_virtual_time } else { in_real_time };
-    let outcome = match run(&options, program, &store, interrupts)? {
+    let outcome = match run_in_folder(&options, &store, interrupts) {
         Ok(outcome) => outcome,
         Err(TestError::Halt(Halt::Interrupted)) => return Ok(Err(NotRun::Interrupted)),
         Err(failure) => return Ok(Err(NotRun::Failed(failure.to_string()))),
@@ -145,25 +182,9 @@ fn run_as_test(
     for why in &store.missing()[missing_before..] {
         writeln!(io::stderr(), "{why}").ok();
     }
-    Ok(match (finished.status, finished.results) {
+    Ok(match (finished.status, finished.assessment) {
         (INTERRUPTED, _) => Err(NotRun::Interrupted),
         (_, Err(why)) => Err(NotRun::Failed(format!("{why}; see {}", store.folder().display()))),
-        (BROKEN, _) => Err(NotRun::Failed(format!("it broke off; see {}", store.folder().display()))),
-        (_, Ok(results)) => Ok(ChallengeResult::of(challenge, &results, shortcoming)),
+        (_, Ok(assessment)) => Ok(ChallengeResult::of(challenge, &assessment, shortcoming)),
     })
-}
-
-/// The arguments of `gloomers test` that run a challenge, on a program if there is one.
-fn words(challenge: &Challenge, program: Option<&Program>, seed: u64, real: bool) -> Vec<String> {
-    let mut words: Vec<_> = challenge.command().split_whitespace().map(str::to_owned).collect();
-    if real || program.is_some() {
-        words.extend(["--seed".to_owned(), seed.to_string()]);
-    }
-    if let Some(Program { bin, arguments }) = program {
-        words.extend(["--bin".to_owned(), bin.to_string_lossy().into_owned()]);
-        words.extend((!real).then(|| "--virtual-time".to_owned()));
-        words.extend((!arguments.is_empty()).then(|| "--".to_owned()));
-        words.extend_from_slice(arguments);
-    }
-    words
 }

@@ -10,7 +10,8 @@ const OUTPUT: &str = "Output";
 
 const AFTER_TEST: &str = "Not in Maelstrom: --init-timeout, --seed, --scenario, --until, --interactive, --delivery, \
     --loss, --duplication, --jitter, --processors, --durable, --power-loss, --virtual-time, --experiments, \
-    --check-determinism, --strict, --quiet, --verbose, --json, --junit, --markdown, --check-timeout.\n\n\
+    --check-determinism, --strict, --excuse-faults, --check-progress, --quiet, --verbose, --json, --junit, \
+    --markdown, --check-timeout.\n\n\
     Exit status: 0 if every test was valid, 1 if one was not, 2 if one could not be decided or was stopped, 3 if \
     --check-determinism finds a difference, 254 for bad arguments, 255 for a test that was aborted, 130 for Ctrl-C.";
 
@@ -31,6 +32,8 @@ pub(in crate::cli) struct TestArguments {
     pub(super) time: TimeArguments,
     #[command(flatten, next_help_heading = "Verdict")]
     pub(super) judgement: JudgementArguments,
+    #[command(flatten, next_help_heading = "Verdict")]
+    pub(super) rules: RuleArguments,
     #[command(flatten, next_help_heading = OUTPUT)]
     pub(super) output: OutputArguments,
     #[command(flatten, next_help_heading = "Accepted for Maelstrom, without effect")]
@@ -143,16 +146,16 @@ pub(super) struct TimeArguments {
     /// Stop at the beginning, or at --until, and ask what to do
     #[arg(long)]
     pub(super) interactive: bool,
-    /// How often a failed test may be run again, within 10 s, to find which faults it needs [default: 200]
+    /// How often a failed test may be run again, in about 10 s of work, to find which faults it needs [default: 200]
     #[arg(long, value_name = "N")]
     pub(super) experiments: Option<String>,
-    /// How late processes and timers are, as on a real machine: none, quiet or busy [default: none]
+    /// How late processes and timers are, as on a real machine: none, quiet or busy [default: quiet with --bin, else none]
     #[arg(long, value_name = "J")]
     pub(super) jitter: Option<String>,
     /// Processors that programs see; from two on, threads are also switched while they compute [default: 1]
     #[arg(long, value_name = "N")]
     pub(super) processors: Option<String>,
-    /// Run each test twice, and compare messages, history, results and logs byte for byte
+    /// Run each test twice, and compare messages, history, results, cause and logs byte for byte
     #[arg(long)]
     pub(super) check_determinism: bool,
 }
@@ -169,15 +172,26 @@ pub(in crate::cli) struct JudgementArguments {
     /// Seconds that the search for an order of operations may take; then the verdict is unknown [default: 60]
     #[arg(long, value_name = "S")]
     pub(super) check_timeout: Option<String>,
-    /// Bad lines, replicas that differ, and what else Maelstrom does not see, fail the test
+    /// Also fail for what Maelstrom does not see: stalled nodes, replicas that differ, bad lines
     #[arg(long)]
-    pub(super) strict: bool,
+    pub(in crate::cli) strict: bool,
     /// Print the results as JSON, a line for each test, and nothing else
     #[arg(long, help_heading = OUTPUT)]
     pub(super) json: bool,
     /// Print the whole map of results before the summary; a test leaves it in results.edn in any case
     #[arg(long, help_heading = OUTPUT)]
     pub(super) verbose: bool,
+}
+
+/// The rules that a swarm adds to `--strict`.
+#[derive(Debug, Args)]
+pub(super) struct RuleArguments {
+    /// Excuse what faults can cause in a correct program, such as the loss of a killed node's memory
+    #[arg(long)]
+    pub(super) excuse_faults: bool,
+    /// End with a fault-free period of 6 s, in which the cluster must make progress
+    #[arg(long)]
+    pub(super) check_progress: bool,
 }
 
 /// What is printed and written besides.

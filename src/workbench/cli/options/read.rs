@@ -12,9 +12,9 @@ use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Delivery, Shape};
 use crate::quote::one_line;
-use crate::report::finish::{ReportOptions, builtin};
+use crate::report::finish::ReportOptions;
 use crate::scenario::{self, Scenario};
-use crate::test::{MAX_NODES, Problem, TestConfig, requirement};
+use crate::test::{MAX_NODES, Problem, Rules, Subject, TestConfig, requirement};
 use crate::text_file;
 use crate::workload::WorkloadKind;
 use crate::workload::topology::Topology;
@@ -91,10 +91,10 @@ impl<'a> Reader<'a> {
         match problem {
             Problem::Value(option, must) => {
                 let text = self.given.iter().find(|(name, _)| *name == option).map_or("", |(_, text)| text);
-                invalid(option, text, &must)
+                invalid(option, text, &format!("Must {must}"))
             }
             Problem::NoLatency => "--latency-dist uniform and exponential need a --latency above 0".to_owned(),
-            Problem::Conflict(sentence) => sentence,
+            Problem::Models(sentence) | Problem::Conflict(sentence) => sentence,
         }
     }
 
@@ -139,11 +139,9 @@ fn read_network<'a>(arguments: &'a TestArguments, config: &mut TestConfig, reade
     reader.number(&mut config.duplication, "duplication", faults.duplication.as_ref(), number);
 }
 
-/// Reads whether nodes have disks, and returns what there is to say of it. A nemesis may kill all nodes at once, and
-/// built-in ones would forget what they have acknowledged.
+/// Reads whether nodes have disks, and returns a note if they have them by default.
 fn read_disks(arguments: &TestArguments, config: &mut TestConfig) -> Option<String> {
-    let TestArguments { subject, cluster, .. } = arguments;
-    let needs = subject.bin.is_none() && config.nemesis.contains(&Fault::Kill) && config.workload.node().stores();
+    let (cluster, needs) = (&arguments.cluster, config.has_disks_by_default());
     config.durable = cluster.durable.unwrap_or(needs);
     let says = needs && cluster.durable.is_none();
     says.then(|| "the nodes have disks, as with --durable, since they are killed".to_owned())
@@ -157,6 +155,12 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
     let workload = subject.workload.as_deref().map_or(Ok(config.workload), workload_named);
     let workload = workload.map_err(|error| reader.errors.push(error)).ok();
     config.workload = workload.unwrap_or(config.workload);
+    config.subject = Subject::of_bin(subject.bin.as_ref());
+    config.rules = Rules {
+        is_strict: arguments.judgement.strict,
+        excuses_faults: arguments.rules.excuse_faults,
+        checks_progress: arguments.rules.check_progress,
+    };
     config.arguments.clone_from(&arguments.arguments);
     let nodes = reader.nodes(arguments);
     if !nodes.is_empty() {
@@ -228,17 +232,14 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
     if !reader.errors.is_empty() {
         return Err(Rejection::Errors(reader.errors));
     }
-    let tested = subject.bin.clone().unwrap_or_else(|| builtin(config.workload));
     let ignored = arguments.ignored.given().map(|name| format!("--{name} changes nothing here"));
     Ok(Options {
         config,
         report: ReportOptions {
             junit: output.junit.as_ref().map(Into::into),
             markdown: output.markdown.as_ref().map(Into::into),
-            tested,
             ..report
         },
-        bin: subject.bin.as_ref().map(Into::into),
         log_stderr: output.log_stderr,
         log_net_send: output.log_net_send,
         log_net_recv: output.log_net_recv,
@@ -256,10 +257,8 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
 /// Reads what the machine is like that virtual time simulates.
 fn read_machine<'a>(arguments: &'a TestArguments, config: &mut TestConfig, reader: &mut Reader<'a>) {
     let TestArguments { time, subject, .. } = arguments;
-    reader.set(&mut config.jitter, "jitter", time.jitter.as_ref(), |text| {
-        let jitter = Jitter::ALL.into_iter().find(|jitter| jitter.name() == text);
-        jitter.ok_or_else(|| "Must be none, quiet or busy".to_owned())
-    });
+    config.jitter = config.default_jitter();
+    reader.set(&mut config.jitter, "jitter", time.jitter.as_ref(), jitter);
     reader.number(&mut config.processors, "processors", time.processors.as_ref(), |text| text.parse().ok());
     if config.processors != 1 && subject.bin.is_none() {
         reader.notes.push("--processors changes nothing for built-in nodes, which have one thread".to_owned());
@@ -345,12 +344,7 @@ fn judged<'a>(
     });
     let mut models = vec![txn::DEFAULT_MODEL.to_owned()];
     reader.set(&mut models, "consistency-models", arguments.consistency_models.as_ref(), consistency_models);
-    let mut report = ReportOptions {
-        strict: arguments.strict,
-        json: arguments.json,
-        verbose: arguments.verbose,
-        ..ReportOptions::default()
-    };
+    let mut report = ReportOptions { json: arguments.json, verbose: arguments.verbose, ..ReportOptions::default() };
     reader.set(&mut report.check_timeout, "check-timeout", arguments.check_timeout.as_ref(), |text| {
         let seconds = number(text).filter(|seconds| TIMEOUTS_S.contains(seconds));
         seconds.map(Duration::from_secs_f64).ok_or_else(|| TIMEOUT.to_owned())
@@ -368,6 +362,17 @@ fn number(text: &str) -> Option<f64> {
     let integer = |text: &str| text.parse::<i32>().ok().map(f64::from);
     let ratio = integer(over)? / integer(under)?;
     ratio.is_finite().then_some(ratio)
+}
+
+/// A number from 0 to 1.
+pub(in crate::cli) fn probability(text: &str) -> Result<f64, String> {
+    number(text).filter(|number| (0.0..=1.0).contains(number)).ok_or_else(|| requirement("loss"))
+}
+
+/// The jitter of this name.
+pub(in crate::cli) fn jitter(text: &str) -> Result<Jitter, String> {
+    let jitter = Jitter::ALL.into_iter().find(|jitter| jitter.name() == text);
+    jitter.ok_or_else(|| "Must be none, quiet or busy".to_owned())
 }
 
 /// A number of seconds.

@@ -30,7 +30,7 @@ fn errors(line: &str) -> Vec<String> {
 
 #[test]
 fn defaults_are_maelstroms() {
-    let Options { config: options, bin, test_count, .. } = parse("-w echo").expect("good");
+    let Options { config: options, test_count, .. } = parse("-w echo").expect("good");
     assert_eq!(options.nodes, ["n1", "n2", "n3", "n4", "n5"]);
     assert_eq!((options.concurrency, options.rate, options.time_limit), (5, 5.0, Duration::from_secs(60)));
     assert_eq!(options.init_timeout, Duration::from_secs(10));
@@ -39,7 +39,7 @@ fn defaults_are_maelstroms() {
     assert_eq!((options.nemesis_interval, test_count), (Duration::from_secs(10), 1));
     assert_eq!((options.key_count, options.max_txn_length, options.max_writes_per_key), (10, 4, 16));
     assert_eq!(options.consistency_models, ["strict-serializable"]);
-    assert!(bin.is_none() && options.availability.is_none() && options.nemesis.is_empty());
+    assert!(options.subject.program().is_none() && options.availability.is_none() && options.nemesis.is_empty());
 }
 
 #[test]

@@ -13,8 +13,10 @@ use crate::test::{Convergence, Difference};
 const ENOUGH_READS: usize = 100;
 
 /// Why a valid test does not meet a challenge.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shortcoming {
+    /// The judge found that the run showed nothing, or that nodes stopped for good, as the sentence says.
+    Caveat(String),
     /// The main phase began far fewer operations than requested.
     TooFewOperations,
     /// No transaction ever read what another had written.
@@ -24,8 +26,9 @@ pub enum Shortcoming {
 }
 
 impl Shortcoming {
-    pub(super) const fn text(self) -> &'static str {
+    pub(super) fn text(&self) -> &str {
         match self {
+            Self::Caveat(why) => why,
             Self::TooFewOperations => "too few operations",
             Self::KeepsNothing => "no value was ever read",
             Self::SharesNothing => "no node has values of another",

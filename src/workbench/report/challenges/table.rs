@@ -104,7 +104,7 @@ fn measured(attempt: &ChallengeResult) -> String {
     let costs = found.msgs_per_op.is_some_and(|cost| cost > 0.0) || found.median_ms.is_some();
     let metrics = costs.then(|| format_metrics(found));
     let answered = (!costs || ok < count).then(|| format!("{ok} of {count} ok"));
-    let short = attempt.shortcoming.map(|short| short.text().to_owned());
+    let short = attempt.shortcoming.as_ref().map(|short| short.text().to_owned());
     metrics.into_iter().chain(answered).chain(short).collect::<Vec<_>>().join(", ")
 }
 

@@ -84,7 +84,11 @@ fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
     for (failure, wanted, closing) in [
         (TestError::Halt(Halt::Interrupted), INTERRUPTED, "Interrupted; all nodes have been ended."),
         (TestError::Halt(Halt::Stopped), UNKNOWN, "Stopped where it was to; all nodes have been ended."),
-        (TestError::InvalidConfig("no more".into()), BROKEN, "The test could not be run to its end: no more"),
+        (
+            TestError::InvalidConfig("no more".into()),
+            BROKEN,
+            "Maelstrom's rules pass this run, but the test was cut short: no more",
+        ),
     ] {
         let why = failure.to_string();
         let extended = Extended { cut_short: Some(why.clone()), ..Extended::default() };
@@ -92,6 +96,7 @@ fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
         let (status, page, root) = finished(cut, "-w unique-ids");
         assert_eq!(status, wanted, "{page}");
         assert!(page.starts_with(&format!("!!! CUT SHORT: The test was cut short after 0.0 s ({why})")), "{page}");
+        assert!(page.contains("\nverdict         inconclusive; "), "{page}");
         assert_eq!(page.lines().rev().nth(1), Some(closing), "before the path of the page");
         let read = |name: &str| std::fs::read_to_string(root.path().join("latest").join(name)).expect("a file");
         let results = edn::read(&read("results.edn")).expect("EDN");
@@ -107,10 +112,10 @@ fn what_is_missing_and_what_else_is_to_be_known_are_in_the_summary() {
     let mut store = RunFolder::create(root.path(), "unique-ids");
     store.miss("cannot write history.edn: no room".into());
     let mut noted = outcome();
-    noted.extended.remarks.push("the log of n1 holds the first 64 MiB".into());
+    noted.extended.remarks.push(Remark::Reported("the log of n1 holds the first 64 MiB".into()));
     let mut page = Vec::new();
     let line = "-w unique-ids --junit /nonexistent/junit.xml";
-    let Finished { status, results } =
+    let Finished { status, assessment } =
         finish(noted, &options(line).config, &options(line).report, &mut store, (&mut page, Screen::File), &|_| None)
             .expect("written");
     let page = String::from_utf8(page).expect("text");
@@ -118,7 +123,7 @@ fn what_is_missing_and_what_else_is_to_be_known_are_in_the_summary() {
     assert!(page.contains("note            the log of n1 holds the first 64 MiB\n"), "{page}");
     assert!(page.contains("missing         cannot write history.edn: no room\n"), "{page}");
     assert!(page.contains("missing         cannot write /nonexistent/junit.xml: "), "{page}");
-    let results = results.expect("a verdict").to_edn().to_string();
+    let results = assessment.expect("a verdict").to_edn().to_string();
     assert!(results.contains(":remarks [\"the log of n1 holds the first 64 MiB\"]"), "{results}");
 }
 
@@ -141,7 +146,8 @@ fn a_muted_node_fails_only_a_strict_test_and_never_changes_maelstroms_verdict() 
         assert_eq!(verdict, wanted, "it agrees with the last line");
         let results = std::fs::read_to_string(root.path().join("latest/results.edn")).expect("results");
         let results = edn::read(&results).expect("EDN");
-        assert_eq!(Verdict::of(&results), Verdict::True);
+        assert_eq!(Verdict::of(&results), Verdict::from(status == VALID), "it agrees with the exit status");
+        assert_eq!(results.get("gloomers").and_then(|ours| ours.get("maelstrom-valid?")), Some(&true.into()));
         let quoted = results.get("gloomers").and_then(|ours| ours.get("muted")).expect("quoted").to_string();
         assert_eq!(
             quoted,
@@ -161,7 +167,7 @@ fn lateness_is_reported_in_milliseconds() {
 }
 
 #[test]
-fn what_only_a_strict_test_counts_is_a_note_below_the_verdict() {
+fn a_strict_finding_is_a_warning_directly_above_the_closing_line() {
     let lines = "{:index 0, :time 0, :type :invoke, :process 0, :f :broadcast, :value 4}
                  {:index 1, :time 5, :type :ok, :process 0, :f :broadcast, :value 4}
                  {:index 2, :time 6, :type :invoke, :process 0, :f :read, :value nil}
@@ -169,6 +175,7 @@ fn what_only_a_strict_test_counts_is_a_note_below_the_verdict() {
     let outcome = Outcome { history: lines.parse().expect("a history"), ..Outcome::default() };
     let (status, page, _root) = finished(outcome, "-w broadcast");
     assert!(status == VALID && page.starts_with("verdict         valid\n") && page.contains("looks good"), "{page}");
-    let note = page.lines().rfind(|line| line.starts_with("note ")).expect("a note");
-    assert!(note.ends_with(": 9; Maelstrom does not count this, --strict does"), "{note}");
+    let above_closing = page.lines().rev().nth(2).expect("a line above the closing line and the link");
+    assert!(above_closing.starts_with("warning         "), "{page}");
+    assert!(above_closing.ends_with(": 9; Maelstrom does not count this, --strict does"), "{page}");
 }

@@ -13,11 +13,10 @@ use rustix::io::retry_on_intr;
 use serde::{Deserialize, Serialize};
 use tz::UtcDateTime;
 
-use crate::check::Verdict;
+use crate::judge::{Assessment, Results};
 use crate::report::Run;
 use crate::report::escape::Escaped;
 use crate::report::metrics::Metrics;
-use crate::report::results::Results;
 
 /// The maximum number of runs in the list; the newest are kept.
 const MOST: usize = 500;
@@ -43,10 +42,10 @@ impl Row {
             [total.ok, total.fail, total.info]
         };
         Self {
-            verdict: run.verdict.map_or("no verdict", Verdict::word).to_owned(),
+            verdict: run.assessment.map_or("no verdict", Assessment::word).to_owned(),
             seed: run.config.seed,
-            operations: run.results.map(counts),
-            metrics: run.results.map(Metrics::of).unwrap_or_default(),
+            operations: run.results().map(counts),
+            metrics: run.results().map(Metrics::of).unwrap_or_default(),
         }
     }
 }
@@ -185,7 +184,7 @@ body{margin:0 auto;padding:1.5rem;max-width:80rem;background:var(--paper);color:
 font:15px/1.5 system-ui,sans-serif}.wide{overflow-x:auto}a{color:var(--link)}table{border-collapse:collapse;width:100%}\
 th,td{text-align:left;padding:.3rem 1rem .3rem 0;border-bottom:1px solid var(--line);\
 font-variant-numeric:tabular-nums}th{color:var(--soft);font-weight:400}.figure{text-align:right}\
-.valid{color:var(--good)}.invalid{color:var(--bad)}.unknown{color:var(--doubt)}</style></head><body><h1>Runs</h1>
+.valid{color:var(--good)}.invalid{color:var(--bad)}.unknown,.stalled,.inconclusive{color:var(--doubt)}</style></head><body><h1>Runs</h1>
 ";
 
 const TABLE: &str = "\

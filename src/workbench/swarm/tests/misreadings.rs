@@ -7,6 +7,7 @@ use serde_json::{Value as Json, json};
 use super::mutants::{assert_found, engine};
 use crate::cluster::simulated::SimulatedCluster;
 use crate::swarm::report::FailedCase;
+use crate::test::Subject;
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::engine::StateMachine;
 use gossip_gloomers_runtime::nodes::program::{self, Program};
@@ -49,15 +50,12 @@ impl StateMachine for Misreads {
 }
 
 /// A cluster of nodes that misread.
-fn misreading(
-    program: Program,
-    misread: fn() -> Misread,
-) -> impl Fn(usize, u64, &[String]) -> Result<SimulatedCluster, String> {
-    move |count, seed, _| {
+fn misreading(program: Program, misread: fn() -> Misread) -> Subject {
+    Subject::engines(move |count, seed, _| {
         Ok(SimulatedCluster::with_factory(count, seed, move |_, incarnation, seed| {
             Box::new(Misreads { engine: engine(program, incarnation, seed, None), misread: misread() })
         }))
-    }
+    })
 }
 
 /// The lists of a field, by origin.
@@ -76,7 +74,7 @@ fn a_hub_that_forgets_one_follower_is_found() {
             }
         })
     };
-    assert_found(WorkloadKind::Broadcast, &misreading(program::BROADCAST, skips), 10);
+    assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, skips), 10);
 }
 
 #[test]
@@ -90,7 +88,7 @@ fn an_acknowledgement_of_more_than_has_arrived_is_found() {
             }
         })
     };
-    assert_found(WorkloadKind::Broadcast, &misreading(program::BROADCAST, overstated), 100);
+    assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, overstated), 100);
 }
 
 #[test]
@@ -105,7 +103,7 @@ fn a_lost_message_that_goes_unnoticed_is_found() {
             }
         })
     };
-    assert_found(WorkloadKind::Broadcast, &misreading(program::BROADCAST, complete), 100);
+    assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, complete), 100);
 }
 
 #[test]
@@ -118,7 +116,7 @@ fn a_digest_that_names_one_operation_too_many_is_found() {
             }
         })
     };
-    assert_found(WorkloadKind::Broadcast, &misreading(program::BROADCAST, one_more), 100);
+    assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, one_more), 100);
 }
 
 #[test]
@@ -127,7 +125,7 @@ fn a_batch_that_is_cut_short_is_found() {
     const OPERATIONS: usize = 4;
     let cut =
         || -> Misread { Box::new(|message| entries(message, "ops").for_each(|run| run.truncate(3 + OPERATIONS))) };
-    assert_found(WorkloadKind::Broadcast, &misreading(program::BROADCAST, cut), 100);
+    assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, cut), 100);
 }
 
 #[test]
@@ -148,7 +146,7 @@ fn an_addition_that_counts_again_when_it_is_repeated_is_found() {
             }
         })
     };
-    assert_found(WorkloadKind::PnCounter, &misreading(program::PN_COUNTER, anew), 100);
+    assert_found(WorkloadKind::PnCounter, misreading(program::PN_COUNTER, anew), 100);
 }
 
 /// More than the number of transactions that a node executes between two that it receives.
@@ -167,7 +165,7 @@ fn registers_that_keep_the_value_received_last_are_found() {
             }
         })
     };
-    let found = assert_found(WorkloadKind::TxnRwRegister, &misreading(program::TXN, last), 10);
+    let found = assert_found(WorkloadKind::TxnRwRegister, misreading(program::TXN, last), 10);
     // The consistency model does not require replicas to converge.
     let differ = |failed: &FailedCase| failed.failure.starts_with("the replicas differ in the end");
     assert!(found.failures.iter().any(differ), "{found}");
@@ -185,5 +183,5 @@ fn a_poll_that_returns_messages_before_they_are_stable_is_found() {
             }
         })
     };
-    assert_found(WorkloadKind::Kafka, &misreading(program::KAFKA, early), 10);
+    assert_found(WorkloadKind::Kafka, misreading(program::KAFKA, early), 10);
 }

@@ -2,13 +2,14 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{Swarm, builtin_nodes, swarm};
-use crate::cluster::builtin::engines;
+use super::{Swarm, failure, report, swarm};
 use crate::cluster::simulated::{SimulatedCluster, Start};
+use crate::judge::Signature;
 use crate::nemesis::Fault;
+use crate::swarm::case::{MAX_TRIES, shrink_case};
 use crate::swarm::report::FailedCase;
-use crate::swarm::shrink::MAX_TRIES;
-use crate::swarm::{NodeFactory, Phase, SwarmReport, run_case};
+use crate::swarm::{MIN_NODES, Phase, SwarmReport};
+use crate::test::{Subject, TestConfig};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
 use gossip_gloomers_runtime::nodes::program::{self, Program};
@@ -28,31 +29,24 @@ fn broadcast(incarnation: u64, seed: u64) -> Box<dyn StateMachine> {
 }
 
 /// Asserts that the swarm finds and shrinks a failure of the mutant, and none of the correct nodes.
-pub(super) fn assert_found(
-    workload: WorkloadKind,
-    mutant: &NodeFactory<'_, SimulatedCluster>,
-    seeds: u64,
-) -> SwarmReport {
-    let swarm = swarm(workload, seeds, 2);
-    let found = swarm.run(mutant, &|_| {}, &|_| false, &|| false);
+pub(super) fn assert_found(workload: WorkloadKind, mutant: Subject, seeds: u64) -> SwarmReport {
+    let correct = swarm(workload, seeds, 2);
+    let swarm = Swarm { subject: mutant, ..correct.clone() };
+    let found = report(&swarm);
     let first = found.failures.first().unwrap_or_else(|| panic!("not found\n{found}"));
-    let scenario = swarm.scenario(first.case.seed);
-    let failure = |scenario| run_case(scenario, mutant, &|| false).expect("it is not over").failure.expect("found");
-    let outcome = run_case(&scenario, mutant, &|| false).expect("it is not over");
-    let shrunk = swarm.shrink(&[(scenario.clone(), outcome)], mutant, &|| false).remove(0);
+    let config = swarm.config(first.case.seed);
+    let original = failure(&config).expect("it fails again");
+    let shrunk = shrink_case(&config, &original, MIN_NODES, &|| false);
     let printed = first.shrunk.as_ref().expect("the first failures are shrunk");
-    let command = shrunk.scenario.to_string().replace("--virtual-time", "--virtual-time --strict");
-    assert_eq!((&printed.case.command, printed.tries), (&command, shrunk.tries));
+    assert_eq!((&printed.case.command, printed.tries), (&shrunk.config.command(None), shrunk.tries));
     assert!(shrunk.tries > 0 && shrunk.tries <= MAX_TRIES);
-    let size = |scenario: &crate::swarm::Scenario| {
-        (u64::from(scenario.rate) * scenario.time_limit_s, scenario.faults.len(), scenario.nodes)
-    };
-    let (small, large) = (size(&shrunk.scenario), size(&scenario));
+    let size = |config: &TestConfig| (config.time_limit.mul_f64(config.rate), config.nemesis.len(), config.nodes.len());
+    let (small, large) = (size(&shrunk.config), size(&config));
     assert!(small != large && small.0 <= large.0 && small.1 <= large.1 && small.2 <= large.2, "{found}");
-    assert_eq!(failure(&shrunk.scenario), shrunk.failure, "{found}");
-    assert!(shrunk.failure.is_like(&failure(&scenario)), "{found}");
-    let report = swarm.run(&builtin_nodes(workload), &|_| {}, &|_| false, &|| false);
-    assert!(report.failures.is_empty(), "{report}");
+    assert_eq!(failure(&shrunk.config).as_ref(), Some(&shrunk.failure), "{found}");
+    assert!(shrunk.failure.signature.matches(&original.signature), "{found}");
+    let passed = report(&correct);
+    assert!(passed.failures.is_empty(), "{passed}");
     found
 }
 
@@ -105,7 +99,7 @@ fn an_acknowledgement_before_the_merge_is_found() {
             Box::new(AcknowledgesFirst { engine: broadcast(incarnation, seed), unmerged: None })
         }))
     };
-    assert_found(WorkloadKind::Broadcast, &mutant, 10);
+    assert_found(WorkloadKind::Broadcast, Subject::engines(mutant), 10);
 }
 
 /// Nodes whose incarnations all have the same number.
@@ -117,13 +111,13 @@ fn reusing_numbers(count: usize, seed: u64, _: &[String]) -> Result<SimulatedClu
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
 fn a_restart_that_reuses_numbers_is_found() {
-    assert_found(WorkloadKind::Broadcast, &reusing_numbers, 10);
+    assert_found(WorkloadKind::Broadcast, Subject::engines(reusing_numbers), 10);
 }
 
 #[test]
 fn a_swarm_whose_time_is_over_prints_its_failures_as_they_are() {
-    let swarm = swarm(WorkloadKind::Broadcast, 10, 2);
-    let report = swarm.run(&reusing_numbers, &|_| {}, &|phase| phase == Phase::Shrinking, &|| false);
+    let swarm = Swarm { subject: Subject::engines(reusing_numbers), ..swarm(WorkloadKind::Broadcast, 10, 2) };
+    let report = swarm.run(&|_| {}, &|phase| phase == Phase::Shrinking, &|| false);
     assert_eq!(report.tests, 10);
     assert!(!report.failures.is_empty() && report.failures.iter().all(|failed| failed.shrunk.is_none()), "{report}");
 }
@@ -131,18 +125,18 @@ fn a_swarm_whose_time_is_over_prints_its_failures_as_they_are() {
 #[test]
 fn a_node_that_ignores_what_it_stored_is_found() {
     let swarm = Swarm { durable: true, faults: Some(vec![Fault::Kill]), ..swarm(WorkloadKind::UniqueIds, 20, 2) };
-    let report = |forgets: bool| {
-        let nodes = |count: usize, seed: u64, _: &[String]| {
+    let run = |forgets: bool| {
+        let nodes = move |count: usize, seed: u64, _: &[String]| {
             Ok(SimulatedCluster::with_disks(count, seed, move |Start { seed, stored, .. }| {
                 let stored = stored.filter(|_| !forgets).unwrap_or_default();
                 // The clock is set back before each start.
                 engine(program::UNIQUE_IDS, 1, seed, Some(stored))
             }))
         };
-        swarm.run(&nodes, &|_| {}, &|_| false, &|| false)
+        report(&Swarm { subject: Subject::engines(nodes), ..swarm.clone() })
     };
-    let (found, passed) = (report(true), report(false));
-    let is_duplicate = |failed: &FailedCase| failed.failure.contains("given more than once");
+    let (found, passed) = (run(true), run(false));
+    let is_duplicate = |failed: &FailedCase| failed.signature == Some(Signature::new("workload", ["duplicated"]));
     assert!(found.failures.first().is_some_and(is_duplicate), "{found}");
     assert!(found.failures[0].case.command.contains(" --durable"), "{found}");
     assert!(passed.failures.is_empty(), "{passed}");
@@ -180,17 +174,15 @@ impl StateMachine for SkipsSyncs {
 /// Asserts that nodes with disks that skip syncs fail, and others do not.
 fn assert_skipping_is_found(workload: WorkloadKind) {
     let program = *workload.node();
-    let nodes = |count: usize, seed: u64, _: &[String]| {
+    let nodes = move |count: usize, seed: u64, _: &[String]| {
         Ok(SimulatedCluster::with_disks(count, seed, move |Start { incarnation, seed, stored, .. }| {
             Box::new(SkipsSyncs { engine: engine(program, incarnation, seed, stored), wake_ups: 0 })
         }))
     };
     let swarm = Swarm { durable: true, faults: Some(vec![Fault::Kill]), ..swarm(workload, 20, 2) };
-    let fails = |seed: &u64| run_case(&swarm.scenario(*seed), &nodes, &|| false).is_some_and(|it| it.failure.is_some());
-    let found = (1..=1_000).find(fails).expect("some seed finds it");
-    let right = |count: usize, seed: u64, _: &[String]| engines(program, count, seed, &[], true);
-    let control = run_case(&swarm.scenario(found), &right, &|| false).expect("it ends");
-    assert_eq!(control.failure, None, "seed {found}");
+    let mutants = Swarm { subject: Subject::engines(nodes), ..swarm.clone() };
+    let found = (1..=1_000).find(|seed| failure(&mutants.config(*seed)).is_some()).expect("some seed finds it");
+    assert_eq!(failure(&swarm.config(found)), None, "seed {found}");
 }
 
 #[test]

@@ -1,15 +1,16 @@
 //! The results of a run: the reports of all checkers, and what this workbench measures beyond Maelstrom.
 
+use super::Check;
 use crate::check::availability::{self, AvailabilityReport};
 use crate::check::exceptions::{self, ExceptionsReport};
 use crate::check::net::{self, NetReport};
 use crate::check::stats::{self, StatsReport};
-use crate::check::{Budget, CheckReport, Options, Verdict, sent_values};
+use crate::check::{CheckReport, Options, Verdict};
 use crate::cluster::last_words::DataRace;
 use crate::edn::Value;
 use crate::history::History;
 use crate::network::Delivery;
-use crate::test::{Convergence, Extended, Outcome, TestConfig, Throughput};
+use crate::test::{Convergence, Extended, Throughput};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -26,86 +27,36 @@ pub struct Results {
     pub net: Option<NetReport>,
     /// The report of the workload's checker.
     pub workload: Box<dyn CheckReport>,
+    /// The report whose strict checks count, if it is not [`Results::workload`].
+    pub strict_workload: Option<Box<dyn CheckReport>>,
     /// What Maelstrom does not report; `None` for a stored history.
     pub extended: Option<Extended>,
 }
 
-/// Checks a test.
-pub fn results(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Results {
-    let sent = sent_values(outcome.extended.sent.iter().map(String::as_str));
-    let consistency_models = config.consistency_models.clone();
-    let options = Options { availability: config.availability, consistency_models, budget, sent };
-    let results = judge(config.workload, &outcome.history, &options, &outcome.counts);
-    Results { extended: Some(outcome.extended.clone()), ..results }
-}
-
-/// Runs every checker on the history of a run of `workload`, which exchanged `counts` messages.
-pub fn judge(workload: WorkloadKind, history: &History, options: &Options, counts: &net::Counts) -> Results {
-    Results {
-        exceptions: exceptions::check(history),
-        stats: stats::check(history),
-        availability: availability::check(history, options.availability),
-        net: Some(net::check(counts, history.invocation_count())),
-        workload: workload.check(history, options).unwrap_or_else(|problem| Box::new(problem)),
-        extended: None,
-    }
-}
-
-/// The checks of a run, in the order of the results; see [`Check::is_strict`] for the last five.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Check {
-    /// Plots, which are always valid.
-    Perf,
-    /// The timeline, which is always valid.
-    Timeline,
-    /// [`Results::exceptions`]
-    Exceptions,
-    /// [`Results::stats`]
-    Stats,
-    /// [`Results::availability`]
-    Availability,
-    /// [`Results::net`]
-    Net,
-    /// [`Results::workload`]
-    Workload,
-    /// [`CheckReport::extended_verdict`] of the workload.
-    Gloomers,
-    /// Whether the replicas had converged at the end.
-    Converged,
-    /// Whether the output of every node was processed to the end.
-    Muted,
-    /// Whether no node printed anything after a message on the same line.
-    Unread,
-    /// Whether no node reported a data race.
-    Races,
-}
-
-impl Check {
-    /// The key in the results.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Perf => "perf",
-            Self::Timeline => "timeline",
-            Self::Exceptions => "exceptions",
-            Self::Stats => "stats",
-            Self::Availability => "availability",
-            Self::Net => "net",
-            Self::Workload => "workload",
-            Self::Gloomers => "gloomers",
-            Self::Converged => "converged",
-            Self::Muted => "muted",
-            Self::Unread => "unread",
-            Self::Races => "races",
-        }
-    }
-
-    /// Whether it counts only under `--strict`.
-    pub const fn is_strict(self) -> bool {
-        matches!(self, Self::Gloomers | Self::Converged | Self::Muted | Self::Unread | Self::Races)
-    }
+/// The report of the workload's checker, which is its error if it cannot decide.
+pub(super) fn report(workload: WorkloadKind, history: &History, options: &Options) -> Box<dyn CheckReport> {
+    workload.check(history, options).unwrap_or_else(|problem| Box::new(problem))
 }
 
 impl Results {
+    /// Adds the checkers that every workload has to the workload's report.
+    pub(super) fn with_report(
+        workload: Box<dyn CheckReport>,
+        history: &History,
+        options: &Options,
+        counts: Option<&net::Counts>,
+    ) -> Self {
+        Self {
+            exceptions: exceptions::check(history),
+            stats: stats::check(history),
+            availability: availability::check(history, options.availability),
+            net: counts.map(|counts| net::check(counts, history.invocation_count())),
+            workload,
+            strict_workload: None,
+            extended: None,
+        }
+    }
+
     /// The report of each check, except those for which [`Check::is_strict`] holds.
     pub fn reports(&self) -> impl Iterator<Item = (Check, &dyn CheckReport)> {
         let plots = [(Check::Perf, &Plots::Perf), (Check::Timeline, &Plots::Timeline)];
@@ -124,27 +75,11 @@ impl Results {
         self.reports().map(|(_, report)| report.verdict()).fold(Verdict::True, Verdict::merge)
     }
 
-    /// The verdict of the checks that only `--strict` counts.
-    pub fn strict(&self) -> Verdict {
-        let is_clean = |extended: &Extended| {
-            let diverged = matches!(extended.convergence, Some(Convergence::Different(_)));
-            extended.muted.is_empty() && extended.unread.is_empty() && extended.races.is_empty() && !diverged
-        };
-        let is_invalid = self.workload.extended_verdict() == Some(Verdict::False);
-        Verdict::from(!is_invalid && self.extended.as_ref().is_none_or(is_clean))
-    }
-
-    /// The verdict in which the strict checks count, too.
-    pub fn strict_verdict(&self) -> Verdict {
-        self.verdict().merge(self.strict())
-    }
-
-    /// The whole map of results, as in `results.edn` and `results.json`.
-    pub fn to_edn(&self) -> Value {
+    /// The whole map of results, with the judge's entries under `:gloomers` and its verdict as `:valid?`.
+    pub(super) fn to_edn(&self, judged: Vec<(&'static str, Value)>, verdict: Verdict) -> Value {
         let parts = self.reports().map(|(check, report)| (check.name(), report.to_edn()));
-        let extended = self.extended.as_ref().map(|extended| (Check::Gloomers.name(), extended.to_edn()));
-        let all = parts.chain(extended).chain([("valid?", self.verdict().to_value())]);
-        Value::record(all)
+        let extended = self.extended.as_ref().map(|extended| (Check::Gloomers.name(), extended.to_edn(judged)));
+        Value::record(parts.chain(extended).chain([("valid?", verdict.to_value())]))
     }
 }
 
@@ -170,7 +105,7 @@ impl CheckReport for Plots {
 }
 
 impl Extended {
-    fn to_edn(&self) -> Value {
+    fn to_edn(&self, judged: Vec<(&'static str, Value)>) -> Value {
         let delivery = match self.delivery {
             Delivery::Held => "held",
             Delivery::Free => "free",
@@ -217,7 +152,7 @@ impl Extended {
             ("stale-reads", Value::Vector(outdated.collect())),
         ];
         let cut_short = self.cut_short.as_ref().map(|failure| ("cut-short", Value::str(failure.as_str())));
-        let remarks = (!self.remarks.is_empty()).then(|| ("remarks", Value::lines(self.remarks.clone())));
+        let remarks = [("remarks", Value::lines(self.remarks.iter().map(ToString::to_string).collect()))];
         let cause = self.cause.clone().map(|cause| ("cause", cause));
         let races = self.races.iter().map(|DataRace { race, nodes, .. }| {
             let nodes = nodes.iter().map(|node| Value::str(&**node));
@@ -225,7 +160,7 @@ impl Extended {
         });
         let races = (!self.races.is_empty()).then(|| ("races", Value::Vector(races.collect())));
         let entries = entries.into_iter().chain(converged).chain(races).chain(cut_short).chain(cause).chain(remarks);
-        Value::record(entries)
+        Value::record(entries.chain(judged))
     }
 }
 
@@ -247,12 +182,17 @@ fn main_phase(throughput: &Throughput) -> Value {
 mod tests {
     use super::*;
     use crate::check::tests::history;
+    use crate::judge::{Assessment, judge_history};
+
+    fn judged(history: &History) -> Assessment {
+        judge_history(WorkloadKind::UniqueIds, history, &Options::default(), Some(&net::Counts::default()), false)
+    }
 
     #[test]
     fn results_have_their_parts_in_the_order_of_maelstrom() {
         let history = history(&["0 invoke generate nil", "0 ok generate 1"]);
-        let results = judge(WorkloadKind::UniqueIds, &history, &Options::default(), &net::Counts::default());
-        let edn = results.to_edn();
+        let judged = judged(&history);
+        let (edn, results) = (judged.to_edn(), judged.results);
         let keys: Vec<_> = edn.entries().expect("a map").iter().map(|(key, _)| key.to_string()).collect();
         let expected = [":perf", ":timeline", ":exceptions", ":stats", ":availability", ":net", ":workload", ":valid?"];
         assert_eq!(keys, expected);
@@ -263,7 +203,7 @@ mod tests {
     fn a_checker_that_cannot_decide_makes_the_run_unknown() {
         let history =
             history(&["0 invoke generate nil", "0 ok generate 1", "0 invoke generate nil", "0 ok generate \"a\""]);
-        let results = judge(WorkloadKind::UniqueIds, &history, &Options::default(), &net::Counts::default());
+        let results = judged(&history).results;
         let workload = results.workload.to_edn().to_string();
         assert_eq!(workload, "{:valid? :unknown, :error \"\\\"a\\\" and 1 cannot be compared\"}");
         assert_eq!(results.verdict(), Verdict::Unknown);
@@ -274,8 +214,7 @@ mod tests {
         let stray = ["0 invoke generate nil", "0 ok generate 1", "0 ok generate 2"];
         let twice = ["0 invoke generate nil", "0 invoke generate nil", "0 ok generate 1"];
         for (lines, why) in [(stray, "has no operation under way"), (twice, "is not over")] {
-            let results =
-                judge(WorkloadKind::UniqueIds, &history(&lines), &Options::default(), &net::Counts::default());
+            let results = judged(&history(&lines)).results;
             assert_eq!(results.verdict(), Verdict::Unknown);
             let why_not = &results.workload.violations()[0].sentence;
             assert!(why_not.contains("index") && why_not.contains(why), "{why_not}");
@@ -286,7 +225,7 @@ mod tests {
     fn false_outranks_unknown() {
         let unknown = ["0 invoke generate nil", "0 ok generate 1", "0 invoke generate nil", "0 ok generate :a"];
         let history = history(&[&unknown[..], &["0 invoke read nil", "0 fail read nil"]].concat());
-        let results = judge(WorkloadKind::UniqueIds, &history, &Options::default(), &net::Counts::default());
+        let results = judged(&history).results;
         assert_eq!((results.workload.verdict(), results.stats.verdict()), (Verdict::Unknown, Verdict::False));
         assert_eq!(results.verdict(), Verdict::False);
     }

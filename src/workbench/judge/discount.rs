@@ -15,12 +15,40 @@ use crate::history::{History, Op, OpKind, Process};
 use crate::nemesis::{Fault, Turn};
 use crate::test::TestConfig;
 
+/// The nodes of a test and the number of client threads, which together say where an operation went.
+#[derive(Debug, Clone, Copy)]
+pub struct Layout<'a> {
+    /// The names of the nodes.
+    pub nodes: &'a [String],
+    /// The number of client threads.
+    pub concurrency: usize,
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn of(config: &'a TestConfig) -> Self {
+        Self { nodes: &config.nodes, concurrency: config.concurrency }
+    }
+
+    /// The index of the node that an operation went to; `None` for an operation of the nemesis.
+    pub(super) fn node_of(self, op: &Op) -> Option<usize> {
+        let Process::Client(process) = op.process else { return None };
+        let thread = usize::try_from(process).ok()? % self.concurrency;
+        Some(thread % self.nodes.len())
+    }
+}
+
+/// Whether the nemesis killed any node.
+pub(super) fn has_kills(history: &History) -> bool {
+    history.ops().iter().any(|op| victims(op).next().is_some())
+}
+
 /// The history in which successful operations on nodes that were killed later are indeterminate.
-pub(super) fn discounted(history: &History, options: &TestConfig) -> History {
+pub(super) fn discounted(history: &History, layout: Layout<'_>) -> History {
     let killed = last_kills(history);
     let discount = |(position, op): (usize, &Op)| {
-        let is_killed = node_of(op, options)
-            .is_some_and(|node| killed.get(options.nodes[node].as_str()).is_some_and(|last| position < *last));
+        let is_killed = layout
+            .node_of(op)
+            .is_some_and(|node| killed.get(layout.nodes[node].as_str()).is_some_and(|last| position < *last));
         match history.partner(position).map(|partner| &history.ops()[partner]) {
             Some(invocation) if is_killed && op.kind == OpKind::Ok => Op {
                 kind: OpKind::Info,
@@ -36,17 +64,17 @@ pub(super) fn discounted(history: &History, options: &TestConfig) -> History {
 
 /// The history up to the moment when no node is left that remembers anything. A killed node remembers again once it has
 /// answered a request that it got after its restart.
-pub(super) fn until_all_is_lost(history: &History, options: &TestConfig) -> History {
-    let mut remember = vec![false; options.nodes.len()];
-    let mut killed = vec![0; options.nodes.len()];
+pub(super) fn until_all_is_lost(history: &History, layout: Layout<'_>) -> History {
+    let mut remember = vec![false; layout.nodes.len()];
+    let mut killed = vec![0; layout.nodes.len()];
     let all_lost = history.ops().iter().enumerate().position(|(position, op)| {
         let begun = history.partner(position).unwrap_or_default();
-        if let Some(node) = node_of(op, options).filter(|node| op.kind == OpKind::Ok && begun >= killed[*node]) {
+        if let Some(node) = layout.node_of(op).filter(|node| op.kind == OpKind::Ok && begun >= killed[*node]) {
             remember[node] = true;
         }
         let knew = remember.contains(&true);
         for name in victims(op) {
-            if let Some(node) = options.nodes.iter().position(|node| node == name) {
+            if let Some(node) = layout.nodes.iter().position(|node| node == name) {
                 (remember[node], killed[node]) = (false, position);
             }
         }
@@ -67,13 +95,6 @@ fn victims(op: &Op) -> impl Iterator<Item = &str> {
     let is_kill = op.process == Process::Nemesis && Turn::of(&op.f) == Some(Turn::Begins(Fault::Kill));
     let nodes = op.value.entries().filter(|_| is_kill).unwrap_or_default();
     nodes.iter().filter_map(|(node, outcome)| node.as_str().filter(|_| outcome.as_keyword() == Some("killed")))
-}
-
-/// The node that a client's operation went to.
-pub(super) fn node_of(op: &Op, options: &TestConfig) -> Option<usize> {
-    let Process::Client(process) = op.process else { return None };
-    let thread = usize::try_from(process).ok()? % options.concurrency;
-    Some(thread % options.nodes.len())
 }
 
 /// The position in the history at which each killed node was last killed.
@@ -107,7 +128,7 @@ mod tests {
             .parse()
             .expect("a history");
         let options = TestConfig { nodes: TestConfig::numbered(2), ..TestConfig::default() };
-        let discounted = discounted(&history, &options);
+        let discounted = discounted(&history, Layout::of(&options));
         let kinds: Vec<_> = discounted.ops().iter().map(|op| op.kind).collect();
         assert_eq!(kinds, [Invoke, Ok, Invoke, Info, Info, Info, Invoke, Ok]);
         assert!(discounted.ops()[3].value.is_nil());
@@ -143,6 +164,6 @@ mod tests {
             result.extended_verdict()
         };
         assert_eq!(extended(&history), Some(Verdict::False), "a process that saw 2 sees 1 again: G0");
-        assert_eq!(extended(&discounted(&history, &options)), Some(Verdict::True));
+        assert_eq!(extended(&discounted(&history, Layout::of(&options))), Some(Verdict::True));
     }
 }

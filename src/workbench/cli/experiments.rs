@@ -1,0 +1,47 @@
+//! Runs the experiments on a failed test, with a progress bar. Ctrl-C skips the rest of them.
+
+use std::io::{self, IsTerminal as _};
+use std::thread;
+
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+use super::Options;
+use crate::cluster::processes::Interrupts;
+use crate::cluster::traced::block_stops;
+use crate::experiments::{Cause, Course, MAX_WORK, find};
+use crate::report::finish::Failed;
+use crate::test::TestConfig;
+use crate::trials::{Limits, Original};
+
+/// Finds the cause of a failure, if the test can be repeated and experiments are wanted.
+pub(super) fn cause(options: &Options, interrupts: &Interrupts, failed: &Failed<'_>) -> Option<Cause> {
+    if options.experiments == 0 || !failed.outcome.extended.is_repeatable {
+        return None;
+    }
+    let caught = interrupts.catch();
+    block_stops();
+    let bar = bar(options);
+    let original = Original { config: &options.config, signature: failed.signature };
+    let try_variant = |variant: &TestConfig, max_work| {
+        let keep = |outcome: &_, _| Course::of(outcome, variant);
+        let (trial, work) = original.try_variant(variant, max_work, &|| caught.is_raised(), keep)?;
+        // The search ends at the first of its two limits, so a run uses up the greater of its two shares.
+        bar.inc(work.max(MAX_WORK / options.experiments as u64));
+        Ok((trial, work))
+    };
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    let limits = Limits { runs: options.experiments, work: Some(MAX_WORK), threads };
+    let cause = find(&options.config, failed.outcome, &failed.suspects, &try_variant, limits);
+    bar.finish_and_clear();
+    cause
+}
+
+/// A bar that is shown on a terminal only.
+fn bar(options: &Options) -> ProgressBar {
+    let is_shown = !options.quiet && io::stderr().is_terminal();
+    let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+    let style = ProgressStyle::with_template("{bar:30} {percent:>3} % looking for the cause; Ctrl-C skips the rest");
+    let bar = ProgressBar::with_draw_target(Some(MAX_WORK), target).with_style(style.expect("a valid template"));
+    bar.tick();
+    bar
+}

@@ -1,0 +1,139 @@
+//! Every test that gloomers prints as a command is read back by the real parser as the same test.
+
+use proptest::prelude::*;
+use proptest::sample::{select, subsequence};
+
+use super::read;
+use crate::check::{Availability, txn};
+use crate::cli::{Command, Reporting, command};
+use crate::cluster::can_trace;
+use crate::nemesis::Fault;
+use crate::network::jitter::Jitter;
+use crate::network::{Delivery, Latency, Shape};
+use crate::scenario::Scenario;
+use crate::swarm::Swarm;
+use crate::test::{Rules, Subject, TestConfig};
+use crate::workload::WorkloadKind;
+use crate::workload::topology::Topology;
+use gossip_gloomers_runtime::time::Duration;
+
+/// Words that a list, an option parser or a shell might take apart.
+const AWKWARD: [&str; 9] = ["a", "n7", "a,b", " padded ", "-x", "--seed", "it's", "$HOME `id`", "é=1"];
+
+/// Prints a test, lets a shell split the command, and parses its words as `gloomers` does.
+fn read_back(config: &TestConfig) -> TestConfig {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = (!config.scenario.steps().is_empty()).then(|| folder.path().join("a scenario.toml"));
+    file.iter().for_each(|file| std::fs::write(file, config.scenario.to_toml()).expect("writable"));
+    let printed = config.command(file.as_deref());
+    let script = format!("gloomers() {{ printf '%s\\0' \"$@\"; }}; {printed}");
+    let split = std::process::Command::new("/bin/sh").args(["-c", &script]).output().expect("a shell").stdout;
+    let words: Vec<_> = String::from_utf8(split).expect("text").split_terminator('\0').map(Into::into).collect();
+    match command(&words) {
+        Ok(Command::Reporting(Reporting::Test(arguments))) => read(&arguments),
+        Ok(other) => panic!("{printed}: {other:?}"),
+        Err(rejection) => Err(rejection),
+    }
+    .unwrap_or_else(|rejection| panic!("{printed}: {rejection}"))
+    .config
+}
+
+prop_compose! {
+    fn cluster()(
+        workload in select(&WorkloadKind::ALL[..]),
+        program in proptest::option::of((select(&AWKWARD[..]), subsequence(&AWKWARD[..], 0..3))),
+        nodes in prop_oneof![
+            (1_usize..6).prop_map(TestConfig::numbered),
+            subsequence(&AWKWARD[..], 1..4).prop_map(|names| names.into_iter().map(str::to_owned).collect()),
+        ],
+        threads in select(&[(1, 0), (2, 0), (4, 0), (1, 1)][..]),
+        rate in prop_oneof![Just(0.0), 0.0..2000.0],
+        seconds in 2_u64..1000,
+        init_timeout in prop_oneof![Just(10_000_000_000), 1_u64..100_000_000_000],
+        keys in (1_u64..12, 1_u64..6, 15_u64..18),
+        seed: u64,
+    ) -> TestConfig {
+        let program = program.filter(|_| can_trace().is_ok());
+        TestConfig {
+            workload,
+            subject: program.as_ref().map_or(Subject::Builtin, |(path, _)| Subject::Program(path.into())),
+            arguments: program.into_iter().flat_map(|(_, arguments)| arguments).map(str::to_owned).collect(),
+            concurrency: threads.0 * nodes.len() + threads.1,
+            nodes,
+            rate,
+            time_limit: Duration::from_secs(seconds),
+            init_timeout: Duration::from_nanos(init_timeout),
+            key_count: keys.0,
+            max_txn_length: keys.1,
+            max_writes_per_key: keys.2,
+            seed,
+            ..TestConfig::default()
+        }
+    }
+}
+
+fn probability() -> impl Strategy<Value = f64> {
+    prop_oneof![Just(0.0), 0.0..=1.0]
+}
+
+prop_compose! {
+    fn config()(
+        cluster in cluster(),
+        (mean_ms, shape) in (0_u64..4, select(&[Shape::Constant, Shape::Uniform, Shape::Exponential][..])),
+        (is_free, topology) in (any::<bool>(), select(&Topology::ALL[..])),
+        (loss, duplication) in (probability(), probability()),
+        (nemesis, interval) in (subsequence(&Fault::ALL[..], 0..4).prop_shuffle(), 1_000_000_u64..20_000_000_000),
+        availability in prop_oneof![
+            Just(None),
+            Just(Some(Availability::Total)),
+            probability().prop_map(|share| Some(Availability::AtLeast(share))),
+        ],
+        models in subsequence(txn::model_names(), 1..4),
+        [is_strict, excuses_faults, checks_progress, durable, power_loss, has_scenario]: [bool; 6],
+        (virtual_time, jitter, processors) in (prop::bool::weighted(0.8), select(&Jitter::ALL[..]), 1_u32..3),
+    ) -> TestConfig {
+        let scenario = if has_scenario { "[[step]]\nat = \"1.5s\"\ndo = \"heal\"\n" } else { "" };
+        let nemesis: Vec<_> = nemesis.into_iter().filter(|fault| virtual_time || !fault.is_virtual()).collect();
+        TestConfig {
+            latency: Latency { shape: if mean_ms == 0 { Shape::Constant } else { shape }, mean_ms },
+            delivery: if is_free { Delivery::Free } else { Delivery::Held },
+            topology: topology.1,
+            loss,
+            duplication,
+            nemesis_interval: if nemesis.is_empty() { cluster.nemesis_interval } else { Duration::from_nanos(interval) },
+            nemesis,
+            scenario: Scenario::parse(scenario, &cluster.nodes).expect("a scenario").0,
+            availability,
+            consistency_models: models.into_iter().map(str::to_owned).collect(),
+            rules: Rules { is_strict, excuses_faults, checks_progress },
+            durable: durable && (cluster.subject != Subject::Builtin || cluster.workload.node().stores()),
+            power_loss: power_loss && virtual_time,
+            virtual_time,
+            jitter: if virtual_time { jitter } else { Jitter::None },
+            processors: if virtual_time { processors } else { 1 },
+            ..cluster
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(200))]
+    #[test]
+    fn a_printed_command_is_read_back_as_the_same_test(config in config()) {
+        prop_assume!(config.problems().is_empty() && config.misfit().is_empty());
+        prop_assert_eq!(read_back(&config), config);
+    }
+}
+
+#[test]
+fn the_command_of_a_swarms_seed_is_read_back_as_the_same_test() {
+    for workload in WorkloadKind::ALL {
+        for config in (0..10).map(|seed| Swarm::of(workload).config(seed)) {
+            let read = read_back(&config);
+            // The interval of a nemesis without faults is not printed.
+            let nemesis_interval =
+                if config.nemesis.is_empty() { read.nemesis_interval } else { config.nemesis_interval };
+            assert_eq!(read, TestConfig { nemesis_interval, ..config });
+        }
+    }
+}

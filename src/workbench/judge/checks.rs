@@ -1,0 +1,237 @@
+//! The checks of a run, and the outcome of each: its verdict, the reason, and the files that show more.
+
+use super::Results;
+use crate::check::stats::StatsReport;
+use crate::check::{CheckReport, Verdict, Violation};
+use crate::cluster::last_words::DataRace;
+use crate::edn::Value;
+use crate::network::{Muted, Unread};
+use crate::test::{Convergence, Difference, Extended};
+
+/// The checks of a run. Maelstrom's come first, in the order of its results; the others are [strict](Self::is_strict).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Check {
+    /// Plots, which are always valid.
+    Perf,
+    /// The timeline, which is always valid.
+    Timeline,
+    /// [`Results::exceptions`]
+    Exceptions,
+    /// [`Results::stats`]
+    Stats,
+    /// [`Results::availability`]
+    Availability,
+    /// [`Results::net`]
+    Net,
+    /// [`Results::workload`]
+    Workload,
+    /// [`CheckReport::extended_verdict`] of the workload.
+    Gloomers,
+    /// Whether the replicas had converged at the end.
+    Converged,
+    /// Whether the output of every node was processed to the end.
+    Muted,
+    /// Whether no node printed anything after a message on the same line.
+    Unread,
+    /// Whether no node reported a data race.
+    Races,
+    /// Whether the test ran to its end.
+    Completed,
+    /// Whether the history gave the checker anything to check.
+    Evidence,
+    /// Whether the nodes kept serving clients once all faults had healed.
+    Progress,
+    /// Whether all nodes answered the final reads, with equal values.
+    FinalReads,
+}
+
+impl Check {
+    /// The name in results and reports.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Perf => "perf",
+            Self::Timeline => "timeline",
+            Self::Exceptions => "exceptions",
+            Self::Stats => "stats",
+            Self::Availability => "availability",
+            Self::Net => "net",
+            Self::Workload => "workload",
+            Self::Gloomers => "gloomers",
+            Self::Converged => "converged",
+            Self::Muted => "muted",
+            Self::Unread => "unread",
+            Self::Races => "races",
+            Self::Completed => "completed",
+            Self::Evidence => "evidence",
+            Self::Progress => "progress",
+            Self::FinalReads => "final-reads",
+        }
+    }
+
+    /// Whether it counts only under `--strict`.
+    pub const fn is_strict(self) -> bool {
+        use Check::{Availability, Exceptions, Net, Perf, Stats, Timeline, Workload};
+        !matches!(self, Perf | Timeline | Exceptions | Stats | Availability | Net | Workload)
+    }
+
+    /// Whether a run that fails this check is not called good even without `--strict`.
+    pub const fn undermines_a_pass(self) -> bool {
+        matches!(self, Self::Completed | Self::Evidence | Self::Progress)
+    }
+
+    /// Orders failed checks so that a cause comes before its effects: a muted node loses values, and lost values make
+    /// replicas differ.
+    pub(super) const fn rank(self) -> u8 {
+        match self {
+            Self::Completed => 0,
+            Self::Muted => 1,
+            Self::Races => 2,
+            Self::Workload => 3,
+            Self::Progress => 4,
+            Self::Gloomers => 5,
+            Self::Converged => 6,
+            Self::Evidence => 7,
+            Self::FinalReads => 8,
+            Self::Stats => 9,
+            Self::Availability => 10,
+            Self::Unread => 11,
+            Self::Perf | Self::Timeline | Self::Exceptions | Self::Net => 12,
+        }
+    }
+}
+
+/// The outcome of one check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CheckOutcome {
+    /// The check.
+    pub check: Check,
+    /// Its verdict.
+    pub verdict: Verdict,
+    /// The names of the anomalies that it found.
+    pub anomalies: Vec<&'static str>,
+    /// Why it is not valid; empty if it is.
+    pub why: String,
+    /// Files in the folder of the run that show more.
+    pub look_at: Vec<String>,
+}
+
+impl CheckOutcome {
+    /// The outcome of a check that fails if there are any violations.
+    pub(super) fn of(check: Check, violations: &[Violation], look_at: &[&str]) -> Self {
+        Self {
+            check,
+            verdict: Verdict::from(violations.is_empty()),
+            anomalies: violations.iter().map(|violation| violation.anomaly).collect(),
+            why: violations.iter().map(|violation| &*violation.sentence).collect::<Vec<_>>().join("; "),
+            look_at: look_at.iter().map(|name| (*name).to_owned()).collect(),
+        }
+    }
+
+    /// The reason in a few words for the checks whose details the summary has on lines of their own, and otherwise the
+    /// whole reason.
+    pub fn brief(&self) -> &str {
+        match self.check {
+            Check::Muted => "a node was muted",
+            Check::Unread => "a node printed more after a message",
+            Check::Converged => "the replicas differ",
+            Check::Perf
+            | Check::Timeline
+            | Check::Exceptions
+            | Check::Stats
+            | Check::Availability
+            | Check::Net
+            | Check::Workload
+            | Check::Gloomers
+            | Check::Races
+            | Check::Completed
+            | Check::Evidence
+            | Check::Progress
+            | Check::FinalReads => &self.why,
+        }
+    }
+
+    pub(super) fn to_edn(&self) -> Value {
+        let anomalies = Value::Vector(self.anomalies.iter().map(|anomaly| Value::str(*anomaly)).collect());
+        Value::record([
+            ("check", self.check.name().into()),
+            ("anomalies", anomalies),
+            ("why", self.why.as_str().into()),
+        ])
+    }
+}
+
+/// One case of an anomaly.
+pub(super) const fn violation(anomaly: &'static str, sentence: String) -> Violation {
+    Violation { anomaly, count: 1, sentence }
+}
+
+/// The outcome of every check that the results alone decide, the strict ones included.
+pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
+    let mut outcomes: Vec<_> = results.reports().map(|(check, report)| of_report(check, report, results)).collect();
+    outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload)));
+    outcomes.extend(results.extended.iter().flat_map(of_run));
+    outcomes
+}
+
+/// The outcome of one of Maelstrom's checks.
+fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> CheckOutcome {
+    let look_at = if matches!(check, Check::Stats | Check::Availability | Check::Exceptions) {
+        ["history.txt", "report.html", "node-logs"]
+    } else {
+        ["report.html", "history.txt", "results.edn"]
+    };
+    let mut outcome =
+        CheckOutcome { verdict: report.verdict(), ..CheckOutcome::of(check, &report.violations(), &look_at) };
+    let extended = results.extended.as_ref();
+    if check == Check::Stats {
+        outcome.why = with_reasons(&results.stats, extended);
+    }
+    if check == Check::Workload && !outcome.why.is_empty() {
+        // Outdated reads can explain an invalid workload; to a valid one they do no harm.
+        let outdated = extended.into_iter().flat_map(|extended| &extended.outdated);
+        outcome.why.extend(outdated.map(|outdated| format!("; {outdated}")));
+    }
+    outcome
+}
+
+/// The operations that never succeeded, each with its errors.
+fn with_reasons(stats: &StatsReport, extended: Option<&Extended>) -> String {
+    let sentences = stats.never_succeeded().zip(stats.violations()).map(|((f, _), violation)| {
+        let errors = extended.into_iter().flat_map(|extended| extended.errors.iter());
+        let reasons: Vec<_> = errors.filter(|error| error.f == f).map(ToString::to_string).collect();
+        let colon = if reasons.is_empty() { "" } else { ": " };
+        format!("{}{colon}{}", violation.sentence, reasons.join("; "))
+    });
+    sentences.collect::<Vec<_>>().join("; ")
+}
+
+/// The strict check of the workload, which counts only violations that Maelstrom does not report.
+fn of_workload(report: &dyn CheckReport) -> Option<CheckOutcome> {
+    let violations =
+        if report.extended_verdict()? == Verdict::False { report.extended_violations() } else { Vec::new() };
+    Some(CheckOutcome::of(Check::Gloomers, &violations, &["results.edn", "report.html"]))
+}
+
+/// The strict checks that do not depend on the workload: convergence, muted nodes, unread output, data races.
+fn of_run(extended: &Extended) -> Vec<CheckOutcome> {
+    let Extended { muted, unread, races, convergence, .. } = extended;
+    let converged = convergence.as_ref().map(|convergence| {
+        let violations = match convergence {
+            Convergence::Equal => Vec::new(),
+            Convergence::Different(first) => {
+                let anomaly = if matches!(first, Difference::Values { .. }) { "different" } else { "not-compared" };
+                vec![violation(anomaly, format!("the replicas differ, first: {first}"))]
+            }
+        };
+        CheckOutcome::of(Check::Converged, &violations, &["results.edn", "node-logs"])
+    });
+    let outcome = |check: Check, sentences: Vec<String>, look_at: &[&str]| {
+        let violations: Vec<_> = sentences.into_iter().map(|sentence| violation(check.name(), sentence)).collect();
+        CheckOutcome::of(check, &violations, look_at)
+    };
+    let look_at = muted.iter().map(|muted| format!("node-logs/{}.log", muted.node)).collect();
+    let muted = CheckOutcome { look_at, ..outcome(Check::Muted, muted.iter().map(Muted::in_words).collect(), &[]) };
+    let unread = outcome(Check::Unread, unread.iter().map(Unread::in_words).collect(), &[]);
+    let races = outcome(Check::Races, races.iter().map(DataRace::in_words).collect(), &["report.html", "node-logs"]);
+    converged.into_iter().chain([muted, unread, races]).collect()
+}

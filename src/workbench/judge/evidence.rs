@@ -1,0 +1,57 @@
+//! Checks that a run could have shown the faults that its workload looks for.
+
+use std::any::Any;
+
+use super::checks::violation;
+use super::failure::describe;
+use super::{Check, CheckOutcome, Results};
+use crate::check::CheckError;
+use crate::network::jitter::Jitter;
+use crate::test::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
+
+/// The anomaly of a history in which no operation succeeded.
+pub(super) const NO_SUCCESS: &str = "no-operation-succeeded";
+
+/// Fails if the test was cut short.
+pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
+    let cut_short = outcome.cut_short.as_ref().map(|error| {
+        let (anomaly, description) = describe(error);
+        violation(anomaly, format!("the test was cut short: {description}"))
+    });
+    CheckOutcome::of(Check::Completed, cut_short.as_slice(), &["report.html", "node-logs"])
+}
+
+/// Fails if the checker had nothing to check.
+pub(super) fn check(outcome: &Outcome, results: &Results) -> CheckOutcome {
+    let log = &outcome.requests;
+    let final_phase = &log.requests[log.final_phase.clone()];
+    let error = (&*results.workload as &dyn Any).downcast_ref::<CheckError>();
+    let missing = if results.stats.total.ok == 0 {
+        Some(violation(NO_SUCCESS, "no operation succeeded, so nothing was checked".to_owned()))
+    } else if !final_phase.is_empty() && final_phase.iter().all(|request| request.result != RequestResult::Success) {
+        let sentence = "no final read succeeded, so nothing shows that acknowledged writes still exist";
+        Some(violation("no-final-read", sentence.to_owned()))
+    } else {
+        // A history that is too large to search is not the nodes' fault; one that contradicts itself is.
+        let error = error.filter(|error| !matches!(error, CheckError::TooManyEdges { .. }));
+        error.map(|error| violation("uncheckable-replies", format!("the replies cannot be checked: {error}")))
+    };
+    CheckOutcome::of(Check::Evidence, missing.as_slice(), &["history.txt", "report.html", "node-logs"])
+}
+
+/// A remark if the workload looks for races and no two requests of the main phase were outstanding at the same time.
+pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig) -> Option<Remark> {
+    let requests = &outcome.requests.requests[..outcome.requests.main_phase];
+    // Requests are in the order of their ends, so one that overlaps any earlier request overlaps the one before it.
+    let overlaps = requests.windows(2).any(|pair| pair[1].sent < pair[0].ended);
+    if overlaps || requests.len() < 2 || !config.workload.descriptor().data.needs_overlap() {
+        return None;
+    }
+    Some(Remark::NoOverlap(if config.concurrency == 1 {
+        OverlapRemedy::Concurrency
+    } else if config.virtual_time && config.jitter == Jitter::None {
+        OverlapRemedy::Jitter
+    } else {
+        OverlapRemedy::Rate
+    }))
+}

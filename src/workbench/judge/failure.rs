@@ -1,0 +1,134 @@
+//! The failure of a test, and its signature, by which the shrinker and the experiments recognise it in another run.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Check, CheckOutcome};
+use crate::cluster::OutputTail;
+use crate::cluster::last_words::{cause, kind_of_cause};
+use crate::edn::Value;
+use crate::quote::cut;
+use crate::test::{Crash, TestError};
+
+/// The maximum length of a reason or of a node's output in the description of a failure, in characters.
+const MAX_QUOTE: usize = 160;
+
+/// The failure of a test.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failure {
+    /// The kind of failure.
+    pub signature: Signature,
+    /// One line with its details.
+    pub description: String,
+}
+
+/// The kind of a failure, without its nodes, values and times.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Signature {
+    /// The name of the check that failed, or `crashed`, or `start` for a test that could not begin.
+    check: String,
+    /// The names of the anomalies; for crashes, the nodes' last error messages without their numbers.
+    anomalies: BTreeSet<String>,
+}
+
+impl Signature {
+    pub(crate) fn new<S: Into<String>>(check: &str, anomalies: impl IntoIterator<Item = S>) -> Self {
+        Self { check: check.to_owned(), anomalies: anomalies.into_iter().map(Into::into).collect() }
+    }
+
+    /// Whether two tests fail in the same way: the same check found at least one common anomaly. A smaller test often
+    /// shows only some of the anomalies of a larger one.
+    pub fn matches(&self, other: &Self) -> bool {
+        self == other || self.check == other.check && !self.anomalies.is_disjoint(&other.anomalies)
+    }
+
+    /// Whether this check failed.
+    pub fn is_of(&self, check: Check) -> bool {
+        self.check == check.name()
+    }
+
+    /// The entry `:signature` of the results.
+    pub fn to_edn(&self) -> Value {
+        let anomalies = Value::lines(self.anomalies.iter().cloned().collect());
+        Value::record([("check", self.check.as_str().into()), ("anomalies", anomalies)])
+    }
+}
+
+impl Failure {
+    pub(super) fn of_check(outcome: &CheckOutcome) -> Self {
+        let prefix = if outcome.check.is_strict() { "" } else { "invalid: " };
+        Self {
+            signature: Signature::new(outcome.check.name(), outcome.anomalies.iter().copied()),
+            description: format!("{prefix}{}", cut(&outcome.why, MAX_QUOTE)),
+        }
+    }
+
+    /// The failure of a test in which these nodes crashed; `None` if there are none.
+    pub fn of_crashes(crashes: &[Crash]) -> Option<Self> {
+        let Crash { node, status, after, output_tail } = crashes.first()?;
+        let kinds = crashes.iter().map(|crash| kind_of_cause(&crash.output_tail.stderr));
+        let description = format!("{node} died after {:.1} s ({status}){}", after.as_secs_f64(), stderr(output_tail));
+        Some(Self { signature: Signature::new("crashed", kinds), description })
+    }
+
+    pub(super) fn of_error(error: &TestError) -> Self {
+        let (anomaly, description) = describe(error);
+        Self { signature: Signature::new("start", [anomaly]), description }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.description)
+    }
+}
+
+/// The name of an error that ended a test, and its description with the crash output of the node.
+pub(super) fn describe(error: &TestError) -> (&'static str, String) {
+    match error {
+        TestError::Unready { output_tail, .. } => ("not-ready", format!("{error}{}", stderr(output_tail))),
+        TestError::Start { .. } => ("not-started", error.to_string()),
+        TestError::Deserted | TestError::InvalidConfig(_) | TestError::Halt(_) => ("aborted", error.to_string()),
+    }
+}
+
+/// The error that a node wrote to stderr, as the end of a sentence; empty if it wrote none.
+fn stderr(output_tail: &OutputTail) -> String {
+    cause(&output_tail.stderr)
+        .map_or_else(String::new, |cause| format!("; it wrote to stderr: {}", cut(&cause, MAX_QUOTE)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judge::checks::violation;
+
+    fn failure(check: Check, anomalies: &[&'static str], sentence: &str) -> Failure {
+        let violations: Vec<_> = anomalies.iter().map(|anomaly| violation(anomaly, sentence.to_owned())).collect();
+        Failure::of_check(&CheckOutcome::of(check, &violations, &[]))
+    }
+
+    #[test]
+    fn a_signature_ignores_values() {
+        let lost = |sentence| failure(Check::Workload, &["lost"], sentence);
+        assert_eq!(lost("values lost (2): 1, 2").signature, lost("values lost (1): 7").signature);
+        assert_eq!(lost("values lost (2): 1, 2").to_string(), "invalid: values lost (2): 1, 2");
+    }
+
+    #[test]
+    fn signatures_match_if_the_same_check_found_a_common_anomaly() {
+        let signature = |check, anomalies: &[&'static str]| failure(check, anomalies, "").signature;
+        let unseen = signature(Check::Workload, &["unseen"]);
+        assert!(unseen.matches(&signature(Check::Workload, &["lost-write", "unseen"])));
+        assert!(!unseen.matches(&signature(Check::Workload, &["lost-write"])));
+        assert!(!unseen.matches(&signature(Check::Gloomers, &["unseen"])));
+    }
+
+    #[test]
+    fn a_long_description_is_cut() {
+        let description = failure(Check::Workload, &["lost"], &"1, ".repeat(1000)).to_string();
+        assert!(description.ends_with('…') && description.len() < 2 * MAX_QUOTE, "{description}");
+    }
+}

@@ -1,0 +1,52 @@
+//! Checks the reads with which every client ends, ten seconds after the heal.
+//!
+//! The replicas are compared ten seconds later still, and that comparison does not look for lost values.
+
+use std::collections::BTreeSet;
+
+use super::checks::violation;
+use super::{Check, CheckOutcome, Layout, Results};
+use crate::check::{Verdict, Violation};
+use crate::edn::Value;
+use crate::history::{History, Op, OpKind};
+use crate::test::TestConfig;
+use crate::workload::Agreement;
+
+/// Fails if a final read did not succeed, if two of them differ, or if all of them lack an acknowledged value. `None` if
+/// the workload does not expect agreement, or its checker has already rejected the history.
+pub(super) fn check(history: &History, config: &TestConfig, results: &Results) -> Option<CheckOutcome> {
+    let expected = config.workload.descriptor().swarm.final_reads;
+    (expected != Agreement::None && results.workload.verdict() != Verdict::False).then(|| {
+        CheckOutcome::of(Check::FinalReads, first_violation(history, config, expected).as_slice(), &["history.txt"])
+    })
+}
+
+fn first_violation(history: &History, config: &TestConfig, expected: Agreement) -> Option<Violation> {
+    let reads: Vec<_> = history.pairs().filter(|(invocation, _)| invocation.f == "read").collect();
+    let final_reads = &reads[reads.len().checked_sub(config.concurrency)?..];
+    let node = |op: &Op| &config.nodes[Layout::of(config).node_of(op).expect("a client performed the operation")];
+    let mut first: Option<(&str, BTreeSet<i64>)> = None;
+    for (invocation, completion) in final_reads {
+        let Some(completion) = completion.filter(|completion| completion.kind == OpKind::Ok) else {
+            return Some(violation("failed", format!("the final read on {} did not succeed", node(invocation))));
+        };
+        let read = contents(&completion.value);
+        let (other, agreed) = first.get_or_insert_with(|| (node(invocation), read.clone()));
+        if let Some(value) = agreed.symmetric_difference(&read).next() {
+            let sentence = format!("the final reads on {other} and {} disagree about {value}", node(invocation));
+            return Some(violation("disagree", sentence));
+        }
+    }
+    let (_, agreed) = first.filter(|_| expected == Agreement::Complete)?;
+    let mut writes = history.client_ops().map(|(_, op)| op).filter(|op| op.f != "read" && op.kind == OpKind::Ok);
+    let lost = writes.find(|op| op.value.as_int().is_some_and(|value| !agreed.contains(&value)))?;
+    Some(violation("lost", format!("{} acknowledged {}, but no final read returned it", node(lost), lost.value)))
+}
+
+/// The elements of a set, or the one value of a counter.
+fn contents(value: &Value) -> BTreeSet<i64> {
+    match value.items() {
+        Some(items) => items.filter_map(|item| item.as_int()).collect(),
+        None => value.as_int().into_iter().collect(),
+    }
+}

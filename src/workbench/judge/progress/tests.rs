@@ -1,0 +1,78 @@
+//! Logs of requests that are stalls, and logs that only look like them.
+
+use super::*;
+use crate::nemesis::{Fault, Turn};
+use crate::test::RequestResult::{Declined, Error, Success, Timeout};
+use crate::workload::WorkloadKind;
+
+/// A request: its node, its operation, the second at which it was sent, and its result. A timeout takes five seconds.
+type Request = (usize, &'static str, u64, RequestResult);
+
+/// The anomalies of a test of two nodes, which had a partition during these seconds.
+fn anomalies(workload: WorkloadKind, partition: Option<(u64, u64)>, requests: &[Request]) -> Vec<&'static str> {
+    let mut log = RequestLog::default();
+    if let Some((from, to)) = partition {
+        log.fault_free.on_turn(Turn::Begins(Fault::Partition), Duration::from_secs(from));
+        log.fault_free.on_turn(Turn::Ends(Fault::Partition), Duration::from_secs(to));
+    }
+    log.requests.extend(requests.iter().map(|&(node, f, second, result)| {
+        let sent = Duration::from_secs(second);
+        let ended = sent + if result == Timeout { MIN_LENGTH } else { Duration::ZERO };
+        RequestRecord { node, f: Some(f), sent, ended, result }
+    }));
+    log.requests.sort_by_key(|request| request.ended);
+    check(&log, &TestConfig { workload, nodes: TestConfig::numbered(2), ..TestConfig::default() }).anomalies
+}
+
+const NONE: [&str; 0] = [];
+
+#[test]
+fn a_node_is_silent_after_two_timeouts_with_no_later_answer() {
+    let of = |requests: &[Request]| anomalies(WorkloadKind::Echo, None, requests);
+    let (answered, first, second) = ((0, "echo", 0, Success), (0, "echo", 1, Timeout), (0, "echo", 6, Timeout));
+    assert_eq!(of(&[answered, first, second, (1, "echo", 20, Success)]), ["silent-node"]);
+    assert_eq!(of(&[answered, first]), NONE, "one reply may have been dropped");
+    assert_eq!(of(&[answered, first, second, (0, "echo", 11, Success)]), NONE, "it came back");
+}
+
+#[test]
+fn a_request_counts_only_if_it_was_sent_long_after_the_heal() {
+    let last_at =
+        |second| anomalies(WorkloadKind::Echo, Some((0, 10)), &[(0, "echo", 1, Timeout), (0, "echo", second, Timeout)]);
+    assert_eq!(last_at(10 + RECOVERY.as_secs()), ["silent-node"]);
+    assert_eq!(last_at(9 + RECOVERY.as_secs()), NONE);
+}
+
+#[test]
+fn errors_must_last_five_seconds() {
+    let last_at = |second| anomalies(WorkloadKind::GSet, None, &[(0, "add", 1, Error), (0, "read", second, Error)]);
+    assert_eq!(last_at(1 + MIN_LENGTH.as_secs()), ["failing-node"]);
+    assert_eq!(last_at(MIN_LENGTH.as_secs()), NONE);
+}
+
+#[test]
+fn a_follower_may_refuse_everything_as_long_as_a_leader_might_serve() {
+    let of = |leader: &[Request]| {
+        let follower = [(0, "write", 1, Error), (0, "write", 9, Error), (0, "write", 19, Error)];
+        anomalies(WorkloadKind::LinKv, None, &[&follower, leader].concat())
+    };
+    assert_eq!(of(&[(1, "write", 2, Success)]), NONE, "the leader was not asked again");
+    assert_eq!(of(&[(1, "write", 2, Success), (1, "write", 10, Error)]), ["no-progress"]);
+}
+
+#[test]
+fn one_kind_of_operation_can_stall_while_another_works() {
+    let of = |f, result| {
+        let requests = [(0, f, 1, result), (1, f, 9, result), (0, "read", 20, Success), (1, "read", 20, Success)];
+        anomalies(WorkloadKind::LinKv, None, &requests)
+    };
+    assert_eq!(of("write", Timeout), ["no-progress"]);
+    assert_eq!(of("cas", Declined), NONE, "a cas that finds another value was executed");
+}
+
+#[test]
+fn many_nodes_are_counted_instead_of_named() {
+    let names = ["a", "b", "c", "d", "e", "f", "g"];
+    let lists = [1, 2, MAX_NAMED + 1, MAX_NAMED + 2].map(|count| list(&names[..count]));
+    assert_eq!(lists, ["a", "a and b", "a, b, c, d, e and f", "a, b, c, d, e and 2 more nodes"]);
+}

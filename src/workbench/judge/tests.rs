@@ -1,0 +1,165 @@
+//! The judge on runs of our own nodes that break down in some way after their first requests.
+
+use serde_json::{Value as Json, json};
+
+use super::*;
+use crate::cluster::simulated::SimulatedCluster;
+use crate::nemesis::Fault;
+use crate::network::jitter::Jitter;
+use crate::test::{Host, OverlapRemedy, Remark, Rules, Subject, Unwatched, execute};
+use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
+use gossip_gloomers_runtime::raft::checked::Shown;
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+const SWARM: Rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
+
+/// The treatment that a broken node gives to a client's request.
+#[derive(Debug, Clone, Copy)]
+enum Breakdown {
+    Ignores,
+    Replies { code: i64 },
+}
+
+/// A node that breaks down at one second, for the requests that `is_hit` selects by their type.
+struct BreaksDown {
+    engine: Box<dyn StateMachine>,
+    how: Breakdown,
+    is_hit: fn(&str) -> bool,
+}
+
+impl StateMachine for BreaksDown {
+    fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
+        let message: Json = serde_json::from_slice(&buffer[..lines]).expect("a message");
+        let is_request = message["src"].as_str().is_some_and(|src| src.starts_with('c'));
+        if !is_request || now < Time::from_millis(1_000) || !message["body"]["type"].as_str().is_some_and(self.is_hit) {
+            return self.engine.on_lines(buffer, lines, now);
+        }
+        if let Breakdown::Replies { code } = self.how {
+            let body = json!({"type": "error", "code": code, "in_reply_to": message["body"]["msg_id"]});
+            let reply = json!({"src": message["dest"], "dest": message["src"], "body": body});
+            self.engine.output().extend_from_slice(format!("{reply}\n").as_bytes());
+        }
+    }
+
+    fn on_deadline(&mut self, now: Time) {
+        self.engine.on_deadline(now);
+    }
+
+    fn next_deadline(&self) -> Option<Time> {
+        self.engine.next_deadline()
+    }
+
+    fn output(&mut self) -> &mut Vec<u8> {
+        self.engine.output()
+    }
+}
+
+fn config(workload: WorkloadKind, rules: Rules) -> TestConfig {
+    TestConfig {
+        workload,
+        nodes: TestConfig::numbered(2),
+        concurrency: 4,
+        rate: 100.0,
+        time_limit: Duration::from_secs(2),
+        consistency_models: vec!["read-committed".to_owned()],
+        virtual_time: true,
+        rules,
+        ..TestConfig::default()
+    }
+}
+
+fn breaking(config: TestConfig, how: Breakdown, is_hit: fn(&str) -> bool) -> TestConfig {
+    let program = *config.workload.node();
+    let subject = Subject::engines(move |count, seed, _| {
+        Ok(SimulatedCluster::with_factory(count, seed, move |_, incarnation, seed| {
+            let engine = program.engine(&[], EngineConfig { incarnation, seed, options: () }, None, &Shown::default());
+            Box::new(BreaksDown { engine: engine.expect("there are no arguments"), how, is_hit })
+        }))
+    });
+    TestConfig { subject, ..config }
+}
+
+fn assessed(config: &TestConfig) -> Assessment {
+    assess(&execute(config, &Host::default(), &mut Unwatched).expect("it runs"), config, Budget::Steps)
+}
+
+fn failed(assessment: &Assessment) -> Vec<Check> {
+    assessment.checks.iter().filter(|it| it.verdict == Verdict::False).map(|it| it.check).collect()
+}
+
+#[test]
+fn a_cluster_that_stops_working_fails_the_rules_of_a_swarm_in_every_workload() {
+    for workload in WorkloadKind::ALL {
+        let healthy = assessed(&config(workload, SWARM));
+        assert_eq!(healthy.verdict, Verdict::True, "{workload:?}: {:?}", healthy.checks);
+        // 22 and 30 are the errors that correct nodes send most often.
+        for how in [11, 13, 22, 30].map(|code| Breakdown::Replies { code }).into_iter().chain([Breakdown::Ignores]) {
+            let broken = assessed(&breaking(config(workload, SWARM), how, |_| true));
+            assert!(failed(&broken).contains(&Check::Progress), "{workload:?}, {how:?}: {:?}", broken.checks);
+        }
+    }
+}
+
+#[test]
+fn a_cluster_that_still_reads_but_no_longer_writes_makes_no_progress() {
+    use WorkloadKind::{Broadcast, GCounter, Kafka, LinKv};
+    for workload in [Broadcast, GCounter, Kafka, LinKv] {
+        let is_write = |kind: &str| matches!(kind, "broadcast" | "add" | "send" | "write" | "cas");
+        let broken = assessed(&breaking(config(workload, SWARM), Breakdown::Replies { code: 11 }, is_write));
+        let signature = broken.failure().map(|failure| failure.signature);
+        assert_eq!(signature, Some(Signature::new("progress", ["no-progress"])), "{workload:?}");
+    }
+}
+
+#[test]
+fn without_strict_a_stall_keeps_maelstroms_verdict_and_is_its_caveat() {
+    let plain = assessed(&breaking(config(WorkloadKind::GSet, Rules::default()), Breakdown::Ignores, |_| true));
+    assert_eq!((plain.verdict, plain.strict_verdict(), plain.failure()), (Verdict::True, Verdict::False, None));
+    assert_eq!((plain.caveat().map(|caveat| caveat.check), plain.word()), (Some(Check::Progress), "stalled"));
+    assert!(plain.warnings.iter().any(|warning| warning.anomalies == ["no-final-read"]), "{:?}", plain.warnings);
+}
+
+#[test]
+fn a_test_without_operations_shows_nothing() {
+    let idle = assessed(&TestConfig { rate: 0.0, ..config(WorkloadKind::Echo, Rules::default()) });
+    assert_eq!((idle.verdict, idle.word()), (Verdict::True, "inconclusive"));
+}
+
+#[test]
+fn the_fault_free_period_leaves_the_history_of_a_workload_with_final_reads_unchanged() {
+    let history = |workload, rules| {
+        let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, rules) };
+        execute(&config, &Host::default(), &mut Unwatched).expect("it runs").history
+    };
+    for workload in WorkloadKind::ALL {
+        let (plain, longer) = (history(workload, Rules::default()), history(workload, SWARM));
+        assert!(longer.ops().starts_with(plain.ops()), "{workload:?}");
+        assert_eq!(longer == plain, workload.descriptor().data.has_final_state(), "{workload:?}");
+    }
+}
+
+#[test]
+fn the_losses_of_killed_nodes_are_excused_only_on_request() {
+    let judged = |seed, excuses_faults| {
+        let config = config(WorkloadKind::Broadcast, Rules { excuses_faults, ..Rules::default() });
+        let nemesis_interval = Duration::from_millis(300);
+        assessed(&TestConfig { nemesis: vec![Fault::Kill], nemesis_interval, seed, ..config }).verdict
+    };
+    let seed = (0..20).find(|seed| judged(*seed, false) == Verdict::False).expect("a killed node loses a value");
+    assert_ne!(judged(seed, true), Verdict::False);
+}
+
+#[test]
+fn a_test_whose_operations_never_overlap_names_the_option_that_helps() {
+    let remedy = |config: TestConfig| {
+        let remarks = assessed(&config).results.extended.expect("a run").remarks;
+        remarks.into_iter().find_map(|remark| if let Remark::NoOverlap(remedy) = remark { Some(remedy) } else { None })
+    };
+    let counter = config(WorkloadKind::PnCounter, Rules::default());
+    let jittery = TestConfig { jitter: Jitter::Quiet, ..counter.clone() };
+    assert_eq!(remedy(counter), Some(OverlapRemedy::Jitter));
+    assert_eq!(remedy(TestConfig { concurrency: 1, ..jittery.clone() }), Some(OverlapRemedy::Concurrency));
+    assert_eq!(remedy(TestConfig { rate: 2.0, ..jittery.clone() }), Some(OverlapRemedy::Rate));
+    assert_eq!(remedy(jittery), None);
+    assert_eq!(remedy(config(WorkloadKind::Broadcast, Rules::default())), None, "its checker looks for no races");
+}

@@ -1,0 +1,271 @@
+//! Shrinks a failing test to a smaller one that fails in the same way, for the swarm and for the experiments.
+//!
+//! The search is greedy: it takes the first simpler test that fails and starts over from there, until there is none.
+//! A simpler test takes another course, so each is tried with several seeds.
+
+use std::fmt;
+
+use crate::nemesis::Fault;
+use crate::network::jitter::Jitter;
+use crate::network::{Delivery, Latency, Shape};
+use crate::test::TestConfig;
+use crate::trials::Trials;
+use gossip_gloomers_runtime::time::Duration;
+
+/// The number of seeds with which a test is tried that differs in one parameter: its own, and the next ones.
+const SEEDS: u64 = 3;
+
+/// The number of seeds with which each of the tests of one second is tried; there are many of these.
+const SEEDS_OF_TINY_TESTS: u64 = 2;
+
+/// The number of operations of the smallest test. So few seldom overlap.
+pub const FEWEST_OPERATIONS: f64 = 2.0;
+
+/// The cluster sizes that a test of one second has before it has all nodes.
+const SMALL_CLUSTERS: [usize; 3] = [1, 2, 3];
+
+/// The parameters that the shrinker may change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// It only leaves out faults.
+    Faults,
+    /// It only tries tests of one second, which keep the network and the machine as they are.
+    Size,
+    /// It changes faults, size, network and machine.
+    All {
+        /// The smallest cluster to try.
+        min_nodes: usize,
+    },
+}
+
+/// One kind of fault that a test can have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FaultKind {
+    /// Messages are lost at random.
+    Loss,
+    /// Messages are duplicated at random.
+    Duplication,
+    /// A fault of the nemesis.
+    Nemesis(Fault),
+}
+
+impl FaultKind {
+    /// The only fault that the challenges of Gossip Glomers have.
+    pub const OF_CHALLENGES: Self = Self::Nemesis(Fault::Partition);
+
+    /// The faults of a test. Partitions come last, so the shrinker keeps them if either of two faults will do.
+    pub fn all_of(config: &TestConfig) -> Vec<Self> {
+        let mut faults: Vec<_> = config.nemesis.iter().copied().map(Self::Nemesis).collect();
+        faults.extend((config.loss > 0.0).then_some(Self::Loss));
+        faults.extend((config.duplication > 0.0).then_some(Self::Duplication));
+        faults.sort_by_key(|fault| *fault == Self::OF_CHALLENGES);
+        faults
+    }
+
+    fn remove_from(self, config: &mut TestConfig) {
+        match self {
+            Self::Loss => config.loss = 0.0,
+            Self::Duplication => config.duplication = 0.0,
+            Self::Nemesis(fault) => config.nemesis.retain(|other| *other != fault),
+        }
+    }
+}
+
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Loss => "loss",
+            Self::Duplication => "duplication",
+            Self::Nemesis(fault) => fault.name(),
+        })
+    }
+}
+
+/// The result of shrinking.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Shrunk {
+    /// The smallest test that was found to fail.
+    pub config: TestConfig,
+    /// Whether every simpler test in the scope was tried, and none failed in the same way.
+    pub is_minimal: bool,
+}
+
+/// Shrinks a failing test as far as the scope and the limits of `trials` allow.
+pub fn shrink<T: Send>(mut config: TestConfig, scope: Scope, trials: &mut Trials<'_, T>) -> Shrunk {
+    loop {
+        let mut variants = simpler(&config, scope);
+        variants.retain(|variant| variant.problems().is_empty() && variant.misfit().is_empty());
+        match trials.first_failing(&variants) {
+            Ok(Some(position)) => config = variants.swap_remove(position),
+            end => return Shrunk { config, is_minimal: end.is_ok() },
+        }
+    }
+}
+
+/// The variants to try, in order.
+fn simpler(from: &TestConfig, scope: Scope) -> Vec<TestConfig> {
+    let mut variants = Variants { from, all: Vec::new() };
+    let faults = FaultKind::all_of(from);
+    if scope != Scope::Size {
+        for fault in &faults {
+            variants.add(SEEDS, |config| fault.remove_from(config));
+        }
+    }
+    match scope {
+        Scope::Faults => {}
+        Scope::Size => variants.add_tiny_tests(1),
+        Scope::All { min_nodes } => {
+            // A fault seldom does its harm within one second.
+            if faults.is_empty() {
+                variants.add_tiny_tests(min_nodes);
+            }
+            variants.add_single_steps(min_nodes);
+        }
+    }
+    variants.all
+}
+
+struct Variants<'a> {
+    from: &'a TestConfig,
+    all: Vec<TestConfig>,
+}
+
+impl Variants<'_> {
+    /// Adds the test with a change for this many seeds, unless the change does nothing.
+    fn add(&mut self, seeds: u64, change: impl FnOnce(&mut TestConfig)) {
+        let mut changed = self.from.clone();
+        change(&mut changed);
+        if changed != *self.from {
+            let with_seed = |more| TestConfig { seed: changed.seed.wrapping_add(more), ..changed.clone() };
+            self.all.extend((0..seeds).map(with_seed));
+        }
+    }
+
+    /// Adds tests of one second: with two operations, with four and so on, each with few nodes first.
+    fn add_tiny_tests(&mut self, min_nodes: usize) {
+        let (all, second) = (self.from.nodes.len(), Duration::from_secs(1));
+        // These are tried smallest first, so one that is already this short has no smaller one that fails.
+        if self.from.time_limit <= second && self.from.rate.log2().fract() == 0.0 {
+            return;
+        }
+        let operations = self.from.rate * self.from.time_limit.as_secs_f64();
+        let sizes = std::iter::successors(Some(FEWEST_OPERATIONS), |size| Some(2.0 * size));
+        for size in sizes.take_while(|size| 2.0 * size < operations) {
+            for count in SMALL_CLUSTERS.into_iter().filter(|count| (min_nodes..all).contains(count)).chain([all]) {
+                self.add(SEEDS_OF_TINY_TESTS, |config| {
+                    resize(config, count);
+                    (config.rate, config.time_limit) = (size, second);
+                });
+            }
+        }
+    }
+
+    /// Adds the tests that are simpler in one parameter.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "small counts and rates")]
+    #[expect(clippy::cast_precision_loss, reason = "small rates")]
+    fn add_single_steps(&mut self, min_nodes: usize) {
+        let from = self.from;
+        self.add(SEEDS, |config| config.jitter = Jitter::None);
+        self.add(SEEDS, |config| config.processors = 1);
+        self.add(SEEDS, |config| config.power_loss = false);
+        for count in smaller_numbers(from.nodes.len() as u64, min_nodes as u64) {
+            self.add(SEEDS, |config| resize(config, count as usize));
+        }
+        for seconds in smaller_numbers(from.time_limit.as_secs(), 1) {
+            self.add(SEEDS, |config| config.time_limit = Duration::from_secs(seconds));
+        }
+        for rate in smaller_numbers(from.rate as u64, 1) {
+            self.add(SEEDS, |config| config.rate = rate as f64);
+        }
+        self.add(SEEDS, |config| config.latency.shape = Shape::Constant);
+        self.add(SEEDS, |config| config.latency = Latency { shape: Shape::Constant, mean_ms: 0 });
+        self.add(SEEDS, |config| config.delivery = Delivery::Held);
+    }
+}
+
+/// Keeps the first nodes, and the number of client threads for each.
+fn resize(config: &mut TestConfig, count: usize) {
+    config.concurrency = (config.concurrency / config.nodes.len()).max(1) * count;
+    config.nodes.truncate(count);
+}
+
+/// The minimum, half of the number, and one less than the number.
+fn smaller_numbers(number: u64, min: u64) -> Vec<u64> {
+    let mut smaller = vec![min, number / 2, number.saturating_sub(1)];
+    smaller.retain(|smaller| (min..number).contains(smaller));
+    smaller.dedup();
+    smaller
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::trials::{Limits, Trial};
+    use crate::workload::WorkloadKind;
+
+    const MAX_RUNS: usize = 300;
+
+    fn large() -> TestConfig {
+        TestConfig {
+            workload: WorkloadKind::Broadcast,
+            nodes: TestConfig::numbered(25),
+            concurrency: 25,
+            rate: 80.0,
+            time_limit: Duration::from_secs(20),
+            latency: Latency { shape: Shape::Uniform, mean_ms: 50 },
+            delivery: Delivery::Free,
+            loss: 0.1,
+            nemesis: vec![Fault::Partition, Fault::Kill, Fault::Skew],
+            jitter: Jitter::Busy,
+            virtual_time: true,
+            ..TestConfig::default()
+        }
+    }
+
+    /// Shrinks the large test within a number of runs; returns the result and the runs that it took.
+    fn shrunk(runs: usize, end: impl Fn(&TestConfig) -> Trial<()> + Sync) -> (Shrunk, usize) {
+        let try_variant = |variant: &TestConfig, _| Ok((end(variant), 0));
+        let mut trials = Trials::new(&try_variant, Limits { runs, work: None, threads: 1 });
+        (shrink(large(), Scope::All { min_nodes: 2 }, &mut trials), trials.runs)
+    }
+
+    fn fails_if(condition: bool) -> Trial<()> {
+        if condition { Trial::Fails(()) } else { Trial::Valid }
+    }
+
+    #[test]
+    fn a_test_that_fails_in_another_way_is_not_taken() {
+        let end = |config: &TestConfig| if config.nodes.len() >= 4 { Trial::Fails(()) } else { Trial::Otherwise };
+        let (Shrunk { config, is_minimal }, _) = shrunk(MAX_RUNS, end);
+        assert_eq!((config.nodes.len(), config.rate, is_minimal), (4, 1.0, true));
+    }
+
+    #[test]
+    fn parameters_that_the_failure_does_not_need_are_at_their_minimum() {
+        let needs = |config: &TestConfig| fails_if(config.nemesis.contains(&Fault::Kill) && config.nodes.len() >= 3);
+        let (Shrunk { config, is_minimal }, _) = shrunk(MAX_RUNS, needs);
+        let minimal = TestConfig {
+            workload: WorkloadKind::Broadcast,
+            nodes: TestConfig::numbered(3),
+            concurrency: 3,
+            rate: 1.0,
+            time_limit: Duration::from_secs(1),
+            nemesis: vec![Fault::Kill],
+            virtual_time: true,
+            ..TestConfig::default()
+        };
+        assert_eq!((config, is_minimal), (minimal, true));
+    }
+
+    #[test]
+    fn a_partition_is_kept_if_any_fault_will_do() {
+        let (Shrunk { config, .. }, _) = shrunk(MAX_RUNS, |config| fails_if(config.has_faults()));
+        assert_eq!(FaultKind::all_of(&config), [FaultKind::OF_CHALLENGES]);
+    }
+
+    #[test]
+    fn a_search_that_runs_out_of_tries_says_so() {
+        let (Shrunk { config, is_minimal }, runs) = shrunk(3, |_| Trial::Fails(()));
+        assert_eq!((FaultKind::all_of(&config).len(), is_minimal, runs), (1, false, 3));
+    }
+}
