@@ -20,6 +20,6 @@ mod skip;
 mod tracer;
 
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use network::{Fate, Links, Transfer};
+pub use network::{DrawDelay, Fate, Links, Transfer};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use tracer::{Status, Tracer, block_stops, explain_refusal, prepare, prepare_with_disk};
+pub use tracer::{Pace, Status, Tracer, block_stops, explain_refusal, prepare, prepare_with_disk, prepare_with_pace};

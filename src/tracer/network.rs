@@ -8,6 +8,7 @@
 mod address;
 mod connection;
 mod datagrams;
+mod paths;
 mod ports;
 mod sockets;
 mod stream;
@@ -26,13 +27,17 @@ use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, 
 use connection::{Connection, SERVER};
 use datagrams::{Datagram, IS_DATAGRAM, Peers};
 use gossip_gloomers_runtime::time::{Duration, Time};
+use paths::Paths;
 use ports::Ports;
-use stream::{Crossing, Segment, Step};
+use stream::{Segment, Step};
 
 pub(crate) use address::{Family, LONGEST};
 pub(crate) use connection::{ConnectionId, ROOM};
 pub(crate) use datagrams::sender;
 pub(crate) use sockets::{Cookie, Place, Socket};
+
+/// Draws one delay each time it is called.
+pub type DrawDelay = Box<dyn FnMut() -> Duration>;
 
 /// The links between nodes.
 pub trait Links {
@@ -73,19 +78,6 @@ pub enum Fate {
 
 /// How many transfers are remembered, the first ones: more than a page can show.
 const MAX_TRANSFERS: usize = 200_000;
-
-/// Links that deliver everything at once.
-struct Direct;
-
-impl Links for Direct {
-    fn latency(&mut self, _: usize, _: usize) -> Option<Duration> {
-        Some(Duration::ZERO)
-    }
-
-    fn is_cut(&self, _: usize, _: usize) -> bool {
-        false
-    }
-}
 
 /// The first interval at which a request for a connection is repeated, and how often (`tcp_syn_retries`): it fails
 /// after two minutes.
@@ -130,7 +122,7 @@ pub(crate) type Find<'a> = &'a dyn Fn(&Place) -> Option<OwnedFd>;
 
 /// All sockets, connections and segments of a run.
 pub(crate) struct Network {
-    links: Box<dyn Links>,
+    paths: Paths,
     sockets: HashMap<Cookie, Socket>,
     ports: Ports,
     datagram_ports: Ports,
@@ -163,7 +155,7 @@ impl Network {
         let door_name = name(&door)?;
         listen(&door, 1)?;
         Ok(Self {
-            links: Box::new(Direct),
+            paths: Paths::new(names.len()),
             sockets: HashMap::new(),
             ports: Ports::of(names.len(), SocketType::STREAM).drawn(rng),
             datagram_ports: Ports::of(names.len(), SocketType::DGRAM).drawn(rng),
@@ -184,7 +176,17 @@ impl Network {
 
     /// Segments cross these links from now on.
     pub(crate) fn connect_by(&mut self, links: Box<dyn Links>) {
-        self.links = links;
+        self.paths.links = links;
+    }
+
+    /// Packets spend this time in the network stacks from now on.
+    pub(crate) fn set_packet_delay(&mut self, delay: DrawDelay) {
+        self.paths.stack_delay = delay;
+    }
+
+    /// Draws the time that a packet spends in the network stacks.
+    pub(crate) fn draw_packet_delay(&mut self) -> Duration {
+        (self.paths.stack_delay)()
     }
 
     /// The path of the file that names the nodes.
@@ -277,7 +279,7 @@ impl Network {
         }
         let fate = match arrives {
             Some(at) => Fate::Arrives(at),
-            None if self.links.is_cut(from, to) => Fate::Cut,
+            None if self.paths.links.is_cut(from, to) => Fate::Cut,
             None => Fate::Lost,
         };
         self.transfers.push(Transfer { from, to, port, bytes, sent, fate });
@@ -292,7 +294,7 @@ impl Network {
     fn transmit(&mut self, connection: ConnectionId, from: usize, segment: Option<Segment>, now: Time) {
         let Some(found) = self.connections.get_mut(&connection) else { return };
         let (here, there) = (found.sides[from].node, found.sides[1 - from].node);
-        let mut cross = || cross(&mut *self.links, here, there);
+        let mut cross = || self.paths.cross(here, there, now);
         let stream = &mut found.sides[from].stream;
         let steps = match segment {
             Some(segment) => stream.send(segment, now, &mut cross),
@@ -310,17 +312,6 @@ impl Network {
                 Step::GiveUp => self.schedule(now, Event::Reset(connection, from)),
             }
         }
-    }
-}
-
-/// How a segment crosses the network between two nodes, or within one.
-fn cross(links: &mut dyn Links, from: usize, to: usize) -> Crossing {
-    if from == to {
-        return Crossing::Arrives { after: Duration::ZERO, is_acknowledged: true };
-    }
-    match links.latency(from, to) {
-        Some(after) => Crossing::Arrives { after, is_acknowledged: !links.is_cut(to, from) },
-        None => Crossing::Lost,
     }
 }
 

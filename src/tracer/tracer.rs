@@ -18,6 +18,7 @@ mod filter;
 mod futex;
 mod nodes;
 mod numbers;
+mod pace;
 mod paths;
 mod process;
 mod random_device;
@@ -36,7 +37,8 @@ mod timers;
 mod waits;
 mod work;
 
-pub use nodes::{Status, explain_refusal, prepare, prepare_with_disk};
+pub use nodes::{Status, explain_refusal, prepare, prepare_with_disk, prepare_with_pace};
+pub use pace::Pace;
 pub use system::block_stops;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -56,6 +58,7 @@ use cores::Core;
 use disks::Disk;
 use elf::Derived;
 use gossip_gloomers_runtime::time::{Duration, Time};
+use pace::CallPace;
 use process::{Due, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting};
 use random_device::Device;
 use random_instructions::Places;
@@ -74,6 +77,8 @@ const PATIENT_YIELDS: u32 = 64;
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 struct NodeState {
     paused: bool,
+    /// Whether its program is still starting up: see [`Tracer::end_start_up`].
+    is_starting: bool,
     /// What has happened since its waiting threads were last rechecked.
     news: News,
     /// Whether it has run since its output was last read.
@@ -124,6 +129,7 @@ impl NodeState {
         let before = pid_t::try_from(node).unwrap_or_default().saturating_add(drawn);
         Self {
             paused: false,
+            is_starting: true,
             news: News::Nothing,
             wrote: false,
             signalled: false,
@@ -168,6 +174,8 @@ pub struct Tracer {
     /// Whether time has passed although a thread was ready.
     preempted: bool,
     switches: Switches,
+    /// `None` if system calls take no time.
+    pace: Option<CallPace>,
     /// See [`Tracer::work`].
     work: u64,
     devices: Derived<Option<Device>>,
@@ -238,6 +246,7 @@ impl Tracer {
             names,
             preempted: false,
             switches: Switches::new(seed),
+            pace: None,
             work: 0,
             devices: Derived::new(),
             random_instructions: Derived::new(),
@@ -338,8 +347,8 @@ impl Tracer {
 
     /// Resumes a stopped thread. If it has been killed, its end will be reported later.
     fn resume(&self, thread: ThreadId, resume: Resume) -> io::Result<()> {
-        let Thread { tid, at_exit, entered, .. } = self.threads[thread];
-        let until = if at_exit.is_some() { Until::CallEnd } else { Until::NextEvent };
+        let Thread { tid, at_exit, entered, delay, .. } = self.threads[thread];
+        let until = if at_exit.is_some() || delay.is_some() { Until::CallEnd } else { Until::NextEvent };
         let resumed = match resume {
             Resume::On => system::resume(tid, until, 0),
             Resume::Signal(signal) => system::resume(tid, until, signal),
@@ -396,16 +405,17 @@ impl Tracer {
         self.clocks.time(node, self.now)
     }
 
-    /// When the next segment arrives, or the next timer or time-out of a node that is not paused is due.
+    /// When the next segment arrives, the next delayed call returns, or the next timer or time-out of a node that is
+    /// not paused is due.
     #[must_use]
     pub fn next_due(&self) -> Option<Time> {
         let paused = |node: usize| self.nodes[node].paused;
         let dues = self.schedule.next(|thread| !paused(self.threads[thread].node));
         let timers = self.timers.next(|node| !paused(node));
-        dues.into_iter().chain(timers).chain(self.network.next()).min()
+        dues.into_iter().chain(timers).chain(self.network.next()).chain(self.schedule.next_release()).min()
     }
 
-    /// Hands over the segments that are due, and if there are none expires timers and time-outs.
+    /// Hands over the segments that are due, and if there are none ends delays and expires timers and time-outs.
     ///
     /// # Errors
     ///
@@ -414,6 +424,7 @@ impl Tracer {
         if self.exchange()? {
             return Ok(());
         }
+        self.schedule.release(self.now);
         self.fire_timers()?;
         for thread in self.schedule.due(self.now) {
             if !self.nodes[self.threads[thread].node].paused {

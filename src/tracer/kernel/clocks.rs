@@ -6,6 +6,10 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 /// What monotonic clocks show at the start of a run: some programs use zero for "never".
 const UPTIME: Duration = Duration::from_secs(1_000);
 
+/// A wait shorter than this ends at most this late: it is the timer slack of Linux, and the processor stays awake.
+/// With one processor, Go waits twice for 20 µs before it handles a message.
+const TIMER_SLACK: Duration = Duration::from_micros(50);
+
 /// A deadline, on the clock of a node and in the time of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Due {
@@ -44,9 +48,20 @@ impl Clocks {
         self.nodes[node].clock.at(now)
     }
 
+    /// When a thread goes on that waits from `now` until the clock of its node shows a time.
+    pub(crate) fn due_from(&self, node: usize, now: Time, node_time: Time) -> Due {
+        let waking = self.nodes[node].waking;
+        let is_short = node_time.since(self.time(node, now)) < TIMER_SLACK;
+        self.due_after(node, node_time, if is_short { waking.min(TIMER_SLACK) } else { waking })
+    }
+
     /// When a thread goes on that waits until the clock of its node shows a time.
     pub(crate) fn due(&self, node: usize, node_time: Time) -> Due {
-        let NodeClocks { clock, lag, waking, .. } = self.nodes[node];
+        self.due_after(node, node_time, self.nodes[node].waking)
+    }
+
+    fn due_after(&self, node: usize, node_time: Time, waking: Duration) -> Due {
+        let NodeClocks { clock, lag, .. } = self.nodes[node];
         Due { node_time, at: (self.stalled)(node, clock.when(node_time) + lag + waking) }
     }
 
@@ -112,6 +127,16 @@ mod tests {
         assert_eq!((clocks.real_ns(1, now), clocks.monotonic_ns(1, now)), (before.0 + 1_000_000_000, before.1));
         assert_eq!(clocks.reading(0, now, libc::CLOCK_REALTIME), Some(before.0));
         assert_eq!(clocks.reading(0, now, libc::CLOCK_THREAD_CPUTIME_ID), None);
+    }
+
+    #[test]
+    fn a_short_wait_is_late_by_the_timer_slack_at_most() {
+        let (now, waking) = (Time::from_millis(7), Duration::from_millis(1));
+        let mut clocks = Clocks::new(1);
+        clocks.set_waking(0, waking);
+        for (wait, late) in [(TIMER_SLACK / 2, TIMER_SLACK), (TIMER_SLACK, waking)] {
+            assert_eq!(clocks.due_from(0, now, now + wait).at, now + wait + late);
+        }
     }
 
     proptest! {

@@ -11,18 +11,37 @@ use gossip_gloomers_runtime::time::Time;
 /// The threads that are ready, and those that wait for a time.
 pub(crate) struct Schedule {
     ready: Vec<ThreadId>,
+    /// Threads that become ready at a time, whatever happens until then.
+    delayed: BTreeSet<(Time, ThreadId)>,
     dues: BTreeSet<(Time, ThreadId)>,
     rng: ChaCha8Rng,
 }
 
 impl Schedule {
     pub(crate) fn new(rng: ChaCha8Rng) -> Self {
-        Self { ready: Vec::new(), dues: BTreeSet::new(), rng }
+        Self { ready: Vec::new(), delayed: BTreeSet::new(), dues: BTreeSet::new(), rng }
     }
 
     /// These threads can go on.
     pub(crate) fn add(&mut self, threads: impl IntoIterator<Item = ThreadId>) {
         self.ready.extend(threads);
+    }
+
+    /// Makes a thread ready at the first [`Schedule::release`] at or after `time`.
+    pub(crate) fn add_at(&mut self, thread: ThreadId, time: Time) {
+        self.delayed.insert((time, thread));
+    }
+
+    /// When the next delayed thread becomes ready.
+    pub(crate) fn next_release(&self) -> Option<Time> {
+        self.delayed.first().map(|(time, _)| *time)
+    }
+
+    /// Makes the threads ready whose delay has ended.
+    pub(crate) fn release(&mut self, now: Time) {
+        while self.next_release().is_some_and(|time| time <= now) {
+            self.ready.extend(self.delayed.pop_first().map(|(_, thread)| thread));
+        }
     }
 
     pub(crate) fn is_anyone_ready(&self) -> bool {
@@ -100,6 +119,18 @@ mod tests {
             let due = expected.into_iter().take_while(|(until, _)| *until <= now).map(|(_, thread)| thread);
             prop_assert!(due.eq(schedule.due(Time::from_nanos(now))));
         }
+    }
+
+    #[test]
+    fn a_delayed_thread_is_ready_at_its_time_and_not_before() {
+        let mut schedule = Schedule::new(ChaCha8Rng::seed_from_u64(0));
+        schedule.add_at(1, Time::from_nanos(20));
+        schedule.add_at(2, Time::from_nanos(10));
+        schedule.release(Time::from_nanos(9));
+        assert_eq!((schedule.draw(), schedule.next_release()), (None, Some(Time::from_nanos(10))));
+        schedule.release(Time::from_nanos(10));
+        assert_eq!((schedule.draw(), schedule.draw()), (Some(2), None));
+        assert_eq!(schedule.next_release(), Some(Time::from_nanos(20)));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use rustix::net::{
 
 use super::sockets::{Place, Socket, State};
 use super::stream::{Crossing, Segment, Stream};
-use super::{Event, Exchanged, Find, KNOCK_AGAIN, MAX_KNOCKS, Network, cross, local_socket};
+use super::{Event, Exchanged, Find, KNOCK_AGAIN, MAX_KNOCKS, Network, local_socket};
 use gossip_gloomers_runtime::time::Time;
 
 /// The number of a connection, from 1 in the order of their beginnings.
@@ -127,7 +127,7 @@ impl Network {
     fn send_between(&mut self, id: ConnectionId, from: usize, lost: u32, now: Time, event: Event) {
         let Some(connection) = self.connections.get(&id) else { return };
         let (here, there) = (connection.sides[from].node, connection.sides[1 - from].node);
-        match cross(&mut *self.links, here, there) {
+        match self.paths.cross(here, there, now) {
             Crossing::Arrives { after, .. } => self.schedule(now + after, event),
             Crossing::Lost => {
                 let next = if lost < MAX_KNOCKS {
@@ -305,7 +305,7 @@ impl Network {
         let (here, last_arrival) = (side.node, side.stream.last_arrival());
         let there = connection.sides[1 - from].node;
         // A reset does not overtake what was sent before.
-        if let Crossing::Arrives { after, .. } = cross(&mut *self.links, here, there) {
+        if let Crossing::Arrives { after, .. } = self.paths.cross(here, there, now) {
             self.schedule(last_arrival.max(now + after), Event::Reset(id, 1 - from));
         }
     }

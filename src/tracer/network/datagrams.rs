@@ -15,7 +15,7 @@ use rustix::net::{
 
 use super::sockets::{Cookie, State};
 use super::stream::Crossing;
-use super::{Event, Exchanged, Network, cross, local_socket};
+use super::{Event, Exchanged, Network, local_socket};
 use gossip_gloomers_runtime::time::Time;
 
 /// The length of a run's part of the names.
@@ -166,7 +166,7 @@ impl Network {
 
     fn send_from(&mut self, from: usize, datagram: Datagram, now: Time) {
         self.forget_addresses();
-        let arrival = match cross(&mut *self.links, from, datagram.node) {
+        let arrival = match self.paths.cross(from, datagram.node, now) {
             Crossing::Arrives { after, .. } => Some(now + after),
             Crossing::Lost => None,
         };

@@ -20,7 +20,7 @@ pub(super) enum Class {
     Machine,
     /// It may wait, and does so in the kernel: in most programs shortly, if at all.
     Unseen,
-    /// The same, but it writes or syncs, so it stops where nodes may lose power.
+    /// The same, but it writes or syncs, so it stops where nodes may lose power or calls take time.
     Disk,
     /// It does the same here, or is seen by other means, as those that start and end processes are.
     Harmless,

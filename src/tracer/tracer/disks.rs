@@ -110,6 +110,7 @@ impl Tracer {
         if let Some(disk) = &mut self.nodes[node].disk {
             disk.files.retain(|dirty| only.is_some_and(|inode| dirty.inode != inode));
         }
+        self.draw_sync_delay(thread);
         Ok(Decision::Return(0))
     }
 
@@ -117,17 +118,23 @@ impl Tracer {
     pub(super) fn write_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let [number, _, _, offset, _, options] = call.arguments;
-        let buffers = self.buffers(thread, call)?;
-        let Some(disk) = &mut self.nodes[node].disk else { return Ok(Decision::Pass) };
         let Some(mut file) = self.processes[process].descriptor(number as i32)?.map(File::from) else {
             return Ok(Decision::Pass);
         };
         let found = file.metadata()?;
-        if !found.is_file() || disk.name(&file).is_none() {
+        if !found.is_file() {
             return Ok(Decision::Pass);
         }
         let flags = fcntl_getfl(&file)?.bits().cast_signed();
         let options = if call.number == libc::SYS_pwritev2 { options as i32 } else { 0 };
+        let syncs = flags & libc::O_DSYNC != 0 || options & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0;
+        if syncs {
+            self.draw_sync_delay(thread);
+        }
+        let buffers = self.buffers(thread, call)?;
+        let Some(disk) = self.nodes[node].disk.as_mut().filter(|disk| disk.name(&file).is_some()) else {
+            return Ok(Decision::Pass);
+        };
         let start = if flags & libc::O_APPEND != 0 || options & libc::RWF_APPEND != 0 {
             found.len()
         } else if matches!(call.number, libc::SYS_write | libc::SYS_writev) || offset == u64::MAX {
@@ -136,7 +143,6 @@ impl Tracer {
             offset
         };
         let count = buffers.iter().fold(0, |sum, (_, length)| length.saturating_add(sum));
-        let syncs = flags & libc::O_DSYNC != 0 || options & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0;
         // What cannot be remembered is not lost either.
         if syncs || count > 0 && disk.on_write(&file, start, count).is_err() {
             disk.files.retain(|dirty| dirty.inode != found.ino());

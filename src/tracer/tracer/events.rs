@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use libc::{c_int, pid_t};
 
 use super::process::{
-    AtExit, Decision, Memory, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId,
+    AtExit, Decision, Memory, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting,
 };
 use super::registers::{CLONE_CHILD_TID, Call};
 use super::switches::Functions;
@@ -35,7 +35,7 @@ impl Tracer {
         }
         let handled = match (libc::WSTOPSIG(status), status >> 16) {
             (libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP) => self.on_call(thread),
-            (AT_EXIT, 0) => self.on_call_end(thread),
+            (AT_EXIT, 0) => self.on_call_end(thread).map(|resume| self.hold_for_delay(thread, resume?)),
             (
                 libc::SIGTRAP,
                 event @ (libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK),
@@ -59,6 +59,7 @@ impl Tracer {
         }
         self.threads[thread].last_call = call.number;
         self.threads[thread].entered = Some(call);
+        self.draw_call_delay(thread, call.number);
         let (waiting, due, on_timeout, mask) = match self.decide(thread, &call) {
             // What it names cannot be read: the kernel will tell it so.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EIO | libc::EFAULT)) => {
@@ -85,7 +86,11 @@ impl Tracer {
             }
             Ok(Decision::Park(waiting, due, on_timeout, mask)) => (waiting, due, on_timeout, mask),
         };
-        let due = due.map(|node_time| self.due(self.threads[thread].node, node_time));
+        if matches!(waiting, Waiting::Time) {
+            // A sleep ends late already.
+            self.threads[thread].delay = None;
+        }
+        let due = due.map(|node_time| self.clocks.due_from(self.threads[thread].node, self.now, node_time));
         self.park(thread, Parked { call, waiting, due, on_timeout, mask });
         Ok(None)
     }
@@ -121,6 +126,7 @@ impl Tracer {
             interrupted: None,
             at_exit: None,
             entered: None,
+            delay: None,
             replaced: None,
             polling: Polling::default(),
             last_call: -1,

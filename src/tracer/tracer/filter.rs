@@ -17,12 +17,16 @@ const ARGUMENTS: u32 = 16;
 const MISSING: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
 
 /// The filter for a process that is started, and for one whose writes to files are remembered.
-pub(super) static FILTER: LazyLock<Vec<sock_filter>> = LazyLock::new(|| filter(action));
-pub(super) static WITH_DISK: LazyLock<Vec<sock_filter>> =
-    LazyLock::new(|| filter(|class| if class == Class::Disk { libc::SECCOMP_RET_TRACE } else { action(class) }));
+pub(super) static FILTER: LazyLock<Vec<sock_filter>> = LazyLock::new(|| filter(&[], action));
+pub(super) static WITH_DISK: LazyLock<Vec<sock_filter>> = LazyLock::new(|| filter(&[], action_with_disk));
+/// The filter for a process whose writes take time. Writes to stdout are too frequent to stop at.
+pub(super) static WITH_PACE: LazyLock<Vec<sock_filter>> =
+    LazyLock::new(|| filter(&by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 1, 0)]), action_with_disk));
 
-fn filter(action: fn(Class) -> u32) -> Vec<sock_filter> {
+/// A filter that tries `exceptions` first, and decides other calls by their class.
+fn filter(exceptions: &[sock_filter], action: fn(Class) -> u32) -> Vec<sock_filter> {
     let mut filter = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, 1, 0), end(MISSING), load(NUMBER)];
+    filter.extend(exceptions);
     filter.extend(sends_to_an_address());
     filter.extend(controls_an_owner());
     filter.extend(asks_by_descriptor(libc::SYS_newfstatat, 3));
@@ -74,6 +78,11 @@ fn action(class: Class) -> u32 {
         Class::Unseen | Class::Disk | Class::Harmless => libc::SECCOMP_RET_ALLOW,
         Class::Missing => MISSING,
     }
+}
+
+/// As [`action`], but writes and syncs stop too.
+fn action_with_disk(class: Class) -> u32 {
+    if class == Class::Disk { libc::SECCOMP_RET_TRACE } else { action(class) }
 }
 
 /// What happens to the calls from each of these numbers on.
@@ -132,11 +141,15 @@ mod tests {
     use super::*;
 
     /// What the filter says about a call, as the kernel runs it.
-    #[expect(clippy::cast_sign_loss, reason = "it reads the halves of arguments")]
     fn run(architecture: u32, number: u32, arguments: [i64; 6]) -> u32 {
+        run_filter(&FILTER, architecture, number, arguments)
+    }
+
+    #[expect(clippy::cast_sign_loss, reason = "it reads the halves of arguments")]
+    fn run_filter(filter: &[sock_filter], architecture: u32, number: u32, arguments: [i64; 6]) -> u32 {
         let (mut at, mut value) = (0, 0);
         loop {
-            let sock_filter { code, jt, jf, k } = FILTER[at];
+            let sock_filter { code, jt, jf, k } = filter[at];
             at += 1;
             let jump = |condition| usize::from(if condition { jt } else { jf });
             match u32::from(code) {
@@ -170,6 +183,15 @@ mod tests {
             );
         }
         assert_eq!(run(registers::ARCHITECTURE ^ 1, 0, [0; 6]), MISSING, "a call of another architecture");
+    }
+
+    #[test]
+    fn writes_stop_with_a_disk_and_with_a_pace_unless_they_go_to_stdout() {
+        let write = u32::try_from(libc::SYS_write).expect("it fits");
+        for (filter, expected) in [(&FILTER, [false; 3]), (&WITH_DISK, [true; 3]), (&WITH_PACE, [false, true, true])] {
+            let action = |descriptor| run_filter(filter, registers::ARCHITECTURE, write, [descriptor, 0, 0, 0, 0, 0]);
+            assert_eq!([1, 2, 3].map(|descriptor| action(descriptor) == libc::SECCOMP_RET_TRACE), expected);
+        }
     }
 
     #[test]

@@ -39,6 +39,11 @@ pub fn prepare_with_disk(command: &mut Command) {
     prepare_with(command, &filter::WITH_DISK);
 }
 
+/// As [`prepare`], for a node whose writes take time: see [`Tracer::set_pace`].
+pub fn prepare_with_pace(command: &mut Command) {
+    prepare_with(command, &filter::WITH_PACE);
+}
+
 fn prepare_with(command: &mut Command, filter: &'static [libc::sock_filter]) {
     command.envs(SWITCHED_OFF.into_iter().filter(|name| std::env::var_os(name).is_none()).map(|name| (name, "0")));
     system::traced_from_the_start(command, filter);
@@ -61,6 +66,7 @@ impl Tracer {
         let thread = self.add_process(node, pid, None).map_err(explain_refusal)?;
         let process = self.threads[thread].process;
         self.nodes[node].root = Some(process);
+        self.nodes[node].is_starting = true;
         self.processes[process].descriptor(0).map_err(explain_refusal)?;
         self.deviations.addresses_vary |= !system::has_fixed_addresses(pid);
         self.on_program(process)?;

@@ -22,7 +22,7 @@ use crate::kernel::futexes::Waiter;
 use crate::kernel::polling::Polling;
 pub(super) use crate::kernel::{ProcessId, ThreadId};
 use crate::network::{ConnectionId, Cookie, Family};
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// A process.
 pub(super) struct Process {
@@ -187,6 +187,8 @@ pub(super) struct Thread {
     pub(super) interrupted: Option<Parked>,
     /// What to do when its current system call returns.
     pub(super) at_exit: Option<(AtExit, ArgumentChange)>,
+    /// How long it is held when its current system call returns.
+    pub(super) delay: Option<Duration>,
     /// The call that it last stopped at the entry of.
     pub(super) entered: Option<Call>,
     /// The call in whose place it makes another one.

@@ -51,6 +51,9 @@ impl Tracer {
         let now = self.node_time(node);
         let is_ready = kind == Kind::File || self.is_ready(thread, &wanted)?;
         let patience = if is_ready { Patience::None } else { patience(call, &wanted[0].0, kind, now) };
+        if kind == Kind::Socket && (is_ready || patience != Patience::None) {
+            self.draw_receive_delay(thread, &wanted[0].0);
+        }
         let (waiting, on_timeout) = (Waiting::Descriptors(wanted, kind), OnTimeout::Return(-i64::from(libc::EAGAIN)));
         Ok(self.carry_out(thread, descriptors::call(is_ready, patience, now), waiting, on_timeout, None))
     }

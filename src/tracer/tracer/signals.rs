@@ -81,7 +81,8 @@ impl Tracer {
             signals.blocked = parked.mask.unwrap_or(signals.blocked);
             let awaited = if let Waiting::Signals(set) = parked.waiting { set } else { 0 };
             if signals.wake(awaited, &mut taken.1) {
-                // The kernel will interrupt the call.
+                // The kernel will interrupt the call. During a delay, another thread could take the signal.
+                self.threads[thread].delay = None;
                 self.threads[thread].interrupted = self.let_run(thread)?;
                 any = true;
             }

@@ -13,7 +13,7 @@ use crate::cluster::program::executable::RunBy;
 use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{LONGEST_STDERR, Output, flush};
 use crate::cluster::{Cluster, Halt, OutputTail, Skew, Status};
-use crate::network::jitter::Delays;
+use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{Fate, Lines, Stderr, Transfer, Wires};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_tracer::{self as tracer, Tracer, explain_refusal};
@@ -157,6 +157,9 @@ impl TracedCluster {
                 on_line(node, now, line);
             });
             self.piped_bytes += bytes;
+            if bytes > 0 {
+                self.tracer.end_start_up(node);
+            }
         }
         self.dead.extend(self.tracer.take_ended());
         drained.has_ended = !self.dead.is_empty();
@@ -207,7 +210,11 @@ impl Cluster for TracedCluster {
             let files = self.tracer.power_on(node, &self.launch.folders.of(name))?;
             torn.extend(files.iter().map(|file| format!("{} of {name}", file.to_string_lossy().escape_debug())));
         }
-        let prepare = if self.torn.is_some() { tracer::prepare_with_disk } else { tracer::prepare };
+        let prepare = match (&self.torn, self.tracer.has_pace()) {
+            (Some(_), _) => tracer::prepare_with_disk,
+            (None, true) => tracer::prepare_with_pace,
+            (None, false) => tracer::prepare,
+        };
         let (mut process, by) = self.launch.spawn_prepared(name, prepare).map_err(explain_refusal)?;
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];
@@ -342,6 +349,9 @@ impl Cluster for TracedCluster {
     fn delay(&mut self, delays: Delays) {
         self.delays = delays;
         self.tracer.set_stalls(self.delays.stalls());
+        if let Some(ProgramDelays { packet, sync, call }) = self.delays.of_programs() {
+            self.tracer.set_pace(tracer::Pace { packet, sync, call });
+        }
         for host in &mut self.hosts {
             host.waking = self.delays.waking();
         }

@@ -90,6 +90,13 @@ const SETTING_UP: &Quantiles = &[
 /// The time from the last reply of the set-up to the first operation.
 const BEGINNING: &Quantiles = &[(0, 23_000), (ALL, 87_000)];
 
+/// The time from a program's write to a socket until the receiver has the data and has done its work on it, beside the
+/// latency of a link. Computing takes no virtual time, so this is longer than a packet's time in the kernel.
+const PACKET: &Quantiles = &[(0, 20), (5_000, 200), (9_000, 700), (9_900, 2_000), (ALL, 4_000)];
+
+/// The time that a thread of a program loses after a system call: none after three calls of four.
+const CALL: &Quantiles = &[(0, 0), (7_500, 0), (8_750, 50), (9_700, 300), (9_950, 1_500), (ALL, 4_000)];
+
 /// Stalls: one in each interval, at a random time.
 #[derive(Debug)]
 struct Stalls {
@@ -141,8 +148,20 @@ const BUSY: Profile = Profile {
 
 /// The first of the seed's streams for stalls; each stall has a stream of its own.
 const STALLS: u64 = 1 << 63;
+/// The first of the seed's streams for [`ProgramDelays`].
+const PROGRAMS: u64 = 1 << 62;
 /// The owner number of the whole machine's stalls; a node's is its index plus one.
 const MACHINE: u64 = 0;
+
+/// Draws the delays of a program's I/O.
+pub(crate) struct ProgramDelays {
+    /// Draws from [`PACKET`].
+    pub(crate) packet: Box<dyn FnMut() -> Duration>,
+    /// Draws the time of an `fsync`.
+    pub(crate) sync: Box<dyn FnMut() -> Duration>,
+    /// Draws from [`CALL`].
+    pub(crate) call: Box<dyn FnMut() -> Duration>,
+}
 
 /// A source of delays; by default, none.
 #[derive(Debug, Default)]
@@ -197,6 +216,21 @@ impl Delays {
     /// How long a node waits until what it stores is on its disk.
     pub fn syncing(&mut self) -> Duration {
         self.0.as_mut().map_or(Duration::ZERO, |source| draw(source.profile.syncing, &mut source.rng))
+    }
+
+    /// Independent sources of the delays of a program's I/O; `None` without jitter.
+    pub(crate) fn of_programs(&self) -> Option<ProgramDelays> {
+        let source = self.0.as_ref()?;
+        let sum = |number: u64, parts: Vec<&'static Quantiles>| -> Box<dyn FnMut() -> Duration> {
+            let mut rng = stream(source.seed, PROGRAMS | number);
+            Box::new(move || parts.iter().map(|part| draw(part, &mut rng)).sum())
+        };
+        Some(ProgramDelays {
+            packet: sum(0, vec![PACKET]),
+            // A thread that has slept for the disk wakes up late.
+            sync: sum(1, vec![source.profile.syncing, WAKING]),
+            call: sum(2, vec![CALL]),
+        })
     }
 
     /// When a node does what it would do at some time.

@@ -1,0 +1,124 @@
+//! Makes system calls take time, so that the operations of a program's threads overlap as on a real machine.
+//!
+//! Without this, a thread runs until it blocks and no time passes meanwhile, so another thread never gets between two
+//! of its calls. A delayed call runs at once, and its thread is then held at the call's exit. The call has had its
+//! effect by then, so nothing that other threads do during the delay can make it block.
+
+use std::os::fd::OwnedFd;
+
+use super::Tracer;
+use super::process::{Resume, State, Thread, ThreadId};
+use super::registers::calls;
+use crate::network::DrawDelay;
+
+/// How long the simulated machine takes for a program's I/O.
+pub struct Pace {
+    /// The time that a packet spends in the network stacks: on the loopback, and in addition to a link's latency.
+    pub packet: DrawDelay,
+    /// The time that `fsync` and its relatives take.
+    pub sync: DrawDelay,
+    /// The time that a thread loses after a call that does I/O, waits or wakes another thread. Often zero.
+    pub call: DrawDelay,
+}
+
+impl std::fmt::Debug for Pace {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pace").finish_non_exhaustive()
+    }
+}
+
+/// The part of a [`Pace`] that applies to system calls.
+pub(super) struct CallPace {
+    sync: DrawDelay,
+    call: DrawDelay,
+}
+
+/// Whether another thread often gets a turn during this call on a real machine.
+fn lets_others_run(call: i64) -> bool {
+    matches!(
+        call,
+        libc::SYS_futex
+            | libc::SYS_sched_yield
+            | libc::SYS_nanosleep
+            | libc::SYS_clock_nanosleep
+            | calls::SYS_poll
+            | libc::SYS_ppoll
+            | calls::SYS_select
+            | libc::SYS_pselect6
+            | calls::SYS_epoll_wait
+            | libc::SYS_epoll_pwait
+            | libc::SYS_epoll_pwait2
+            | calls::SYS_open
+            | libc::SYS_openat
+            | libc::SYS_read
+            | libc::SYS_readv
+            | libc::SYS_pread64
+            | libc::SYS_recvfrom
+            | libc::SYS_recvmsg
+            | libc::SYS_write
+            | libc::SYS_writev
+            | libc::SYS_pwrite64
+            | libc::SYS_wait4
+            | libc::SYS_waitid
+    )
+}
+
+impl Tracer {
+    /// Makes packets and system calls take time from now on. Without a pace they take none. Writes take time only in
+    /// programs that are started with [`prepare_with_pace`](super::prepare_with_pace) or
+    /// [`prepare_with_disk`](super::prepare_with_disk).
+    pub fn set_pace(&mut self, Pace { packet, sync, call }: Pace) {
+        self.network.set_packet_delay(packet);
+        self.pace = Some(CallPace { sync, call });
+    }
+
+    /// Whether a pace has been set.
+    #[must_use]
+    pub fn has_pace(&self) -> bool {
+        self.pace.is_some()
+    }
+
+    /// Marks the end of a node's start-up; [`Pace::call`] applies from now until the node is started again.
+    ///
+    /// The calls of a start-up depend on search paths and caches, such as Python's `__pycache__`. If they drew delays,
+    /// the first run of a seed would differ from the second.
+    pub fn end_start_up(&mut self, node: usize) {
+        self.nodes[node].is_starting = false;
+    }
+
+    /// Whether the calls of a thread may be delayed. A node with a single thread has no other to overlap with.
+    fn is_paced(&self, thread: ThreadId) -> bool {
+        let Thread { process, node, .. } = self.threads[thread];
+        let state = &self.nodes[node];
+        let is_concurrent = state.processes.len() > 1 || self.processes[process].threads.len() > 1;
+        self.pace.is_some() && !state.is_starting && is_concurrent
+    }
+
+    /// Draws the delay of the call that a thread has entered.
+    pub(super) fn draw_call_delay(&mut self, thread: ThreadId, call: i64) {
+        let applies = self.is_paced(thread) && lets_others_run(call);
+        let pace = self.pace.as_mut().filter(|_| applies);
+        self.threads[thread].delay = pace.map(|pace| (pace.call)()).filter(|delay| !delay.is_zero());
+    }
+
+    /// Gives a read that will return data from a socket the delay of a packet, if the socket is a Unix socket of the
+    /// program's own. Its data does not cross the run's network, which delays all other packets.
+    pub(super) fn draw_receive_delay(&mut self, thread: ThreadId, socket: &OwnedFd) {
+        if self.is_paced(thread) && self.simulated(socket).is_none() {
+            self.threads[thread].delay = Some(self.network.draw_packet_delay());
+        }
+    }
+
+    /// Makes the call that a thread has entered wait for the disk.
+    pub(super) fn draw_sync_delay(&mut self, thread: ThreadId) {
+        self.threads[thread].delay = self.pace.as_mut().map(|pace| (pace.sync)());
+    }
+
+    /// Holds a thread at the exit of its call if the call has a delay. Returns how to resume the thread otherwise.
+    pub(super) fn hold_for_delay(&mut self, thread: ThreadId, resume: Resume) -> Option<Resume> {
+        let Some(delay) = self.threads[thread].delay.take() else { return Some(resume) };
+        self.threads[thread].state = State::Ready(resume);
+        self.schedule.add_at(thread, self.now + delay);
+        None
+    }
+}
