@@ -3,7 +3,9 @@
 //! Fitted to Maelstrom's journals of three runs of challenge 3d (25 nodes, 100 ms) on a quiet machine, which hold the
 //! times at which each message was sent and received. A thread delivers its message late, more so after a sleep; a node
 //! wakes up late; and at times the whole machine stalls for some milliseconds. How nodes and clients start is from four
-//! other runs. All of it is drawn from streams of the seed that nothing else uses.
+//! other runs. The delays of a program's packets and system calls are not from journals: they are chosen so that the
+//! races of `tests/programs/racy` show as they do in real time. All of it is drawn from streams of the seed that nothing
+//! else uses.
 
 use chacha20::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -112,7 +114,7 @@ impl Stalls {
         let present = at.as_nanos() / interval;
         (present.saturating_sub(1)..=present).fold(at, |at, number| {
             let mut rng = stream(seed, STALLS | whose << 40 | number);
-            let start = Time::from_nanos(number * interval + rng.random_range(0..interval));
+            let start = Time::from_nanos(number * interval) + Duration::from_nanos(rng.random_range(0..interval));
             let end = start + draw(self.length, &mut rng);
             if start <= at { at.max(end) } else { at }
         })
@@ -154,13 +156,19 @@ const PROGRAMS: u64 = 1 << 62;
 const MACHINE: u64 = 0;
 
 /// Draws the delays of a program's I/O.
-pub(crate) struct ProgramDelays {
-    /// Draws from [`PACKET`].
-    pub(crate) packet: Box<dyn FnMut() -> Duration>,
+pub struct ProgramDelays {
+    /// Draws the time of a packet, beside the latency of its link.
+    pub packet: Box<dyn FnMut() -> Duration>,
     /// Draws the time of an `fsync`.
-    pub(crate) sync: Box<dyn FnMut() -> Duration>,
-    /// Draws from [`CALL`].
-    pub(crate) call: Box<dyn FnMut() -> Duration>,
+    pub sync: Box<dyn FnMut() -> Duration>,
+    /// Draws the time that a thread loses after a system call.
+    pub call: Box<dyn FnMut() -> Duration>,
+}
+
+impl std::fmt::Debug for ProgramDelays {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ProgramDelays").finish_non_exhaustive()
+    }
 }
 
 /// A source of delays; by default, none.
@@ -219,7 +227,7 @@ impl Delays {
     }
 
     /// Independent sources of the delays of a program's I/O; `None` without jitter.
-    pub(crate) fn of_programs(&self) -> Option<ProgramDelays> {
+    pub fn of_programs(&self) -> Option<ProgramDelays> {
         let source = self.0.as_ref()?;
         let sum = |number: u64, parts: Vec<&'static Quantiles>| -> Box<dyn FnMut() -> Duration> {
             let mut rng = stream(source.seed, PROGRAMS | number);
@@ -350,11 +358,18 @@ mod tests {
     }
 
     #[test]
+    fn a_time_out_that_never_ends_stays_at_the_end_of_time() {
+        let never = Time::from_nanos(u64::MAX);
+        (0..20).for_each(|seed| assert_eq!(Delays::new(Jitter::Quiet, seed, 5).node(0, never), never));
+    }
+
+    #[test]
     fn a_machine_without_jitter_is_never_late() {
         let mut delays = Delays::new(Jitter::None, 1, 4);
         let time = Time::from_millis(1_234);
         assert_eq!((delays.delivery(time, true), delays.node(3, time)), (time, time));
         assert_eq!(delays.waking(), Duration::ZERO);
+        assert!(delays.of_programs().is_none());
     }
 
     proptest! {
