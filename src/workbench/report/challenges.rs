@@ -223,9 +223,14 @@ impl ChallengeResult {
         // The checkers' verdict on a run that was cut short may be due to the cut.
         let cut_short = assessment.warnings.iter().find(|warning| warning.check == Check::Completed);
         let caveat = cut_short.or(assessment.caveat()).map(|caveat| Shortcoming::Caveat(caveat.why.clone()));
-        let is_short = results.extended.as_ref().is_some_and(|extended| extended.throughput.shortfall().is_some());
         let count =
             |of: fn(OutcomeCounts) -> usize| results.stats.expected_to_succeed().map(|(_, tally)| of(tally)).sum();
+        let is_short = results.extended.as_ref().is_some_and(|extended| {
+            // The challenges set no limit on round trips, so a user's program may use many if none times out.
+            let is_excused =
+                !challenge.strict && extended.throughput.has_prompt_answers() && count(|tally| tally.info) == 0;
+            extended.throughput.shortfall().is_some() && !is_excused
+        });
         Self {
             verdict: if challenge.strict && caveat.is_none() {
                 assessment.strict_verdict()

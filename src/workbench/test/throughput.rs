@@ -8,6 +8,8 @@ const ENOUGH: f64 = 0.8;
 const CHANCE: f64 = 3.0;
 /// The standard deviation of a gap that is uniform up to twice its mean, in means.
 const SPREAD: f64 = 0.577;
+/// The longest mean time of an operation that ordinary round trips explain: some 30 calls of a service.
+const ROUND_TRIPS: Duration = Duration::from_millis(25);
 
 /// Figures of the main phase.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -56,6 +58,13 @@ impl Throughput {
     /// Records a time in which an operation was due and no thread was free.
     pub(super) fn on_busy(&mut self, from: Time, to: Time) {
         self.saturated += to.since(from);
+    }
+
+    /// Whether the clients began an operation every [`ROUND_TRIPS`] each, or more often. A few clients cannot reach a
+    /// rate of 1,000 if each operation takes some milliseconds, in Maelstrom as here.
+    #[expect(clippy::cast_precision_loss, reason = "counts of operations")]
+    pub(crate) fn has_prompt_answers(&self) -> bool {
+        self.begun as f64 >= self.threads as f64 * self.limit.div_duration_f64(ROUND_TRIPS)
     }
 
     /// The cause if significantly fewer operations began than requested; otherwise `None`.
@@ -120,6 +129,11 @@ mod tests {
         let few = |begun| Throughput { asked: 4.0, begun, ..run(0) }.shortfall();
         assert_eq!(few(1), None);
         assert_eq!(Throughput::default().shortfall(), None, "nothing was asked for");
+    }
+
+    #[test]
+    fn answers_are_prompt_if_each_client_gets_forty_a_second() {
+        assert!(run(4_000).has_prompt_answers() && !run(3_999).has_prompt_answers());
     }
 
     #[test]
