@@ -7,6 +7,7 @@
 mod challenges;
 mod disks;
 mod kernel;
+mod overlap;
 mod pages;
 mod races;
 mod scenario;
@@ -212,7 +213,7 @@ fn our_own_binary_behaves_as_its_engine_does() {
     if !is_permitted() {
         return;
     }
-    let options = "-w broadcast --node-count 5 --rate 50 --time-limit 10 --latency 100 --json";
+    let options = "-w broadcast --node-count 5 --rate 50 --time-limit 10 --latency 100 --jitter none --json";
     let gloomers = Path::new(env!("CARGO_BIN_EXE_gloomers"));
     let program = run(gloomers, 3, options, &["node".as_ref(), "broadcast".as_ref()]);
     let folder = tempfile::tempdir().expect("a folder");
@@ -235,7 +236,7 @@ fn our_own_binary_behaves_as_its_engine_does() {
 fn every_call_that_waits_takes_its_time_to_the_nanosecond() {
     let Some((_folder, calls)) = program("calls.c") else { return };
     let Some((_other, echo)) = program("node_echo.c") else { return };
-    let options = "-w echo --node-count 1 --time-limit 2 --init-timeout 60";
+    let options = "-w echo --node-count 1 --time-limit 2 --init-timeout 60 --jitter none";
     let first = run(&calls, 1, options, &[&echo]);
     let failed: Vec<_> = first.log.lines().filter(|line| line.starts_with("FAILED")).collect();
     assert!(failed.is_empty() && first.log.contains("all claims made"), "{failed:#?}\n{}", first.printed);
@@ -246,6 +247,8 @@ fn every_call_that_waits_takes_its_time_to_the_nanosecond() {
 }
 
 const ECHO: &str = "-w echo --node-count 1 --time-limit 2";
+/// The same for programs that check exact times.
+const EXACT_ECHO: &str = "-w echo --node-count 1 --time-limit 2 --jitter none";
 
 /// Builds a program in C from the folder with these options; `None` if there is no compiler, or not for these.
 fn compiled(folder: &Path, name: &str, options: &[&str]) -> Option<PathBuf> {
@@ -277,7 +280,7 @@ fn static_programs_and_those_that_scripts_start_run_too() {
         let run = run(&script(folder.path(), &lines), 1, ECHO, &[]);
         assert!(run.status == 0 && run.printed.contains(SAME), "{lines}: {}", run.printed);
     }
-    let run = run(&own, 1, &format!("{ECHO} --init-timeout 60"), &[&fixed]);
+    let run = run(&own, 1, &format!("{EXACT_ECHO} --init-timeout 60"), &[&fixed]);
     assert!(!run.log.contains("FAILED") && run.log.contains("all claims made"), "{}", run.log);
 }
 
@@ -341,7 +344,7 @@ fn a_loop_of_questions_is_given_time_and_ended_if_it_never_ends() {
 #[test]
 fn a_thread_that_never_waits_does_not_starve_one_that_it_has_woken() {
     for (what, most_ms) in [("yields to a reader", 1), ("spins for a reader", 30)] {
-        let Some(run) = trouble(what, &[]) else { return };
+        let Some(run) = trouble_in(EXACT_ECHO, what, &[]) else { return };
         assert!(run.status == 0 && run.printed.contains(SAME), "{what}: {}", run.printed);
         assert!(run.log.trim_end_matches(" ms\n").parse().is_ok_and(|ms: u32| ms <= most_ms), "{what}: {}", run.log);
     }

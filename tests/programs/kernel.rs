@@ -5,7 +5,7 @@ use std::process::Command;
 
 use gossip_gloomers::simulation::{Simulation, Workload};
 
-use super::{ECHO, SAME, compiled, program, run, trouble};
+use super::{ECHO, EXACT_ECHO, SAME, compiled, program, run, trouble, trouble_in};
 use crate::skip::skip;
 
 #[test]
@@ -54,7 +54,7 @@ fn a_flood_without_an_end_is_ended() {
 
 #[test]
 fn loops_over_the_clock_end_after_some_readings() {
-    let Some(run) = trouble("reads the clock", &[]) else { return };
+    let Some(run) = trouble_in(EXACT_ECHO, "reads the clock", &[]) else { return };
     assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
     // The time that passes depends on how often it was read.
     assert_eq!(run.log, "waited 10, 1209 and 1000 us\n");

@@ -1,0 +1,166 @@
+//! Operations overlap in virtual time: a race that shows in real time shows with the default options too.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::{ECHO, SAME, SOURCES, is_permitted, program, run};
+use crate::skip::skip;
+
+/// A program of `tests/programs/racy` and a test that it fails. With the argument `fixed` it is correct.
+#[derive(Debug, Clone, Copy)]
+struct Race {
+    /// A Python file, or `go` for the nodes in Go, and its arguments.
+    command: &'static str,
+    options: &'static str,
+    /// The time limit.
+    seconds: u32,
+}
+
+const CHALLENGE_4: &str = "-w g-counter --node-count 3 --rate 100 --nemesis partition";
+const CHALLENGE_5A: &str = "-w kafka --node-count 1 --concurrency 2n --rate 1000";
+const CHALLENGE_5B: &str = "-w kafka --node-count 2 --concurrency 2n --rate 1000";
+const REGISTERS: &str = "-w lin-kv --node-count 1 --concurrency 8 --rate 1000";
+
+const RACES: [Race; 15] = [
+    race("counter_callbacks.py", CHALLENGE_4, 20),
+    race("go counter", CHALLENGE_4, 20),
+    race("counter_sleep.py", "-w g-counter --node-count 1 --concurrency 4 --rate 20", 20),
+    race("counter_manager.py", "-w g-counter --node-count 1 --concurrency 4 --rate 100", 10),
+    race("kafka_threads.py fsync", CHALLENGE_5A, 20),
+    race("kafka_threads.py log", CHALLENGE_5A, 20),
+    race("kafka_threads.py yield", CHALLENGE_5A, 20),
+    race("go kafka fsync", CHALLENGE_5A, 20),
+    race("go kafka log", CHALLENGE_5A, 20),
+    race("go kafka sleep", CHALLENGE_5A, 20),
+    race("go kafka-kv", CHALLENGE_5B, 20),
+    race("txn_asyncio.py", "-w txn-list-append --node-count 2 --rate 100", 5),
+    race("txn_tcp.py", "-w txn-list-append --node-count 1 --concurrency 8 --rate 100", 5),
+    race("registers_files.py", REGISTERS, 10),
+    race("go registers", REGISTERS, 10),
+];
+
+const fn race(command: &'static str, options: &'static str, seconds: u32) -> Race {
+    Race { command, options, seconds }
+}
+
+/// The exit statuses of a test.
+const VALID: i32 = 0;
+const INVALID: i32 = 1;
+
+/// Runs the racy programs. A program whose language is missing is skipped.
+struct Programs {
+    folder: TempDir,
+    go: Option<PathBuf>,
+}
+
+impl Programs {
+    fn build() -> Option<Self> {
+        let folder = is_permitted().then(|| tempfile::tempdir().expect("a folder"))?;
+        let go = folder.path().join("racy");
+        let mut build = Command::new("go");
+        build.args(["build", "-o"]).arg(&go).args(["node.go", "counter.go", "kafka.go", "registers.go"]);
+        let built = build.current_dir(Path::new(SOURCES).join("racy")).status();
+        match &built {
+            Ok(status) => assert!(status.success(), "go builds the racy nodes"),
+            Err(_) => skip("racy nodes in Go", "go"),
+        }
+        Some(Self { folder, go: built.is_ok().then_some(go) })
+    }
+
+    /// The exit status of a test of a race with further options and arguments.
+    fn status(&self, race: Race, options: &str, arguments: &[&str]) -> Option<i32> {
+        let mut words = race.command.split(' ');
+        let path = match words.next().expect("a program") {
+            "go" => self.go.clone()?,
+            file => program(&format!("racy/{file}"))?.1,
+        };
+        let mut test = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+        test.args(["test", "--quiet"]).args(race.options.split(' ')).args(options.split(' ')).arg("--bin").arg(path);
+        test.arg("--").args(words).args(arguments).current_dir(self.folder.path());
+        test.output().expect("gloomers runs").status.code()
+    }
+
+    /// The same in virtual time.
+    fn virtual_status(&self, race: Race, seconds: u32, seed: u64, arguments: &[&str]) -> Option<i32> {
+        let options = format!("--virtual-time --experiments 0 --time-limit {seconds} --seed {seed}");
+        self.status(race, &options, arguments)
+    }
+}
+
+#[test]
+fn a_race_across_each_kind_of_call_fails_and_its_fixed_version_passes() {
+    let Some(programs) = Programs::build() else { return };
+    for (command, seconds) in
+        [("counter_callbacks.py", 3), ("counter_manager.py", 4), ("go kafka log", 2), ("txn_tcp.py", 2)]
+    {
+        let race = *RACES.iter().find(|race| race.command == command).expect("it is listed");
+        let status = |arguments| programs.virtual_status(race, seconds, 1, arguments);
+        let Some(racy) = status(&[]) else { continue };
+        assert_eq!((racy, status(&["fixed"])), (INVALID, Some(VALID)), "{race:?}");
+    }
+}
+
+#[test]
+#[ignore = "takes long: .ci/thorough"]
+fn each_race_fails_in_nine_of_ten_seeds_and_its_fixed_version_in_none() {
+    let Some(programs) = Programs::build() else { return };
+    for race in RACES {
+        let statuses = |arguments: &[&str]| -> Option<Vec<_>> {
+            (1..=10).map(|seed| programs.virtual_status(race, race.seconds, seed, arguments)).collect()
+        };
+        let Some(racy) = statuses(&[]) else { continue };
+        assert!(racy.iter().filter(|status| **status == INVALID).count() >= 9, "{race:?}: {racy:?}");
+        assert_eq!(statuses(&["fixed"]), Some(vec![VALID; 10]), "{race:?}");
+    }
+}
+
+/// How often a race shows in real time depends on the machine, so only the fixed versions must agree one by one.
+#[test]
+#[ignore = "takes long: .ci/thorough"]
+fn most_races_show_in_real_time_and_no_fixed_version_fails_there() {
+    let Some(programs) = Programs::build() else { return };
+    let (mut shown, mut hidden) = (0, Vec::new());
+    for race in RACES {
+        let status = |arguments: &[&str]| programs.status(race, &format!("--time-limit {}", race.seconds), arguments);
+        let Some(fixed) = status(&["fixed"]) else { continue };
+        assert_eq!(fixed, VALID, "{race:?}");
+        if (0..3).filter(|_| status(&[]) == Some(INVALID)).take(2).count() == 2 {
+            shown += 1;
+        } else {
+            hidden.push(race.command);
+        }
+    }
+    assert!(shown >= hidden.len(), "these pass in most runs in real time: {hidden:?}");
+}
+
+#[test]
+fn syncs_and_local_sockets_take_a_short_time_unless_there_is_no_jitter() {
+    let Some((_folder, node)) = program("durations.py") else { return };
+    for (jitter, expected) in [("quiet", 1..1_000), ("none", 0..1)] {
+        let run = run(&node, 1, &format!("{ECHO} --jitter {jitter}"), &[]);
+        let is_expected = |line: &&str| {
+            let (_, microseconds) = line.split_once(' ').expect("a name and a duration");
+            microseconds.parse().is_ok_and(|microseconds: u32| expected.contains(&microseconds))
+        };
+        assert_eq!(run.log.lines().filter(is_expected).count(), 7, "{jitter}: {}", run.log);
+        assert!(run.status == VALID && run.printed.contains(SAME), "{}", run.printed);
+    }
+}
+
+#[test]
+fn a_cache_that_the_first_run_fills_does_not_change_the_second() {
+    let Some((folder, source)) = program("racy/registers_files.py") else { return };
+    for file in [source.with_file_name("threaded.py"), source] {
+        fs::copy(&file, folder.path().join(file.file_name().expect("a name"))).expect("copied");
+    }
+    // The shell stays, so that the node has two processes from its start.
+    let lines =
+        format!("{} && env -u PYTHONDONTWRITEBYTECODE python3 registers_files.py fixed; true", super::IN_ITS_FOLDER);
+    let options = "-w lin-kv --node-count 1 --concurrency 4 --rate 200 --time-limit 1 --check-determinism";
+    let run = run(&super::script(folder.path(), &lines), 1, options, &[]);
+    assert!(folder.path().join("__pycache__").exists());
+    assert_eq!(run.status, VALID, "{}", run.printed);
+}
