@@ -31,6 +31,7 @@ macro_rules! anomalies {
 
 pub mod availability;
 mod budget;
+mod caveat;
 pub mod counter;
 #[cfg(test)]
 mod differential;
@@ -38,6 +39,7 @@ pub mod echo;
 pub mod exceptions;
 mod interner;
 pub mod kafka;
+pub mod keyed;
 pub mod keyed_sets;
 pub mod linearizable;
 pub mod net;
@@ -51,12 +53,14 @@ use thiserror::Error;
 
 pub use availability::Availability;
 pub use budget::Budget;
+pub use caveat::{Caveat, ModelGap};
 use verdict::in_words;
 pub use verdict::{CheckReport, Paragraph, Quantiles, Verdict, Violation};
 
 use crate::edn::{Incomparable, Value};
 use crate::history::{Op, Unpaired};
 use crate::json;
+use crate::quote::quote;
 
 /// The settings of the checkers.
 #[derive(Debug, Clone, Default)]
@@ -69,6 +73,8 @@ pub struct Options {
     pub budget: Budget,
     /// Values that requests outside the history contained, from [`sent_values`]: to read one is no anomaly.
     pub sent: Vec<Value>,
+    /// The value of every register of lin-kv before its first write.
+    pub initial_value: Value,
 }
 
 /// The values in the bodies of requests.
@@ -102,7 +108,8 @@ pub enum CheckError {
 impl CheckError {
     /// The value of an operation does not have the shape that its workload prescribes.
     fn malformed(op: &Op, problem: &str) -> Self {
-        Self::Invalid(format!("the operation at index {} is :{} {}: {problem}", op.index, op.f, op.value))
+        let value = quote(&op.value.to_string());
+        Self::Invalid(format!("the operation at index {} is :{} {value}: {problem}", op.index, op.f))
     }
 }
 
@@ -119,6 +126,11 @@ impl CheckReport for CheckError {
     fn violations(&self) -> Vec<Violation> {
         vec![Violation { anomaly: "undecided", count: 1, sentence: self.to_string() }]
     }
+}
+
+/// A value for a sentence: as JSON, in visible characters and of limited length, since a node may have written it.
+pub fn quoted(value: &Value) -> String {
+    quote(&value.to_json())
 }
 
 /// A quotient as the 32-bit float that Clojure makes of a ratio.

@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use thiserror::Error;
 
 #[cfg(feature = "command")]
-pub(crate) use open::open;
+pub(crate) use open::{decoded, open};
 pub use write::Format;
 
 use crate::edn::Value;
@@ -121,6 +121,8 @@ pub struct History {
     partners: Vec<Option<usize>>,
     open: HashMap<u64, usize>,
     unpaired: Option<Unpaired>,
+    /// The positions of the operations that their file gave no `:value`, in order.
+    without_value: Vec<usize>,
 }
 
 impl History {
@@ -162,6 +164,18 @@ impl History {
     #[must_use]
     pub fn ops(&self) -> &[Op] {
         &self.ops
+    }
+
+    /// All operations, to make another history of.
+    #[must_use]
+    pub(crate) fn into_ops(self) -> Vec<Op> {
+        self.ops
+    }
+
+    /// Whether the operation at a position had a `:value` in its file; one without has the value nil.
+    #[must_use]
+    pub(crate) fn has_value(&self, position: usize) -> bool {
+        self.without_value.binary_search(&position).is_err()
     }
 
     /// The position of the completion of an invocation, or of the invocation of a completion.

@@ -13,11 +13,14 @@ mod final_reads;
 mod progress;
 mod results;
 
+#[cfg(test)]
 use crate::check::net::Counts;
 use crate::check::{Budget, Options, Verdict, sent_values};
 use crate::edn::Value;
+#[cfg(test)]
 use crate::history::History;
 use crate::test::{Outcome, TestConfig, TestError};
+#[cfg(test)]
 use crate::workload::WorkloadKind;
 
 pub use checks::{Check, CheckOutcome};
@@ -60,7 +63,7 @@ pub fn judge(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Judgemen
 pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessment {
     let sent = sent_values(outcome.extended.sent.iter().map(String::as_str));
     let consistency_models = config.consistency_models.clone();
-    let options = Options { availability: config.availability, consistency_models, budget, sent };
+    let options = Options { availability: config.availability, consistency_models, budget, sent, ..Options::default() };
     let (history, layout) = (&outcome.history, Layout::of(config));
     let excused = check_after_kills(config.workload, history, &options, config.excuses_kills().then_some(layout));
     let mut extended = outcome.extended.clone();
@@ -88,7 +91,8 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessm
     assessment
 }
 
-/// Judges a stored history; `counts` are the message counts of its run, if they are known.
+/// Judges a history by the reports of the checkers alone; `counts` are the message counts of its run, if they are known.
+#[cfg(test)]
 pub fn judge_history(
     workload: WorkloadKind,
     history: &History,
@@ -130,6 +134,7 @@ impl Judgement {
 
 impl Assessment {
     /// Assesses results by the checks that need nothing else of the run.
+    #[cfg(test)]
     pub fn of(results: Results, is_strict: bool) -> Self {
         let checks = checks::of_results(&results);
         Self::new(results, checks, is_strict)

@@ -85,6 +85,11 @@ pub trait Workload {
     /// The action after a reply that satisfies its schema; `reply` has its members.
     fn on_reply(&mut self, thread: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction;
 
+    /// Further entries for the completion of a thread's operation, which is about to be recorded.
+    fn completion_marks(&mut self, _thread: usize) -> Vec<(Value, Value)> {
+        Vec::new()
+    }
+
     /// How its clients treat errors.
     fn error_policy(&self) -> ErrorPolicy;
 

@@ -1,12 +1,20 @@
 //! Checks the final reads of a counter against the sum of its adds (protocol §13.4): g-counter and pn-counter.
 //!
 //! An indeterminate add may count or not, so a final read may be the sum of all acknowledged adds and any subset of the
-//! indeterminate ones. The possible sums are kept as intervals, of which small deltas need few.
+//! indeterminate ones. The possible sums are kept as intervals, of which small deltas need few. [`reads`] checks the
+//! other reads, which Maelstrom ignores.
+
+mod reads;
+
+pub use reads::EarlierReads;
 
 use super::verdict::brief_list;
-use super::{CheckError, CheckReport, Verdict, Violation};
+use super::{Caveat, CheckError, CheckReport, Verdict, Violation, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
+
+/// The maximum number of impossible reads in the results.
+const MAX_LISTED: usize = 8;
 
 /// The final reads and the possible sums.
 #[derive(Debug, Clone, PartialEq)]
@@ -17,13 +25,15 @@ pub struct CounterReport {
     pub acceptable: Vec<(i64, i64)>,
     /// The final reads that returned none of them.
     pub wrong: Vec<Op>,
+    /// The reads that are not final.
+    pub earlier: EarlierReads,
 }
 
-/// Checks a counter: invalid if a final read is not a possible sum.
+/// Checks a counter: invalid if a final read is not a possible sum. `sent` are values of requests outside the history.
 ///
 /// # Errors
 /// If the value of an add or of a final read is not a 64-bit integer.
-pub fn check(history: &History) -> Result<CounterReport, CheckError> {
+pub fn check(history: &History, sent: &[Value]) -> Result<CounterReport, CheckError> {
     let with = |kind: OpKind, f: &'static str| {
         let ops = history.client_ops().map(|(_, op)| op);
         ops.filter(move |op| op.kind == kind && op.f == f)
@@ -39,7 +49,7 @@ pub fn check(history: &History) -> Result<CounterReport, CheckError> {
         }
         final_reads.push(value);
     }
-    Ok(CounterReport { final_reads, acceptable, wrong })
+    Ok(CounterReport { final_reads, acceptable, wrong, earlier: reads::check(history, sent) })
 }
 
 fn integer(op: &Op) -> Result<i64, CheckError> {
@@ -69,12 +79,20 @@ impl CheckReport for CounterReport {
     fn to_edn(&self) -> Value {
         let errors = Value::List(self.wrong.iter().map(Op::to_value).collect());
         let acceptable = self.acceptable.iter().map(|(low, high)| Value::ints(vec![*low, *high]));
-        Value::record([
+        let impossible = &self.earlier.impossible;
+        let extended = (!impossible.is_empty()).then(|| {
+            let first = Value::List(impossible.iter().take(MAX_LISTED).map(Op::to_value).collect());
+            let count = Value::count(impossible.len());
+            let entries = [("valid?", false.into()), ("impossible-read-count", count), ("impossible-reads", first)];
+            ("gloomers", Value::record(entries))
+        });
+        let entries = [
             ("valid?", self.verdict().to_value()),
             ("errors", if self.wrong.is_empty() { Value::Nil } else { errors }),
             ("final-reads", Value::List(self.final_reads.iter().copied().map(Value::Int).collect())),
             ("acceptable", Value::List(acceptable.collect())),
-        ])
+        ];
+        Value::record(entries.into_iter().chain(extended))
     }
 
     fn violations(&self) -> Vec<Violation> {
@@ -93,6 +111,28 @@ impl CheckReport for CounterReport {
         let sentence = format!("final reads are {read}, but should be {should}");
         vec![Violation { anomaly: "errors", count: self.wrong.len(), sentence }]
     }
+
+    fn extended_verdict(&self) -> Option<Verdict> {
+        (!self.earlier.impossible.is_empty()).then_some(Verdict::False)
+    }
+
+    fn extended_violations(&self) -> Vec<Violation> {
+        let Some(first) = self.earlier.impossible.first() else { return Vec::new() };
+        let (count, value, index) = (self.earlier.impossible.len(), quoted(&first.value), first.index);
+        let sentence = format!(
+            "{count} × impossible-read: operation {index} read {value}, which is not the sum of any set of the adds \
+             that had begun by then"
+        );
+        vec![Violation { anomaly: "impossible-read", count, sentence }]
+    }
+
+    fn requested_violations(&self) -> Vec<Violation> {
+        self.extended_violations()
+    }
+
+    fn caveats(&self) -> Vec<Caveat> {
+        self.earlier.is_approximate.then_some(Caveat::CounterRange).into_iter().collect()
+    }
 }
 
 #[cfg(test)]
@@ -106,8 +146,8 @@ mod tests {
     fn result(adds: &[&str], reads: &[&str]) -> String {
         let adds = adds.iter().map(|add| format!("0 {}", add.replace(' ', " add ")));
         let reads = reads.iter().map(|value| format!("0 ok read {value}, :final? true"));
-        let lines: Vec<_> = ["0 ok read -77".to_owned()].into_iter().chain(adds).chain(reads).collect();
-        check(&run(&lines)).map_or_else(|problem| problem.to_string(), |report| report.to_edn().to_string())
+        let lines: Vec<_> = ["0 ok read 0".to_owned()].into_iter().chain(adds).chain(reads).collect();
+        check(&run(&lines), &[]).map_or_else(|problem| problem.to_string(), |report| report.to_edn().to_string())
     }
 
     #[test]
@@ -143,6 +183,31 @@ mod tests {
         assert!(result(&["ok nil"], &[]).contains("a counter knows integers"));
         assert!(result(&["ok 1"], &["1.0"]).contains("a counter knows integers"));
         assert!(result(&["ok 1", "fail 1.5"], &["1"]).starts_with("{:valid? true"));
+    }
+
+    fn earlier(lines: &[impl AsRef<str>], sent: &[Value]) -> (Vec<String>, bool) {
+        let EarlierReads { impossible, is_approximate } = check(&run(lines), sent).expect("a report").earlier;
+        (impossible.iter().map(|read| read.value.to_string()).collect(), is_approximate)
+    }
+
+    #[test]
+    fn an_earlier_read_may_be_stale_but_must_be_a_sum_of_adds_that_had_begun() {
+        let lines = ["0 ok add 3", "0 fail add 1", "0 ok add 5", "1 ok read 0", "1 ok read 5", "1 ok read 4"];
+        let lines = [&lines[..], &["1 ok read 10", "0 invoke add 2", "1 ok read 10"]].concat();
+        assert_eq!(earlier(&lines, &[]), (vec!["4".to_owned(), "10".to_owned()], false));
+        assert_eq!(earlier(&lines, &[Value::Int(4)]).0, ["10"]);
+    }
+
+    #[test]
+    fn beyond_the_bound_on_intervals_reads_are_compared_with_the_range_of_the_sums() {
+        let of_adds = |adds: u32| {
+            let adds = (0..adds).map(|power| format!("0 ok add {}", 2_i64 << power));
+            earlier(&adds.chain(["0 ok read 1", "0 ok read -1"].map(String::from)).collect::<Vec<_>>(), &[])
+        };
+        let most = reads::MAX_INTERVALS.ilog2();
+        assert_eq!(of_adds(most), (vec!["1".to_owned(), "-1".to_owned()], false));
+        assert_eq!(of_adds(most + 1), (vec!["-1".to_owned()], true));
+        assert_eq!(of_adds(60), (vec!["-1".to_owned()], true));
     }
 
     proptest! {

@@ -4,6 +4,7 @@
 //! with its checker. Some hundred histories of each workload are tried, and more with `SEEDS=100000`. A failure prints
 //! the seed and the history; `FIRST_SEED=N SEEDS=1` repeats it.
 
+mod commits;
 mod counters;
 mod draw;
 mod logs;

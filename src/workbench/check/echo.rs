@@ -3,7 +3,7 @@
 //! A definite error brings no echo back, and so invalidates. A request without an answer does not: it ends as
 //! indeterminate, or not at all, and such ends are not judged.
 
-use super::{CheckReport, Paragraph, Verdict, Violation, in_words};
+use super::{CheckReport, Paragraph, Verdict, Violation, in_words, quoted};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -50,9 +50,9 @@ impl WrongEcho {
     /// What became of the request.
     #[must_use]
     pub fn sentence(&self) -> String {
-        let sent = self.sent.to_json();
+        let sent = quoted(&self.sent);
         if self.answered.is_some() {
-            format!("{sent} came back as {}", self.echo().to_json())
+            format!("{sent} came back as {}", quoted(self.echo()))
         } else {
             format!("{sent} did not come back")
         }

@@ -1,9 +1,10 @@
 //! Follows every message of every log (protocol §13.6): kafka.
 //!
 //! The offsets in completed sends and polls determine the order of each log, against which all polls and sends are
-//! checked.
+//! checked. [`commits`] checks the committed offsets, which Maelstrom ignores.
 
 mod anomaly;
+pub mod commits;
 mod cycles;
 mod lag;
 mod orders;
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use super::{CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
+use commits::{CommitAnomaly, WrongOffset};
 use orders::Orders;
 use record::Record;
 use sequences::Sequences;
@@ -25,6 +27,8 @@ pub use lag::Lag;
 /// The maximum number of errors of a kind that are explained in words.
 const MAX_EXPLAINED: usize = 3;
 
+const COMMIT_ANOMALIES: [CommitAnomaly; 2] = [CommitAnomaly::Forgotten, CommitAnomaly::Invented];
+
 /// The anomalies of the logs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct KafkaReport {
@@ -34,6 +38,8 @@ pub struct KafkaReport {
     pub errors: BTreeMap<LogAnomaly, LogErrors>,
     /// The distinct errors of indeterminate operations.
     pub info_causes: Vec<Value>,
+    /// The wrong committed offsets, which Maelstrom does not report.
+    pub wrong_offsets: Vec<WrongOffset>,
 }
 
 /// The errors of one kind.
@@ -72,6 +78,7 @@ pub fn check(history: &History) -> Result<KafkaReport, CheckError> {
         worst_lag: lag::worst(&record, history),
         errors: errors.into_iter().map(|(anomaly, cases)| (anomaly, condensed(anomaly, cases))).collect(),
         info_causes: causes(history),
+        wrong_offsets: commits::check(history),
     })
 }
 
@@ -101,6 +108,17 @@ fn causes(history: &History) -> Vec<Value> {
 }
 
 impl KafkaReport {
+    /// The report if requests outside the history contained these values: a map may have committed offsets of its keys.
+    #[must_use]
+    pub fn without_outside_commits(mut self, sent: &[Value]) -> Self {
+        self.wrong_offsets.retain(|wrong| sent.iter().all(|offsets| offsets.entry(&wrong.key).is_none()));
+        self
+    }
+
+    fn wrong_offsets(&self, anomaly: CommitAnomaly) -> impl Iterator<Item = &WrongOffset> {
+        self.wrong_offsets.iter().filter(move |wrong| wrong.anomaly() == anomaly)
+    }
+
     /// The kinds of errors found, in the order of their names.
     pub fn anomalies(&self) -> impl Iterator<Item = LogAnomaly> + '_ {
         self.errors.keys().copied()
@@ -145,7 +163,11 @@ impl CheckReport for KafkaReport {
             };
             entries.extend(shown.map(|shown| (anomaly.name(), shown)));
         }
-        if self.anomalies().next().is_some() {
+        if !self.wrong_offsets.is_empty() {
+            let counts = self.extended_violations().into_iter().map(|it| (it.anomaly, Value::count(it.count)));
+            let extended = [("valid?", false.into()), ("counts", Value::record(counts)), in_words(self)];
+            entries.push(("gloomers", Value::record(extended)));
+        } else if self.anomalies().next().is_some() {
             entries.push(("gloomers", Value::record([in_words(self)])));
         }
         Value::record(entries)
@@ -161,11 +183,28 @@ impl CheckReport for KafkaReport {
         self.bad().map(violation).collect()
     }
 
+    fn extended_verdict(&self) -> Option<Verdict> {
+        (!self.wrong_offsets.is_empty()).then_some(Verdict::False)
+    }
+
+    fn extended_violations(&self) -> Vec<Violation> {
+        let violation = |kind: CommitAnomaly| {
+            let (anomaly, count) = (kind.name(), self.wrong_offsets(kind).count());
+            let first = self.wrong_offsets(kind).next()?.sentence();
+            Some(Violation { anomaly, count, sentence: format!("{count} × {anomaly}: {first}") })
+        };
+        COMMIT_ANOMALIES.into_iter().filter_map(violation).collect()
+    }
+
     fn paragraphs(&self) -> Vec<Paragraph> {
         let of = |anomaly| {
             self.sentences(anomaly).into_iter().map(move |line| Paragraph::labelled(LogAnomaly::name(anomaly), line))
         };
-        self.anomalies().flat_map(of).collect()
+        let of_commits = |kind: CommitAnomaly| {
+            let first = self.wrong_offsets(kind).take(MAX_EXPLAINED);
+            first.map(move |wrong| Paragraph::labelled(kind.name(), wrong.sentence()))
+        };
+        self.anomalies().flat_map(of).chain(COMMIT_ANOMALIES.into_iter().flat_map(of_commits)).collect()
     }
 }
 

@@ -86,11 +86,12 @@ pub struct RegisterViolation {
     pub shown: Vec<usize>,
 }
 
-/// Checks registers: invalid if a key is not linearizable, else unknown if the search gave up on a key.
+/// Checks registers that hold `initial` before their first write: invalid if a key is not linearizable, else unknown if
+/// the search gave up on a key.
 ///
 /// # Errors
 /// If the value of an operation is not a pair of a key and an argument.
-pub fn check(history: &History, budget: &Budget) -> Result<LinearizableReport, CheckError> {
+pub fn check(history: &History, initial: &Value, budget: &Budget) -> Result<LinearizableReport, CheckError> {
     let of_key = |(key, calls): (Value, Calls)| {
         let configurations = |configs: &[Config]| {
             configs.iter().take(MAX_LISTED).map(|config| configuration(history, &calls, config)).collect()
@@ -119,8 +120,22 @@ pub fn check(history: &History, budget: &Budget) -> Result<LinearizableReport, C
         };
         KeyReport { key, outcome }
     };
-    let keys = calls::by_key(history)?.into_iter().map(of_key).collect();
+    let keys = calls::by_key(history, initial)?.into_iter().map(of_key).collect();
     Ok(LinearizableReport { keys, vanished: vanished::find(history) })
+}
+
+impl LinearizableReport {
+    /// The value that the first violating operation found, if its register may still have had no value then. The
+    /// registers of the tested system may begin with that value.
+    #[must_use]
+    pub fn suspected_initial_value(&self) -> Option<Value> {
+        self.keys.iter().find_map(|KeyReport { outcome, .. }| {
+            let KeyOutcome::Violation(violation) = outcome else { return None };
+            let (_, argument) = calls::pair(&violation.op.value)?;
+            let found = if violation.op.f == "cas" { &calls::pair(&argument)?.0 } else { &argument };
+            violation.values.contains(&Value::Nil).then(|| Value::clone(found))
+        })
+    }
 }
 
 /// The completion of an operation if it was acknowledged, else its invocation.

@@ -11,11 +11,13 @@ mod case;
 mod collector;
 mod cycles;
 mod graph;
+mod guarantees;
 mod models;
 mod register;
 mod report;
 mod steps;
 mod transactions;
+mod visibility;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
@@ -23,6 +25,7 @@ use std::mem::discriminant;
 use anomaly::Anomalies;
 use collector::{Collector, Found};
 use graph::{Edges, Graph};
+use guarantees::Additions;
 use report::AnomalyVerdict;
 use transactions::{Transaction, Transactions};
 
@@ -33,7 +36,7 @@ pub use graph::{REALTIME, RW};
 pub use report::TxnReport;
 pub use transactions::Dialect;
 
-use super::{Budget, CheckError, Verdict};
+use super::{Budget, CheckError, Verdict, quoted};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -85,15 +88,15 @@ fn check(
     let prohibited = prohibited(models)?;
     let transactions = Transactions::new(history, dialect)?;
     let input = TxnHistory { history, transactions: &transactions, dialect, budget };
-    judge(input, &prohibited).or_else(|problem| {
-        let extended_found = extended_anomalies(input);
-        if extended_found.is_empty() {
-            return Err(problem);
-        }
-        let extended = Some(AnomalyVerdict::of(&extended_found, &prohibited));
-        let (error, maelstrom) = (Some(problem.to_string()), AnomalyVerdict::none());
-        Ok(TxnReport { dialect, error, maelstrom, found: Found::new(), extended, extended_found })
-    })
+    let additions = Additions::of(models, dialect, visibility::can_follow_causality(&transactions));
+    let extended = extended_anomalies(input, &prohibited, &additions);
+    let mut report = match judge(input, &prohibited) {
+        Ok(report) => report,
+        Err(problem) if extended.is_empty() => return Err(problem),
+        Err(problem) => TxnReport::undecided(dialect, &problem),
+    };
+    report.extend(extended, &prohibited, additions);
+    Ok(report)
 }
 
 fn judge_append(input: TxnHistory<'_>, prohibited: &Anomalies) -> Result<TxnReport, CheckError> {
@@ -105,12 +108,8 @@ fn judge_append(input: TxnHistory<'_>, prohibited: &Anomalies) -> Result<TxnRepo
     collector.add_cycles(&graph, |from, to, label| append.why(from, to, label));
     append::find(&append, input, &mut collector);
     let mut report = TxnReport::of(collector, Dialect::Append, prohibited);
-    report.extended_found = extended_anomalies(input);
-    // All anomalies count for the extended judgement on lists.
-    let all = report.found.keys().chain(report.extended_found.keys()).map(|anomaly| (*anomaly, Vec::new())).collect();
-    report.extended = Some(AnomalyVerdict::of(&all, prohibited)).filter(|extended| !extended.reported.is_empty());
     if let Some((key, element)) = append.unwritten() {
-        let (key, element) = (transactions.key(key).to_json(), transactions.value(element).to_json());
+        let (key, element) = (quoted(transactions.key(key)), quoted(transactions.value(element)));
         report.maelstrom = AnomalyVerdict::none();
         report.error =
             Some(format!("{element} was read at key {key} or asked for, but no answer says that it was appended"));
@@ -140,16 +139,18 @@ fn judge_register(input: TxnHistory<'_>, prohibited: &Anomalies) -> Result<TxnRe
     }
     let strict = judge(&observed, &register::EXTENDED_PREFERENCE)?;
     report.extended_found = strict.found;
-    report.extended_found.extend(extended_anomalies(input));
-    report.extended = Some(AnomalyVerdict::of(&report.extended_found, prohibited));
     Ok(report)
 }
 
-/// The anomalies that every model prohibits and Maelstrom does not detect.
-fn extended_anomalies(input: TxnHistory<'_>) -> Found {
+/// The anomalies that the models prohibit and Maelstrom does not detect.
+fn extended_anomalies(input: TxnHistory<'_>, prohibited: &Anomalies, additions: &Additions) -> Found {
     let mut collector = Collector::new(input);
     steps::invented(input, &mut collector);
     steps::changed_answers(input, &mut collector);
+    if prohibited.contains(&Anomaly::Internal) {
+        steps::reads_after_nil(input, &mut collector);
+    }
+    visibility::find(input, &additions.guarantees, &mut collector);
     collector.found
 }
 
@@ -173,7 +174,7 @@ fn prohibited(models: &[String]) -> Result<Anomalies, CheckError> {
 
 fn refuse_double_writes(transactions: &Transactions) -> Result<(), CheckError> {
     let Some((key, value)) = transactions.written_twice else { return Ok(()) };
-    Err(written_twice(&transactions.key(key).to_json(), &transactions.value(value).to_json()))
+    Err(written_twice(&quoted(transactions.key(key)), &quoted(transactions.value(value))))
 }
 
 /// Two transactions wrote the same value to the same key, so a read of it does not identify its writer.
@@ -188,7 +189,7 @@ fn refuse_mixed_keys(transactions: &Transactions) -> Result<(), CheckError> {
         if let Value::Ints(_) | Value::List(_) = key { discriminant(&Value::Vector(vec![])) } else { discriminant(key) }
     };
     let Some(other) = transactions.keys.values().iter().find(|key| class(key) != class(one)) else { return Ok(()) };
-    let (one, other) = (one.to_json(), other.to_json());
+    let (one, other) = (quoted(one), quoted(other));
     Err(CheckError::Invalid(format!("the keys {one} and {other} are of different types")))
 }
 

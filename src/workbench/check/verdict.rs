@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::fmt;
 
+use super::{Caveat, quoted};
 use crate::edn::Value;
 use crate::quote::cut;
 
@@ -80,6 +81,17 @@ pub trait CheckReport: Any + fmt::Debug + Send + Sync {
         Vec::new()
     }
 
+    /// The extended violations that contradict the very property that the user asked for, which Maelstrom accepts
+    /// without checking it. `gloomers check` counts them even without `--strict`.
+    fn requested_violations(&self) -> Vec<Violation> {
+        Vec::new()
+    }
+
+    /// The parts of the requested property that were not checked.
+    fn caveats(&self) -> Vec<Caveat> {
+        Vec::new()
+    }
+
     /// The first cases of each anomaly in words, as far as the history alone shows them.
     fn paragraphs(&self) -> Vec<Paragraph> {
         Vec::new()
@@ -148,7 +160,7 @@ impl Violation {
         count: usize,
         values: impl IntoIterator<Item = &'a Value>,
     ) -> Option<Self> {
-        let brief = |value: &Value| cut(&value.to_json(), MAX_VALUE_CHARS);
+        let brief = |value: &Value| cut(&quoted(value), MAX_VALUE_CHARS);
         let listed_values: Vec<_> = values.into_iter().take(MAX_VALUES).map(brief).collect();
         let more = if count > listed_values.len() { ", …" } else { "" };
         let sentence = format!("{what} ({count}): {}{more}", cut(&listed_values.join(", "), MAX_LIST_CHARS));

@@ -134,7 +134,5 @@ pub(super) fn file(path: PathBuf) -> PathBuf {
 pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, String> {
     let text = open(file).map_err(|error| error.to_string())?;
     let history = History::read(text).map_err(|error| error.to_string())?;
-    let history = shape::completed(workload, history);
-    shape::admit(workload, &history).map_err(|foreign| foreign.to_string())?;
-    Ok(history)
+    shape::prepared(workload, history).map_err(|foreign| foreign.to_string())
 }

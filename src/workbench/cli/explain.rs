@@ -103,7 +103,7 @@ fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<(String, Fin
     let tested = setting.tested.clone();
     let Some(question) = question(arguments)? else {
         let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
-        let options = Options { availability: None, consistency_models, budget: time_limit(SEARCH), sent };
+        let options = Options { consistency_models, budget: time_limit(SEARCH), sent, ..Options::default() };
         let layout =
             setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
         let report = check_after_kills(setting.workload, &history, &options, layout).report;

@@ -6,12 +6,16 @@ use crate::edn::{self, Reader, Value};
 /// The time of an operation without one, as in Jepsen.
 const NO_TIME: i64 = -1;
 
+const TWICE: &str = "has a key twice";
+
 /// An operation, with what only the operations before it may determine.
 pub(super) struct Described {
     /// Its index, if it has one.
     pub(super) index: Option<u64>,
     /// Its process, if it has one.
     pub(super) process: Option<Value>,
+    /// Whether it has a `:value`.
+    pub(super) has_value: bool,
     /// All else.
     pub(super) op: Op,
 }
@@ -42,14 +46,16 @@ impl Described {
                 Some("value") => put(&mut result, value),
                 Some("error") => put(&mut error, value),
                 _ => {
-                    extra.push((with_keyword(key), value));
-                    Ok(())
+                    let key = with_keyword(key);
+                    let is_new = extra.iter().all(|(known, _)| *known != key);
+                    extra.push((key, value));
+                    if is_new { Ok(()) } else { Err(TWICE) }
                 }
             };
             known?;
         }
         let kind = kind.ok_or("has no :type")?;
-        let value = result.unwrap_or_default();
+        let (has_value, value) = (result.is_some(), result.unwrap_or_default());
         let f = match f.as_ref().filter(|f| !f.is_nil()) {
             Some(f) => name(f).ok_or("has an :f that is not a name")?,
             // Transactions are known by their steps, so that histories for Elle often name no function.
@@ -58,7 +64,8 @@ impl Described {
         };
         let (f, value) = (f.to_owned().into(), with_verbs(f, value));
         let time = time.unwrap_or(NO_TIME);
-        Ok(Self { index, process, op: Op { index: 0, time, kind, process: Process::Nemesis, f, value, error, extra } })
+        let op = Op { index: 0, time, kind, process: Process::Nemesis, f, value, error, extra };
+        Ok(Self { index, process, has_value, op })
     }
 }
 
@@ -74,14 +81,19 @@ pub(super) fn by_words(line: &str) -> Result<Value, &'static str> {
     }
     let (f, value) = (next()?, next()?);
     let error = words.rest_of_line().trim();
-    let error = (!error.is_empty()).then(|| ("error", edn::read(error).unwrap_or_else(|_| Value::str(error))));
+    // An invocation has no error. The text may be further operations, after a line end that is not known as one.
+    if kind_of(&kind) == Some(OpKind::Invoke) && !error.is_empty() && !error.starts_with(';') {
+        return Err("is an invocation with more text after its value");
+    }
+    let error = (!error.is_empty() && !error.starts_with(';'))
+        .then(|| ("error", edn::read(error).unwrap_or_else(|_| Value::str(error))));
     let entries = [("process", process), ("type", kind), ("f", f), ("value", value)];
     Ok(Value::record(entries.into_iter().chain(error)))
 }
 
 /// Sets the value of a key, which may occur only once.
 fn put<T>(place: &mut Option<T>, value: T) -> Result<(), &'static str> {
-    if place.replace(value).is_some() { Err("has a key twice") } else { Ok(()) }
+    if place.replace(value).is_some() { Err(TWICE) } else { Ok(()) }
 }
 
 /// What a keyword or a string says.

@@ -2,11 +2,16 @@
 //! bytes.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Cursor};
+use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::Path;
+
+use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
 /// The size of a buffer, as large as the lines of a long history.
 const BUFFER: usize = 1 << 20;
+
+/// The number of bytes that tell the kind of a file: the header of a tar archive.
+const START: u64 = 512;
 
 /// Kinds of files that have to be converted, by the bytes at an offset.
 const FOREIGN: [(usize, &[u8], &str); 6] = [
@@ -23,14 +28,63 @@ const FOREIGN: [(usize, &[u8], &str); 6] = [
 /// # Errors
 /// If it cannot be read, or is of another known kind.
 pub fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
-    let mut file = BufReader::with_capacity(BUFFER, File::open(path)?);
-    match file.fill_buf()? {
-        [0x1f, 0x8b, ..] => text(BufReader::with_capacity(BUFFER, flate2::bufread::MultiGzDecoder::new(file))),
-        [0x28, 0xb5, 0x2f, 0xfd, ..] => {
-            let unpacked = ruzstd::decoding::StreamingDecoder::new(file).map_err(io::Error::other)?;
-            text(BufReader::with_capacity(BUFFER, unpacked))
+    decoded(File::open(path)?)
+}
+
+/// Decodes a stream, such as stdin, as [`open`] decodes a file.
+///
+/// # Errors
+/// If it cannot be read, or is of another known kind.
+pub fn decoded(source: impl Read + 'static) -> io::Result<Box<dyn BufRead>> {
+    let mut source = with_start(source);
+    match source.fill_buf()? {
+        [0x1f, 0x8b, ..] => text(with_start(flate2::bufread::MultiGzDecoder::new(source))),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => text(with_start(Frames(Some(frame(source)?)))),
+        _ => text(source),
+    }
+}
+
+/// A buffered reader whose first buffer has enough bytes to tell the kind of file, even if a pipe delivers fewer at
+/// once.
+fn with_start(mut source: impl Read) -> impl BufRead {
+    let mut start = Vec::new();
+    // An error is kept until the reader gets there, so that its message can name the line.
+    let error = source.by_ref().take(START).read_to_end(&mut start).err();
+    BufReader::with_capacity(BUFFER, Cursor::new(start).chain(Rest { error, source }))
+}
+
+/// The rest of a stream, or the error that ended it.
+struct Rest<R> {
+    error: Option<io::Error>,
+    source: R,
+}
+
+impl<R: Read> Read for Rest<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.error.take().map_or_else(|| self.source.read(buffer), Err)
+    }
+}
+
+/// All frames of a Zstandard stream; the decoder alone stops after the first.
+struct Frames<R: BufRead>(Option<StreamingDecoder<R, FrameDecoder>>);
+
+fn frame<R: BufRead>(source: R) -> io::Result<StreamingDecoder<R, FrameDecoder>> {
+    StreamingDecoder::new(source).map_err(io::Error::other)
+}
+
+impl<R: BufRead> Read for Frames<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(decoder) = &mut self.0 {
+            let count = decoder.read(buffer)?;
+            if count > 0 || buffer.is_empty() {
+                return Ok(count);
+            }
+            let mut source = self.0.take().expect("it was just read").into_inner();
+            if !source.fill_buf()?.is_empty() {
+                self.0 = Some(frame(source)?);
+            }
         }
-        _ => text(file),
+        Ok(0)
     }
 }
 
@@ -57,4 +111,28 @@ fn text(mut from: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
     let text: Result<String, _> = char::decode_utf16(units).collect();
     let text = text.map_err(|error| io::Error::other(format!("it is neither UTF-8 nor UTF-16: {error}")))?;
     Ok(Box::new(Cursor::new(text.trim_start_matches('\u{feff}').to_owned())))
+}
+
+#[cfg(test)]
+mod tests {
+    use ruzstd::encoding::{CompressionLevel, compress_to_vec};
+
+    use super::*;
+
+    /// Decodes bytes of which the first arrives alone, as from a slow pipe.
+    fn piped(bytes: &[u8]) -> String {
+        let source = Cursor::new(bytes[..1].to_vec()).chain(Cursor::new(bytes[1..].to_vec()));
+        io::read_to_string(decoded(source).expect("a known kind")).expect("text")
+    }
+
+    #[test]
+    fn all_frames_of_a_zstandard_stream_are_read() {
+        let frames = ["one\n", "two\n"].map(|text| compress_to_vec(text.as_bytes(), CompressionLevel::Fastest));
+        assert_eq!(piped(&frames.concat()), "one\ntwo\n");
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_recognised_when_it_arrives_in_pieces() {
+        assert_eq!(piped("\u{feff}text".as_bytes()), "text");
+    }
 }

@@ -85,9 +85,11 @@ impl History {
                 return if is_whole { taken.history.in_pairs() } else { Err(unreadable(UNFINISHED.to_owned())) };
             }
             let mut at = 0;
+            unify_line_ends(&mut text);
             let mut line = taken.take_all(&text, &mut at);
             if let Err(HistoryError::Edn(_)) = line {
                 from.read_to_string(&mut text).map_err(broken)?;
+                unify_line_ends(&mut text);
                 line = taken.take_all(&text, &mut at);
             }
             line.map_err(|error| error.below(lines))?;
@@ -104,6 +106,13 @@ impl History {
             }
         }
         Ok(self)
+    }
+}
+
+/// Replaces CRLF and CR by LF. A comment and a line of `history.txt` end only at LF, and would swallow the rest.
+fn unify_line_ends(text: &mut String) {
+    if text.contains('\r') {
+        *text = text.replace("\r\n", "\n").replace('\r', "\n");
     }
 }
 
@@ -146,11 +155,14 @@ impl Taken {
     /// Appends the operation that a value describes. Indices rise; where the first operation has none, each is numbered
     /// by its position. Times may step back: workers of Jepsen read the clock some time before they append.
     fn take(&mut self, value: Value) -> Result<(), &'static str> {
-        let Described { index, process, mut op } = Described::new(value)?;
+        let Described { index, process, has_value, mut op } = Described::new(value)?;
         op.process = self.processes.of(process, &op)?;
         op.index = index.unwrap_or(self.history.ops.len() as u64);
         if self.history.ops.last().is_some_and(|last| op.index <= last.index) {
             return Err("has an :index that is not above the one before");
+        }
+        if !has_value {
+            self.history.without_value.push(self.history.ops.len());
         }
         self.history.append(op);
         Ok(())
@@ -200,6 +212,18 @@ mod tests {
     }
 
     #[test]
+    fn every_kind_of_line_end_gives_the_same_history_or_an_error() {
+        let txt = "; a comment\n0\t:invoke\t:read\tnil\n0\t:ok\t:read\t3\n";
+        let edn = "; a comment\n{:type :invoke,\n:f :read} ; another\n{:type :ok, :f :read, :value 3}";
+        for (text, end) in [txt, edn].into_iter().flat_map(|text| [(text, "\r"), (text, "\r\n")]) {
+            assert_eq!(read(&text.replace('\n', end)), read(text), "{end:?}");
+            assert_eq!(read(text).ops().len(), 2);
+        }
+        assert!(problem("0 :invoke :read nil\r7").starts_with("the operation on line 2 "));
+        assert!(problem("0 :invoke :read nil \u{2028}0 :ok :read 3").ends_with("with more text after its value"));
+    }
+
+    #[test]
     fn what_is_no_operation_is_refused_with_its_line() {
         for (text, expected) in [
             ("\n7", "the operation on line 2 of the history is neither a map, such as"),
@@ -215,6 +239,7 @@ mod tests {
             ("{:index -1}", "the operation on line 1 of the history has an :index that is not a position"),
             ("{:type :ok, :f 1}", "the operation on line 1 of the history has an :f that is not a name"),
             ("{:type :ok, :f :a, :type :ok}", "the operation on line 1 of the history has a key twice"),
+            ("{:key 1, \"key\" 2}", "the operation on line 1 of the history has a key twice"),
             ("#inst{:type :ok}", "the operation on line 1 of the history is a tagged value"),
         ] {
             assert!(problem(text).starts_with(expected), "{text}: {}", problem(text));

@@ -5,12 +5,13 @@ mod recordings;
 
 use std::sync::LazyLock;
 
+use crate::check::linearizable::{self, KeyOutcome};
 use crate::check::net::{Counts, Traffic};
-use crate::check::{Availability, Options, Verdict};
+use crate::check::{Availability, Budget, Options, Verdict};
 use crate::edn::{self, Value};
-use crate::history::{Format, History};
-use crate::judge::judge_history;
-use crate::workload::WorkloadKind;
+use crate::history::{Format, History, Op, OpKind};
+use crate::judge::{Note, StoredRules, judge_history, judge_stored};
+use crate::workload::{WorkloadKind, shape};
 use recordings::{Run, runs};
 
 fn options(run: &Run) -> Options {
@@ -45,7 +46,7 @@ static RECORDED: LazyLock<Vec<Recorded>> = LazyLock::new(|| {
 });
 
 #[test]
-fn every_workload_has_a_run_and_every_checker_that_can_find_something_an_invalid_one() {
+fn every_workload_has_a_recorded_run_and_six_have_an_invalid_one() {
     let runs: Vec<_> = RECORDED.iter().map(|recorded| &recorded.run).collect();
     for workload in WorkloadKind::ALL.map(WorkloadKind::name) {
         assert!(runs.iter().any(|run| run.workload() == workload), "{workload}");
@@ -53,6 +54,52 @@ fn every_workload_has_a_run_and_every_checker_that_can_find_something_an_invalid
     for workload in ["unique-ids", "broadcast", "g-counter", "kafka", "txn-list-append", "txn-rw-register"] {
         assert!(runs.iter().any(|run| run.workload() == workload && run.is_invalid()), "{workload}");
     }
+}
+
+/// No recording of lin-kv is invalid, so this test makes invalid ones of the histories that Knossos accepted. Two reads
+/// of a key, one after the other, must return the same value if no write can have taken effect from the beginning of the
+/// first to the end of the second. If the second returns an older value instead, that read is the violation.
+#[test]
+fn a_recorded_register_history_with_one_outdated_read_is_rejected_at_that_read() {
+    let mut tried = 0;
+    for Recorded { run, history, .. } in RECORDED.iter().filter(|recorded| kind(&recorded.run) == WorkloadKind::LinKv) {
+        for (position, outdated) in outdated_reads(history).into_iter().take(MAX_OUTDATED) {
+            let mut ops = history.ops().to_vec();
+            ops[position].value = outdated;
+            let index = ops[position].index;
+            let report = linearizable::check(&ops.into_iter().collect(), &Value::Nil, &Budget::default());
+            let violations = report.expect("well formed").keys.into_iter().filter_map(|key| {
+                if let KeyOutcome::Violation(violation) = key.outcome { Some(violation.op.index) } else { None }
+            });
+            assert_eq!(violations.collect::<Vec<_>>(), [index], "{}", run.name());
+            tried += 1;
+        }
+    }
+    assert!(tried >= MAX_OUTDATED, "only {tried} reads could be changed");
+}
+
+/// The maximum number of reads of one recording that are changed.
+const MAX_OUTDATED: usize = 10;
+
+/// The positions of reads during which the value of their register was certain, each with an earlier, different result.
+fn outdated_reads(history: &History) -> Vec<(usize, Value)> {
+    let ops = history.ops();
+    let key = |op: &Op| op.value.items().and_then(|mut pair| pair.next()).map(std::borrow::Cow::into_owned);
+    let reads: Vec<_> = history.client_ops().filter(|(_, op)| op.f == "read" && op.kind == OpKind::Ok).collect();
+    let outdated = |&(end, read): &(usize, &Op)| {
+        let begin = history.partner(end)?;
+        let mut earlier = reads.iter().rev().filter(|(at, op)| *at < begin && key(op) == key(read));
+        let (previous, _) = earlier.next().filter(|(_, op)| op.value == read.value)?;
+        let since = u64::try_from(history.partner(*previous)?).ok()?;
+        let may_change = |(write, done): (&Op, Option<&Op>)| {
+            let is_over = done.is_some_and(|it| it.kind == OpKind::Fail || it.kind == OpKind::Ok && it.index < since);
+            write.f != "read" && key(write) == key(read) && write.index < ops[end].index && !is_over
+        };
+        let has_value = |op: &Op| op.value.items().is_some_and(|mut pair| pair.all(|part| !part.is_nil()));
+        let (_, old) = earlier.find(|(_, op)| op.value != read.value && has_value(op))?;
+        (has_value(read) && !history.pairs().any(may_change)).then(|| (end, old.value.clone()))
+    };
+    reads.iter().filter_map(outdated).collect()
 }
 
 fn counts(results: &Value) -> Counts {
@@ -92,6 +139,16 @@ fn our_verdicts_and_statistics_equal_those_of_maelstrom() {
         let invalid = run.is_invalid();
         assert_eq!(ours.verdict, Verdict::from(!invalid), "{place}");
         assert!(invalid || ours.warnings.is_empty(), "{place}: {:?}", ours.warnings);
+    }
+}
+
+#[test]
+fn gloomers_check_gives_every_recorded_history_the_verdict_of_maelstrom_and_knows_all_its_fields() {
+    for Recorded { run, history, .. } in RECORDED.iter() {
+        let history = shape::prepared(kind(run), history.clone()).expect("a history of its workload");
+        let judged = judge_stored(kind(run), &history, &options(run), None, StoredRules::default());
+        assert_eq!(judged.assessment.verdict, Verdict::from(!run.is_invalid()), "{}", run.name());
+        assert!(!judged.notes.iter().any(|note| matches!(note, Note::UnusedFields(_))), "{:?}", judged.notes);
     }
 }
 

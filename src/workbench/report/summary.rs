@@ -118,13 +118,19 @@ pub fn warnings(assessment: &Assessment) -> Vec<String> {
     others.map(|warning| format!("{}; Maelstrom does not count this, --strict does", warning.brief())).collect()
 }
 
+/// The [`warnings`] as aligned lines, each with its newline.
+pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
+    let mut lines = SummaryText { text: String::new(), screen };
+    for warning in warnings(assessment) {
+        lines.line("warning", &screen.paint(Colour::Yellow, &warning));
+    }
+    lines.text
+}
+
 /// The end of a report: the warnings, and directly below them the closing line.
 pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, screen: Screen) -> String {
-    let mut end = SummaryText { text: String::new(), screen };
     // The summary of a run that was cut short begins with the warning that its findings may be false.
-    for warning in warnings(assessment).iter().filter(|_| cut_short.is_none()) {
-        end.line("warning", &screen.paint(Colour::Yellow, warning));
-    }
+    let warnings = if cut_short.is_none() { warning_lines(assessment, screen) } else { String::new() };
     let line = match (cut_short, assessment.caveat()) {
         (Some(TestError::Halt(Halt::Interrupted)), _) => "Interrupted; all nodes have been ended.".to_owned(),
         (Some(TestError::Halt(Halt::Stopped)), _) => "Stopped where it was to; all nodes have been ended.".to_owned(),
@@ -132,7 +138,7 @@ pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, screen: S
         (Some(error), None) => format!("The test could not be run to its end: {error}"),
         (None, None) => closing_line(assessment.verdict).to_owned(),
     };
-    end.text + &line
+    warnings + &line
 }
 
 /// Maelstrom's last line, on which scripts rely (protocol §14.4).

@@ -129,7 +129,15 @@ impl Test<'_> {
     }
 
     /// Completes a thread's operation.
-    fn complete(&mut self, thread: usize, invocation: Invocation, kind: OpKind, value: Value, error: Option<Value>) {
+    fn complete(
+        &mut self,
+        thread: usize,
+        mut invocation: Invocation,
+        kind: OpKind,
+        value: Value,
+        error: Option<Value>,
+    ) {
+        invocation.marks.extend(self.workload.completion_marks(thread));
         let Workers { threads, workers } = &mut self.workers;
         let count = workers.len() as u64;
         let worker = &mut workers[thread];

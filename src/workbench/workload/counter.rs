@@ -3,10 +3,12 @@
 use rand::RngExt as _;
 
 use super::add_and_read::{AddAndRead, AddRequests};
+use super::descriptor::Checked;
 use super::roles::{Body, Role};
 use super::shape::is_read;
 use super::{Agreement, Data, Descriptor, LossOnKill, SwarmRules};
-use crate::check::counter;
+use crate::check::{Options, counter, keyed};
+use crate::history::History;
 use crate::workload::client::{ErrorPolicy, is_integer};
 use gossip_gloomers_runtime::nodes::program;
 
@@ -19,7 +21,7 @@ pub(super) const G_COUNTER: Descriptor = Descriptor {
         let is_increment = is_integer(&op.value) && op.value.as_int().is_none_or(|delta| delta >= 0);
         op.f == "add" && is_increment || is_read(op, is_integer)
     },
-    check: |history, _| Ok(Box::new(counter::check(history)?)),
+    check,
     data: Data::Counter,
     bodies: BODIES,
     node: &program::G_COUNTER,
@@ -32,12 +34,17 @@ pub(super) const PN_COUNTER: Descriptor = Descriptor {
     begin: |_| Box::new(AddAndRead::new(DELTAS, None)),
     operations: ":add with an integer and :read of an integer",
     owns: |op| op.f == "add" && is_integer(&op.value) || is_read(op, is_integer),
-    check: |history, _| Ok(Box::new(counter::check(history)?)),
+    check,
     data: Data::Counter,
     bodies: BODIES,
     node: &program::PN_COUNTER,
     swarm: SwarmRules { loss: LossOnKill::Values, final_reads: Agreement::Equal, ..SwarmRules::DEFAULT },
 };
+
+/// Checks one counter, or one for each `:key`.
+fn check(history: &History, options: &Options) -> Checked {
+    keyed::check(history, keyed::by_field(history), |history| counter::check(history, &options.sent))
+}
 
 const BODIES: &[Body] = &[("add", &[("delta", Role::Values)]), ("read_ok", &[("value", Role::Values)])];
 

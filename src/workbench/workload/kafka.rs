@@ -1,7 +1,7 @@
 //! Kafka: logs to which clients send, and which they poll from where they left off (protocol §10.2).
 //!
 //! A client requests the committed offsets of newly assigned keys but starts at 0: Maelstrom's client looks for them in
-//! the wrong place in the reply.
+//! the wrong place in the reply. The history records them, and the commits, for [`commits`].
 
 mod catch_up;
 mod offsets;
@@ -13,12 +13,12 @@ use rand::RngExt as _;
 use super::convergence_probe::written;
 use super::micro_ops::{MicroOp, MicroOps};
 use super::roles::Role;
-use super::shape::{each, verb};
+use super::shape::{count, each, item, verb};
 use super::{
     ClientAction, ConvergenceProbe, Data, Descriptor, FinalStep, Invocation, LossOnKill, SwarmRules, Workload,
     WorkloadOptions, field,
 };
-use crate::check::kafka;
+use crate::check::kafka::{self, commits};
 use crate::edn::Value;
 use crate::generator::{Stagger, Threads};
 use crate::history::{Op, OpKind};
@@ -35,10 +35,10 @@ pub(super) const KAFKA: Descriptor = Descriptor {
     begin: |options| Box::new(Kafka::new(options)),
     operations: ":send, :poll and :txn with lists of [:send key message] and [:poll messages], :assign and :crash",
     owns: |op| match &*op.f {
-        "send" | "poll" | "txn" => each(&op.value, |step| matches!(verb(step), Some("send" | "poll"))),
+        "send" | "poll" | "txn" => each(&op.value, is_step),
         f => matches!(f, "assign" | "subscribe" | "crash" | "debug-topic-partitions"),
     },
-    check: |history, _| Ok(Box::new(kafka::check(history)?)),
+    check: |history, options| Ok(Box::new(kafka::check(history)?.without_outside_commits(&options.sent))),
     data: Data::Logs,
     bodies: &[
         ("send", &[("key", Role::Key), ("msg", Role::Values)]),
@@ -72,10 +72,14 @@ struct Consumer {
     positions: Positions,
     /// The result of the poll whose offsets are being committed.
     polled: Option<Value>,
+    /// The further entries for the completion of its operation.
+    marks: Vec<(Value, Value)>,
 }
 
 #[derive(Debug)]
 struct Kafka {
+    /// The number of nodes, among which the threads are dealt in turn.
+    nodes: usize,
     micro_ops: MicroOps,
     /// An operation that was drawn and then postponed for an assignment.
     pending: Option<MicroOp>,
@@ -90,6 +94,7 @@ struct Kafka {
 impl Kafka {
     fn new(options: &WorkloadOptions) -> Self {
         Self {
+            nodes: 1,
             micro_ops: MicroOps::new(options),
             pending: None,
             crashes: None,
@@ -132,6 +137,8 @@ impl Kafka {
             return ClientAction::Complete(poll_of(msgs));
         }
         consumer.polled = Some(msgs);
+        let attempted = commits.iter().map(|(key, offset)| (Value::Str(key.clone()), Value::Int(*offset)));
+        consumer.marks = vec![(Value::keyword(commits::ATTEMPTED), Value::Map(attempted.collect()))];
         let body = format!("{{\"type\":\"commit_offsets\",\"offsets\":{}}}", offsets_json(&commits));
         ClientAction::Send(Request::new(body, "commit_offsets_ok", &[]))
     }
@@ -186,6 +193,7 @@ impl Workload for Kafka {
     }
 
     fn on_reply(&mut self, thread: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
+        let node = Value::count(thread % self.nodes);
         let consumer = self.consumer(thread);
         match invocation.f {
             "send" => {
@@ -199,12 +207,23 @@ impl Workload for Kafka {
                 None => self.polled(thread, field(reply, "msgs")),
             },
             _ => {
+                let marks = [(commits::LISTED, field(reply, "offsets")), (commits::NODE, node)];
+                consumer.marks = marks.map(|(name, value)| (Value::keyword(name), value)).into();
                 let before = std::mem::take(&mut consumer.positions);
                 let position = |key: &str| before.iter().find(|(other, _)| **other == *key).map_or(0, |(_, at)| *at);
                 consumer.positions = texts(&invocation.value).map(|key| (key.into(), position(key))).collect();
                 ClientAction::Complete(invocation.value.clone())
             }
         }
+    }
+
+    fn completion_marks(&mut self, thread: usize) -> Vec<(Value, Value)> {
+        std::mem::take(&mut self.consumer(thread).marks)
+    }
+
+    fn fits(&mut self, nodes: usize, _threads: usize) -> Result<(), String> {
+        self.nodes = nodes;
+        Ok(())
     }
 
     fn error_policy(&self) -> ErrorPolicy {
@@ -291,6 +310,18 @@ fn offsets_json(offsets: &[(Box<str>, i64)]) -> String {
     let quote = |key: &str| serde_json::Value::from(key).to_string();
     let entries: Vec<_> = offsets.iter().map(|(key, offset)| format!("{}:{offset}", quote(key))).collect();
     format!("{{{}}}", entries.join(","))
+}
+
+/// Whether a step in a history is `[:send key message]`, `[:poll]`, or `[:poll messages]` with pairs of an offset and a
+/// message for each key.
+fn is_step(step: &Value) -> bool {
+    let is_list = |pairs: &Value| pairs.is_nil() || each(pairs, |pair| pair.is_nil() || count(pair) == Some(2));
+    let is_polled = |msgs: &Value| msgs.is_nil() || msgs.entries().is_some_and(|of| of.iter().all(|it| is_list(&it.1)));
+    match (verb(step), count(step)) {
+        (Some("send"), Some(3)) | (Some("poll"), Some(1)) => true,
+        (Some("poll"), Some(2)) => item(step, 1).is_some_and(|msgs| is_polled(&msgs)),
+        _ => false,
+    }
 }
 
 /// A map from keys to offsets.

@@ -38,7 +38,7 @@ pub(super) const LIN_KV: Descriptor = Descriptor {
         let is_cas = || op.f == "cas" && item(&op.value, 1).is_some_and(|pair| is_pair(&pair));
         is_pair(&op.value) && (op.f == "read" || op.f == "write" || is_cas())
     },
-    check: |history, options| Ok(Box::new(linearizable::check(history, &options.budget)?)),
+    check: |history, options| Ok(Box::new(linearizable::check(history, &options.initial_value, &options.budget)?)),
     data: Data::Registers,
     bodies: &[
         ("read", &[("key", Role::Key)]),

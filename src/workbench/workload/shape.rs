@@ -1,14 +1,18 @@
 //! Checks that a history is one of a workload: a checker ignores unknown operations, so that the history of another
 //! workload, or an empty one, would be valid.
 
+mod fields;
+
 use std::collections::BTreeMap;
 
 use thiserror::Error;
 
+pub use fields::{BadField, with_initial_as_nil};
+
 use super::{Data, Descriptor, WorkloadKind};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
-use crate::quote::cut;
+use crate::quote::{cut, quote};
 
 /// The maximum length of a quoted value, in characters.
 const QUOTED: usize = 60;
@@ -19,6 +23,9 @@ pub enum WrongWorkload {
     /// It has no operation of a client.
     #[error("it holds no operation of a client, so there is nothing to judge")]
     Empty,
+    /// It has a field that cannot be honoured.
+    #[error(transparent)]
+    Field(#[from] BadField),
     /// It has an operation that the workload does not have.
     #[error("{op} at index {index} is not an operation of {workload}, which knows {known}{others}")]
     Operation {
@@ -35,11 +42,18 @@ pub enum WrongWorkload {
     },
 }
 
-/// Checks that all operations of a history are those of a workload.
+/// Prepares a stored history for the checker of its workload.
 ///
 /// # Errors
-/// If there are none, or others.
-pub fn admit(workload: WorkloadKind, history: &History) -> Result<(), WrongWorkload> {
+/// If it has no operations, operations of another workload, or fields that cannot be honoured.
+pub fn prepared(workload: WorkloadKind, history: History) -> Result<History, WrongWorkload> {
+    let history = completed(workload, fields::normalised(workload.descriptor().data, history)?);
+    admit(workload, &history)?;
+    Ok(history)
+}
+
+/// Checks that all operations of a history are those of a workload.
+fn admit(workload: WorkloadKind, history: &History) -> Result<(), WrongWorkload> {
     let foreign = |kind: WorkloadKind| history.client_ops().map(|(_, op)| op).find(|op| !(kind.descriptor().owns)(op));
     if history.client_ops().next().is_none() {
         return Err(WrongWorkload::Empty);
@@ -49,13 +63,12 @@ pub fn admit(workload: WorkloadKind, history: &History) -> Result<(), WrongWorkl
         WorkloadKind::ALL.into_iter().filter(|kind| foreign(*kind).is_none()).map(WorkloadKind::name).collect();
     let others = if others.is_empty() { String::new() } else { format!("; it may be one of {}", others.join(", ")) };
     let &Descriptor { name: workload, operations: known, .. } = workload.descriptor();
-    let text = format!(":{} :{} {}", op.kind.name(), op.f, cut(&op.value.to_string(), QUOTED));
+    let text = format!(":{} :{} {}", op.kind.name(), quote(&op.f), cut(&quote(&op.value.to_string()), QUOTED));
     Err(WrongWorkload::Operation { index: op.index, op: text, workload, known, others })
 }
 
 /// A history as its workload's checker needs it, if others may leave out some of that.
-#[must_use]
-pub fn completed(workload: WorkloadKind, history: History) -> History {
+fn completed(workload: WorkloadKind, history: History) -> History {
     let adapted = match workload.descriptor().data {
         Data::Registers => with_key(&history),
         Data::Lists | Data::Versions => with_invocations(&history),

@@ -6,7 +6,7 @@ use rand::RngExt as _;
 
 use super::draw::{Rng, Service, one_of};
 use super::{Verdict, compare, try_all};
-use crate::check::counter::{self, CounterReport};
+use crate::check::counter::{self, CounterReport, EarlierReads};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
@@ -57,7 +57,22 @@ fn oracle(history: &History) -> Option<(Verdict, CounterReport)> {
     let final_reads = ints(&finals)?;
     let wrong: Vec<Op> =
         finals.into_iter().filter(|op| op.value.as_int().is_none_or(|value| !sums.contains(&value))).cloned().collect();
-    Some((Verdict::from(wrong.is_empty()), CounterReport { final_reads, acceptable, wrong }))
+    let impossible =
+        with(OpKind::Ok, "read").into_iter().filter(|read| !read.is_final() && !is_possible(history, read));
+    let earlier = EarlierReads { impossible: impossible.cloned().collect(), is_approximate: false };
+    Some((Verdict::from(wrong.is_empty()), CounterReport { final_reads, acceptable, wrong, earlier }))
+}
+
+/// Whether a read returned the sum of some adds that had begun and did not fail.
+fn is_possible(history: &History, read: &Op) -> bool {
+    let may_count = |(add, end): &(&Op, Option<&Op>)| {
+        add.f == "add" && add.index < read.index && end.is_none_or(|end| end.kind != OpKind::Fail)
+    };
+    let mut sums = BTreeSet::from([0]);
+    for delta in history.pairs().filter(may_count).filter_map(|(add, _)| add.value.as_int()) {
+        sums = sums.iter().flat_map(|sum| [*sum, sum + delta]).collect();
+    }
+    read.value.as_int().is_some_and(|value| sums.contains(&value))
 }
 
 #[test]
@@ -67,10 +82,12 @@ fn counters_may_end_at_any_sum_of_what_happened_and_what_may_have() {
         let judge = |history: &History| {
             let expected = oracle(history);
             let has_gaps = expected.as_ref().is_some_and(|(_, report)| report.acceptable.len() > 1);
-            let mut kinds = compare(counter::check(history), expected)?;
+            let is_impossible = expected.as_ref().is_some_and(|(_, report)| !report.earlier.impossible.is_empty());
+            let mut kinds = compare(counter::check(history, &[]), expected)?;
+            kinds.extend(is_impossible.then_some("impossible read"));
             kinds.extend(has_gaps.then_some("with gaps"));
             Ok(kinds)
         };
-        try_all(20, service, judge, &["valid", "invalid", "error", "with gaps"]);
+        try_all(20, service, judge, &["valid", "invalid", "error", "with gaps", "impossible read"]);
     }
 }

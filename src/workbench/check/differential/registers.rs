@@ -122,7 +122,8 @@ fn oracle(history: &History) -> Violations {
 #[test]
 fn registers_are_linearizable_if_some_order_explains_them() {
     let judge = |history: &History| {
-        let report = linearizable::check(history, &Budget::default()).map_err(|problem| problem.to_string())?;
+        let report =
+            linearizable::check(history, &Value::Nil, &Budget::default()).map_err(|problem| problem.to_string())?;
         let violation = |outcome: &KeyOutcome| match outcome {
             KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
             KeyOutcome::Violation(violation) => Some(violation.op.index),

@@ -1,6 +1,7 @@
 //! txn-list-append and txn-rw-register: the oracle tries every pair of transactions and every cycle.
 
 mod database;
+mod guarantees;
 mod lists;
 mod naive;
 mod registers;

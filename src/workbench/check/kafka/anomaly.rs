@@ -1,5 +1,6 @@
 //! The anomalies of a log, as results in Maelstrom's format and as sentences.
 
+use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::Op;
 use crate::quote::quote;
@@ -314,7 +315,7 @@ impl UnseenMessages {
 
 /// A value as text, strings without quotes.
 fn plain(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_json(), quote)
+    value.as_str().map_or_else(|| quoted(value), quote)
 }
 
 /// `1, 2 and 3`

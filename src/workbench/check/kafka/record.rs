@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CheckError, Errors, LogAnomaly, LogCase, UnseenMessages};
 use crate::check::interner::Interner;
+use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
 
@@ -145,7 +146,7 @@ impl<'a> Record<'a> {
         match self.readers.keys().find(|id| !self.writers.contains_key(id)) {
             None => Ok(()),
             Some((key, message)) => {
-                let (key, message) = (&self.keys[*key], &self.messages[*message]);
+                let (key, message) = (quoted(&self.keys[*key]), quoted(&self.messages[*message]));
                 let problem = format!("{message} was polled from the log {key}, but was never sent to it");
                 Err(CheckError::Invalid(problem))
             }

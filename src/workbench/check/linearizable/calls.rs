@@ -7,7 +7,7 @@ use crate::check::interner::Interner;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
-/// The effect of a call on the register, over ids of values; 0 is nil.
+/// The effect of a call on the register, over ids of values; 0 is the initial value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
     /// Returned this value.
@@ -64,9 +64,9 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    fn new() -> Self {
+    fn new(initial: &Value) -> Self {
         let mut values = Interner::default();
-        values.intern(&Value::Nil);
+        values.intern(initial);
         Self { all: Vec::new(), denied: Vec::new(), values }
     }
 
@@ -107,7 +107,7 @@ impl Calls {
 }
 
 /// The calls on each key, sorted by key, or by first operation if the keys cannot be compared.
-pub(super) fn by_key(history: &History) -> Result<Vec<(Value, Calls)>, CheckError> {
+pub(super) fn by_key(history: &History, initial: &Value) -> Result<Vec<(Value, Calls)>, CheckError> {
     let (mut keys, mut all) = (Interner::default(), Vec::new());
     for (position, op) in history.client_ops() {
         if op.kind != OpKind::Invoke {
@@ -120,7 +120,7 @@ pub(super) fn by_key(history: &History) -> Result<Vec<(Value, Calls)>, CheckErro
         let (key, value) = pair(&line.value).ok_or_else(malformed)?;
         let id = keys.intern(&key);
         if id == all.len() {
-            all.push(Calls::new());
+            all.push(Calls::new(initial));
         }
         let calls = &mut all[id];
         let failed = completion.filter(|(_, completion)| completion.kind == OpKind::Fail);

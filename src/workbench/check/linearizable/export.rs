@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{Configuration, KeyOutcome, KeyReport, LinearizableReport, MAX_LISTED, RegisterViolation, Vanished};
-use crate::check::{CheckReport, Paragraph, Verdict, Violation};
+use crate::check::{CheckReport, Paragraph, Verdict, Violation, quoted};
 use crate::edn::Value;
 use crate::history::Op;
 
@@ -17,7 +17,7 @@ impl LinearizableReport {
     /// The number of undecided keys, and the progress of the search on them.
     fn in_doubt(&self) -> (usize, String) {
         let undecided = self.keys.iter().filter_map(|KeyReport { key, outcome }| {
-            if let KeyOutcome::Undecided(end) = outcome { Some(format!("key {}: {end}", key.to_json())) } else { None }
+            if let KeyOutcome::Undecided(end) = outcome { Some(format!("key {}: {end}", quoted(key))) } else { None }
         });
         let mut undecided: Vec<_> = undecided.collect();
         let count = undecided.len();
@@ -78,7 +78,7 @@ impl CheckReport for LinearizableReport {
     fn extended_violations(&self) -> Vec<Violation> {
         let count = self.vanished.iter().map(|of| of.missing.len()).sum();
         let violation = |first: &Vanished| {
-            let (key, written, found) = (first.key.to_json(), first.written, first.missing[0]);
+            let (key, written, found) = (quoted(&first.key), first.written, first.missing[0]);
             let sentence = format!(
                 "keys found missing after a write to them was acknowledged ({count} times), the first: key {key}, \
                  written by operation {written}, missing for operation {found}"

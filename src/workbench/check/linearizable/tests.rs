@@ -8,7 +8,20 @@ use crate::check::{CheckReport, Verdict};
 use crate::history::OpKind;
 
 fn judged<L: AsRef<str>>(lines: &[L]) -> Value {
-    check(&run(lines), &Budget::default()).unwrap_or_else(|error| panic!("{error}")).to_edn()
+    check(&run(lines), &Value::Nil, &Budget::default()).unwrap_or_else(|error| panic!("{error}")).to_edn()
+}
+
+#[test]
+fn registers_begin_with_the_initial_value_and_a_first_read_of_another_value_suggests_it() {
+    let report = |lines: &[&str], initial| check(&run(lines), &initial, &Budget::default()).expect("well formed");
+    for lines in [["0 ok read [7 0]", "0 ok cas [7 [0 2]]"], ["0 ok cas [7 [0 2]]", "0 ok read [8 0]"]] {
+        assert_eq!(report(&lines, Value::Int(0)).verdict(), Verdict::True);
+        assert_eq!(report(&lines, Value::Int(1)).verdict(), Verdict::False);
+        assert_eq!(report(&lines, Value::Nil).suspected_initial_value(), Some(Value::Int(0)));
+    }
+    let overwritten = ["0 ok write [7 1]", "0 ok read [7 0]"];
+    assert_eq!(report(&overwritten, Value::Int(0)).verdict(), Verdict::False);
+    assert_eq!(report(&overwritten, Value::Nil).suspected_initial_value(), None);
 }
 
 #[test]
@@ -34,8 +47,8 @@ fn crowd(key: usize, writes: usize) -> Vec<String> {
 fn when_time_is_over_the_result_says_how_far_the_search_came() {
     let lines: Vec<_> = [crowd(0, 2), crowd(1, 14)].concat();
     let history = run(&lines);
-    assert_eq!(check(&history, &Budget::default()).expect("well formed").verdict(), Verdict::True);
-    let result = check(&history, &Budget::until(|| true)).expect("well formed").to_edn();
+    assert_eq!(check(&history, &Value::Nil, &Budget::default()).expect("well formed").verdict(), Verdict::True);
+    let result = check(&history, &Value::Nil, &Budget::until(|| true)).expect("well formed").to_edn();
     let error = "1 of 2 keys could not be decided: key 1: no answer within the time limit (--check-timeout \
                  SECONDS)";
     assert_eq!(Verdict::of(&result), Verdict::Unknown);
@@ -45,7 +58,7 @@ fn when_time_is_over_the_result_says_how_far_the_search_came() {
 #[test]
 fn a_violation_that_was_found_stands_though_there_is_no_time_left_to_draw_it_well() {
     let stale = ["0 ok write [0 1]", "1 ok write [0 2]", "2 ok read [0 1]"];
-    let result = check(&run(&stale), &Budget::until(|| true)).expect("well formed").to_edn();
+    let result = check(&run(&stale), &Value::Nil, &Budget::until(|| true)).expect("well formed").to_edn();
     assert!(Verdict::of(&result) == Verdict::False && result.get("error").is_none(), "{result}");
 }
 
@@ -85,7 +98,7 @@ fn of_two_denied_operations_that_would_explain_it_a_refused_cas_is_the_less_like
         "2 fail cas [0 [1 2]] :error :precondition-failed",
         "0 ok read [0 2]",
     ];
-    let report = check(&crate::check::tests::run(&lines), &Budget::default()).expect("a report");
+    let report = check(&crate::check::tests::run(&lines), &Value::Nil, &Budget::default()).expect("a report");
     assert!(report.paragraphs()[0].title.contains("error :temporarily-unavailable"), "{:?}", report.paragraphs());
 }
 
@@ -94,7 +107,7 @@ fn a_cas_that_was_refused_does_not_happen_later() {
     let is_named = |error: &str| {
         let refused = format!("1 fail cas [0 [1 2]] :error :{error}");
         let lines = [&refused, "0 ok write [0 1]", "0 ok read [0 2]"];
-        let report = check(&crate::check::tests::run(&lines), &Budget::default()).expect("a report");
+        let report = check(&crate::check::tests::run(&lines), &Value::Nil, &Budget::default()).expect("a report");
         report.paragraphs()[0].title.contains("definite error")
     };
     assert_eq!(["temporarily-unavailable", "key-does-not-exist"].map(is_named), [true, false]);
@@ -118,7 +131,7 @@ fn a_write_that_was_denied_is_the_cause_if_all_is_in_order_with_it() {
 
 #[test]
 fn a_key_that_is_missing_after_an_acknowledged_write_counts_only_if_strict() {
-    let report = |lines: &[&str]| check(&run(lines), &Budget::default()).expect("well formed");
+    let report = |lines: &[&str]| check(&run(lines), &Value::Nil, &Budget::default()).expect("well formed");
     let missing = report(&["0 ok read [0 nil]", "0 ok write [0 1]", "1 ok read [0 nil]", "1 ok read [0 1]"]);
     assert_eq!((missing.verdict(), missing.extended_verdict()), (Verdict::True, Some(Verdict::False)));
     let [violation] = &missing.extended_violations()[..] else { panic!("one") };
@@ -185,7 +198,7 @@ fn keys_are_judged_apart() {
 #[test]
 fn what_is_no_operation_on_a_register_cannot_be_judged() {
     for line in ["0 invoke read 7", "0 invoke write nil", "0 invoke jump [0 1]", "0 invoke cas [0 1]"] {
-        assert!(check(&run(&[line]), &Budget::default()).is_err(), "{line}");
+        assert!(check(&run(&[line]), &Value::Nil, &Budget::default()).is_err(), "{line}");
     }
 }
 
@@ -202,7 +215,7 @@ fn past_its_bounds_the_search_says_that_it_gives_up() {
 fn a_correct_register_is_linearizable_until_a_value_comes_from_nowhere() {
     for seed in 0..300 {
         let history = draw(seed, 240, |_| registers(0.0));
-        let verdict = |history| check(history, &Budget::default()).expect("well formed").verdict();
+        let verdict = |history| check(history, &Value::Nil, &Budget::default()).expect("well formed").verdict();
         assert_eq!(verdict(&history), Verdict::True, "seed {seed}");
         let mut ops = history.ops().to_vec();
         let mut reads: Vec<_> = ops.iter_mut().filter(|op| op.f == "read" && op.kind == OpKind::Ok).collect();
@@ -218,7 +231,7 @@ fn a_correct_register_is_linearizable_until_a_value_comes_from_nowhere() {
 fn the_searches_in_breadth_and_in_depth_agree() {
     for seed in 0..1_000 {
         let history = draw(seed, 24, |_| registers(0.1));
-        for (_, calls) in calls::by_key(&history).expect("well formed") {
+        for (_, calls) in calls::by_key(&history, &Value::Nil).expect("well formed") {
             let budget = Budget::default();
             let [broad, deep] = [Search::new(&budget), Search::within(0, &budget)].map(|search| search.run(&calls.all));
             let violation = |outcome: &SearchOutcome| match outcome {

@@ -66,5 +66,6 @@ pub(super) fn find(history: &History) -> Vec<Vanished> {
 fn is_of_missing_key(op: &Op) -> bool {
     let Some(error) = op.error.as_ref().filter(|_| op.kind == OpKind::Fail) else { return false };
     let first = error.items().and_then(|mut parts| parts.next());
-    first.as_deref().unwrap_or(error).as_keyword() == Some(MISSING)
+    let name = first.as_deref().unwrap_or(error);
+    name.as_keyword().or_else(|| name.as_str()) == Some(MISSING)
 }

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use super::calls::{Call, Calls, Effect};
 use super::search::{Event, Search, SearchOutcome, Violation, events};
-use crate::check::Budget;
+use crate::check::{Budget, quoted};
 use crate::edn::Value;
 use crate::history::History;
-use crate::quote::cut;
+use crate::quote::{cut, quote};
 
 /// The maximum number of open calls at the start of a window, of which each doubles the work.
 const MAX_OPEN_BEFORE: usize = 8;
@@ -167,7 +167,7 @@ pub(super) fn draw(
 
 /// What the window shows.
 fn caption(history: &History, key: &Value, calls: &Calls, culprit: &Call, reason: Reason) -> String {
-    let (key, process) = (key.to_json(), history.ops()[culprit.invocation].process.to_value());
+    let (key, process) = (quoted(key), history.ops()[culprit.invocation].process.to_value());
     let call = call_in_words(calls, culprit);
     let unexplained = format!("key {key}: no order of these operations explains process {process}'s {call}");
     match reason {
@@ -175,7 +175,7 @@ fn caption(history: &History, key: &Value, calls: &Calls, culprit: &Call, reason
         Reason::Past => format!("{unexplained}, given all that happened before"),
         Reason::Nowhere => {
             let (Effect::Read(found) | Effect::Cas(found, _) | Effect::Write(found)) = culprit.effect;
-            let found = calls.value(found).to_json();
+            let found = quoted(calls.value(found));
             let did = if culprit.effect.is_read() { "read" } else { "succeeded with a cas from" };
             format!(
                 "key {key}: process {process} {did} {found}, but nothing that had begun by then could have written \
@@ -189,11 +189,12 @@ fn caption(history: &History, key: &Value, calls: &Calls, culprit: &Call, reason
 fn caption_of_denied(history: &History, key: &Value, calls: &Calls, culprit: &Call, denied: &Call) -> String {
     let process = |call: &Call| history.ops()[call.invocation].process.to_value();
     let end = &history.ops()[denied.end()];
-    let error = end.error.as_ref().map_or_else(String::new, |error| format!(" {}", cut(&error.to_string(), MAX_ERROR)));
+    let error =
+        end.error.as_ref().map_or_else(String::new, |error| format!(" {}", cut(&quote(&error.to_string()), MAX_ERROR)));
     format!(
         "key {}: process {}'s {} would be explained by process {}'s {}, but that had ended with the definite \
          error{error} (operation {}), which says that it did not happen",
-        key.to_json(),
+        quoted(key),
         process(culprit),
         call_in_words(calls, culprit),
         process(denied),
@@ -205,7 +206,7 @@ fn caption_of_denied(history: &History, key: &Value, calls: &Calls, culprit: &Ca
 /// A call in words.
 fn call_in_words(calls: &Calls, call: &Call) -> String {
     let doubt = if call.completion.is_none() { " ?" } else { "" };
-    let value = |number: u32| calls.value(number).to_json();
+    let value = |number: u32| quoted(calls.value(number));
     match call.effect {
         Effect::Read(read) => format!("read → {}", value(read)),
         Effect::Write(written) => format!("write {}{doubt}", value(written)),

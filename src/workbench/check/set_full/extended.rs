@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::{Element, Elements, Outcome};
 use crate::check::interner::Interner;
+use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::{History, Process};
 
@@ -142,7 +143,7 @@ impl SetViolation {
     pub(super) fn sentences(&self) -> impl Iterator<Item = String> + '_ {
         self.cases.iter().take(MAX_EXPLAINED).map(|case| {
             let SetCase { value, times, read: (process, index) } = case;
-            let value = value.to_json();
+            let value = quoted(value);
             let read = format!("the read that process {} completed at index {index}", process.to_value());
             match self.anomaly {
                 SetAnomaly::Duplicated => format!("{value} stands {times} times in {read}"),

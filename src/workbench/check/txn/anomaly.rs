@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::graph::{PROCESS, REALTIME, RW, WR, WW};
 
 anomalies! {
-    /// An anomaly, by Elle's name; also those of [`EXTENDED`].
+    /// An anomaly, by Elle's name; also those of [`EXTENDED`] and of broken guarantees.
     #[allow(missing_docs, reason = "their names are defined by Adya (1999) and by Elle, in plain words below")]
     Anomaly {
         GNonadjacent = "G-nonadjacent",
@@ -49,11 +49,17 @@ anomalies! {
         DirtyUpdate = "dirty-update",
         DuplicateElements = "duplicate-elements",
         EmptyGraph = "empty-transaction-graph",
+        FracturedRead = "fractured-read",
         FutureRead = "future-read",
         IncompatibleOrder = "incompatible-order",
         Internal = "internal",
         Invented = "invented-value",
         LostUpdate = "lost-update",
+        MissedDependency = "missed-dependency",
+        MissedOwnWrite = "missed-own-write",
+        NonmonotonicRead = "nonmonotonic-read",
+        ReorderedAppend = "reordered-append",
+        StaleRead = "stale-read",
         StrongPl1Cycle = "strong-PL-1-cycle-exists",
         StrongPl2Cycle = "strong-PL-2-cycle-exists",
         StrongSessionPl1Cycle = "strong-session-PL-1-cycle-exists",
@@ -258,7 +264,7 @@ impl Anomaly {
     }
 }
 
-const PLAIN: [(Anomaly, &str); 18] = [
+const PLAIN: [(Anomaly, &str); 24] = [
     (Anomaly::G0, "transactions overwrote each other in a circle"),
     (Anomaly::G1a, "a read saw what an aborted transaction wrote"),
     (Anomaly::G1b, "a read saw another transaction halfway"),
@@ -277,6 +283,12 @@ const PLAIN: [(Anomaly, &str); 18] = [
     (Anomaly::Timeout, "the search for cycles did not come to its end"),
     (Anomaly::Invented, "a read saw what nobody ever wrote"),
     (Anomaly::ChangedAnswer, "an answer is not of the steps that were asked for"),
+    (Anomaly::FracturedRead, "a transaction saw only some of the writes of another transaction"),
+    (Anomaly::MissedDependency, "a process saw a write and then missed a write that came before it"),
+    (Anomaly::MissedOwnWrite, "a process did not read its own earlier write"),
+    (Anomaly::NonmonotonicRead, "a process read an older state than it had read before"),
+    (Anomaly::ReorderedAppend, "an append took effect before an element that its process had appended or read"),
+    (Anomaly::StaleRead, "a read missed a write that was acknowledged or read before it began"),
 ];
 
 #[cfg(test)]

@@ -6,12 +6,10 @@ use super::anomaly::{Anomaly, CycleRule};
 use super::cycles::Unsearched;
 use super::graph::{PROCESS, REALTIME, RW, WR, WW};
 use super::transactions::{Dialect, Transactions};
+use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
-use crate::quote::cut;
 
-/// The maximum length of a quoted value in characters, more than that of a typical transaction.
-const MAX_QUOTE: usize = 600;
 /// The maximum number of changed steps of a reply that are listed.
 const MAX_STEPS_LISTED: usize = 4;
 
@@ -57,6 +55,10 @@ pub enum ReadFault {
     Future(Value),
     /// Nobody wrote the value.
     Invented { key: Value, value: Value },
+    /// The transaction's previous step on the key read nil.
+    AfterNil,
+    /// The read misses a value that it must see, which the transaction `source` wrote or read.
+    Missed { value: Value, source: Op },
 }
 
 /// A cycle of transactions.
@@ -215,9 +217,12 @@ impl ReadFault {
             }
             Self::Future(element) => vec![("element", element.clone())],
             Self::Invented { key, value } => vec![("key", key.clone()), ("value", value.clone())],
+            Self::AfterNil => vec![("expected", Value::Nil)],
+            Self::Missed { value, source } => vec![("value", value.clone()), ("source", source.to_value())],
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other anomalies name the writer")]
     fn in_words(&self, anomaly: Anomaly, dialect: Dialect) -> String {
         match self {
             Self::Dirty { own: true, .. } => {
@@ -243,6 +248,16 @@ impl ReadFault {
             }
             Self::Future(_) => "which has an element that it appends only later".to_owned(),
             Self::Invented { value, .. } => format!("but nobody ever wrote {} to it", quoted(value)),
+            Self::AfterNil => "but it had read the key as null before and has not written it since".to_owned(),
+            Self::Missed { value, source } => {
+                let (value, source) = (quoted(value), name(source));
+                match anomaly {
+                    Anomaly::ReorderedAppend => format!("but a later append needs {value} before it, from {source}"),
+                    Anomaly::NonmonotonicRead => format!("which misses the {value} that was read by {source}"),
+                    Anomaly::StaleRead => format!("which misses {value}, known since the end of {source}"),
+                    _ => format!("which misses the {value} that was written by {source}"),
+                }
+            }
         }
     }
 }
@@ -412,9 +427,4 @@ fn step(op: &Op, place: usize) -> Value {
 /// A transaction in words: its process, its index in the history, and its steps.
 fn name(op: &Op) -> String {
     format!("process {}'s transaction {} {}", op.process.to_value(), op.index, quoted(&op.value))
-}
-
-/// A value as nodes write it, or its beginning.
-pub(super) fn quoted(value: &Value) -> String {
-    cut(&value.to_json(), MAX_QUOTE)
 }

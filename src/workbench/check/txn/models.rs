@@ -122,7 +122,7 @@ const FORBIDDEN: [(&str, &[A]); 23] = [
 pub(super) type ModelNames = BTreeSet<&'static str>;
 
 /// The model's usual name.
-fn usual(name: &str) -> Option<&'static str> {
+pub(super) fn usual(name: &str) -> Option<&'static str> {
     let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, usual)| *usual);
     let name = alias.unwrap_or(name);
     MODELS.iter().map(|(model, _)| *model).find(|model| *model == name)
@@ -134,7 +134,7 @@ pub(super) fn names() -> ModelNames {
 }
 
 /// The models and all weaker ones.
-fn weaker(models: impl IntoIterator<Item = &'static str>) -> ModelNames {
+pub(super) fn weaker(models: impl IntoIterator<Item = &'static str>) -> ModelNames {
     reachable(models, |model| {
         MODELS.iter().filter(move |(name, _)| *name == model).flat_map(|(_, weaker)| weaker.iter().copied())
     })

@@ -8,12 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::anomaly::Anomaly;
-use super::case::{ReadFault, Reason, TxnCase, quoted};
+use super::case::{ReadFault, Reason, TxnCase};
 use super::collector::Collector;
 use super::graph::{Components, Edges, Graph, NO_VERTEX, PROCESS, REALTIME, RW, WR, WW};
 use super::steps::{dirty_reads, lost_updates};
 use super::transactions::{Action, Step, Transaction, Transactions, writes};
 use super::{CheckError, MAX_EDGES, TxnHistory, bounded, realtime, written_twice};
+use crate::check::quoted;
 use crate::edn::Value;
 
 /// Maelstrom labels an edge as a read if it is both a read and an overwrite, as every overwrite that it infers is.

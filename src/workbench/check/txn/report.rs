@@ -3,9 +3,10 @@
 use super::anomaly::{Anomalies, Anomaly, EXTENDED, UNDECIDED};
 use super::case::TxnCase;
 use super::collector::{Collector, Found, MAX_EXPLAINED};
+use super::guarantees::Additions;
 use super::models::{ModelNames, boundary, ruled_out};
 use super::transactions::Dialect;
-use crate::check::{CheckReport, Paragraph, Verdict, Violation, in_words};
+use crate::check::{Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 
 /// The anomalies of a history of transactions.
@@ -21,6 +22,9 @@ pub struct TxnReport {
     /// add.
     pub(super) extended: Option<AnomalyVerdict>,
     pub(super) extended_found: Found,
+    /// The anomalies that the requested models prohibit although Elle does not.
+    requested: Anomalies,
+    caveats: Vec<Caveat>,
 }
 
 /// The verdict on a set of anomalies.
@@ -57,11 +61,36 @@ impl TxnReport {
         let maelstrom = AnomalyVerdict::of(&collector.found, prohibited);
         let unsearched = collector.unsearched.filter(|_| maelstrom.verdict == Verdict::Unknown);
         let error = unsearched.map(|unsearched| unsearched.to_string());
-        Self { dialect, error, maelstrom, found: collector.found, extended: None, extended_found: Found::new() }
+        Self::new(dialect, error, maelstrom, collector.found)
+    }
+
+    /// The report of a history that Maelstrom's rules cannot judge.
+    pub(super) fn undecided(dialect: Dialect, problem: &CheckError) -> Self {
+        Self::new(dialect, Some(problem.to_string()), AnomalyVerdict::none(), Found::new())
+    }
+
+    fn new(dialect: Dialect, error: Option<String>, maelstrom: AnomalyVerdict, found: Found) -> Self {
+        let (extended_found, requested, caveats) = Default::default();
+        Self { dialect, error, maelstrom, found, extended: None, extended_found, requested, caveats }
+    }
+
+    /// Adds anomalies that Maelstrom does not detect, and makes the extended judgement.
+    pub(super) fn extend(&mut self, found: Found, prohibited: &Anomalies, additions: Additions) {
+        for (anomaly, cases) in found {
+            let known = self.found.get(&anomaly);
+            self.extended_found.entry(anomaly).or_insert_with(|| known.cloned().unwrap_or_default()).extend(cases);
+        }
+        // The extended rules for registers have repeated the whole search. For lists, they only add to Maelstrom's.
+        let kept = self.found.keys().filter(|_| self.dialect.is_list());
+        let all = kept.chain(self.extended_found.keys()).map(|anomaly| (*anomaly, Vec::new())).collect();
+        let extended = AnomalyVerdict::of(&all, &(prohibited | &additions.prohibited));
+        let is_empty = self.dialect.is_list() && extended.reported.is_empty() && additions.caveats.is_empty();
+        self.extended = (!is_empty).then_some(extended);
+        (self.requested, self.caveats) = (additions.prohibited, additions.caveats);
     }
 
     /// The cases of an anomaly by the extended rules.
-    fn cases(&self, anomaly: Anomaly) -> &[TxnCase] {
+    pub(in crate::check) fn cases(&self, anomaly: Anomaly) -> &[TxnCase] {
         self.extended_found.get(&anomaly).or_else(|| self.found.get(&anomaly)).map_or(&[], Vec::as_slice)
     }
 
@@ -95,6 +124,9 @@ impl TxnReport {
         if !reported.is_empty() {
             let counts = ("counts", Value::record(counts));
             entries.extend([("anomaly-types", keywords(reported)), counts, in_words(self)]);
+        }
+        if !self.caveats.is_empty() {
+            entries.push(("not-checked", Value::lines(self.caveats.iter().map(ToString::to_string).collect())));
         }
         Value::record(entries)
     }
@@ -146,6 +178,15 @@ impl CheckReport for TxnReport {
         let extended = self.extended.iter().flat_map(|extended| &extended.reported);
         let undetected = extended.filter(|anomaly| !self.maelstrom.reported.contains(anomaly));
         undetected.map(|anomaly| violation(*anomaly, self.cases(*anomaly).len())).collect()
+    }
+
+    fn requested_violations(&self) -> Vec<Violation> {
+        let is_requested = |violation: &Violation| self.requested.iter().any(|it| it.name() == violation.anomaly);
+        self.extended_violations().into_iter().filter(is_requested).collect()
+    }
+
+    fn caveats(&self) -> Vec<Caveat> {
+        self.caveats.clone()
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {

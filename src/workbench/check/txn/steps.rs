@@ -67,6 +67,28 @@ pub(super) fn invented(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     }
 }
 
+/// Adds the transactions that read a key as nil and next as a value. Maelstrom's version of Elle takes nil to mean
+/// that the state of the key is unknown.
+pub(super) fn reads_after_nil(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
+    for (number, transaction) in input.transactions.acknowledged() {
+        let mut was_nil = HashSet::new();
+        let place = transaction.steps.iter().position(|step| match &step.action {
+            Action::Read(None) => {
+                was_nil.insert(step.key);
+                false
+            }
+            Action::Read(Some(seen)) => was_nil.remove(&step.key) && !seen.is_empty(),
+            Action::Write(_) => {
+                was_nil.remove(&step.key);
+                false
+            }
+        });
+        if let Some(place) = place {
+            collector.add(Anomaly::Internal, input.read(number, place, ReadFault::AfterNil));
+        }
+    }
+}
+
 /// Adds every acknowledged transaction whose reply has other steps than the request. Maelstrom ignores the request, so
 /// that a node which omits or changes writes goes undetected.
 pub(super) fn changed_answers(input: TxnHistory<'_>, collector: &mut Collector<'_>) {

@@ -1,6 +1,7 @@
 //! Histories with every anomaly, and without any.
 
 mod answers;
+mod guarantees;
 mod registers;
 
 use super::super::CheckReport as _;

@@ -170,3 +170,18 @@ fn where_nothing_is_known_the_final_phase_is_empty() {
         Kafka::new(&TestConfig::default().workload_options()).next_final(&Threads::new(2), Duration::ZERO, &mut rng);
     assert_eq!(next, FinalStep::Over);
 }
+
+#[test]
+fn a_completion_records_the_listed_offsets_or_the_commit_even_if_that_is_not_acknowledged() {
+    let mut kafka = Kafka::new(&TestConfig::default().workload_options());
+    kafka.fits(2, 4).expect("any cluster fits");
+    let marks = |kafka: &mut Kafka| Value::Map(kafka.completion_marks(3)).to_string();
+    let assign = Invocation::new("assign", keys([9]));
+    kafka.begin(3, &assign);
+    kafka.on_reply(3, &assign, reply("offsets", r#"{"9":4}"#));
+    assert_eq!(marks(&mut kafka), r#"{:committed {"9" 4}, :node-index 1}"#);
+    kafka.begin(3, &poll());
+    assert_eq!(marks(&mut kafka), "{}");
+    asked(kafka.on_reply(3, &poll(), reply("msgs", r#"{"9":[[5,1],[7,2]]}"#)));
+    assert_eq!(marks(&mut kafka), r#"{:commit {"9" 7}}"#);
+}

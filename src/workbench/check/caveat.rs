@@ -1,0 +1,67 @@
+//! The limits of a check: the parts of a requested property that a checker does not examine.
+
+use std::fmt;
+
+/// A part of a requested property that was not checked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Caveat {
+    /// A consistency model, named as the user spelled it, is checked only in part or not at all.
+    Model(String, ModelGap),
+    /// A counter's adds have too many distinct sums, so that some reads were compared only with their range.
+    CounterRange,
+}
+
+/// The part of a consistency model that is not checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ModelGap {
+    /// The whole model. The check of the named, stronger model covers it.
+    Everything(&'static str),
+    /// The order of writes to different keys.
+    AcrossKeys,
+    /// Reads of registers whose values the history does not order.
+    UnorderedValues,
+    /// Everything except reads that miss an earlier write. The check of the named, stronger model covers the rest.
+    TotalOrder(&'static str),
+    /// Causal dependencies that pass through a third process, because the history is too large.
+    Transitivity,
+    /// The order in which a transaction sees different transactions.
+    Causality,
+    /// An anomaly that the checker does not search for, by Adya's name.
+    Anomaly(&'static str),
+}
+
+impl fmt::Display for Caveat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self::Model(model, gap) = self else {
+            return f.write_str(
+                "the adds have too many distinct sums, so some reads were only checked to lie between the least and \
+                 the greatest sum",
+            );
+        };
+        if !matches!(gap, ModelGap::Everything(_)) {
+            write!(f, "{model} is checked only in part: ")?;
+        }
+        match gap {
+            ModelGap::Everything(stronger) => {
+                write!(f, "{model} is not checked for this workload; the stronger model {stronger} is")
+            }
+            ModelGap::AcrossKeys => f.write_str("the order of writes to different keys is not checked"),
+            ModelGap::UnorderedValues => f.write_str(
+                "an old value of a register is detected only if the history shows that it is older than the value \
+                 that the read missed",
+            ),
+            ModelGap::TotalOrder(stronger) => write!(
+                f,
+                "reads that miss an earlier write are detected, but whether some order of the writes explains the \
+                 reads is not checked; the stronger model {stronger} checks that"
+            ),
+            ModelGap::Transitivity => f.write_str(
+                "the history is too large to follow dependencies through a third process, so those are not checked",
+            ),
+            ModelGap::Causality => f.write_str(
+                "whether a transaction that sees another one also sees the transactions before that one is not checked",
+            ),
+            ModelGap::Anomaly(name) => write!(f, "Adya's anomaly {name} is not checked"),
+        }
+    }
+}

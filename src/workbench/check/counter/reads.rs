@@ -1,0 +1,64 @@
+//! Finds the reads of a counter that no set of adds explains. Maelstrom checks only the final reads.
+//!
+//! A read may be arbitrarily stale, so it may return the sum of any subset of the adds that were invoked before it
+//! completed and that did not fail.
+
+use super::with_or_without;
+use crate::edn::Value;
+use crate::history::{History, Op, OpKind};
+
+/// The maximum number of intervals of sums. Each add takes time in proportion to their number, which large deltas
+/// double. Beyond the bound, only the least and the greatest sum are kept.
+pub(super) const MAX_INTERVALS: usize = 1 << 12;
+
+/// The result of checking the reads that are not final.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct EarlierReads {
+    /// The reads that no set of adds explains.
+    pub impossible: Vec<Op>,
+    /// Whether some read was compared only with the range of the sums.
+    pub is_approximate: bool,
+}
+
+/// Checks the reads that are not final. The integers in `sent` may have been added outside the history.
+pub(super) fn check(history: &History, sent: &[Value]) -> EarlierReads {
+    let mut sums = Sums { intervals: vec![(0, 0)], is_range: false };
+    sent.iter().filter_map(Value::as_int).for_each(|delta| sums.add(delta));
+    let mut reads = EarlierReads::default();
+    for (position, op) in history.client_ops() {
+        if op.f == "add" && op.kind == OpKind::Invoke {
+            let has_failed = history.partner(position).is_some_and(|end| history.ops()[end].kind == OpKind::Fail);
+            if let Some(delta) = op.value.as_int().filter(|_| !has_failed) {
+                sums.add(delta);
+            }
+        } else if op.f == "read" && op.kind == OpKind::Ok && !op.is_final() {
+            reads.is_approximate |= sums.is_range;
+            if !op.value.as_int().is_some_and(|value| sums.contain(value)) {
+                reads.impossible.push(op.clone());
+            }
+        }
+    }
+    reads
+}
+
+/// A superset of the sums of all subsets of the adds so far; exact unless `is_range`.
+struct Sums {
+    /// Sorted and disjoint.
+    intervals: Vec<(i64, i64)>,
+    is_range: bool,
+}
+
+impl Sums {
+    fn add(&mut self, delta: i64) {
+        self.intervals = with_or_without(&self.intervals, delta);
+        self.is_range |= self.intervals.len() > MAX_INTERVALS;
+        if self.is_range {
+            self.intervals = vec![(self.intervals[0].0, self.intervals[self.intervals.len() - 1].1)];
+        }
+    }
+
+    fn contain(&self, value: i64) -> bool {
+        let place = self.intervals.partition_point(|(_, high)| *high < value);
+        self.intervals.get(place).is_some_and(|(low, _)| *low <= value)
+    }
+}

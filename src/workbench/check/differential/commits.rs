@@ -1,0 +1,155 @@
+//! kafka's committed offsets: every listed offset against every commit, and no alarm for any correct way to store them.
+
+use std::collections::BTreeMap;
+
+use rand::RngExt as _;
+
+use super::draw::{Rng, Service, draw, one_of};
+use super::try_all;
+use crate::check::kafka::{self, commits};
+use crate::edn::Value;
+use crate::history::{History, Op, OpKind, Process};
+
+/// How two nodes store the committed offset of one log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Design {
+    /// Each node keeps the highest offset, and learns the other's late.
+    Highest,
+    /// A shared store keeps the last offset.
+    LastShared,
+    /// Each node keeps the last offset, and the other's commits arrive late.
+    LastReplicated,
+    /// Wrong: nodes drop commits and list offsets at random.
+    Broken,
+}
+
+/// The nodes. They return the fields of a completion as its value, which [`with_fields`] moves to their place.
+struct Offsets {
+    design: Design,
+    held: [Option<i64>; 2],
+    /// Commits on their way to each node.
+    in_flight: [Vec<i64>; 2],
+}
+
+impl Offsets {
+    const fn new(design: Design) -> Self {
+        Self { design, held: [None; 2], in_flight: [Vec::new(), Vec::new()] }
+    }
+
+    fn store(&mut self, node: usize, offset: i64) {
+        let kept = self.held[node].filter(|_| self.design == Design::Highest);
+        self.held[node] = kept.max(Some(offset));
+    }
+}
+
+fn of_key(offset: Option<i64>) -> Value {
+    Value::Map(offset.map(|offset| (Value::Int(9), Value::Int(offset))).into_iter().collect())
+}
+
+impl Service for Offsets {
+    fn request(&mut self, _: u64, rng: &mut Rng) -> (&'static str, Value) {
+        (one_of(rng, &["assign", "poll"]), Value::Nil)
+    }
+
+    fn perform(&mut self, process: u64, f: &str, _: &Value, rng: &mut Rng) -> (OpKind, Value) {
+        let node = usize::from(process % 2 == 1);
+        while !self.in_flight[node].is_empty() && rng.random() {
+            let offset = self.in_flight[node].remove(0);
+            self.store(node, offset);
+        }
+        let errs = self.design == Design::Broken && rng.random_bool(0.3);
+        if f == "assign" {
+            let listed = if errs { Some(rng.random_range(-1..6)) } else { self.held[node] };
+            return (
+                OpKind::Ok,
+                Value::record([(commits::LISTED, of_key(listed)), (commits::NODE, Value::count(node))]),
+            );
+        }
+        let (offset, is_acknowledged) = (rng.random_range(0..5), rng.random_bool(0.8));
+        if !errs && (is_acknowledged || rng.random()) {
+            self.store(node, offset);
+            if self.design == Design::LastShared {
+                self.store(1 - node, offset)
+            } else {
+                self.in_flight[1 - node].push(offset)
+            }
+        }
+        // The generator drops the value of an indeterminate operation, so `with_fields` makes those of failures.
+        let kind = if is_acknowledged { OpKind::Ok } else { OpKind::Fail };
+        (kind, Value::record([(commits::ATTEMPTED, of_key(Some(offset)))]))
+    }
+}
+
+/// The history as the clients would record it; every second failure becomes a timeout.
+fn with_fields(history: &History) -> History {
+    let recorded = |op: &Op| Op {
+        kind: if op.kind == OpKind::Fail && op.index.is_multiple_of(2) { OpKind::Info } else { op.kind },
+        value: if op.f == "assign" { Value::ints(vec![9]) } else { Value::Vector(Vec::new()) },
+        extra: op.value.entries().unwrap_or_default().to_vec(),
+        ..op.clone()
+    };
+    history.ops().iter().map(recorded).collect()
+}
+
+/// The anomaly of each wrong `assign`, by its index.
+type Anomalies = BTreeMap<u64, &'static str>;
+
+fn checked(history: &History) -> Anomalies {
+    let report = kafka::check(history).expect("well formed");
+    report.wrong_offsets.iter().map(|wrong| (wrong.index, wrong.anomaly().name())).collect()
+}
+
+fn oracle(history: &History) -> Anomalies {
+    let offset = |op: &Op, field| op.extra(field)?.entry(&Value::Int(9))?.as_int();
+    let pairs =
+        |f: &'static str| history.pairs().filter_map(move |(begin, end)| Some((begin, end.filter(|_| begin.f == f)?)));
+    // The checker learns the node of a process from its first `assign`.
+    let is_local = |poll: &Op, list: &Op| {
+        let parity = |op: &Op| if let Process::Client(process) = op.process { process % 2 } else { 2 };
+        parity(poll) == parity(list)
+            && pairs("assign").any(|(_, it)| it.process == poll.process && it.index < poll.index)
+    };
+    let anomaly = |(asked, list): (&Op, &Op)| {
+        if history.pairs().any(|(begin, end)| begin.f == "poll" && end.is_none() && begin.index < list.index) {
+            return None;
+        }
+        let listed = offset(list, commits::LISTED);
+        let seen = listed.unwrap_or(0).max(0);
+        let sources = || {
+            pairs("poll")
+                .filter(|(begin, end)| begin.index < list.index && offset(end, commits::ATTEMPTED) == Some(seen))
+        };
+        if seen > 0 && sources().count() == 0 {
+            return Some((list.index, "invented-commit"));
+        }
+        let is_forgotten = |(begin, end): (&Op, &Op)| {
+            let is_older = |(_, source): (&Op, &Op)| {
+                source.kind == OpKind::Ok && source.index < begin.index && (listed.is_none() || is_local(source, list))
+            };
+            let is_known = end.kind == OpKind::Ok && end.index < asked.index && is_local(end, list);
+            is_known && offset(end, commits::ATTEMPTED) > Some(seen) && sources().all(is_older)
+        };
+        pairs("poll").any(is_forgotten).then_some((list.index, "forgotten-commit"))
+    };
+    pairs("assign").filter_map(anomaly).collect()
+}
+
+#[test]
+fn wrong_committed_offsets_are_found_as_by_comparing_every_list_with_every_commit() {
+    let judge = |history: &History| {
+        let history = with_fields(history);
+        let (found, expected) = (checked(&history), oracle(&history));
+        if found == expected { Ok(found.into_values().collect()) } else { Err(format!("{found:?}, not {expected:?}")) }
+    };
+    try_all(30, |_| Offsets::new(Design::Broken), judge, &["invented-commit", "forgotten-commit"]);
+}
+
+#[test]
+fn only_nodes_that_drop_or_invent_commits_are_reported() {
+    for design in [Design::Highest, Design::LastShared, Design::LastReplicated, Design::Broken] {
+        let is_reported = |seed: &u64| !checked(&with_fields(&draw(*seed, 60, |_| Offsets::new(design)))).is_empty();
+        let reported: Vec<u64> = (0..300).filter(is_reported).collect();
+        let is_right = if design == Design::Broken { reported.len() > 150 } else { reported.is_empty() };
+        assert!(is_right, "{design:?}: seeds {reported:?}");
+    }
+}

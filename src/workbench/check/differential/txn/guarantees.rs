@@ -1,0 +1,179 @@
+//! Session guarantees, atomic visibility, and reads after nil: each read against every earlier step, and no alarm for a
+//! database that keeps the guarantees.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::RngExt as _;
+
+use super::database::{Database, Mop, Txn, mops, transactions};
+use super::{check, database};
+use crate::check::CheckReport as _;
+use crate::check::differential::draw::{Rng, Service, draw};
+use crate::check::differential::try_all;
+use crate::check::txn::{Anomaly, ReadFault, TxnCase, TxnReport, model_names};
+use crate::edn::Value;
+use crate::history::{History, OpKind};
+
+/// A step of an acknowledged transaction.
+#[derive(Clone, Copy)]
+struct Step<'a> {
+    txn: &'a Txn,
+    place: usize,
+    mop: &'a Mop,
+}
+
+impl Step<'_> {
+    fn values(&self) -> &[i64] {
+        self.mop.value.as_deref().unwrap_or_default()
+    }
+
+    /// Whether this read lacks an element that the other step appended to or read from the same list.
+    fn misses(&self, other: &Self) -> bool {
+        self.mop.key == other.mop.key && other.values().iter().any(|value| !self.values().contains(value))
+    }
+
+    /// Whether the same process performed the other step before this one.
+    fn follows(&self, other: &Self) -> bool {
+        self.txn.process == other.txn.process && (other.txn.ended_at, other.place) < (self.txn.ended_at, self.place)
+    }
+}
+
+fn steps(txns: &[Txn]) -> Vec<Step<'_>> {
+    let acknowledged = txns.iter().filter(|txn| txn.kind == OpKind::Ok);
+    acknowledged
+        .flat_map(|txn| txn.ended.iter().enumerate().map(move |(place, mop)| Step { txn, place, mop }))
+        .collect()
+}
+
+/// Whether a history of lists breaks a model, by the definition of the model.
+fn breaks(txns: &[Txn], model: &str) -> bool {
+    let steps = steps(txns);
+    let any = |is_it: &dyn Fn(&Step<'_>, &Step<'_>) -> bool| {
+        steps.iter().any(|read| !read.mop.write && steps.iter().any(|other| is_it(read, other)))
+    };
+    let is_fractured = |read: &Step<'_>, other: &Step<'_>, writer: &Txn| {
+        let wrote = |step: &Step<'_>, is_seen: bool| {
+            let appends = writer.ended.iter().filter(|mop| mop.write && mop.key == step.mop.key);
+            appends.flat_map(|mop| mop.value.iter().flatten()).any(|value| step.values().contains(value) == is_seen)
+        };
+        writer.kind != OpKind::Fail && !std::ptr::eq(writer, read.txn) && wrote(other, true) && wrote(read, false)
+    };
+    let fractured = |is_in_order: bool| {
+        any(&|read, other| {
+            let counts =
+                std::ptr::eq(read.txn, other.txn) && !other.mop.write && (!is_in_order || other.place <= read.place);
+            counts && txns.iter().any(|writer| is_fractured(read, other, writer))
+        })
+    };
+    match model {
+        "read-your-writes" => any(&|read, other| other.mop.write && read.follows(other) && read.misses(other)),
+        "monotonic-reads" => any(&|read, other| !other.mop.write && read.follows(other) && read.misses(other)),
+        "monotonic-atomic-view" => fractured(true),
+        "read-atomic" => fractured(false),
+        _ => unreachable!("{model} has no oracle"),
+    }
+}
+
+/// Whether some reply has other writes than its request, so that an element may have several writers.
+fn has_changed_writes(txns: &[Txn]) -> bool {
+    txns.iter().any(|txn| !txn.asked.iter().filter(|mop| mop.write).eq(txn.ended.iter().filter(|mop| mop.write)))
+}
+
+#[test]
+fn lists_break_a_guarantee_exactly_if_its_definition_says_so() {
+    const MODELS: [&str; 4] = ["read-your-writes", "monotonic-reads", "monotonic-atomic-view", "read-atomic"];
+    let judge = |history: &History| {
+        let (txns, mut broken) = (transactions(history), Vec::new());
+        for model in MODELS.into_iter().filter(|_| !has_changed_writes(&txns)) {
+            let found = check(history, true, model).is_ok_and(|report| !report.requested_violations().is_empty());
+            if found != breaks(&txns, model) {
+                return Err(format!("{model}: the checker says {found}"));
+            }
+            broken.extend(found.then_some(model));
+        }
+        Ok(broken)
+    };
+    try_all(9, |_| database(true, true), judge, &MODELS);
+}
+
+#[test]
+fn a_read_after_nil_is_reported_exactly_if_no_step_on_its_key_is_between_them() {
+    for is_list in [true, false] {
+        let judge = |history: &History| {
+            let is_after_nil = |read: &Step<'_>| {
+                let previous = read.txn.ended[..read.place].iter().rfind(|mop| mop.key == read.mop.key);
+                !read.mop.write
+                    && !read.values().is_empty()
+                    && previous.is_some_and(|it| !it.write && it.value.is_none())
+            };
+            let expected = steps(&transactions(history)).iter().any(is_after_nil);
+            let found = |model| {
+                let cases = |report: TxnReport| {
+                    let internal = report.cases(Anomaly::Internal);
+                    internal.iter().any(|case| matches!(case, TxnCase::Read { fault: ReadFault::AfterNil, .. }))
+                };
+                check(history, is_list, model).is_ok_and(cases)
+            };
+            if (found("read-atomic"), found("read-committed")) != (expected, false) {
+                return Err(format!("expected {expected}"));
+            }
+            Ok(expected.then_some("after nil").into_iter().collect())
+        };
+        try_all(9, |_| database(is_list, true), judge, &["after nil"]);
+    }
+}
+
+/// A causally consistent database: each process has a replica, which now and then takes all writes of another replica.
+/// Writes are ordered by Lamport timestamps.
+struct Replicas {
+    requests: Database,
+    /// The writes that each replica has: timestamp, process, place in the transaction, key and value.
+    writes: BTreeMap<u64, BTreeSet<(u64, u64, usize, i64, i64)>>,
+}
+
+impl Service for Replicas {
+    fn request(&mut self, process: u64, rng: &mut Rng) -> (&'static str, Value) {
+        self.requests.request(process, rng)
+    }
+
+    fn perform(&mut self, process: u64, _: &str, asked: &Value, rng: &mut Rng) -> (OpKind, Value) {
+        let other = self.writes.values().nth(rng.random_range(0..8)).cloned().unwrap_or_default();
+        let writes = self.writes.entry(process).or_default();
+        writes.extend(other);
+        let timestamp = writes.last().map_or(0, |last| last.0 + 1);
+        let mut done = mops(asked);
+        for (place, mop) in done.iter_mut().enumerate() {
+            if let Some(value) = &mop.value {
+                writes.insert((timestamp, process, place, mop.key, value[0]));
+                continue;
+            }
+            let values: Vec<i64> = writes.iter().filter(|write| write.3 == mop.key).map(|write| write.4).collect();
+            mop.value = values.last().map(|last| if self.requests.is_list { values.clone() } else { vec![*last] });
+        }
+        (if rng.random_bool(0.05) { OpKind::Info } else { OpKind::Ok }, self.requests.value(&done))
+    }
+}
+
+#[test]
+fn a_causal_database_keeps_every_guarantee_except_real_time() {
+    for is_list in [true, false] {
+        let mut stale = 0;
+        for seed in 0..100 {
+            let history = draw(seed, 40, |_| Replicas { requests: database(is_list, false), writes: BTreeMap::new() });
+            let broken = |model| check(&history, is_list, model).expect("well formed").requested_violations();
+            assert_eq!([broken("causal"), broken("read-atomic")], [[], []], "seed {seed}");
+            stale += usize::from(broken("linearizable").iter().any(|violation| violation.anomaly == "stale-read"));
+        }
+        assert!(stale > 50, "only {stale} histories had a stale read");
+    }
+}
+
+#[test]
+fn a_serial_database_keeps_every_guarantee_of_every_model() {
+    for (seed, model) in (0..).zip(model_names().repeat(2)) {
+        for is_list in [true, false] {
+            let report = check(&draw(seed, 60, |_| database(is_list, false)), is_list, model).expect("well formed");
+            assert_eq!(report.requested_violations(), [], "seed {seed}, {model}");
+        }
+    }
+}

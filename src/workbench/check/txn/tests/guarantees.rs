@@ -1,0 +1,100 @@
+//! One small history for each guarantee that Elle does not check.
+
+use super::*;
+
+/// The anomalies that only the extended checks find in transactions that run one after the other.
+fn found(checker: Checker, transactions: &[&str], model: &str) -> Vec<&'static str> {
+    let report = judged(checker, &serial(transactions), model).expect("well formed");
+    assert_ne!(report.verdict(), Verdict::False, "Maelstrom's verdict stays");
+    report.requested_violations().into_iter().map(|violation| violation.anomaly).collect()
+}
+
+/// Asserts that a history of lists has an anomaly under one model and none under a weaker one. The same holds for the
+/// history of registers in which each read returns the last element of its list.
+fn assert_needs(transactions: &[&str], anomaly: &str, [model, weaker]: [&str; 2]) {
+    assert_eq!(found(check_append, transactions, model), [anomaly], "lists, {model}");
+    assert_eq!(found(check_append, transactions, weaker), [""; 0], "lists, {weaker}");
+    let of_registers = |txn: &&str| {
+        txn.replace(":append", ":w").replace("[1 2]]", "2]").replace(" [1]]", " 1]").replace(" []]", " nil]")
+    };
+    let registers: Vec<_> = transactions.iter().map(of_registers).collect();
+    let registers: Vec<_> = registers.iter().map(String::as_str).collect();
+    assert_eq!(found(check_register, &registers, model), [anomaly], "registers, {model}");
+    assert_eq!(found(check_register, &registers, weaker), [""; 0], "registers, {weaker}");
+}
+
+#[test]
+fn a_process_reads_its_own_writes() {
+    for model in ["read-your-writes", "PRAM", "causal", "sequential", "linearizable"] {
+        assert_needs(&["0 ok [[:append 7 1]]", "0 ok [[:r 7 []]]"], "missed-own-write", [model, "monotonic-reads"]);
+    }
+    let older = ["0 ok [[:append 7 1]]", "0 ok [[:append 7 2]]", "0 ok [[:r 7 [1]]]"];
+    assert_needs(&older, "missed-own-write", ["read-your-writes", "monotonic-reads"]);
+}
+
+#[test]
+fn the_reads_of_a_process_do_not_go_back() {
+    let back = ["0 ok [[:append 7 1]]", "0 ok [[:append 7 2]]", "1 ok [[:r 7 [1 2]]]", "1 ok [[:r 7 [1]]]"];
+    assert_needs(&back, "nonmonotonic-read", ["monotonic-reads", "read-your-writes"]);
+    let again = ["0 ok [[:w 7 1]]", "1 ok [[:w 7 2]]", "2 ok [[:r 7 1]]", "2 ok [[:r 7 2]]", "2 ok [[:r 7 1]]"];
+    assert_eq!(found(check_register, &again, "monotonic-reads"), ["nonmonotonic-read"]);
+}
+
+#[test]
+fn an_append_follows_the_earlier_appends_and_reads_of_its_process() {
+    for read in ["2 ok [[:r 7 [2]]]", "2 ok [[:r 7 [2 1]]]"] {
+        let written = ["0 ok [[:append 7 1]]", "0 ok [[:append 7 2]]", read];
+        assert_eq!(found(check_append, &written, "monotonic-writes"), ["reordered-append"]);
+        assert_eq!(found(check_append, &written, "writes-follow-reads"), [""; 0]);
+        let seen = ["0 ok [[:append 7 1]]", "1 ok [[:r 7 [1]]]", "1 ok [[:append 7 2]]", read];
+        assert_eq!(found(check_append, &seen, "writes-follow-reads"), ["reordered-append"]);
+        assert_eq!(found(check_append, &seen, "monotonic-writes"), [""; 0]);
+    }
+}
+
+#[test]
+fn a_process_that_sees_a_write_sees_the_writes_before_it() {
+    let (first, reads) = ("0 ok [[:append 7 1]]", ["2 ok [[:r 8 [1]]]", "2 ok [[:r 7 []]]"]);
+    let direct = [&[first, "0 ok [[:append 8 1]]"], &reads[..]].concat();
+    assert_needs(&direct, "missed-dependency", ["PRAM", "monotonic-reads"]);
+    let indirect = [&[first, "1 ok [[:r 7 [1]]]", "1 ok [[:append 8 1]]"], &reads[..]].concat();
+    assert_needs(&indirect, "missed-dependency", ["causal", "PRAM"]);
+}
+
+#[test]
+fn only_a_linearizable_read_sees_every_acknowledged_write() {
+    let stale = ["0 ok [[:append 7 1]]", "1 ok [[:append 7 2]]", "2 ok [[:r 7 [1]]]"];
+    assert_needs(&stale, "stale-read", ["linearizable", "sequential"]);
+}
+
+#[test]
+fn a_transaction_sees_all_writes_of_another_or_none() {
+    let writer = "0 ok [[:append 7 1] [:append 8 1]]";
+    assert_needs(&[writer, "1 ok [[:r 7 [1]] [:r 8 []]]"], "fractured-read", ["monotonic-atomic-view", "PL-2"]);
+    assert_needs(&[writer, "1 ok [[:r 8 []] [:r 7 [1]]]"], "fractured-read", ["read-atomic", "monotonic-atomic-view"]);
+}
+
+#[test]
+fn sequential_lists_have_one_order() {
+    let forked = ["0 ok [[:append 7 1]]", "1 ok [[:append 7 2]]", "2 ok [[:r 7 [1 2]]]", "3 ok [[:r 7 [2 1]]]"];
+    assert_eq!(found(check_append, &forked, "sequential"), ["incompatible-order"]);
+    assert_eq!(found(check_append, &forked, "causal"), [""; 0]);
+}
+
+#[test]
+fn a_register_to_which_nil_was_written_may_be_read_as_nil() {
+    let cleared = ["0 ok [[:w 7 1]]", "1 ok [[:w 7 nil]]", "0 ok [[:r 7 nil]]"];
+    assert_eq!(found(check_register, &cleared, "read-your-writes"), [""; 0]);
+}
+
+#[test]
+fn a_read_of_nil_and_then_of_a_value_is_an_internal_anomaly_that_maelstrom_misses() {
+    let lists = ["1 ok [[:append 7 1]]", "0 ok [[:r 7 nil] [:r 7 [1]]]"];
+    let registers = ["1 ok [[:w 7 1]]", "0 ok [[:r 7 nil] [:r 7 1]]"];
+    for (checker, transactions) in [(check_append as Checker, lists), (check_register, registers)] {
+        let report = |model| judged(checker, &concurrent(&transactions), model).expect("well formed");
+        assert_eq!(report("read-atomic").verdict(), Verdict::True);
+        assert!(report("read-atomic").extended_violations().iter().any(|violation| violation.anomaly == "internal"));
+        assert_ne!(report("read-committed").extended_verdict(), Some(Verdict::False));
+    }
+}
