@@ -1,7 +1,7 @@
 //! The judge: turns the outcome of a test into a verdict and, if the test failed, the signature of its failure.
 //!
 //! `gloomers test`, the experiments, the swarm, the challenges and the test kit all call [`judge`], and `gloomers check`
-//! calls [`judge_history`]. Nothing else decides what counts as a failure, so a configuration gets the same verdict
+//! calls [`judge_stored`]. Nothing else decides what counts as a failure, so a configuration gets the same verdict
 //! whichever command runs it.
 
 mod checks;
@@ -12,6 +12,7 @@ mod failure;
 mod final_reads;
 mod progress;
 mod results;
+mod stored;
 
 #[cfg(test)]
 use crate::check::net::Counts;
@@ -28,6 +29,7 @@ pub use discount::Layout;
 pub use excuses::check_after_kills;
 pub use failure::{Failure, Signature};
 pub use results::Results;
+pub use stored::{Note, StoredJudgement, StoredRules, judge_stored};
 
 /// The judgement of a test.
 #[derive(Debug)]
@@ -68,6 +70,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessm
     let excused = check_after_kills(config.workload, history, &options, config.excuses_kills().then_some(layout));
     let mut extended = outcome.extended.clone();
     extended.remarks.extend(evidence::missing_overlap(outcome, config));
+    extended.remarks.extend(evidence::unchecked(&*excused.report, config));
     let results = Results {
         extended: Some(extended),
         strict_workload: excused.strict_report,

@@ -1,5 +1,7 @@
 //! Checks of stored histories from the command line.
 
+mod input;
+
 use std::fs;
 use std::io::Write as _;
 
@@ -20,6 +22,10 @@ const WRITE: [&str; 2] = [
     "{:index 0, :time 1, :type :invoke, :process 0, :f :write, :value [0 4]}",
     "{:index 1, :time 2, :type :ok, :process 0, :f :write, :value [0 4]}",
 ];
+const READ: [&str; 2] = [
+    "{:index 2, :time 3, :type :invoke, :process 1, :f :read, :value [0 nil]}",
+    "{:index 3, :time 4, :type :ok, :process 1, :f :read, :value [0 4]}",
+];
 const MISREAD: [&str; 2] = [
     "{:index 2, :time 3, :type :invoke, :process 1, :f :read, :value [0 nil]}",
     "{:index 3, :time 4, :type :ok, :process 1, :f :read, :value [0 3]}",
@@ -35,7 +41,7 @@ const INVENTED: [&str; 4] = [
 #[test]
 fn a_valid_history_ends_with_0_and_maelstroms_closing_line() {
     for arguments in ["HISTORY -w lin-kv", "-w lin-kv FOLDER"] {
-        let (status, page) = run(&WRITE, arguments);
+        let (status, page) = run(&[WRITE, READ].concat(), arguments);
         assert_eq!(status, 0, "{page}");
         assert!(page.trim_end().ends_with("Everything looks good! ヽ(‘ー`)ノ"), "{page}");
         assert!(!page.contains(":net"), "a history does not contain the number of messages: {page}");
@@ -107,7 +113,9 @@ fn a_search_ends_at_the_time_limit_and_reports_its_progress() {
         .into_iter()
         .flat_map(|kind| (0..14).map(move |n| format!("{{:type :{kind}, :process {n}, :f :write, :value [7 {n}]}}")))
         .collect();
-    let writes: Vec<_> = writes.iter().map(String::as_str).collect();
+    let read =
+        ["{:type :invoke, :process 0, :f :read, :value [7 nil]}", "{:type :ok, :process 0, :f :read, :value [7 0]}"];
+    let writes: Vec<_> = writes.iter().map(String::as_str).chain(read).collect();
     assert_eq!(run(&writes, "HISTORY -w lin-kv").0, 0);
     let (status, page) = run(&writes, "HISTORY -w lin-kv --check-timeout 0");
     assert_eq!(status, 2, "{page}");
@@ -117,7 +125,7 @@ fn a_search_ends_at_the_time_limit_and_reports_its_progress() {
 
 #[test]
 fn results_are_printed_as_json_if_asked() {
-    let (status, page) = run(&WRITE, "HISTORY -w lin-kv --json");
+    let (status, page) = run(&[WRITE, READ].concat(), "HISTORY -w lin-kv --json");
     assert_eq!(status, 0);
     assert!(page.starts_with("{\"perf\":") && page.trim_end().ends_with("\"valid\":true}"), "{page}");
 }

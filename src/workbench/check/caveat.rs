@@ -7,6 +7,10 @@ use std::fmt;
 pub enum Caveat {
     /// A consistency model, named as the user spelled it, is checked only in part or not at all.
     Model(String, ModelGap),
+    /// Consistency models were requested for the workload of this name, which has no transactions.
+    UnusedModels(&'static str),
+    /// Consistency models other than linearizability were requested for registers.
+    OnlyLinearizability,
     /// A counter's adds have too many distinct sums, so that some reads were compared only with their range.
     CounterRange,
 }
@@ -32,36 +36,48 @@ pub enum ModelGap {
 
 impl fmt::Display for Caveat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::Model(model, gap) = self else {
-            return f.write_str(
+        match self {
+            Self::Model(model, gap) => gap.describe(model, f),
+            Self::UnusedModels(workload) => {
+                write!(f, "--consistency-models has no effect: the workload {workload} has no transactions")
+            }
+            Self::OnlyLinearizability => {
+                f.write_str("--consistency-models has no effect: lin-kv is always checked for linearizability")
+            }
+            Self::CounterRange => f.write_str(
                 "the adds have too many distinct sums, so some reads were only checked to lie between the least and \
                  the greatest sum",
-            );
-        };
-        if !matches!(gap, ModelGap::Everything(_)) {
+            ),
+        }
+    }
+}
+
+impl ModelGap {
+    fn describe(self, model: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !matches!(self, Self::Everything(_)) {
             write!(f, "{model} is checked only in part: ")?;
         }
-        match gap {
-            ModelGap::Everything(stronger) => {
-                write!(f, "{model} is not checked for this workload; the stronger model {stronger} is")
+        match self {
+            Self::Everything(stronger) => {
+                write!(f, "{model} is not checked for this workload; request the stronger model {stronger} instead")
             }
-            ModelGap::AcrossKeys => f.write_str("the order of writes to different keys is not checked"),
-            ModelGap::UnorderedValues => f.write_str(
+            Self::AcrossKeys => f.write_str("the order of writes to different keys is not checked"),
+            Self::UnorderedValues => f.write_str(
                 "an old value of a register is detected only if the history shows that it is older than the value \
                  that the read missed",
             ),
-            ModelGap::TotalOrder(stronger) => write!(
+            Self::TotalOrder(stronger) => write!(
                 f,
                 "reads that miss an earlier write are detected, but whether some order of the writes explains the \
                  reads is not checked; the stronger model {stronger} checks that"
             ),
-            ModelGap::Transitivity => f.write_str(
+            Self::Transitivity => f.write_str(
                 "the history is too large to follow dependencies through a third process, so those are not checked",
             ),
-            ModelGap::Causality => f.write_str(
+            Self::Causality => f.write_str(
                 "whether a transaction that sees another one also sees the transactions before that one is not checked",
             ),
-            ModelGap::Anomaly(name) => write!(f, "Adya's anomaly {name} is not checked"),
+            Self::Anomaly(name) => write!(f, "Adya's anomaly {name} is not checked"),
         }
     }
 }

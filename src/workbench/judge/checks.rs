@@ -8,7 +8,8 @@ use crate::edn::Value;
 use crate::network::{Muted, Unread};
 use crate::test::{Convergence, Difference, Extended};
 
-/// The checks of a run. Maelstrom's come first, in the order of its results; the others are [strict](Self::is_strict).
+/// The checks of a run. Maelstrom's come first, in the order of its results, then two for stored histories; the others
+/// are [strict](Self::is_strict).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
     /// Plots, which are always valid.
@@ -25,6 +26,10 @@ pub enum Check {
     Net,
     /// [`Results::workload`]
     Workload,
+    /// [`CheckReport::requested_violations`] in a stored history.
+    Reads,
+    /// Whether a stored history gave the checker anything to check.
+    Coverage,
     /// [`CheckReport::extended_verdict`] of the workload.
     Gloomers,
     /// Whether the replicas had converged at the end.
@@ -56,6 +61,8 @@ impl Check {
             Self::Availability => "availability",
             Self::Net => "net",
             Self::Workload => "workload",
+            Self::Reads => "reads",
+            Self::Coverage => "coverage",
             Self::Gloomers => "gloomers",
             Self::Converged => "converged",
             Self::Muted => "muted",
@@ -70,8 +77,8 @@ impl Check {
 
     /// Whether it counts only under `--strict`.
     pub const fn is_strict(self) -> bool {
-        use Check::{Availability, Exceptions, Net, Perf, Stats, Timeline, Workload};
-        !matches!(self, Perf | Timeline | Exceptions | Stats | Availability | Net | Workload)
+        use Check::{Availability, Coverage, Exceptions, Net, Perf, Reads, Stats, Timeline, Workload};
+        !matches!(self, Perf | Timeline | Exceptions | Stats | Availability | Net | Workload | Reads | Coverage)
     }
 
     /// Whether a run that fails this check is not called good even without `--strict`.
@@ -88,9 +95,9 @@ impl Check {
             Self::Races => 2,
             Self::Workload => 3,
             Self::Progress => 4,
-            Self::Gloomers => 5,
+            Self::Reads | Self::Gloomers => 5,
             Self::Converged => 6,
-            Self::Evidence => 7,
+            Self::Evidence | Self::Coverage => 7,
             Self::FinalReads => 8,
             Self::Stats => 9,
             Self::Availability => 10,
@@ -141,6 +148,8 @@ impl CheckOutcome {
             | Check::Availability
             | Check::Net
             | Check::Workload
+            | Check::Reads
+            | Check::Coverage
             | Check::Gloomers
             | Check::Races
             | Check::Completed

@@ -5,7 +5,7 @@ use std::any::Any;
 use super::checks::violation;
 use super::failure::describe;
 use super::{Check, CheckOutcome, Results};
-use crate::check::CheckError;
+use crate::check::{CheckError, CheckReport, txn};
 use crate::network::jitter::Jitter;
 use crate::test::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
 
@@ -37,6 +37,14 @@ pub(super) fn check(outcome: &Outcome, results: &Results) -> CheckOutcome {
         error.map(|error| violation("uncheckable-replies", format!("the replies cannot be checked: {error}")))
     };
     CheckOutcome::of(Check::Evidence, missing.as_slice(), &["history.txt", "report.html", "node-logs"])
+}
+
+/// A remark for each part of the requested property that was not checked.
+pub(super) fn unchecked(report: &dyn CheckReport, config: &TestConfig) -> impl Iterator<Item = Remark> {
+    let models = &config.consistency_models;
+    let is_default = models.iter().all(|model| model == txn::DEFAULT_MODEL);
+    let unused = config.workload.unused_models(models).filter(|_| !is_default);
+    unused.into_iter().chain(report.caveats()).map(Remark::NotChecked)
 }
 
 /// A remark if the workload looks for races and no two requests of the main phase were outstanding at the same time.

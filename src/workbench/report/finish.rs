@@ -275,6 +275,7 @@ impl RunReport<'_> {
             explained.extend([Line::Blank, Line::Title(hint.to_owned())]);
         }
         let facts = Facts {
+            notes: Vec::new(),
             is_builtin: config.subject == Subject::Builtin,
             is_measured: Challenge::measures(config),
             has_files: true,

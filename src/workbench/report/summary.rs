@@ -25,10 +25,12 @@ pub struct Facts {
     pub is_measured: bool,
     /// Whether the run wrote its files to `folder`; a stored history that is checked may be there alone.
     pub has_files: bool,
-    /// The folder of the run.
+    /// The folder of the run; empty for a stored history.
     pub folder: PathBuf,
     /// The files that could not be written, and why.
     pub missing: Vec<String>,
+    /// The notes on a stored history.
+    pub notes: Vec<String>,
 }
 
 /// A list of more than [`MAX_LISTED`] values is abridged to [`LISTED`].
@@ -96,7 +98,12 @@ pub fn summary(assessment: &Assessment, facts: &Facts, screen: Screen) -> String
     if facts.is_builtin {
         summary.line("note", "no --bin was given: this was a built-in node, not a program of yours");
     }
-    summary.line("results", &facts.folder.display().to_string());
+    for note in &facts.notes {
+        summary.line("note", note);
+    }
+    if !facts.folder.as_os_str().is_empty() {
+        summary.line("results", &facts.folder.display().to_string());
+    }
     for why in &facts.missing {
         summary.line("missing", &screen.paint(Colour::Red, why));
     }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::check::Caveat;
+
 /// A remark on a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Remark {
@@ -11,6 +13,8 @@ pub enum Remark {
     PartitionsDroppedNothing,
     /// The workload looks for races, but its operations ran one after the other.
     NoOverlap(OverlapRemedy),
+    /// A part of the requested property was not checked.
+    NotChecked(Caveat),
     /// A sentence from the cluster, the network, the run's folder or the explanations, which is only passed on.
     Reported(String),
 }
@@ -48,6 +52,7 @@ impl fmt::Display for Remark {
                 };
                 write!(f, "no two operations overlapped, so this test could not find a race between them; {remedy}")
             }
+            Self::NotChecked(caveat) => caveat.fmt(f),
             Self::Reported(sentence) => f.write_str(sentence),
         }
     }

@@ -4,7 +4,7 @@
 
 use super::roles::Body;
 use super::{Workload, WorkloadOptions, broadcast, counter, echo, g_set, kafka, lin_kv, txn, unique_ids};
-use crate::check::{CheckError, CheckReport, Options};
+use crate::check::{Caveat, CheckError, CheckReport, Options};
 use crate::history::{History, Op};
 use crate::nemesis::Fault;
 use gossip_gloomers_runtime::nodes::program::Program;
@@ -217,6 +217,17 @@ impl WorkloadKind {
     /// A new workload of this kind.
     pub(crate) fn begin(self, options: &WorkloadOptions) -> Box<dyn Workload> {
         (self.descriptor().begin)(options)
+    }
+
+    /// The caveat for consistency models that the user has requested, if the workload does not use them.
+    pub(crate) fn unused_models(self, models: &[String]) -> Option<Caveat> {
+        match self.descriptor().data {
+            Data::Lists | Data::Versions => None,
+            Data::Registers => (models != ["linearizable"]).then_some(Caveat::OnlyLinearizability),
+            Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs => {
+                Some(Caveat::UnusedModels(self.name()))
+            }
+        }
     }
 
     /// Runs its checker.

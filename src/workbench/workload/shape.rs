@@ -136,12 +136,13 @@ pub(super) fn count(value: &Value) -> Option<usize> {
     value.items().map(|items| items.len())
 }
 
-pub(super) fn item(value: &Value, place: usize) -> Option<std::borrow::Cow<'_, Value>> {
+/// The element of a list at a place.
+pub fn item(value: &Value, place: usize) -> Option<std::borrow::Cow<'_, Value>> {
     value.items()?.nth(place)
 }
 
 /// The keyword with which a step begins.
-pub(super) fn verb(step: &Value) -> Option<&str> {
+pub fn verb(step: &Value) -> Option<&str> {
     if let Value::Vector(parts) | Value::List(parts) = step { parts.first()?.as_keyword() } else { None }
 }
 

@@ -168,10 +168,10 @@ pub(in crate::cli) struct JudgementArguments {
     pub(super) availability: Option<String>,
     /// Consistency models to check, separated by commas [default: strict-serializable]
     #[arg(long, value_name = "M")]
-    pub(super) consistency_models: Option<String>,
+    pub(in crate::cli) consistency_models: Option<String>,
     /// Seconds that the search for an order of operations may take; then the verdict is unknown [default: 60]
     #[arg(long, value_name = "S")]
-    pub(super) check_timeout: Option<String>,
+    pub(in crate::cli) check_timeout: Option<String>,
     /// Also fail for what Maelstrom does not see: stalled nodes, replicas that differ, bad lines
     #[arg(long)]
     pub(in crate::cli) strict: bool,

@@ -1,0 +1,320 @@
+//! Judges a stored history for `gloomers check`.
+//!
+//! The verdict differs from Maelstrom's in three ways. A history in which the checker had nothing to check is unknown.
+//! A read that contradicts the requested property is invalid, even if Maelstrom does not check that property. And the
+//! user can turn off the rule that every kind of operation must succeed at least once.
+
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::fmt;
+
+use super::checks::violation;
+use super::{Assessment, Check, CheckOutcome, Results, checks, results};
+use crate::check::kafka::commits;
+use crate::check::linearizable::LinearizableReport;
+use crate::check::net::Counts;
+use crate::check::txn::Anomaly;
+use crate::check::{Caveat, ModelGap, Options, Verdict, keyed, quoted};
+use crate::edn::Value;
+use crate::history::{History, Op, OpKind};
+use crate::quote::{quote, shell_word};
+use crate::workload::{Data, WorkloadKind, shape};
+
+/// The further fields of operations that a checker reads, or that Maelstrom records and that bear on no verdict.
+const KNOWN_FIELDS: [&str; 10] = [
+    "key",
+    "final?",
+    commits::LISTED,
+    commits::NODE,
+    commits::ATTEMPTED,
+    "exception",
+    "node",
+    "poll-ms",
+    "seek-to-beginning?",
+    "unseen",
+];
+
+/// The maximum number of unknown fields that a note names.
+const MAX_FIELDS_NAMED: usize = 8;
+
+/// The rules for a stored history, beside the [`Options`] of the checkers.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StoredRules {
+    /// Whether the strict checks count.
+    pub is_strict: bool,
+    /// Whether Maelstrom's statistics rule is turned off.
+    pub ignores_stats: bool,
+}
+
+/// The judgement of a stored history.
+#[derive(Debug)]
+pub struct StoredJudgement {
+    /// The checks and the verdict.
+    pub assessment: Assessment,
+    /// The facts that the reader needs in order to interpret the verdict.
+    pub notes: Vec<Note>,
+}
+
+/// A fact about a stored history or about the options that does not change the verdict.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Note {
+    /// A part of the requested property was not checked.
+    NotChecked(Caveat),
+    /// The workload does not use this option.
+    UnusedOption(&'static str, WorkloadKind),
+    /// No checker reads these fields.
+    UnusedFields(Vec<String>),
+    /// This many operations have an earlier time than the one before them.
+    TimeStepsBack(usize),
+    /// The history fails the statistics rule for this reason, but the rule does not count.
+    StatsNotCounted(String),
+    /// A register was found with this value before any write to it.
+    SuspectedInitialValue(Value),
+    /// This many reads of registers returned nil, although the registers have an initial value.
+    NilReads(usize),
+    /// Transactions are shown with nil in place of this initial value.
+    InitialValueAsNil(Value),
+    /// The history of kafka does not record the committed offsets.
+    NoCommittedOffsets,
+}
+
+/// Why a history does not show the property of its workload.
+#[derive(Debug, Clone, PartialEq)]
+enum Unjudged {
+    NoSuccess,
+    NoRead,
+    /// Knossos accepts a read of nil in every state of a register.
+    OnlyNilReads,
+    /// The dependency graph has no edges.
+    NoDependency,
+    /// None of the requested consistency models is checked.
+    NoModel,
+    /// A counter has no final read; it has this key, if there are several counters.
+    NoFinalRead(Option<Value>),
+}
+
+/// Judges a stored history; `counts` are the message counts of its run, if they are known.
+pub fn judge_stored(
+    workload: WorkloadKind,
+    history: &History,
+    options: &Options,
+    counts: Option<&Counts>,
+    rules: StoredRules,
+) -> StoredJudgement {
+    let results = Results::with_report(results::report(workload, history, options), history, options, counts);
+    let mut notes = notes(workload.descriptor().data, history, options, &results);
+    let mut checks = checks::of_results(&results);
+    count_requested_violations(&mut checks, &results);
+
+    let is_vacuous = |it: &CheckOutcome| it.check == Check::Workload && it.anomalies == [Anomaly::EmptyGraph.name()];
+    let is_of_reads =
+        |check| matches!(check, Check::Workload | Check::Reads) || rules.is_strict && check == Check::Gloomers;
+    let is_refuted = checks.iter().any(|it| it.verdict == Verdict::False && is_of_reads(it.check) && !is_vacuous(it));
+    let unjudged = unjudged(workload.descriptor().data, history, options, &results)
+        .or_else(|| checks.iter().any(is_vacuous).then_some(Unjudged::NoDependency))
+        .filter(|_| !is_refuted);
+    if let Some(unjudged) = &unjudged {
+        checks.retain(|check| !is_vacuous(check));
+        let outcome = CheckOutcome::of(Check::Coverage, &[violation(unjudged.name(), unjudged.to_string())], &[]);
+        checks.push(CheckOutcome { verdict: Verdict::Unknown, ..outcome });
+    }
+
+    // Status 1 would suggest that a violation was found in a history that nobody could check.
+    if rules.ignores_stats || unjudged.is_some() {
+        let stats = checks.extract_if(.., |outcome| outcome.check == Check::Stats);
+        notes.extend(stats.filter(|it| it.verdict == Verdict::False).map(|it| Note::StatsNotCounted(it.why)));
+    }
+    StoredJudgement { assessment: Assessment::new(results, checks, rules.is_strict), notes }
+}
+
+impl StoredJudgement {
+    /// Whether the history passes every check except Maelstrom's statistics rule.
+    pub fn fails_only_stats(&self) -> bool {
+        self.assessment.not_passed().map(|outcome| outcome.check).eq([Check::Stats])
+    }
+
+    /// The whole map of results for the history of this name.
+    pub fn to_edn(&self, name: &str) -> Value {
+        let Assessment { results, warnings, verdict, .. } = &self.assessment;
+        let findings = |outcomes: &mut dyn Iterator<Item = &CheckOutcome>| {
+            Value::Vector(outcomes.map(CheckOutcome::to_edn).collect())
+        };
+        let judged = Value::record([
+            ("history", Value::str(name)),
+            ("maelstrom-valid?", results.verdict().to_value()),
+            ("findings", findings(&mut self.assessment.not_passed())),
+            ("warnings", findings(&mut warnings.iter())),
+            ("remarks", Value::lines(self.notes.iter().map(ToString::to_string).collect())),
+        ]);
+        let parts = results.reports().map(|(check, report)| (check.name(), report.to_edn()));
+        Value::record(parts.chain([(Check::Gloomers.name(), judged), ("valid?", verdict.to_value())]))
+    }
+}
+
+/// Moves the requested violations from the strict check of the workload to a check that always counts.
+fn count_requested_violations(checks: &mut Vec<CheckOutcome>, results: &Results) {
+    let requested = results.workload.requested_violations();
+    if requested.is_empty() {
+        return;
+    }
+    let mut others = results.workload.extended_violations();
+    others.retain(|other| !requested.contains(other));
+    checks.retain(|outcome| outcome.check != Check::Gloomers);
+    checks.extend([CheckOutcome::of(Check::Reads, &requested, &[]), CheckOutcome::of(Check::Gloomers, &others, &[])]);
+}
+
+fn successes(history: &History) -> impl Iterator<Item = &Op> {
+    history.client_ops().map(|(_, op)| op).filter(|op| op.kind == OpKind::Ok)
+}
+
+/// Whether an operation on a register returned nil.
+fn is_nil_read(op: &Op) -> bool {
+    op.f == "read" && shape::item(&op.value, 1).is_some_and(|value| value.is_nil())
+}
+
+fn unjudged(data: Data, history: &History, options: &Options, results: &Results) -> Option<Unjudged> {
+    if successes(history).next().is_none() {
+        return Some(Unjudged::NoSuccess);
+    }
+    let observes = |op: &Op| match data {
+        Data::Nothing | Data::Ids => true,
+        Data::Set | Data::Counter => op.f == "read",
+        Data::Registers => op.f != "write",
+        Data::Logs | Data::Lists | Data::Versions => {
+            op.value.items().is_some_and(|mut steps| steps.any(|step| matches!(shape::verb(&step), Some("r" | "poll"))))
+        }
+    };
+    if !successes(history).any(observes) {
+        return Some(Unjudged::NoRead);
+    }
+    match data {
+        Data::Registers => {
+            successes(history).filter(|op| observes(op)).all(is_nil_read).then_some(Unjudged::OnlyNilReads)
+        }
+        Data::Counter => {
+            let lacks_final = |history: &History| !successes(history).any(|op| op.f == "read" && op.is_final());
+            match keyed::by_field(history) {
+                Some(keys) => keys.into_iter().find(|(_, of)| lacks_final(of)).map(|(key, _)| Some(key)),
+                None => lacks_final(history).then_some(None),
+            }
+            .map(Unjudged::NoFinalRead)
+        }
+        Data::Lists | Data::Versions => {
+            let caveats = results.workload.caveats();
+            let is_unchecked = |name: &String| {
+                caveats.iter().any(|it| matches!(it, Caveat::Model(model, ModelGap::Everything(_)) if model == name))
+            };
+            let models = &options.consistency_models;
+            (!models.is_empty() && models.iter().all(is_unchecked)).then_some(Unjudged::NoModel)
+        }
+        Data::Nothing | Data::Ids | Data::Set | Data::Logs => None,
+    }
+}
+
+fn notes(data: Data, history: &History, options: &Options, results: &Results) -> Vec<Note> {
+    let mut notes: Vec<_> = results.workload.caveats().into_iter().map(Note::NotChecked).collect();
+    let ops = || history.client_ops().map(|(_, op)| op);
+
+    let mut fields = BTreeSet::new();
+    for op in ops() {
+        let unknown =
+            op.extra.iter().filter(|(name, _)| name.as_keyword().is_none_or(|it| !KNOWN_FIELDS.contains(&it)));
+        fields.extend(unknown.map(|(name, _)| name.to_string()));
+        fields.extend(
+            op.error.as_ref().filter(|it| op.kind == OpKind::Ok && !it.is_nil()).map(|_| ":error on an :ok".to_owned()),
+        );
+    }
+    notes.extend((!fields.is_empty()).then(|| Note::UnusedFields(fields.into_iter().collect())));
+
+    let times = || ops().map(|op| op.time).filter(|time| *time >= 0);
+    let steps_back = times().zip(times().skip(1)).filter(|(time, next)| next < time).count();
+    notes.extend((steps_back > 0).then_some(Note::TimeStepsBack(steps_back)));
+
+    let initial = &options.initial_value;
+    match data {
+        Data::Registers if initial.is_nil() => {
+            let report = (&*results.workload as &dyn Any).downcast_ref::<LinearizableReport>();
+            notes.extend(report.and_then(LinearizableReport::suspected_initial_value).map(Note::SuspectedInitialValue));
+        }
+        Data::Registers => {
+            let count = successes(history).filter(|op| is_nil_read(op)).count();
+            notes.extend((count > 0).then_some(Note::NilReads(count)));
+        }
+        Data::Versions if !initial.is_nil() => notes.push(Note::InitialValueAsNil(initial.clone())),
+        Data::Logs if ops().all(|op| op.extra(commits::LISTED).is_none()) => notes.push(Note::NoCommittedOffsets),
+        Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs | Data::Lists | Data::Versions => {}
+    }
+    notes
+}
+
+impl Unjudged {
+    const fn name(&self) -> &'static str {
+        match self {
+            Self::NoSuccess => super::evidence::NO_SUCCESS,
+            Self::NoRead => "no-read",
+            Self::OnlyNilReads => "only-nil-reads",
+            Self::NoDependency => Anomaly::EmptyGraph.name(),
+            Self::NoModel => "model-not-checked",
+            Self::NoFinalRead(_) => "no-final-read",
+        }
+    }
+}
+
+impl fmt::Display for Unjudged {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let reason = match self {
+            Self::NoSuccess => "no operation succeeded",
+            Self::NoRead => "no successful operation read anything",
+            Self::OnlyNilReads => "every successful read returned nil, which is legal in any state of a register",
+            Self::NoDependency => "no operation depends on another",
+            Self::NoModel => "no requested consistency model has a check",
+            Self::NoFinalRead(key) => {
+                let of = key.as_ref().map(|key| format!(" of key {}", quoted(key))).unwrap_or_default();
+                return write!(
+                    f,
+                    "no successful read{of} is marked :final? true, so lost adds cannot be detected; a read without \
+                     the mark may be stale"
+                );
+            }
+        };
+        write!(f, "nothing was judged, because {reason}")
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotChecked(caveat) => caveat.fmt(f),
+            Self::UnusedOption(option, workload) => {
+                write!(f, "{option} has no effect: the workload {} does not use it", workload.name())
+            }
+            Self::UnusedFields(fields) => {
+                let more = if fields.len() > MAX_FIELDS_NAMED { ", …" } else { "" };
+                let named: Vec<_> = fields.iter().take(MAX_FIELDS_NAMED).map(|field| quote(field)).collect();
+                write!(f, "no check reads these fields of the operations: {}{more}", named.join(", "))
+            }
+            Self::TimeStepsBack(count) => write!(
+                f,
+                ":time decreases from one operation to the next ({count} ×); the order in the file was checked, not the \
+                 order of the times"
+            ),
+            Self::StatsNotCounted(why) => write!(f, "Maelstrom's statistics rule was not counted: {why}"),
+            Self::SuspectedInitialValue(value) => {
+                let option = shell_word(&value.to_string()).into_owned();
+                let value = quoted(value);
+                write!(f, "if the registers begin with the value {value}, pass --initial-value {}", quote(&option))
+            }
+            Self::NilReads(count) => write!(
+                f,
+                "reads of nil ({count} ×) were not compared with the initial value: as in Knossos, they are legal in \
+                 any state"
+            ),
+            Self::InitialValueAsNil(value) => {
+                write!(f, "the results show each read of the initial value {} as a read of nil", quoted(value))
+            }
+            Self::NoCommittedOffsets => f.write_str(
+                "the history records no reply to list_committed_offsets, so committed offsets were not checked",
+            ),
+        }
+    }
+}

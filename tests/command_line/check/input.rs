@@ -1,0 +1,226 @@
+//! `gloomers check` honours or refuses every field and option, and never passes a history that it did not judge.
+
+use std::fs;
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use super::{BAD_ARGUMENTS, gloomers, run};
+
+/// Checks operations written as `process type f value` with further fields, such as `0 ok read 3 :key 1`. A value of `_`
+/// is left out. A completion without an invocation follows one with the same fields, and without the result of a read.
+fn check(ops: &[&str], arguments: &str) -> (i32, String) {
+    let (mut lines, mut open) = (Vec::new(), Vec::new());
+    for op in ops {
+        let [process, kind, f, rest] = op.splitn(4, ' ').collect::<Vec<_>>()[..] else { panic!("{op}") };
+        let line = |kind: &str, rest: &str| {
+            let fields = rest.strip_prefix('_').map_or_else(|| format!(":value {rest}"), str::to_owned);
+            format!("{{:process {process} :type :{kind} :f :{f} {fields}}}")
+        };
+        if kind == "invoke" {
+            open.push(process);
+        } else if open.extract_if(.., |other| *other == process).count() == 0 {
+            let is_bare_read = f == "read" && !rest.starts_with('[');
+            let fields = rest.split_once(" :").map_or("_".to_owned(), |(_, fields)| format!("_ :{fields}"));
+            lines.push(line("invoke", if is_bare_read { &fields } else { rest }));
+        }
+        lines.push(line(kind, rest));
+    }
+    run(&lines.iter().map(String::as_str).collect::<Vec<_>>(), &format!("HISTORY -w {arguments}"))
+}
+
+#[track_caller]
+fn assert_ends(ops: &[&str], arguments: &str, status: i32, words: &str) {
+    let (found, page) = check(ops, arguments);
+    assert!(found == status && page.contains(words), "{ops:?} {arguments}: status {found}\n{page}");
+    assert_eq!(page.contains("Everything looks good"), status == 0, "{page}");
+}
+
+/// An operation of each workload, without process and type.
+const OPERATIONS: [(&str, &str); 10] = [
+    ("echo", "echo 1"),
+    ("unique-ids", "generate nil"),
+    ("broadcast", "broadcast 1"),
+    ("g-set", "add 1"),
+    ("g-counter", "add 1"),
+    ("pn-counter", "add -1"),
+    ("kafka", "send [[:send 9 1]]"),
+    ("lin-kv", "write [0 1]"),
+    ("txn-list-append", "txn [[:append 1 1]]"),
+    ("txn-rw-register", "txn [[:w 1 1]]"),
+];
+
+#[test]
+fn a_history_without_a_successful_operation_is_unknown_for_every_workload() {
+    for (workload, op) in OPERATIONS {
+        // To the checker of echo, an error is a wrong reply.
+        for kind in ["invoke", "info", "fail"].into_iter().filter(|kind| (workload, *kind) != ("echo", "fail")) {
+            assert_ends(&[&format!("0 {kind} {op}")], workload, 2, "no operation succeeded");
+        }
+    }
+}
+
+#[test]
+fn a_history_in_which_nothing_is_read_is_unknown() {
+    for (workload, op) in OPERATIONS.into_iter().skip(2).filter(|(workload, _)| *workload != "kafka") {
+        assert_ends(&[&format!("0 ok {op}")], workload, 2, "no successful operation read anything");
+    }
+    assert_ends(&["0 ok write 1", "0 ok read nil"], "lin-kv", 2, "every successful read returned nil");
+    assert_ends(&["0 ok write 1", "0 ok read nil"], "lin-kv --strict", 1, "found missing");
+    let (_, json) = check(&["0 ok write 1"], "lin-kv --json");
+    let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
+    assert!(json["valid"] == "unknown" && json["workload"]["valid"] == true, "{json}");
+}
+
+#[test]
+fn each_key_has_its_own_register_set_or_counter() {
+    let registers = ["0 ok write 1 :key \"a\"", "0 ok write 2 :key \"b\"", "0 ok cas [2 3] :key \"b\""];
+    assert_ends(&[&registers[..], &["1 ok read 1 :key \"a\""]].concat(), "lin-kv", 0, "");
+    assert_ends(&[&registers[..], &["1 ok read 3 :key \"a\""]].concat(), "lin-kv", 1, "key \"a\"");
+    assert_ends(&["0 ok write [7 1] :key 7", "0 ok read [7 2] :key 7"], "lin-kv", 1, "read 2, but");
+    assert_ends(
+        &["0 invoke write 1 :key 7", "0 ok write 1", "0 invoke read nil", "0 ok read 1 :key 8"],
+        "lin-kv",
+        1,
+        "key 8",
+    );
+
+    let sets = ["0 ok add 1 :key 7", "0 ok add 2 :key 8", "0 ok read #{1} :key 7"];
+    assert_ends(&[&sets[..], &["0 ok read #{2} :key 8"]].concat(), "g-set", 0, "");
+    assert_ends(&[&sets[..], &["0 ok read #{1} :key 8"]].concat(), "g-set", 1, "key 8: values lost");
+
+    let counters = ["0 ok add 1 :key 7", "0 ok add 2 :key 8", "0 ok read 1 :key 7 :final? true"];
+    assert_ends(&counters, "g-counter", 2, "no successful read of key 8");
+    assert_ends(&[&counters[..], &["0 ok read 2 :key 8 :final? true"]].concat(), "g-counter", 0, "");
+    assert_ends(&[&counters[..], &["0 ok read 3 :key 8 :final? true"]].concat(), "g-counter", 1, "key 8: final reads");
+}
+
+#[test]
+fn a_field_that_cannot_be_honoured_is_refused_by_name() {
+    for (ops, workload, why) in [
+        (&["0 ok write 1 :key 7", "0 ok read 1"][..], "lin-kv", "has no :key"),
+        (&["0 invoke write 1 :key 7", "0 ok write 1 :key 8"], "lin-kv", "another :key than its invocation"),
+        (&["0 invoke read [1 nil] :key 7"], "lin-kv", "another key in its :value"),
+        (&["0 ok txn [[:r 1 nil]] :key 7"], "txn-rw-register", "has a :key, but"),
+        (&["0 ok generate 1 :key 7"], "unique-ids", "has a :key, but"),
+        (&["0 ok write 1", "0 ok read _ :result 2"], "lin-kv", "has no :value (its other fields: :result)"),
+        (&["0 ok write _", "0 ok read 1"], "lin-kv", "has no :value"),
+        (&["0 ok add _", "0 ok read [nil]"], "g-set", "has no :value"),
+        (&["0 ok echo _"], "echo", "has no :value"),
+        (&["0 ok generate _"], "unique-ids", "has no :value"),
+        (&["0 invoke add 1", "0 ok add 5"], "g-counter", "another :value than its invocation"),
+        (&["0 ok read 0 :final? \"yes\""], "g-counter", "neither true nor false"),
+        (&["0 ok poll [[:poll {9 [1 2]}]]"], "kafka", "is not an operation of kafka"),
+    ] {
+        assert_ends(ops, workload, BAD_ARGUMENTS, why);
+    }
+}
+
+#[test]
+fn a_completion_without_a_value_has_that_of_its_invocation() {
+    for end in ["0 ok write _", "0 ok write nil", "0 info write :timed-out"] {
+        assert_ends(&["0 invoke write 1", end, "1 ok read 1"], "lin-kv --no-stats", 0, "");
+    }
+}
+
+#[test]
+fn a_counter_read_may_be_stale_but_not_impossible_and_only_a_final_one_makes_the_history_valid() {
+    let with = |reads: &[&'static str]| [&["0 ok add 3", "0 ok add 4"], reads].concat();
+    assert_ends(&with(&["1 ok read 999"]), "g-counter", 1, "read 999");
+    assert_ends(&with(&["1 ok read 5", "1 ok read 7 :final? true"]), "pn-counter", 1, "read 5");
+    assert_ends(&with(&["1 ok read 4"]), "g-counter", 2, ":final? true");
+    assert_ends(&with(&["1 ok read 4", "1 ok read 7 :final? true"]), "g-counter", 0, "");
+    for marked in [&["1 ok read 4 :final true"][..], &["1 invoke read nil :final? true", "1 ok read 4"]] {
+        assert_ends(&with(marked), "g-counter", 1, "should be 7");
+    }
+}
+
+#[test]
+fn a_consistency_model_is_checked_or_said_to_be_unchecked() {
+    let forgetful = ["0 ok txn [[:append 1 1]]", "0 ok txn [[:r 1 []]]"];
+    let with = |models: &str| format!("txn-list-append --consistency-models {models}");
+    for models in ["read-your-writes", "PRAM", "causal", "sequential", "linearizable", "PL-2,causal"] {
+        assert_ends(&forgetful, &with(models), 1, "missed-own-write");
+    }
+    assert_ends(&forgetful, &with("monotonic-writes"), 0, "monotonic-writes is checked only in part");
+    assert_ends(&forgetful, &with("1SR"), 2, "1SR is not checked");
+    assert_ends(&forgetful, &with("1SR,serializable"), 0, "1SR is not checked");
+}
+
+#[test]
+fn a_test_says_which_model_it_does_not_check() {
+    let store = tempfile::tempdir().expect("a folder");
+    for (workload, note) in
+        [("txn-list-append", "causal is checked only in part"), ("echo", "--consistency-models has no effect")]
+    {
+        let line = format!("test -w {workload} --virtual-time --seed 1 --time-limit 3 --consistency-models causal");
+        let (status, page) = gloomers(store.path(), &line.split(' ').collect::<Vec<_>>());
+        assert!(status == Some(0) && page.contains(note), "{page}");
+    }
+}
+
+#[test]
+fn an_unused_option_or_field_gets_a_note() {
+    for option in ["--consistency-models serializable", "--initial-value 0", "--check-timeout 5", "--strict"] {
+        let name = option.split(' ').next().expect("a name");
+        assert_ends(&["0 ok generate 1"], &format!("unique-ids {option}"), 0, &format!("{name} has no effect"));
+    }
+    let stale = ["0 ok write 1", "0 ok write 2", "1 ok read 1"];
+    assert_ends(&stale, "lin-kv --consistency-models sequential", 1, "always checked for linearizability");
+    assert_ends(&["0 ok generate 1 :shard 2"], "unique-ids", 0, "fields of the operations: :shard");
+    assert_ends(&["0 invoke generate nil :time 5", "0 ok generate 1 :time 4"], "unique-ids", 0, ":time decreases");
+    let (_, page) = check(&["0 ok write 1", "0 ok read 1"], "lin-kv --strict --check-timeout 5 --initial-value 0");
+    assert!(!page.contains("note") && !page.contains("results"), "{page}");
+}
+
+#[test]
+fn registers_begin_with_the_initial_value() {
+    let register = ["0 ok read -1", "0 ok cas [-1 2]"];
+    assert_ends(&register, "lin-kv", 1, "pass --initial-value -1");
+    assert_ends(&register, "lin-kv --initial-value -1", 0, "");
+    assert_ends(&register, "lin-kv --initial-value 1", 1, "");
+    assert_ends(&["0 ok read \"none\""], "lin-kv --initial-value none", 0, "");
+    assert_ends(&register, "lin-kv --initial-value [1", BAD_ARGUMENTS, "--initial-value");
+
+    let arguments = "txn-rw-register --strict --initial-value 0";
+    assert_ends(&["0 ok txn [[:r 1 0]]", "1 ok txn [[:w 1 5]]"], arguments, 0, "");
+    assert_ends(&["1 ok txn [[:w 1 5]]", "0 ok txn [[:r 1 0]]"], arguments, 1, "G-single-item-realtime");
+    assert_ends(&["1 ok txn [[:w 1 0]]"], arguments, BAD_ARGUMENTS, "writes 0");
+}
+
+#[test]
+fn the_statistics_rule_is_named_apart_and_can_be_turned_off() {
+    let refused = ["0 ok write 1", "0 fail cas [3 4]", "0 ok read 1"];
+    assert_ends(&refused, "lin-kv", 1, "The history is linearizable, but fails Maelstrom's statistics rule");
+    assert_ends(&refused, "lin-kv --no-stats", 0, "statistics rule was not counted");
+    let (status, page) = check(&[&refused[..], &["0 ok read 2"]].concat(), "lin-kv");
+    assert!(status == 1 && !page.contains("is linearizable"), "{page}");
+}
+
+#[test]
+fn each_of_several_histories_gets_a_verdict_and_the_worst_is_the_status() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let history = |read: i64| format!("0 :invoke :write 1\r0 :ok :write 1\r0 :invoke :read nil\r0 :ok :read {read}\r");
+    for (name, text) in [("good", history(1)), ("bad", history(2)), ("open", "0 :invoke :read nil".to_owned())] {
+        fs::write(folder.path().join(name), text).expect("a file");
+    }
+    let run = |arguments: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+        command.args(["check", "-w", "lin-kv"]).args(arguments.split(' ')).current_dir(folder.path());
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
+        // The pipe may be closed already if the command does not read it.
+        child.stdin.take().expect("a pipe").write_all(history(2).as_bytes()).ok();
+        let output = child.wait_with_output().expect("it ends");
+        (output.status.code().expect("no signal"), String::from_utf8(output.stdout).expect("text"))
+    };
+    for (arguments, expected) in [("good good", 0), ("good open", 2), ("bad open good", 1), ("-", 1), ("- -", 254)] {
+        assert_eq!(run(arguments).0, expected, "{arguments}");
+    }
+    let (status, page) = run("good absent -");
+    assert!(status == BAD_ARGUMENTS && page.ends_with("good\tvalid\nabsent\tnot checked\n-\tinvalid\n"), "{page}");
+    let (_, page) = run("--json bad good");
+    let verdict = |line| {
+        let json: serde_json::Value = serde_json::from_str(line).expect("JSON");
+        format!("{} {}", json["gloomers"]["history"], json["valid"])
+    };
+    assert_eq!(page.lines().map(verdict).collect::<Vec<_>>(), ["\"bad\" false", "\"good\" true"]);
+}
