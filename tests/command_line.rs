@@ -105,7 +105,7 @@ fn the_book_has_the_options_of_every_command() {
 }
 
 #[test]
-fn checking_a_stored_history_gives_the_verdict_of_its_run() {
+fn checking_a_stored_history_gives_the_verdict_of_its_run_unless_nothing_succeeded() {
     let hostile = "--nemesis partition,kill,pause --nemesis-interval 2";
     for workload in Workload::ALL.map(Workload::name) {
         let folder = tempfile::tempdir().expect("a folder");
@@ -115,7 +115,8 @@ fn checking_a_stored_history_gives_the_verdict_of_its_run() {
         );
         let (ran, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
         let (checked, again) = gloomers(folder.path(), &["check", "store/latest", "-w", workload]);
-        assert!(ran == checked && matches!(ran, Some(0..=2)), "gloomers {line}:\n{text}\n{again}");
+        let expected = if text.contains(" 0 ok, ") { Some(2) } else { ran };
+        assert!(checked == expected && matches!(ran, Some(0..=2)), "gloomers {line}:\n{text}\n{again}");
     }
 }
 

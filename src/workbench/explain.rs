@@ -405,10 +405,13 @@ impl Cases {
         Self { explanations, left, decisive, strict, have_values: cases.have_values }
     }
 
-    /// What an invalid history shows without its messages.
+    /// What a history that fails Maelstrom's check or a strict one shows without its messages.
     fn of_history(report: &dyn CheckReport) -> Self {
-        let paragraphs = if report.verdict() == Verdict::True { Vec::new() } else { report.paragraphs() };
-        Self::first(paragraphs, |paragraph| Some(Explanation::of_paragraph(paragraph)))
+        let counts = report.verdict() != Verdict::True;
+        let has_failed = counts || report.extended_verdict() == Some(Verdict::False);
+        let paragraphs = if has_failed { report.paragraphs() } else { Vec::new() };
+        let cases = Self::first(paragraphs, |paragraph| Some(Explanation::of_paragraph(paragraph)));
+        Self { decisive: if counts { cases.decisive } else { 0 }, ..cases }
     }
 
     /// `None` if the checker could not decide.

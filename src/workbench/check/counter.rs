@@ -9,12 +9,15 @@ mod reads;
 pub use reads::EarlierReads;
 
 use super::verdict::brief_list;
-use super::{Caveat, CheckError, CheckReport, Verdict, Violation, quoted};
+use super::{Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
 /// The maximum number of impossible reads in the results.
 const MAX_LISTED: usize = 8;
+
+/// The anomaly of a read that no set of adds explains.
+const IMPOSSIBLE: &str = "impossible-read";
 
 /// The final reads and the possible sums.
 #[derive(Debug, Clone, PartialEq)]
@@ -71,6 +74,12 @@ fn with_or_without(sums: &[(i64, i64)], delta: i64) -> Vec<(i64, i64)> {
     merged
 }
 
+/// An impossible read as a sentence.
+fn in_words(read: &Op) -> String {
+    let (index, value) = (read.index, quoted(&read.value));
+    format!("operation {index} read {value}, which is not the sum of any set of the adds that had begun by then")
+}
+
 impl CheckReport for CounterReport {
     fn verdict(&self) -> Verdict {
         Verdict::from(self.wrong.is_empty())
@@ -118,12 +127,14 @@ impl CheckReport for CounterReport {
 
     fn extended_violations(&self) -> Vec<Violation> {
         let Some(first) = self.earlier.impossible.first() else { return Vec::new() };
-        let (count, value, index) = (self.earlier.impossible.len(), quoted(&first.value), first.index);
-        let sentence = format!(
-            "{count} × impossible-read: operation {index} read {value}, which is not the sum of any set of the adds \
-             that had begun by then"
-        );
-        vec![Violation { anomaly: "impossible-read", count, sentence }]
+        let count = self.earlier.impossible.len();
+        vec![Violation {
+            anomaly: IMPOSSIBLE, count, sentence: format!("{count} × {IMPOSSIBLE}: {}", in_words(first))
+        }]
+    }
+
+    fn paragraphs(&self) -> Vec<Paragraph> {
+        self.earlier.impossible.iter().take(1).map(|read| Paragraph::labelled(IMPOSSIBLE, in_words(read))).collect()
     }
 
     fn requested_violations(&self) -> Vec<Violation> {

@@ -224,3 +224,18 @@ fn each_of_several_histories_gets_a_verdict_and_the_worst_is_the_status() {
     };
     assert_eq!(page.lines().map(verdict).collect::<Vec<_>>(), ["\"bad\" false", "\"good\" true"]);
 }
+
+#[test]
+fn wrong_committed_offsets_fail_a_strict_check_and_are_a_warning_otherwise() {
+    let polled = ["0 ok send [[:send 9 [1 7]]]", "0 ok poll [[:poll {9 [[1 7]]}]] :commit {9 1}"];
+    let with =
+        |listed: &'static str| [&["0 ok assign [9] :committed {} :node-index 0"], &polled[..], &[listed]].concat();
+    assert_ends(&with("0 ok assign [9] :committed {9 1} :node-index 0"), "kafka --strict", 0, "");
+    for (listed, anomaly) in [
+        ("0 ok assign [9] :committed {9 99} :node-index 0", "invented-commit"),
+        ("0 ok assign [9] :committed {} :node-index 0", "forgotten-commit"),
+    ] {
+        assert_ends(&with(listed), "kafka", 0, anomaly);
+        assert_ends(&with(listed), "kafka --strict", 1, anomaly);
+    }
+}

@@ -27,7 +27,7 @@ pub(super) enum Guarantee {
     RealTime,
     /// A transaction that has seen one write of another transaction sees all of them in its later reads.
     AtomicView,
-    /// As [`Self::AtomicView`], but also in its earlier reads.
+    /// As [`Self::AtomicView`], but also in its earlier reads of other keys.
     AtomicReads,
 }
 

@@ -227,8 +227,13 @@ impl<'a> Pass<'a> {
                 // It only widens the clocks that the previous guarantee checks.
                 Guarantee::Causal => return None,
                 Guarantee::RealTime => (Anomaly::StaleRead, self.stale(number, read)?),
-                Guarantee::AtomicView => (Anomaly::FracturedRead, self.fractured(number, place + 1, read)?),
-                Guarantee::AtomicReads => (Anomaly::FracturedRead, self.fractured(number, usize::MAX, read)?),
+                Guarantee::AtomicView => {
+                    (Anomaly::FracturedRead, self.fractured(number, read, |other, _| other <= place)?)
+                }
+                // A later read of the same key that returns another value is an internal anomaly.
+                Guarantee::AtomicReads => {
+                    (Anomaly::FracturedRead, self.fractured(number, read, |_, key| key != read.key)?)
+                }
             })
         })
     }
@@ -294,11 +299,12 @@ impl<'a> Pass<'a> {
         before.skip(older).rfind(|(value, _)| self.misses(read, *value) || is_later(*value))
     }
 
-    /// A write that the read misses, of a transaction of which the first `steps` steps of this one saw another write.
-    fn fractured(&self, number: u32, steps: usize, read: &Read<'_>) -> Option<Required> {
+    /// A write that the read misses, although a step of its transaction saw another write of the same writer. `counts`
+    /// selects the steps by their place and key.
+    fn fractured(&self, number: u32, read: &Read<'_>, counts: impl Fn(usize, u32) -> bool) -> Option<Required> {
         let transactions = self.input.transactions;
         let mut writers = BTreeSet::new();
-        for step in transactions.of(number).steps.iter().take(steps) {
+        for (_, step) in transactions.of(number).steps.iter().enumerate().filter(|(place, it)| counts(*place, it.key)) {
             let Action::Read(Some(seen)) = &step.action else { continue };
             let known = seen.iter().filter(|_| !self.versions.ambiguous.contains(&step.key));
             writers.extend(known.filter_map(|value| Some(self.versions.writes.get(&(step.key, *value))?.transaction)));

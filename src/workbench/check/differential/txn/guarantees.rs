@@ -60,8 +60,8 @@ fn breaks(txns: &[Txn], model: &str) -> bool {
     };
     let fractured = |is_in_order: bool| {
         any(&|read, other| {
-            let counts =
-                std::ptr::eq(read.txn, other.txn) && !other.mop.write && (!is_in_order || other.place <= read.place);
+            let is_related = other.place <= read.place || !is_in_order && other.mop.key != read.mop.key;
+            let counts = std::ptr::eq(read.txn, other.txn) && !other.mop.write && is_related;
             counts && txns.iter().any(|writer| is_fractured(read, other, writer))
         })
     };
