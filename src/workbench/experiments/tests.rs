@@ -108,7 +108,7 @@ fn a_failure_without_a_fault_or_without_a_pattern_is_called_so() {
     assert_eq!(find(&|_| false, MOST_RUNS), None, "it does not fail again");
     let has_kills =
         |config: &TestConfig| config.scenario.steps().iter().filter(|step| step.text.starts_with("kill")).count();
-    let all = has_kills(&find(&|config| has_kills(config) > 0, 4).expect("all are enough").config);
+    let all = has_kills(&find(&|config| has_kills(config) > 0, 2).expect("all are enough").config);
     assert!(all > 1);
     let two = find(&|config| has_kills(config) > 1, MOST_RUNS).expect("two are");
     assert_eq!((has_kills(&two.config), two.needs.len(), two.is_smallest), (2, 2, true));

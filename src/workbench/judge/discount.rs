@@ -62,24 +62,34 @@ pub(super) fn discounted(history: &History, layout: Layout<'_>) -> History {
     history.ops().iter().enumerate().map(discount).collect()
 }
 
-/// The history up to the moment when no node is left that remembers anything. A killed node remembers again once it has
-/// answered a request that it got after its restart.
+/// For each position of the history, how many nodes have lost their memory, and whether any node remembers a write. A
+/// killed node has its memory back once it has answered a request that it got after its restart.
+fn memories(history: &History, layout: Layout<'_>) -> impl Iterator<Item = (usize, bool)> {
+    let (mut has_answered, mut last_kill) = (vec![false; layout.nodes.len()], vec![None; layout.nodes.len()]);
+    history.ops().iter().enumerate().map(move |(position, op)| {
+        let begun = history.partner(position);
+        if let Some(node) = layout.node_of(op).filter(|node| op.kind == OpKind::Ok && begun >= last_kill[*node]) {
+            has_answered[node] = true;
+        }
+        for node in victims(op).filter_map(|name| layout.nodes.iter().position(|node| node == name)) {
+            (has_answered[node], last_kill[node]) = (false, Some(position));
+        }
+        let forgetful =
+            last_kill.iter().zip(&has_answered).filter(|(kill, has_answered)| kill.is_some() && !**has_answered);
+        (forgetful.count(), has_answered.contains(&true))
+    })
+}
+
+/// Whether half of the nodes or more were without their memory at the same time. No quorum is then certain to know
+/// every acknowledged write, so a strongly consistent cluster that stops for good is right to do so.
+pub(super) fn loses_its_quorum(history: &History, layout: Layout<'_>) -> bool {
+    memories(history, layout).any(|(forgetful, _)| 2 * forgetful >= layout.nodes.len())
+}
+
+/// The history up to the moment when no node is left that remembers anything.
 pub(super) fn until_all_is_lost(history: &History, layout: Layout<'_>) -> History {
-    let mut remember = vec![false; layout.nodes.len()];
-    let mut killed = vec![0; layout.nodes.len()];
-    let all_lost = history.ops().iter().enumerate().position(|(position, op)| {
-        let begun = history.partner(position).unwrap_or_default();
-        if let Some(node) = layout.node_of(op).filter(|node| op.kind == OpKind::Ok && begun >= killed[*node]) {
-            remember[node] = true;
-        }
-        let knew = remember.contains(&true);
-        for name in victims(op) {
-            if let Some(node) = layout.nodes.iter().position(|node| node == name) {
-                (remember[node], killed[node]) = (false, position);
-            }
-        }
-        knew && !remember.contains(&true)
-    });
+    let mut knew = false;
+    let all_lost = memories(history, layout).position(|(_, knows)| std::mem::replace(&mut knew, knows) && !knows);
     let end = all_lost.unwrap_or(history.ops().len());
     let cut = |(position, op): (usize, &Op)| {
         let begun = history.partner(position).map_or(position, |partner| partner.min(position));

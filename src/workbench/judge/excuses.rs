@@ -2,15 +2,16 @@
 //!
 //! A swarm draws faults that are harsher than any that a user would choose, so it always judges this way.
 
+use std::any::Any;
 use std::borrow::Cow;
 
-use super::discount::{discounted, has_kills, until_all_is_lost};
+use super::discount::{discounted, has_kills, loses_its_quorum, until_all_is_lost};
 use super::results::report;
 use super::{Check, CheckOutcome, Layout, Results, evidence};
 use crate::check::txn::Anomaly;
-use crate::check::{CheckReport, Options, Verdict};
+use crate::check::{CheckError, CheckReport, Options, Verdict};
 use crate::history::History;
-use crate::test::{Outcome, RequestResult, TestConfig};
+use crate::test::{Convergence, Outcome, RequestResult, TestConfig};
 use crate::workload::{LossOnKill, WorkloadKind};
 
 /// The workload's check of a history from which the losses of killed nodes may have been discounted.
@@ -47,28 +48,51 @@ pub fn check_after_kills<'a>(
     Excused { report: report(workload, &judged, options), strict_report, history: judged }
 }
 
-/// Turns the failures that the faults excuse into passes, or into unknown verdicts where nothing was checked.
+/// Turns the findings that the faults excuse into passes, or into unknown verdicts where nothing was checked.
 pub(super) fn apply(checks: &mut [CheckOutcome], outcome: &Outcome, config: &TestConfig, results: &Results) {
+    for check in checks {
+        match excuse(check, outcome, config, results) {
+            Some(Verdict::True) => *check = CheckOutcome::of(check.check, &[], &[]),
+            Some(verdict) => check.verdict = verdict,
+            None => {}
+        }
+    }
+}
+
+/// The verdict that a check has once the faults are allowed for; `None` if they change nothing.
+fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results: &Results) -> Option<Verdict> {
+    let Outcome { history, extended, requests, .. } = outcome;
+    let has_request = |f: Option<&str>, result| {
+        requests.requests.iter().any(|it| it.f.is_some() && f.is_none_or(|f| it.f == Some(f)) && it.result == result)
+    };
+    let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
+    let may_stop = || loss == LossOnKill::Everything && loses_its_quorum(history, Layout::of(config));
     // Maelstrom mutes a node that replies to a client which has timed out. A paused program cannot know that, and a
     // node with a disk may be paused while it stores its reply. The rest of such a run shows nothing about the node.
     let may_reply_late = config.subject.program().is_some() || config.durable;
-    let is_unfairly_muted = may_reply_late && outcome.extended.muted.first().is_some_and(|muted| muted.late_reply);
-    let requests = &outcome.requests.requests;
-    let was_declined = |f| requests.iter().any(|it| it.f == Some(f) && it.result == RequestResult::Declined);
-    for check in checks.iter_mut().filter(|check| check.verdict == Verdict::False) {
-        if is_unfairly_muted && check.check != Check::Completed {
-            check.verdict = Verdict::Unknown;
-        } else if check.check == Check::Stats && results.stats.never_succeeded().all(|(f, _)| was_declined(f)) {
-            // In a short test every `cas` may find another value.
-            *check = CheckOutcome::of(Check::Stats, &[], &[]);
-        } else if check.check == Check::Stats || check.anomalies == [Anomaly::EmptyGraph.name()] {
-            // The nodes may have been down throughout. If they still do not work afterwards, another check fails.
-            check.verdict = Verdict::Unknown;
-        } else if check.anomalies == [evidence::NO_SUCCESS]
-            && requests.iter().any(|request| request.f.is_some() && request.result == RequestResult::Success)
-        {
-            // Operations succeeded in the fault-free period after the history.
-            check.verdict = Verdict::Unknown;
+    let is_unfairly_muted = may_reply_late && extended.muted.first().is_some_and(|muted| muted.late_reply);
+    match (check.check, check.verdict) {
+        (Check::Completed, _) | (_, Verdict::True) => None,
+        _ if is_unfairly_muted => Some(Verdict::Unknown),
+        // Every write may have been discounted. The comparison of the replicas has still checked them.
+        (Check::Workload, Verdict::Unknown) => {
+            let is_undecidable = (&*results.workload as &dyn Any).is::<CheckError>();
+            let was_discounted = loss == LossOnKill::Values && has_kills(history) && !is_undecidable;
+            (was_discounted && extended.convergence == Some(Convergence::Equal)).then_some(Verdict::True)
         }
+        (Check::Workload, _) => (check.anomalies == [Anomaly::EmptyGraph.name()]).then_some(Verdict::Unknown),
+        // In a short test every `cas` may find another value.
+        (Check::Stats, _)
+            if results.stats.never_succeeded().all(|(f, _)| has_request(Some(f), RequestResult::Declined)) =>
+        {
+            Some(Verdict::True)
+        }
+        // The nodes may have been down throughout. If they still do not work afterwards, the progress check fails.
+        (Check::Stats, _) => Some(Verdict::Unknown),
+        (Check::Evidence, _) if check.anomalies == [evidence::NO_SUCCESS] => {
+            (has_request(None, RequestResult::Success) || may_stop()).then_some(Verdict::Unknown)
+        }
+        (Check::Progress, _) => may_stop().then_some(Verdict::True),
+        _ => None,
     }
 }

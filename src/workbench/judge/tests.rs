@@ -6,6 +6,7 @@ use super::*;
 use crate::cluster::simulated::SimulatedCluster;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
+use crate::scenario::Scenario;
 use crate::test::{Host, OverlapRemedy, Remark, Rules, Subject, Unwatched, execute};
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
 use gossip_gloomers_runtime::raft::checked::Shown;
@@ -147,6 +148,21 @@ fn the_losses_of_killed_nodes_are_excused_only_on_request() {
     };
     let seed = (0..20).find(|seed| judged(*seed, false) == Verdict::False).expect("a killed node loses a value");
     assert_ne!(judged(seed, true), Verdict::False);
+}
+
+#[test]
+fn a_raft_without_disks_may_stop_only_if_half_of_its_nodes_lose_their_memory() {
+    let verdict = |killed: &str, breaks_down| {
+        let config =
+            TestConfig { nodes: TestConfig::numbered(3), concurrency: 6, ..config(WorkloadKind::LinKv, SWARM) };
+        let scenario = format!("[[step]]\nat = \"1.5s\"\ndo = \"kill {killed}\"\n");
+        let config =
+            TestConfig { scenario: Scenario::parse(&scenario, &config.nodes).expect("a scenario").0, ..config };
+        assessed(&if breaks_down { breaking(config, Breakdown::Ignores, |kind| kind != "init") } else { config })
+            .verdict
+    };
+    assert_eq!([verdict("n0 n1", false), verdict("n0", false)], [Verdict::True; 2]);
+    assert_eq!(verdict("n0", true), Verdict::False);
 }
 
 #[test]

@@ -37,13 +37,6 @@ pub enum Convergence {
     Different(Difference),
 }
 
-impl Convergence {
-    /// Whether every node answered every probe, so that no request is left outstanding.
-    pub(super) const fn is_complete(&self) -> bool {
-        matches!(self, Self::Equal | Self::Different(Difference::Values { .. }))
-    }
-}
-
 /// Where replicas differ. Keys are nil where there are none.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Difference {
@@ -149,9 +142,9 @@ impl Test<'_> {
         let policy = ErrorPolicy { maps_errors: true, idempotent: &[], reusable: true };
         let mut first_answers: Vec<Option<Rc<[Value]>>> = vec![None; questions.len()];
         let mut unasked = 0..replicas.len();
-        let mut busy = 0;
+        let (mut busy, mut silent) = (0, None);
         loop {
-            for replica in unasked.by_ref().take(AT_ONCE - busy) {
+            for replica in unasked.by_ref().take(if silent.is_none() { AT_ONCE - busy } else { 0 }) {
                 replicas[replica].sent = self.age();
                 self.router.ask(replicas[replica].client, &questions[0].request(&[]));
                 busy += 1;
@@ -191,16 +184,17 @@ impl Test<'_> {
                     Err(_) if *failures + 1 < TRIES => *failures += 1,
                     Err(failure) => {
                         let (key, node) = (question.key(), self.config.nodes[*node].clone());
-                        return Ok(Some(Difference::Silent { key, node, error: failure.error }));
+                        silent.get_or_insert(Difference::Silent { key, node, error: failure.error });
                     }
                 }
-                match questions.get(answers.len()) {
+                // After a node has failed, the requests that are outstanding are awaited and no more are sent.
+                match questions.get(answers.len()).filter(|_| silent.is_none()) {
                     Some(question) => self.router.ask(*client, &question.request(received)),
                     None => busy -= 1,
                 }
             }
         }
-        Ok(self.first_difference(questions, &replicas))
+        Ok(silent.or_else(|| self.first_difference(questions, &replicas)))
     }
 
     fn first_difference(&self, questions: &[Box<dyn ConvergenceProbe>], replicas: &[Replica]) -> Option<Difference> {
