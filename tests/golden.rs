@@ -12,11 +12,12 @@ use crate::recordings;
 use gossip_gloomers::simulation::Workload;
 
 /// The files whose digests are compared.
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
     "store/latest/history.edn",
     "store/latest/history.txt",
     "store/latest/results.edn",
     "store/latest/results.json",
+    "store/latest/cause.json",
     "junit.xml",
 ];
 
@@ -76,7 +77,7 @@ fn assert_golden(case: &str, actual: &str) {
 fn runs_without_faults_are_unchanged() {
     for workload in Workload::ALL.map(Workload::name) {
         let line = format!("test -w {workload} --virtual-time --seed 5 --node-count 3 --concurrency 2n --rate 30");
-        let line = format!("{line} --time-limit 5 --latency 20 --jitter busy --strict --verbose --experiments 0");
+        let line = format!("{line} --time-limit 5 --latency 20 --jitter busy --strict --verbose");
         assert_golden(&format!("quiet-{workload}"), &result_of(&line, |_| ()));
     }
 }
@@ -89,11 +90,18 @@ fn runs_with_faults_are_unchanged() {
         let line = line + if workload == "echo" { "" } else { " --durable" };
         let line = format!("{line} --time-limit 8 --latency 30 --latency-dist exponential --loss 0.05");
         let line = format!(
-            "{line} --nemesis partition,one-way,kill,pause,slow,skew --nemesis-interval 2 --experiments 0 --verbose \
-             --junit junit.xml"
+            "{line} --nemesis partition,one-way,kill,pause,slow,skew --nemesis-interval 2 --verbose --junit junit.xml"
         );
         assert_golden(&format!("faults-{workload}"), &result_of(&line, |_| ()));
     }
+}
+
+#[test]
+fn the_cause_of_a_failure_is_unchanged() {
+    // Built-in nodes without disks lose what they acknowledged when they are killed.
+    let line = "test -w broadcast --virtual-time --seed 3 --node-count 5 --rate 20 --time-limit 10 --latency 50 \
+                --nemesis kill,partition --nemesis-interval 2 --durable=false";
+    assert_golden("cause-broadcast", &result_of(line, |_| ()));
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod scenario;
 mod sockets;
 mod swarm;
 mod systems;
+mod verdicts;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -45,6 +45,32 @@ fn a_failed_test_says_what_it_needs_and_its_command_fails_for_that_alone() {
     assert_eq!(run(folder.path(), &format!("{command} --quiet")).0, Some(0), "{command}");
 }
 
+#[test]
+fn the_determinism_check_includes_the_cause() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (status, page) = run(folder.path(), &format!("{FAILURE} --check-determinism"));
+    assert_eq!(status, Some(1), "3 would be a difference: {page}");
+    assert!(results(folder.path())["gloomers"]["cause"]["command"].is_string(), "{page}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_results_with_their_cause_are_the_same_on_one_core_and_on_all() {
+    use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+    let json = || run(tempfile::tempdir().expect("a folder").path(), &format!("{FAILURE} --json")).1;
+    let on_one_core = std::thread::spawn(move || {
+        let allowed = sched_getaffinity(None).expect("this thread's processors");
+        let mut one = CpuSet::new();
+        one.set((0..CpuSet::MAX_CPU).find(|cpu| allowed.is_set(*cpu)).expect("it runs somewhere"));
+        // The child process inherits the affinity of this thread.
+        sched_setaffinity(None, &one).expect("a thread may restrict itself");
+        json()
+    });
+    let on_all = json();
+    assert!(on_all.contains("\"cause\":"), "{on_all}");
+    assert_eq!(on_one_core.join().expect("it ends"), on_all);
+}
+
 /// Of these, built-in nodes without disks lose what they have acknowledged, or answer nobody.
 const WORKLOADS: [&str; 8] =
     ["broadcast", "g-set", "g-counter", "pn-counter", "kafka", "lin-kv", "txn-list-append", "txn-rw-register"];
