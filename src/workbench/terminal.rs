@@ -93,10 +93,18 @@ impl Write for Stderr {
     }
 }
 
-/// Prints one line to stderr, in one write because other threads print too. A failure is ignored: there is nowhere
-/// left to report it.
+/// Writes one line, even if the text has line ends.
+///
+/// # Errors
+/// If `out` cannot be written.
+pub fn write_line(out: &mut dyn Write, line: impl Display) -> io::Result<()> {
+    // One write, because other threads may print too.
+    out.write_all(format!("{}\n", one_line(&line.to_string())).as_bytes())
+}
+
+/// Prints one line to stderr. A failure is ignored: there is nowhere left to report it.
 pub fn note(line: impl Display) {
-    Stderr::default().write_all(format!("{}\n", one_line(&line.to_string())).as_bytes()).ok();
+    write_line(&mut Stderr::default(), line).ok();
 }
 
 #[cfg(test)]
