@@ -51,7 +51,7 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
     }
     let mut quoted = "$'".to_owned();
     for byte in word.bytes() {
-        if is_plain(byte) || byte == b' ' {
+        if (b' '..=b'~').contains(&byte) && !br"'\#".contains(&byte) {
             quoted.push(char::from(byte));
         } else {
             write!(quoted, "\\{byte:03o}").expect("a string takes everything");

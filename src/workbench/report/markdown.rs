@@ -18,6 +18,8 @@ const MAX_SUMMARY: u64 = 1 << 20;
 const MAX_DETAILED: u64 = MAX_SUMMARY / 4 * 3;
 /// How much of a reason or a line is shown, in characters: a node's answer may have megabytes.
 const MAX_LINE: usize = 400;
+/// The same for a line of an explanation, which may be a command with long paths that must stay whole to be of use.
+const MAX_CODE_LINE: usize = 4_000;
 /// How many lines of an explanation are shown: several nodes may have died, each after a long traceback.
 const MAX_LINES: usize = 60;
 
@@ -67,7 +69,7 @@ impl RunSummary<'_> {
         }
         if !explained.is_empty() {
             text.push('\n');
-            let mut lines: Vec<_> = explained.iter().take(MAX_LINES).map(|line| cut(line, MAX_LINE)).collect();
+            let mut lines: Vec<_> = explained.iter().take(MAX_LINES).map(|line| cut(line, MAX_CODE_LINE)).collect();
             if explained.len() > MAX_LINES {
                 lines.push(format!("… and {} more lines", explained.len() - MAX_LINES));
             }
