@@ -103,6 +103,7 @@ impl<'a> Reader<'a> {
         let mut nodes = Vec::new();
         if let Some(file) = &arguments.cluster.nodes_file {
             match text_file::read(file) {
+                Ok(text) if text.trim().is_empty() => self.notes.push(format!("--nodes-file {file} lists no node")),
                 Ok(text) => nodes.extend(text.lines().map(str::trim).filter(|id| !id.is_empty()).map(str::to_owned)),
                 Err(error) => self.errors.push(format!("Error while parsing option \"--nodes-file {file}\": {error}")),
             }

@@ -86,6 +86,7 @@ fn nodes_come_from_the_file_then_the_list_then_single_ones() {
     assert_eq!(Options::parse(spaced).expect("good").config.nodes, ["x", "y"]);
     assert_eq!(good("-w echo -n x -n y").nodes, ["x", "y"]);
     assert_eq!(errors("-w echo --nodes-file /nonexistent").len(), 1);
+    assert_eq!(parse("-w echo --nodes-file /dev/null").expect("good").notes, ["--nodes-file /dev/null lists no node"]);
     assert_eq!(good("-w echo --nodes x,y,,").nodes, ["x", "y"], "as Maelstrom's splitter has it");
 }
 
