@@ -8,6 +8,7 @@ mod scenario;
 mod schema;
 mod swarm;
 mod test;
+mod text;
 
 use std::path::Path;
 use std::process::Command;

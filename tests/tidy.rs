@@ -149,6 +149,22 @@ fn a_skip_is_visible_in_a_passing_test_and_fails_if_the_prerequisite_is_required
     assert!(!run("python3 linux-dependencies").status.success());
 }
 
+/// Text that bypasses the filter of `terminal.rs` could carry a node's terminal escapes and workflow commands.
+#[test]
+fn the_workbench_prints_only_through_the_terminal_filter() {
+    let mut offences = Vec::new();
+    for Source { path, text } in sources(&["src/workbench"]) {
+        let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        for (number, line) in code.lines().enumerate().filter(|_| !path.contains("/tests")) {
+            let prints = ["!(io::stderr()", "io::stderr().write", "&mut io::stderr()", "eprintln!", "!(io::stdout()"];
+            if path != "src/workbench/terminal.rs" && prints.iter().any(|print| line.contains(print)) {
+                offences.push(format!("{path}:{}: use terminal::note", number + 1));
+            }
+        }
+    }
+    assert_none(&offences);
+}
+
 #[test]
 fn there_are_no_todos() {
     let mut offences = Vec::new();

@@ -31,9 +31,11 @@ use crate::cluster::Halt;
 use crate::cluster::last_words::excerpt;
 use crate::cluster::processes::Interrupts;
 use crate::judge::Judgement;
+use crate::quote::one_line;
 use crate::report::finish::{BROKEN, Failed, INTERRUPTED, VALID, finish, report_broken};
 use crate::report::screen::{Colour, Screen, hanging};
 use crate::report::store::{ERROR, ROOT, RunFolder};
+use crate::terminal::{self, write_line};
 use crate::test::{Host, Outcome, Subject, TestConfig, TestError, execute};
 use crate::workload::WorkloadKind;
 
@@ -120,7 +122,7 @@ pub fn main() -> ExitCode {
         Ok(Command::Node(arguments)) => node(arguments),
         // A node must print nothing but protocol messages to stdout.
         Err(Rejection::Errors(errors)) if is_node => {
-            writeln!(io::stderr(), "{}", errors.join("\n")).ok();
+            errors.iter().for_each(terminal::note);
             ExitCode::from(BAD_ARGUMENTS)
         }
         Ok(Command::Reporting(command)) => {
@@ -160,7 +162,7 @@ fn reporting(outlives_reader: bool, command: impl FnOnce(&mut Output<'_>) -> io:
     let mut page = ReportWriter::new(io::stdout().lock(), io::stderr(), outlives_reader).on(output::screen());
     let mut output = Output { page: &mut page, screen: output::screen(), store: ROOT.as_ref() };
     let status = command(&mut output).unwrap_or_else(|error| {
-        writeln!(io::stderr(), "{error}").ok();
+        terminal::note(error);
         BROKEN
     });
     page.flush().ok();
@@ -173,7 +175,7 @@ fn node(NodeArguments { workload, arguments }: NodeArguments) -> ExitCode {
     }
     let known = WorkloadKind::ALL.map(WorkloadKind::name);
     let (names, hint) = (known.join(", "), did_you_mean(&workload, &known));
-    writeln!(io::stderr(), "There is no built-in node for {workload:?}, only for {names}{hint}").ok();
+    terminal::note(format_args!("There is no built-in node for {workload:?}, only for {names}{hint}"));
     ExitCode::from(BAD_ARGUMENTS)
 }
 
@@ -221,7 +223,7 @@ fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
         Err(rejection) => return reject(&rejection, output),
     };
     for note in options.notes.iter().filter(|_| !options.report.json) {
-        writeln!(output.page, "{note}")?;
+        write_line(output.page, note)?;
     }
     let interrupts = Interrupts::new()?;
     let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
@@ -259,8 +261,8 @@ fn repeat(
         }
     };
     // With --json, the page has nothing but results.
-    let page: &mut dyn Write = if options.report.json { &mut io::stderr() } else { output.page };
-    writeln!(page, "{:<16}{message}", "determinism")?;
+    let page: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.page };
+    write_line(page, format_args!("{:<16}{message}", "determinism"))?;
     Ok(if difference.is_some() { DIFFERENT } else { status })
 }
 
@@ -295,10 +297,15 @@ fn run_test(
         }
         Err(failure) => {
             store.write(ERROR, |file| writeln!(file, "{failure}"));
-            let written =
-                if let TestError::Unready { output_tail, .. } = &failure { &*output_tail.stderr } else { &[] };
+            let mut written = Vec::new();
+            if let TestError::Unready { node, output_tail, .. } = &failure
+                && !output_tail.stderr.is_empty()
+            {
+                written.push(format!("{} wrote to stderr:", one_line(node)));
+                written.extend(output_tail.stderr.iter().map(|line| format!("    {line}")));
+            }
             let signature = Judgement::of_error(&failure).failure().map(|failure| failure.signature);
-            report_broken(config, report, (&failure.to_string(), signature.as_ref()), written, output.page)?;
+            report_broken(config, report, (&failure.to_string(), signature.as_ref()), &written, output.page)?;
             if !report.json {
                 print_failure(&failure, &store, output)?;
             }
@@ -316,7 +323,7 @@ fn name_tested(tested: &str, page: &mut dyn Write) -> io::Result<()> {
 /// Reports, to people or programs, that a test has no verdict and why.
 fn stop(Options { config, report, .. }: &Options, why: &str, page: &mut dyn Write) -> io::Result<()> {
     report_broken(config, report, (why, None), &[], page)?;
-    if report.json { Ok(()) } else { writeln!(page, "{why}") }
+    if report.json { Ok(()) } else { write_line(page, why) }
 }
 
 /// Prints why a test could not be run, after what the node to blame wrote about it.
@@ -328,14 +335,14 @@ fn print_failure(
     if let TestError::Unready { node, output_tail, .. } = failure
         && let lines @ [_, ..] = &*excerpt(&output_tail.stderr)
     {
-        writeln!(page, "{node} wrote to stderr:")?;
-        lines.iter().try_for_each(|line| writeln!(page, "    {line}"))?;
+        write_line(page, format_args!("{node} wrote to stderr:"))?;
+        lines.iter().try_for_each(|line| write_line(page, format_args!("    {line}")))?;
     }
     let logs = store.node_logs();
     let has_text =
         |log: io::Result<std::fs::DirEntry>| log.and_then(|log| log.metadata()).is_ok_and(|file| file.len() > 0);
     if std::fs::read_dir(&logs).is_ok_and(|mut files| files.any(has_text)) {
-        writeln!(page, "All that nodes wrote to stderr is in {}", logs.display())?;
+        write_line(page, format_args!("All that nodes wrote to stderr is in {}", logs.display()))?;
     }
     writeln!(page, "{}", screen.wrap(&format!("The test could not be run: {failure}"), 4))
 }
@@ -344,7 +351,7 @@ fn print_failure(
 fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
     let store = RunFolder::create(output.store, config.workload.name());
     for why in store.missing() {
-        writeln!(io::stderr(), "{why}").ok();
+        terminal::note(why);
     }
     store
 }
@@ -369,7 +376,7 @@ fn keep(progress: &Progress<'_>, store: &RunFolder) {
     let path = store.folder().join("scenario.toml");
     let kept = std::fs::write(&path, scenario.to_toml());
     let how = kept.map_or_else(|why| format!("cannot be kept: {why}"), |()| format!("is in {}", path.display()));
-    writeln!(io::stderr(), "What was done {how}; --scenario FILE does it again").ok();
+    terminal::note(format_args!("What was done {how}; --scenario FILE does it again"));
 }
 
 #[cfg(test)]

@@ -15,11 +15,12 @@ use crate::edn::{self, Value};
 use crate::explain::Evidence;
 use crate::history::{History, decoded, open};
 use crate::judge::{Note, StoredJudgement, StoredRules, judge_stored};
-use crate::quote::quote;
+use crate::quote::{one_line, quote};
 use crate::report::findings::Findings;
 use crate::report::finish::{ReportOptions, print_json_error, print_report, status_of, time_limit};
 use crate::report::screen::Screen;
 use crate::report::summary::{Facts, closing, summary, warning_lines};
+use crate::terminal::write_line;
 use crate::workload::{Data, WorkloadKind, shape};
 
 /// The names of histories in a folder, the best first: `history.txt` has no times.
@@ -127,7 +128,7 @@ impl Request {
                 if self.report.json {
                     print_json_error(&problem, output.page)?;
                 } else {
-                    writeln!(output.page, "{problem}")?;
+                    write_line(output.page, problem)?;
                 }
                 return Ok(None);
             }
@@ -147,7 +148,7 @@ impl Request {
             return Ok(Some(assessment.verdict));
         }
         if let Some((setting, _)) = &messages {
-            name_tested(&setting.tested, output.page)?;
+            name_tested(&one_line(&setting.tested), output.page)?;
         }
         let report = &*assessment.results.workload;
         let explained = match evidence.zip(file.as_deref()) {

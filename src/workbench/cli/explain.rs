@@ -16,11 +16,12 @@ use crate::history::History;
 use crate::json;
 use crate::judge::{Layout, check_after_kills};
 use crate::network::Journal;
+use crate::quote::one_line;
 use crate::report::cause;
 use crate::report::findings::Findings;
 use crate::report::finish::{VALID, print_lines, time_limit};
 use crate::report::store::ERROR;
-use crate::terminal;
+use crate::terminal::{self, write_line};
 use gossip_gloomers_runtime::time::Duration;
 
 /// How long the search for violations may take.
@@ -55,7 +56,7 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
     let unfinished = current.filter(|current| arguments.run.is_none() && Some(current) != latest.as_ref());
     let last = unfinished.as_ref().unwrap_or(&folder);
     if let Ok(error) = fs::read_to_string(last.join(ERROR)) {
-        write!(output.page, "{} could not be run: {error}", last.display())?;
+        write_line(output.page, format_args!("{} could not be run: {}", last.display(), error.trim_end()))?;
         return Ok(VALID);
     }
     match explained(arguments, &folder) {
@@ -67,15 +68,19 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
                 return Ok(VALID);
             }
             if let Some(last) = unfinished {
-                writeln!(output.page, "The last test, {}, has not finished. Of the one before it:\n", last.display())?;
+                write_line(
+                    output.page,
+                    format_args!("The last test, {}, has not finished. Of the one before it:", last.display()),
+                )?;
+                writeln!(output.page)?;
             }
-            name_tested(&tested, output.page)?;
+            name_tested(&one_line(&tested), output.page)?;
             if findings.explanations.is_empty() {
                 let run = arguments.run.as_ref().or(latest.as_ref()).unwrap_or(&folder);
                 let run = run.display();
-                writeln!(
+                write_line(
                     output.page,
-                    "There is nothing to explain in {run}; results.edn has the outcome of each check."
+                    format_args!("There is nothing to explain in {run}; results.edn has the outcome of each check."),
                 )?;
             }
             let lines = findings.in_full();
@@ -83,7 +88,7 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
             Ok(VALID)
         }
         Err(problem) => {
-            writeln!(output.page, "{} cannot be explained: {problem}", folder.display())?;
+            write_line(output.page, format_args!("{} cannot be explained: {problem}", folder.display()))?;
             Ok(BAD_ARGUMENTS)
         }
     }

@@ -5,7 +5,7 @@ mod merge;
 mod progress;
 
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::PathBuf;
 use std::thread;
 
@@ -19,6 +19,7 @@ use crate::cluster::traced::block_stops;
 use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
 use crate::swarm::{DEFAULT_SEEDS, FailedCase, Phase, Seeds, Shard, Swarm, SwarmReport, print_command_on_panic};
+use crate::terminal::{self, write_line};
 use crate::test::{Host, MAX_NODES, Subject};
 use gossip_gloomers_runtime::time::Duration;
 use progress::Progress;
@@ -229,7 +230,7 @@ pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::R
     if plan.swarm.subject == Subject::Builtin {
         print_command_on_panic();
     } else if let Err(why) = try_program(&plan.swarm) {
-        writeln!(output.page, "{why}")?;
+        write_line(output.page, why)?;
         return Ok(BROKEN);
     }
     run(&plan, output)
@@ -259,7 +260,7 @@ fn run(plan: &Plan, output: &mut Output<'_>) -> io::Result<u8> {
     if let Some(path) = &plan.corpus
         && let Err(error) = corpus::add(path, &swarm.seeds.corpus, &report)
     {
-        writeln!(io::stderr(), "{} cannot be written: {error}", path.display()).ok();
+        terminal::note(format_args!("{} cannot be written: {error}", path.display()));
     }
     let status = finish(&report, &plan.report, output)?;
     writeln!(output.page, "{:<16}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
@@ -278,17 +279,17 @@ fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) ->
     if let Some(path) = &files.json
         && let Err(error) = fs::write(path, serde_json::to_vec_pretty(report)?)
     {
-        writeln!(output.page, "{} cannot be written: {error}", path.display())?;
+        write_line(output.page, format_args!("{} cannot be written: {error}", path.display()))?;
         is_written = false;
     }
     if let Some(path) = &files.markdown
         && let Err(error) = markdown::append(path, &report.to_markdown())
     {
-        writeln!(output.page, "{} cannot be written: {error}", path.display())?;
+        write_line(output.page, format_args!("{} cannot be written: {error}", path.display()))?;
         is_written = false;
     }
     if let Some(error) = junit::write(&[report.to_suite()], files.junit.as_deref()) {
-        writeln!(output.page, "{error}")?;
+        write_line(output.page, error)?;
         is_written = false;
     }
     Ok(if is_written { status_of(report.verdict()) } else { BROKEN })

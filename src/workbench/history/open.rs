@@ -7,6 +7,8 @@ use std::path::Path;
 
 use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
+use crate::text_file::Encoding;
+
 /// The size of a buffer, as large as the lines of a long history.
 const BUFFER: usize = 1 << 20;
 
@@ -95,21 +97,16 @@ fn text(mut from: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
     if let Some((.., kind)) = FOREIGN.iter().find(|(offset, magic, _)| has(*offset, magic)) {
         return Err(io::Error::other(format!("it is {kind}")));
     }
-    // Text in UTF-16 has a mark, or a first character whose other byte is zero.
-    let unit: fn([u8; 2]) -> u16 = match start {
-        [0xef, 0xbb, 0xbf, ..] => {
-            from.consume(3);
-            return Ok(Box::new(from));
-        }
-        [0xff, 0xfe, ..] | [b'\t'..=b'~', 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, b'\t'..=b'~', ..] => u16::from_be_bytes,
-        _ => return Ok(Box::new(from)),
-    };
+    let encoding = Encoding::of(start);
+    if encoding == Encoding::Utf8 {
+        // Histories can be very long, so UTF-8 is streamed.
+        let mark = if start.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
+        from.consume(mark);
+        return Ok(Box::new(from));
+    }
     let mut bytes = Vec::new();
     from.read_to_end(&mut bytes)?;
-    let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    let text = text.map_err(|error| io::Error::other(format!("it is neither UTF-8 nor UTF-16: {error}")))?;
+    let text = encoding.decode(&bytes)?;
     Ok(Box::new(Cursor::new(text.trim_start_matches('\u{feff}').to_owned())))
 }
 

@@ -20,6 +20,7 @@ use crate::report::markdown::RunSummary;
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
 use crate::report::summary::{Facts, abridged, closing, summary, warnings};
+use crate::terminal::{self, Filter};
 use crate::test::{Outcome, Remark, Subject, TestConfig, TestError};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -170,7 +171,7 @@ pub fn finish(
     if options.json {
         writeln!(page, "{}", report.edn.to_json())?;
         for why in store.missing() {
-            writeln!(io::stderr(), "{why}").ok();
+            terminal::note(why);
         }
     } else {
         report.print(options, store, page, screen)?;
@@ -311,7 +312,8 @@ pub fn print_report(
     closing: &str,
 ) -> io::Result<()> {
     if let Some(results) = results {
-        writeln!(page, "\n{}", edn::pretty(&abridged(results)))?;
+        // The filter of a colour terminal would let the colours in a string pass.
+        writeln!(page, "\n{}", Filter::default().apply(&edn::pretty(&abridged(results))))?;
     }
     print_lines(page, screen, explained)?;
     if results.is_some() || !explained.is_empty() {
@@ -373,7 +375,7 @@ pub fn report_broken(
     let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
     let written = [junit::write(&[suite], report.junit.as_deref()), markdown.write(report.markdown.as_deref())];
     for error in written.into_iter().flatten() {
-        writeln!(io::stderr(), "{error}").ok();
+        terminal::note(error);
     }
     if report.json { writeln!(page, "{}", error_to_edn(why, signature, None).to_json()) } else { Ok(()) }
 }

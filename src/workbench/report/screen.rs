@@ -35,9 +35,10 @@ pub enum Colour {
 }
 
 impl Screen {
-    /// The text in a colour, if there are any.
+    /// The text on one line and in a colour, if there are any.
     #[must_use]
     pub fn paint(self, colour: Colour, text: &str) -> String {
+        let text = &*one_line(text);
         let Self::Terminal { colours: true, .. } = self else { return text.to_owned() };
         let code = match colour {
             Colour::Plain => return text.to_owned(),
@@ -49,9 +50,16 @@ impl Screen {
         format!("\x1b[{code}m{text}\x1b[0m")
     }
 
-    /// A line, broken between words where the screen ends; what follows begins `indent` columns from the left.
+    /// A line, broken between words where the screen ends; what follows begins `indent` columns from the left. Line
+    /// ends and other control characters in it are escaped.
     #[must_use]
     pub fn wrap(self, line: &str, indent: usize) -> String {
+        self.wrap_painted(&one_line(line), indent)
+    }
+
+    /// As [`Screen::wrap`], for a line that consists of our own words and results of [`Screen::paint`].
+    #[must_use]
+    pub fn wrap_painted(self, line: &str, indent: usize) -> String {
         let Self::Terminal { width, .. } = self else { return line.to_owned() };
         let (mut wrapped, mut column) = (String::with_capacity(line.len()), 0);
         let begins = line.len() - line.trim_start().len();
@@ -136,7 +144,16 @@ mod tests {
     #[test]
     fn colours_take_no_place() {
         let red = NARROW.paint(Colour::Red, "sixteen letters!");
-        assert_eq!(NARROW.wrap(&format!("abc {red}"), 0), format!("abc {red}"));
+        assert_eq!(NARROW.wrap_painted(&format!("abc {red}"), 0), format!("abc {red}"));
+    }
+
+    #[test]
+    fn foreign_text_has_no_colours_and_no_lines_of_its_own() {
+        for screen in [NARROW, Screen::File] {
+            assert_eq!(screen.wrap("\x1b[32ma\nb", 0), r"\u{1b}[32ma\nb");
+            assert_eq!(screen.paint(Colour::Plain, "a\nb"), r"a\nb");
+        }
+        assert_eq!(hanging("a\nb\n  c"), "a\n  b\n    c");
     }
 
     #[test]

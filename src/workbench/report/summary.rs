@@ -9,6 +9,7 @@ use crate::cluster::Halt;
 use crate::edn::Value;
 use crate::judge::Assessment;
 use crate::network::Muted;
+use crate::quote::one_line;
 use crate::report::challenges::Challenge;
 use crate::report::metrics::Metrics;
 use crate::report::screen::{Colour, Screen};
@@ -105,7 +106,7 @@ pub fn summary(assessment: &Assessment, facts: &Facts, screen: Screen) -> String
         summary.line("results", &facts.folder.display().to_string());
     }
     for why in &facts.missing {
-        summary.line("missing", &screen.paint(Colour::Red, why));
+        summary.painted("missing", &screen.paint(Colour::Red, why));
     }
     let mut look_at: Vec<&str> = Vec::new();
     for file in failed.into_iter().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
@@ -129,7 +130,7 @@ pub fn warnings(assessment: &Assessment) -> Vec<String> {
 pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
     let mut lines = SummaryText { text: String::new(), screen };
     for warning in warnings(assessment) {
-        lines.line("warning", &screen.paint(Colour::Yellow, &warning));
+        lines.painted("warning", &screen.paint(Colour::Yellow, &warning));
     }
     lines.text
 }
@@ -145,7 +146,7 @@ pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, screen: S
         (Some(error), None) => format!("The test could not be run to its end: {error}"),
         (None, None) => closing_line(assessment.verdict).to_owned(),
     };
-    warnings + &line
+    warnings + &one_line(&line)
 }
 
 /// Maelstrom's last line, on which scripts rely (protocol §14.4).
@@ -164,7 +165,12 @@ struct SummaryText {
 
 impl SummaryText {
     fn line(&mut self, label: &str, value: &str) {
-        let line = self.screen.wrap(&format!("{label:<LABEL_WIDTH$}{value}"), LABEL_WIDTH);
+        self.painted(label, &one_line(value));
+    }
+
+    /// A line with colours. Foreign text in it must have passed [`Screen::paint`] or [`one_line`].
+    fn painted(&mut self, label: &str, value: &str) {
+        let line = self.screen.wrap_painted(&format!("{label:<LABEL_WIDTH$}{value}"), LABEL_WIDTH);
         writeln!(self.text, "{line}").expect("a string takes everything");
     }
 
@@ -172,8 +178,9 @@ impl SummaryText {
     fn alarm(&mut self, warning: &str, lines: &[&str]) {
         let first = self.screen.paint(Colour::Alarm, warning);
         for (place, line) in lines.iter().enumerate() {
-            let line = if place == 0 { format!("{first}: {line}") } else { (*line).to_owned() };
-            writeln!(self.text, "{}", self.screen.wrap(&line, 4)).expect("a string takes everything");
+            let line = one_line(line);
+            let line = if place == 0 { format!("{first}: {line}") } else { line.into_owned() };
+            writeln!(self.text, "{}", self.screen.wrap_painted(&line, 4)).expect("a string takes everything");
         }
         self.text.push('\n');
     }
@@ -200,7 +207,7 @@ impl SummaryText {
             ([], _) => format!(" with --strict; Maelstrom's verdict is {maelstrom}"),
             (names, _) => format!(", because of {}", names.join(", ")),
         };
-        self.line("verdict", &format!("{}{because}", self.screen.paint(colour, assessment.word())));
+        self.painted("verdict", &format!("{}{because}", self.screen.paint(colour, assessment.word())));
         for outcome in assessment.not_passed().filter(|outcome| !outcome.why.is_empty()) {
             let name = if outcome.check.is_strict() { "--strict" } else { outcome.check.name() };
             self.line("", &format!("{name}: {}", outcome.brief()));
@@ -213,7 +220,7 @@ impl SummaryText {
             let alarm = self.screen.paint(Colour::Alarm, "!!! SHORTER THAN ASKED FOR");
             text = format!("{text} {alarm}: {why}");
         }
-        self.line("main phase", &text);
+        self.painted("main phase", &text);
     }
 
     /// Whether all replicas were equal at the end.
@@ -222,10 +229,10 @@ impl SummaryText {
             None => return,
             Some(Convergence::Equal) => "equal when asked once more, after the test".to_owned(),
             Some(Convergence::Different(first)) => {
-                format!("{}, first: {first}", self.screen.paint(Colour::Red, "different"))
+                format!("{}, first: {}", self.screen.paint(Colour::Red, "different"), one_line(&first.to_string()))
             }
         };
-        self.line("replicas", &text);
+        self.painted("replicas", &text);
     }
 
     fn challenge(&mut self, challenge: &Challenge, metrics: &Metrics) {
@@ -238,7 +245,7 @@ impl SummaryText {
         let met = metrics.meet(&challenge.limits);
         let outcome =
             if met { self.screen.paint(Colour::Green, "met") } else { self.screen.paint(Colour::Red, "not met") };
-        self.line(&format!("challenge {}", challenge.name), &format!("{outcome}: {}", parts.join(", ")));
+        self.painted(&format!("challenge {}", challenge.name), &format!("{outcome}: {}", parts.join(", ")));
     }
 }
 

@@ -1,12 +1,12 @@
 //! One test of a swarm: the figures that the report keeps of it, and the shrinking of its failure.
 
 use std::cell::RefCell;
-use std::io::{self, Write as _};
 
 use crate::check::Verdict;
 use crate::history::OpKind;
 use crate::judge::Failure;
 use crate::shrink::{FaultKind, Scope, shrink};
+use crate::terminal;
 use crate::test::TestConfig;
 use crate::trials::{Judged, Limits, Original, Trials, run_and_judge};
 use crate::workers::IsCancelled;
@@ -61,7 +61,7 @@ thread_local! {
 pub(crate) fn print_command_on_panic() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        COMMAND.with_borrow(|command| writeln!(io::stderr(), "A node panics; to replay: {command}").ok());
+        COMMAND.with_borrow(|command| terminal::note(format_args!("A node panics; to replay: {command}")));
         default_hook(panic);
     }));
 }

@@ -11,6 +11,7 @@ use super::{Seeds, Swarm};
 use crate::check::Verdict;
 use crate::format::Version;
 use crate::judge::{Failure, Signature};
+use crate::quote::one_line;
 use crate::report::junit::{self, CaseResult, Reason, Suite};
 use crate::report::markdown;
 use crate::shrink::FaultKind;
@@ -71,9 +72,9 @@ impl FailedCase {
 impl fmt::Display for FailedCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { case, failure, shrunk, .. } = self;
-        writeln!(f, "seed {:<11}{failure}\n    {}", case.seed, case.command)?;
+        writeln!(f, "seed {:<11}{}\n    {}", case.seed, one_line(failure), one_line(&case.command))?;
         if let Some(ShrunkCase { case, failure, tries, .. }) = shrunk {
-            writeln!(f, "  shrunk in {tries} tries: {failure}\n    {}", case.command)?;
+            writeln!(f, "  shrunk in {tries} tries: {}\n    {}", one_line(failure), one_line(&case.command))?;
         }
         self.notes().try_for_each(|note| writeln!(f, "  {note}"))?;
         writeln!(f)

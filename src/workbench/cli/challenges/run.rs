@@ -1,7 +1,7 @@
 //! One challenge, run as `gloomers test` runs it.
 
 use std::ffi::OsString;
-use std::io::{self, Write as _};
+use std::io;
 
 use super::programs::{Program, Programs};
 use crate::check::Budget;
@@ -16,6 +16,7 @@ use crate::report::challenges::{Challenge, ChallengeResult, Shortcoming};
 use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, NameOfRun, VALID, finish};
 use crate::report::junit::{Case, CaseResult, Reason};
 use crate::report::screen::Screen;
+use crate::terminal;
 use crate::test::{Host, TestConfig, TestError, Unwatched, execute};
 
 /// Runs challenges.
@@ -180,7 +181,7 @@ fn run_as_test(
     let missing_before = store.missing().len();
     let finished = finish(outcome, &options.config, &options.report, &mut store, (page, Screen::File), &|_| None)?;
     for why in &store.missing()[missing_before..] {
-        writeln!(io::stderr(), "{why}").ok();
+        terminal::note(why);
     }
     Ok(match (finished.status, finished.assessment) {
         (INTERRUPTED, _) => Err(NotRun::Interrupted),

@@ -1,0 +1,292 @@
+//! Text stays text: whatever a node writes or a user names cannot forge a line, an escape, a command or markup, and
+//! a file reads the same however an editor saved it.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::gloomers;
+use crate::skip::skip;
+
+/// Line ends, terminal escapes, workflow commands, markup and shell syntax. It has no slash or comma, so that it can
+/// also name a file and a node.
+const HOSTILE: &str =
+    "a\x1b[32m\u{9b}2J\u{202e}\rFORGED\nFORGED valid\n::error::x ##[error]x <h1>[x](y)|`'\"$(exit 9)```\n::stop::";
+
+/// A folder with `hostile_text.py`, in a subfolder whose name is hostile too.
+struct Bench {
+    folder: TempDir,
+    node: String,
+}
+
+impl Bench {
+    fn new() -> Option<Self> {
+        if !Command::new("python3").arg("--version").output().is_ok_and(|output| output.status.success()) {
+            skip("hostile text", "python3");
+            return None;
+        }
+        let folder = tempfile::tempdir().expect("a folder");
+        let probe = ["test", "-w", "echo", "--virtual-time", "--bin", "/usr/bin/true"];
+        let (status, text) = gloomers(folder.path(), &probe);
+        if status == Some(254) || text.contains("does not let one process control another") {
+            skip("hostile text", "ptrace");
+            return None;
+        }
+        let node = format!("./{HOSTILE}/node.py");
+        fs::create_dir(folder.path().join(HOSTILE)).expect("a folder");
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/command_line/hostile_text.py");
+        std::os::unix::fs::symlink(source, folder.path().join(&node)).expect("a link");
+        Some(Self { folder, node })
+    }
+
+    /// Runs `gloomers` with the words of `line` and then `more`, checks its output, and returns the status and stdout.
+    fn run(&self, line: &str, more: &[&str]) -> (i32, String) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+        command.args(line.split_whitespace()).args(more).env("HOSTILE", HOSTILE).current_dir(&self.folder);
+        let output = command.output().expect("it starts");
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));
+        for text in [&stdout, &stderr] {
+            assert_plain(text, &format!("gloomers {line} {more:?}"));
+        }
+        (output.status.code().expect("it ends by itself"), stdout)
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.folder.path().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
+    }
+
+    /// Checks the files that `--markdown summary.md --junit junit.xml` wrote.
+    fn assert_reports_are_inert(&self) {
+        let markdown = self.read("summary.md");
+        assert_no_forged_line(&markdown, "summary.md");
+        assert_no_markup(&markdown);
+        let junit = self.read("junit.xml");
+        assert!(!junit.contains("<h1>") && !junit.contains(['\x1b', '\u{9b}', '\r']), "{junit}");
+    }
+
+    /// Runs a failing test with every kind of output, then the commands that read the stored run.
+    fn assert_inert(&self, workload: &str, place: &str, options: &[&str]) {
+        let line = format!(
+            "test -w {workload} --virtual-time --seed 1 --time-limit 8 --rate 4 --experiments 3 --verbose --strict \
+             --log-stderr --log-net-send --markdown summary.md --junit junit.xml"
+        );
+        let nodes = if options.contains(&"--nodes") { &[][..] } else { &["--node-count", "2"] };
+        let (status, text) = self.run(&line, &[nodes, options, &["--bin", &self.node, "--", place]].concat());
+        // The first line has the path of the node.
+        let has_text = text.lines().skip(1).any(|line| !line.contains("node.py") && line.contains("FORGED"));
+        assert!(![0, 254].contains(&status) && has_text, "{workload}, {place}: {status}\n{text}");
+        self.assert_reports_are_inert();
+        for line in ["explain", "explain --op 0", "explain --node n0", "explain --value 0"] {
+            self.run(line, &[]);
+        }
+        self.run("explain --value", &[HOSTILE]);
+        self.run(&format!("check store/current -w {workload} --verbose --strict"), &[]);
+        let (_, json) = self.run(&format!("check store/current -w {workload} --json"), &[]);
+        serde_json::from_str::<serde_json::Value>(&json).expect("JSON");
+        let current = self.folder.path().join("store/current");
+        if let Ok(cause) = fs::read_to_string(current.join("cause.toml")) {
+            assert_no_forged_line(&cause, "cause.toml");
+        }
+        for page in [current.join("report.html"), current.with_file_name("index.html")] {
+            assert!(!fs::read_to_string(page).unwrap_or_default().contains("<h1>[x]"));
+        }
+    }
+}
+
+/// Asserts that the text has no control characters, and that [`HOSTILE`] does not begin a line.
+fn assert_no_forged_line(text: &str, source: &str) {
+    for line in text.split('\n') {
+        let has_control = line.chars().any(|c| c.is_control() && c != '\t' || c == '\u{202e}');
+        assert!(!has_control && !line.starts_with("FORGED"), "{source}: {line:?}\n{text}");
+    }
+}
+
+/// Asserts that a terminal or a CI runner only displays the text.
+fn assert_plain(text: &str, source: &str) {
+    assert_no_forged_line(text, source);
+    let command = text.lines().find(|line| line.trim_start().starts_with("::") || line.contains("##["));
+    assert_eq!(command, None, "{source}");
+}
+
+/// Asserts that the markup of [`HOSTILE`] is escaped or inside code, and that each table row has the header's cells.
+fn assert_no_markup(markdown: &str) {
+    let (mut fence, mut columns) = (None, None);
+    for line in markdown.lines() {
+        let backticks = line.len() - line.trim_start_matches('`').len();
+        match fence {
+            Some(open) if backticks >= open && backticks == line.len() => fence = None,
+            Some(_) => {}
+            None if backticks >= 3 => fence = Some(backticks),
+            None if line.starts_with('|') => {
+                let cells = line.replace("\\|", "");
+                let count = cells.split('|').count();
+                assert_eq!(*columns.get_or_insert(count), count, "{markdown}");
+                cells.split('|').for_each(assert_inline_text);
+            }
+            None => {
+                columns = None;
+                assert_inline_text(line);
+            }
+        }
+    }
+    assert_eq!(fence, None, "{markdown}");
+}
+
+fn assert_inline_text(text: &str) {
+    let text = text.trim();
+    let fence = &text[..text.len() - text.trim_start_matches('`').len()];
+    let is_code = !fence.is_empty() && text.ends_with(fence) && text.matches(fence).count() == 2;
+    let bare = text.replace("\\\\", "").replace("\\`", "").replace("\\<", "").replace("\\]", "");
+    assert!(is_code || !["<h1", "x](y", "`"].iter().any(|markup| bare.contains(markup)), "{text}");
+}
+
+#[test]
+fn a_node_cannot_forge_output_with_keys_and_values() {
+    let Some(bench) = Bench::new() else { return };
+    for workload in ["echo", "unique-ids", "broadcast", "kafka", "lin-kv", "txn-list-append"] {
+        bench.assert_inert(workload, "values", &[]);
+    }
+}
+
+#[test]
+fn a_node_cannot_forge_output_by_breaking_the_protocol() {
+    let Some(bench) = Bench::new() else { return };
+    for place in ["replies", "init", "src", "dest", "stdout", "crash"] {
+        bench.assert_inert("echo", place, &[]);
+    }
+}
+
+#[test]
+fn names_and_paths_cannot_forge_output() {
+    let Some(bench) = Bench::new() else { return };
+    let nodes = format!("{HOSTILE},n0");
+    for (workload, place) in [("broadcast", "values"), ("echo", "crash"), ("echo", "init")] {
+        bench.assert_inert(workload, place, &["--nodes", &nodes, "--nemesis", "partition", "--nemesis-interval", "1"]);
+    }
+    bench.run("test -w broadcast --virtual-time --until 2s --latency 500 --nodes", &[&nodes]);
+    bench.run("test -w echo --virtual-time --until 2s --bin", &[&bench.node, "--", "replies"]);
+    let missing = format!("{HOSTILE}/missing/{HOSTILE}");
+    for line in [
+        "",
+        "node",
+        "explain",
+        "check -w echo",
+        "check -w echo store/latest",
+        "swarm merge",
+        "swarm -w echo --seeds 1 --bin",
+        "swarm -w echo --seeds 1 --time-limit 1 --json",
+        "challenges --bin-dir",
+        "challenges --manifest",
+        "challenges --only",
+        "challenges --only 1 --junit",
+        "test -w",
+        "test -w echo --bin",
+        "test -w echo --nodes-file",
+        "test -w echo --scenario",
+        "test -w echo --virtual-time --time-limit 1 --junit",
+        "test -w echo --virtual-time --time-limit 1 --json --markdown",
+    ] {
+        bench.run(line, &[&missing]);
+    }
+}
+
+#[test]
+fn a_node_cannot_forge_the_output_of_a_swarm() {
+    let Some(bench) = Bench::new() else { return };
+    let files = "--markdown summary.md --junit junit.xml";
+    for (seed, (workload, place)) in [("echo", "values"), ("echo", "crash"), ("echo", "stdout")].iter().enumerate() {
+        let line = format!(
+            "swarm -w {workload} --first-seed {seed} --seeds 1 --node-count 1 --time-limit 2 --nemesis none {files} \
+             --corpus corpus --json shard.json --bin"
+        );
+        let (status, text) = bench.run(&line, &[&bench.node, "--", place]);
+        assert_eq!(status, 1, "{text}");
+        bench.assert_reports_are_inert();
+        assert_eq!(bench.run(&format!("swarm merge shard.json {files}"), &[]).0, 1);
+        bench.assert_reports_are_inert();
+    }
+    let corpus = bench.read("corpus");
+    assert_no_forged_line(&corpus, "the corpus");
+    assert_eq!(corpus.lines().count(), 4, "a header and three seeds: {corpus}");
+}
+
+#[test]
+fn a_node_cannot_forge_the_tables_of_challenges() {
+    let Some(bench) = Bench::new() else { return };
+    let programs = bench.folder.path().join(HOSTILE);
+    fs::write(programs.join(HOSTILE), "not a program").expect("written");
+    fs::create_dir(bench.folder.path().join("other")).expect("a folder");
+    for (name, place) in [("echo", "crash"), ("unique-ids", "init")] {
+        super::script(&programs.join(name), &format!("exec \"${{0%/*}}/node.py\" {place}"));
+    }
+    for folders in [&[HOSTILE][..], &[HOSTILE, "other"]] {
+        bench.run("challenges --only 1,2 --bin-dir", folders);
+        let (status, table) = bench.run("challenges --only 1,2 --markdown --junit junit.xml --bin-dir", folders);
+        assert!(status == 255 && table.contains("FORGED"), "{table}");
+        fs::write(bench.folder.path().join("summary.md"), table).expect("written");
+        bench.assert_reports_are_inert();
+    }
+}
+
+/// The text as different editors save it.
+fn saved(text: &str) -> [Vec<u8>; 5] {
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf_16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    [text.into(), text.trim_end().into(), text.replace('\n', "\r").into(), windows.into(), utf_16]
+}
+
+#[test]
+fn every_file_that_users_edit_reads_the_same_however_it_was_saved() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let run = |line: &str| gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
+    let swarm = "swarm -w echo --seeds 1 --time-limit 1 --quiet";
+    assert_eq!(run(&format!("{swarm} --json shard.json")).0, Some(0));
+    let shard = fs::read_to_string(folder.path().join("shard.json")).expect("a report");
+    let test = "test -w broadcast --virtual-time --seed 1 --time-limit 2 --json";
+    for (line, text) in [
+        ("test -w echo --virtual-time --seed 1 --until 1s --json --nodes-file", "a\nb\n"),
+        (&format!("{test} --scenario"), "# one step\n[[step]]\nat = \"1s\"\ndo = \"cut n1 | n2\"\n"),
+        (&format!("{swarm} --corpus"), "echo 12 # first\necho 13\n"),
+        ("swarm merge", &shard),
+        ("challenges --only 1 --manifest", "# programs\nkafka = true\nbroadcast = true\n"),
+    ] {
+        let outputs = saved(text).map(|bytes| {
+            fs::write(folder.path().join("file"), bytes).expect("written");
+            let (status, text) = run(&format!("{line} file"));
+            (status, text.lines().filter(|line| !line.starts_with("took")).collect::<Vec<_>>().join("\n"))
+        });
+        assert!(outputs[0].0 != Some(254) && outputs.iter().all(|other| *other == outputs[0]), "{line}: {outputs:#?}");
+        fs::write(folder.path().join("file"), b"\n# caf\xe9\n").expect("written");
+        let (status, text) = run(&format!("{line} file"));
+        assert!(status == Some(254) && text.contains("line 2 is not text"), "{line}: {text}");
+    }
+}
+
+#[test]
+fn a_swarm_appends_to_a_corpus_without_a_last_newline() {
+    let Some(bench) = Bench::new() else { return };
+    fs::write(bench.folder.path().join("corpus"), "kafka 12").expect("written");
+    let line = "swarm -w echo --first-seed 5 --seeds 1 --node-count 1 --time-limit 1 --corpus corpus --bin";
+    assert_eq!(bench.run(line, &[&bench.node, "--", "crash"]).0, 1);
+    assert!(bench.read("corpus").starts_with("kafka 12\necho 5 # "), "{}", bench.read("corpus"));
+}
+
+#[test]
+fn the_page_does_not_link_to_a_journal_that_could_not_be_written() {
+    const JOURNAL: &str = "\"messages.jsonl.zst\"";
+    let folder = tempfile::tempdir().expect("a folder");
+    let page = || fs::read_to_string(folder.path().join("store/latest/report.html")).expect("a page");
+    let test = ["test", "-w", "echo", "--nodes", "a/b", "--time-limit", "1", "--rate", "50"];
+    gloomers(folder.path(), &[&test[..], &["--virtual-time"]].concat());
+    assert!(page().contains(JOURNAL));
+    // The node puts a folder in the journal's place.
+    let node = folder.path().join("node");
+    let (root, program) = (folder.path().display(), Path::new(env!("CARGO_BIN_EXE_gloomers")).display());
+    super::script(&node, &format!("mkdir '{root}'/store/current/{JOURNAL}; exec '{program}' node echo"));
+    gloomers(folder.path(), &[&test[..], &["--bin", "./node"]].concat());
+    assert!(!page().contains(JOURNAL) && page().contains("\"node-logs/a_b.log\""));
+    let (status, text) = gloomers(folder.path(), &["explain"]);
+    assert!(status == Some(254) && text.contains("could not write it"), "{text}");
+}
