@@ -127,10 +127,10 @@ fn a_broadcast_that_loses_nothing_is_explained_by_its_slowest_value() {
     let line = "test -w broadcast --virtual-time --seed 1 --node-count 5 --time-limit 3 --rate 20 --latency 100";
     let (status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
     assert_eq!(status, Some(0), "{text}");
-    let (_, explained) = gloomers(folder.path(), &["explain"]);
-    for claim in ["no value is lost; the slowest, ", "Messages between servers for each operation: "] {
-        assert!(explained.contains(claim), "{explained}");
-    }
+    let (_, explained) = gloomers(folder.path(), &["explain", "--json"]);
+    let cost = &serde_json::from_str::<serde_json::Value>(&explained).expect("JSON")[0];
+    assert_eq!(cost["anomaly"], "cost", "{explained}");
+    assert_eq!([0, 1].map(|step| &cost["steps"][step]["fact"]["type"]), ["last-arrival", "messages-per-operation"]);
 }
 
 #[test]

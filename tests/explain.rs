@@ -4,6 +4,7 @@
 //! a message is known. Where Python is not installed or the system forbids tracing, the tests say so and do nothing.
 #![cfg(all(feature = "workbench", target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 
+mod expected;
 mod lookalikes;
 mod mistakes;
 mod oracle;

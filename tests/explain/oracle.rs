@@ -1,12 +1,15 @@
 //! Checks each claim of an explanation against the stored history and the stored messages, in the plainest way: it
-//! reads the files by itself, and knows by itself where values stand in bodies.
+//! reads the files by itself, and knows by itself where values stand in bodies. It looks at claims and
+//! facts, never at sentences.
 
 mod bodies;
 mod cost;
 mod edn;
+mod facts;
 mod hints;
 mod mistakes;
 mod remarks;
+mod services;
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -17,7 +20,8 @@ use serde_json::Value;
 
 use crate::explain::run::Run;
 use bodies::Wanted;
-use remarks::{Context, fates};
+use facts::{Context, Fields as _, fates};
+use remarks::COMMENTS;
 
 /// A line of the history.
 struct Op {
@@ -27,6 +31,7 @@ struct Op {
     process: Option<u64>,
     f: String,
     value: String,
+    error: Option<String>,
 }
 
 impl Op {
@@ -58,6 +63,18 @@ fn field(line: &str, key: &str) -> String {
     line[start..start + end].to_owned()
 }
 
+/// The JSON pointers to the strings and numbers in a value.
+fn leaves(value: &Value, path: String) -> Vec<String> {
+    match value {
+        Value::Object(members) => members.iter().flat_map(|(name, it)| leaves(it, format!("{path}/{name}"))).collect(),
+        Value::Array(items) => {
+            items.iter().enumerate().flat_map(|(at, it)| leaves(it, format!("{path}/{at}"))).collect()
+        }
+        Value::String(_) | Value::Number(_) => vec![path],
+        Value::Null | Value::Bool(_) => Vec::new(),
+    }
+}
+
 impl Oracle {
     pub(crate) fn of(run: &Run) -> Self {
         let file = File::open(run.file("messages.jsonl.zst")).expect("messages");
@@ -83,6 +100,7 @@ impl Oracle {
             process: field(line, "process").parse().ok(),
             f: field(line, "f").trim_start_matches(':').to_owned(),
             value: field(line, "value"),
+            error: line.contains(", :error ").then(|| field(line, "error")),
         };
         let nodes: Vec<String> = serde_json::from_value(head["nodes"].clone()).expect("nodes");
         let log = |node: &String| fs::read_to_string(run.file(&format!("node-logs/{node}.log"))).unwrap_or_default();
@@ -113,7 +131,7 @@ impl Oracle {
         &self.nodes[thread % self.nodes.len()]
     }
 
-    fn message(&self, id: &Value) -> &Value {
+    pub(crate) fn message(&self, id: &Value) -> &Value {
         self.messages.iter().find(|message| message["id"] == *id).unwrap_or_else(|| panic!("no message {id}"))
     }
 
@@ -153,9 +171,21 @@ impl Oracle {
         let context = |place| Context { wanted: wanted.as_ref(), key: explanation["key"].as_str(), steps, place };
         let hints = explanation["hints"].as_array().expect("hints");
         for hint in hints {
-            self.hint_holds(hint, &context(0));
+            assert_eq!(self.hint_holds(&hint["fact"], &context(0)), Some(true), "{hint}");
         }
         hints.len() + (0..steps.len()).filter(|place| self.holds(&steps[*place], &context(*place))).count()
+    }
+
+    /// Tests the oracle: it must reject the hints of an explanation after a change of any string or number in them.
+    pub(crate) fn assert_hints_are_checked_in_full(&self, explanation: &Value) {
+        let hints = explanation.list("hints").iter().enumerate();
+        for path in hints.flat_map(|(index, hint)| leaves(&hint["fact"], format!("/hints/{index}/fact"))) {
+            let mut forged = explanation.clone();
+            let leaf = forged.pointer_mut(&path).expect("a leaf");
+            *leaf = leaf.as_i64().map_or_else(|| "987654".into(), |number| (number + 987_654).into());
+            let is_rejected = std::panic::catch_unwind(|| self.check(&forged)).is_err();
+            assert!(is_rejected, "the oracle ignores {path} of {}", explanation["hints"]);
+        }
     }
 
     /// Panics if the claim of a step is wrong; false if it claims nothing.
@@ -218,7 +248,8 @@ impl Oracle {
                 let is_it = |op: &&Op| op.us == at && ["kill", "pause"].contains(&&*op.f) && op.value.contains(&named);
                 assert!(self.ops.iter().any(|op| is_it(&op)), "{step}");
             }
-            "remark" => return self.remark_holds(step, context),
+            "remark" if COMMENTS.contains(&step["fact"].text("type")) => return false,
+            "remark" => assert_eq!(self.remark_holds(&step["fact"], context), Some(true), "{step}"),
             other => panic!("an unknown claim {other}"),
         }
         true

@@ -1,22 +1,16 @@
 //! At least three broken programs for each workload: what is said of a run of each, line by line (`expected/`), all the
 //! hints, and each claim on many seeds.
-//!
-//! `GOLDEN=write cargo test --test workbench explain` writes the expected lines; read them before they are committed.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::{env, fs, thread};
-
-use serde_json::Value;
+use std::{env, thread};
 
 use crate::command_line::cause::{causes_hold, of_builtin};
+use crate::explain::expected::{assert_expected, transcript};
 use crate::explain::oracle::Oracle;
-use crate::explain::run::{Run, SOURCES, hints, is_possible, sentences};
+use crate::explain::run::{Run, SOURCES, hints, is_possible};
 
-const EXPECTED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/expected");
-
-/// A program, the options of its runs, and every hint that a run with seed 1 gives.
+/// A program, the options of its runs, and the type of every hint that a run with seed 1 gives.
 struct Broken {
     name: &'static str,
     program: &'static str,
@@ -60,58 +54,58 @@ const STUCK: &str = "-w broadcast --node-count 3 --rate 20 --time-limit 20 --lat
 const CALM: &str = "-w broadcast --node-count 3 --rate 20 --time-limit 5 --latency 100";
 const FLOOD: &str = "-w broadcast --node-count 3 --rate 10 --time-limit 2 --latency 50";
 const GROWING: &str = "-w broadcast --node-count 3 --rate 30 --time-limit 20 --latency 100";
-const STALE: &[&str] = &["read served by a stale replica", "write acknowledged by one node alone"];
-const ALONE: &str = "each node for itself";
-const SUM: &str = "what the reads add up";
+const STALE: &[&str] = &["stale-replica", "unconfirmed-write"];
+const ALONE: &str = "no-communication";
+const SUM: &str = "sum-of-messages";
 const BROKEN: [Broken; 49] = [
     broken("echo-talks", "echo_talks.py", ECHO, &[]),
     broken("echo-previous", "echo_previous.py", ECHO, &[]),
     broken("echo-silent", "echo_silent.py", ECHO, &[]),
     broken("echo-crashes", "echo_crashes.py", ECHO, &[]),
     broken("echo-deaf", "echo_deaf.py", ECHO, &[]),
-    broken("echo-late", "echo_late.py", ECHO, &["reply after the time-out"]),
+    broken("echo-late", "echo_late.py", ECHO, &["late-reply"]),
     broken(
         "ids-from-zero",
         "ids_from_zero.py",
         "-w unique-ids --node-count 5 --rate 20 --time-limit 15 --nemesis kill --nemesis-interval 2",
-        &["ids repeat after a restart"],
+        &["ids-repeat-after-restart"],
     ),
-    broken("ids-without-node", "ids_without_node.py", IDS, &["the same ids on each node"]),
-    broken("ids-as-floats", "ids_as_floats.py", IDS, &["ids that look rounded to floats"]),
-    broken("ids-from-clock", "ids_from_clock.py", IDS, &["ids from a clock"]),
-    broken("broadcast-once", "broadcast_once.py", CUT, &["no retry after a drop"]),
+    broken("ids-without-node", "ids_without_node.py", IDS, &["same-ids-on-each-node"]),
+    broken("ids-as-floats", "ids_as_floats.py", IDS, &["ids-rounded"]),
+    broken("ids-from-clock", "ids_from_clock.py", IDS, &["ids-from-clock"]),
+    broken("broadcast-once", "broadcast_once.py", CUT, &["no-retry"]),
     broken("broadcast-local", "broadcast_local.py", CALM, &[ALONE]),
     broken("broadcast-as-text", "broadcast_as_text.py", CALM, &[]),
     broken("broadcast-encoded", "broadcast_encoded.py", CUT, &[]),
     broken("broadcast-storm", "broadcast_storm.py", CALM, &[]),
     broken("broadcast-whole-state", "broadcast_storm.py", GROWING, &[]),
     broken("broadcast-differences", "broadcast_differences.py", CUT, &[]),
-    broken("broadcast-waits", "broadcast_waits.py", CUT, &["no retry after a drop"]),
+    broken("broadcast-waits", "broadcast_waits.py", CUT, &["no-retry"]),
     broken("broadcast-deadlock", "broadcast_deadlock.py", STUCK, &[]),
     broken("broadcast-circles", "broadcast_circles.py", FLOOD, &[]),
-    broken("g-set-once", "set_once.py", SET_LOSS, &["no retry after a drop"]),
-    broken("g-set-strings", "set_strings.py", SET_LOSS, &["no retry after a drop"]),
-    broken("g-set-later", "set_later.py", SET_KILL, &["reply before replication"]),
-    broken("g-set-replaces", "set_replaces.py", SET_LOSS, &["had it and lost it"]),
-    broken("g-counter-race", "counter_race.py", COUNTER, &["read-modify-write race", "stale answer of a service"]),
-    broken("g-counter-lock", "counter_lock.py", LOCK, &["stale answer of a service"]),
+    broken("g-set-once", "set_once.py", SET_LOSS, &["no-retry"]),
+    broken("g-set-strings", "set_strings.py", SET_LOSS, &["no-retry"]),
+    broken("g-set-later", "set_later.py", SET_KILL, &["reply-before-replication"]),
+    broken("g-set-replaces", "set_replaces.py", SET_LOSS, &["value-replaced"]),
+    broken("g-counter-race", "counter_race.py", COUNTER, &["lost-updates", "stale-reads"]),
+    broken("g-counter-lock", "counter_lock.py", LOCK, &["stale-reads"]),
     broken("g-counter-ignores", "counter_ignores.py", COUNTER, &[]),
-    broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init race", "a register that falls"]),
-    broken("g-counter-hasty", "counter_hasty.py", COUNTER, &["added twice"]),
-    broken("pn-counter-race", "counter_race.py", PN, &["read-modify-write race", "stale answer of a service"]),
-    broken("pn-counter-local", "pn_local.py", PN, &[SUM, ALONE]),
+    broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init-races", "falling-counter"]),
+    broken("g-counter-hasty", "counter_hasty.py", COUNTER, &["added-twice"]),
+    broken("pn-counter-race", "counter_race.py", PN, &["lost-updates", "stale-reads"]),
+    broken("pn-counter-local", "pn_local.py", PN, &["weighted-sum", ALONE]),
     broken("pn-counter-greater", "pn_greater.py", PN, &[]),
     broken("pn-counter-twice", "pn_twice.py", PN_TWICE, &[SUM]),
     broken("pn-counter-again", "pn_again.py", PN, &[SUM]),
     broken("pn-counter-overwrites", "counter_overwrites.py", PN_JITTER, &[SUM]),
     broken("kafka-own-offsets", "kafka_own_offsets.py", LOGS, &[]),
-    broken("kafka-race", "kafka_race.py", LOGS, &["read-modify-write race"]),
-    broken("kafka-skips", "kafka_skips.py", ONE_LOG, &["an offset left out"]),
+    broken("kafka-race", "kafka_race.py", LOGS, &["lost-updates"]),
+    broken("kafka-skips", "kafka_skips.py", ONE_LOG, &["offset-left-out"]),
     broken("kafka-primary", "kafka_primary.py", LOGS_KILL, &[]),
     broken("lin-kv-local", "kv_local.py", REGISTERS, STALE),
     broken("lin-kv-backup", "kv_backup.py", REGISTERS, STALE),
-    broken("lin-kv-race", "kv_race.py", REGISTERS, &["cas as a read and a write"]),
-    broken("lin-kv-cache", "kv_cache.py", REGISTERS, &["read served by a stale replica"]),
+    broken("lin-kv-race", "kv_race.py", REGISTERS, &["cas-as-read-and-write"]),
+    broken("lin-kv-cache", "kv_cache.py", REGISTERS, &["stale-replica"]),
     broken("txn-list-append-local", "txn_local.py", LISTS, &[]),
     broken("txn-list-append-aborted", "txn_aborted.py", ONE_LIST, &[]),
     broken("txn-list-append-forgets", "txn_forgets.py", ONE_LIST, &[]),
@@ -119,27 +113,6 @@ const BROKEN: [Broken; 49] = [
     broken("txn-rw-register-aborted", "rw_aborted.py", ONE_VERSION, &[]),
     broken("txn-rw-register-forgets", "rw_forgets.py", ONE_VERSION, &[]),
 ];
-
-/// The first explanation of each anomaly, as lines.
-fn transcript(explanations: &[Value]) -> String {
-    let mut seen = BTreeSet::new();
-    let mut lines = Vec::new();
-    for explanation in explanations {
-        let anomaly = explanation["anomaly"].as_str().expect("a name");
-        if !seen.insert(anomaly) {
-            continue;
-        }
-        lines.push(format!("{anomaly}: {}", explanation["title"].as_str().expect("a title")));
-        lines.extend(sentences(explanation).into_iter().map(|sentence| format!("  {sentence}")));
-        let hints = explanation["hints"].as_array().expect("hints");
-        lines.extend(hints.iter().map(|hint| {
-            let part = |name: &str| hint[name].as_str().expect("text").to_owned();
-            format!("  hint: {}: {}", part("pattern"), part("sentence"))
-        }));
-    }
-    // A program that dies names its files.
-    lines.join("\n").replace(concat!(env!("CARGO_MANIFEST_DIR"), "/"), "") + "\n"
-}
 
 /// Calls a function with every index below `count`, on all processors.
 fn on_all_processors(count: usize, act: impl Fn(usize) + Sync) {
@@ -164,7 +137,6 @@ fn each_broken_program_is_explained_line_by_line() {
     if !is_possible() {
         return;
     }
-    let is_written = env::var_os("GOLDEN").is_some_and(|mode| mode == "write");
     on_all_processors(BROKEN.len(), |index| {
         let Broken { name, program, options, hints: expected_hints } = &BROKEN[index];
         let run = Run::of(program, options, 1);
@@ -174,14 +146,10 @@ fn each_broken_program_is_explained_line_by_line() {
             oracle.check(explanation);
         }
         let given: BTreeSet<_> = explanations.iter().flat_map(hints).collect();
-        let path = Path::new(EXPECTED).join(format!("{name}.txt"));
-        let text = transcript(&explanations);
-        if is_written {
-            fs::write(&path, &text).expect("it can be written");
-            eprintln!("{name}: {given:?}");
-            return;
+        assert_expected(name, &explanations);
+        if let Some(hinted) = explanations.iter().find(|it| !hints(it).is_empty()) {
+            oracle.assert_hints_are_checked_in_full(hinted);
         }
-        assert_eq!(text, fs::read_to_string(&path).expect("expected lines"), "{name}");
         assert_eq!(given, expected_hints.iter().copied().collect(), "{name}");
     });
 }

@@ -90,14 +90,31 @@ impl Run {
     }
 }
 
-/// The sentences of an explanation.
-pub(crate) fn sentences(explanation: &Value) -> Vec<&str> {
-    let steps = explanation["steps"].as_array().expect("steps");
-    steps.iter().map(|step| step["sentence"].as_str().expect("a sentence")).collect()
-}
-
-/// The names of its hints.
+/// The types of the hints of an explanation.
 pub(crate) fn hints(explanation: &Value) -> Vec<&str> {
     let hints = explanation["hints"].as_array().expect("hints");
-    hints.iter().map(|hint| hint["pattern"].as_str().expect("a name")).collect()
+    hints.iter().map(|hint| hint["fact"]["type"].as_str().expect("a name")).collect()
+}
+
+/// Whether a value has all members of a pattern, at any depth. Arrays must have the same length.
+pub(crate) fn fits(value: &Value, pattern: &Value) -> bool {
+    match (value, pattern) {
+        (Value::Object(_), Value::Object(members)) => members.iter().all(|(name, part)| fits(&value[name], part)),
+        (Value::Array(items), Value::Array(parts)) => {
+            items.len() == parts.len() && items.iter().zip(parts).all(|(item, part)| fits(item, part))
+        }
+        _ => value == pattern,
+    }
+}
+
+/// Whether a value or any part of it [`fits`] a pattern.
+pub(crate) fn has_part(value: &Value, pattern: &Value) -> bool {
+    let members = value.as_object().into_iter().flat_map(|members| members.values());
+    fits(value, pattern) || members.chain(value.as_array().into_iter().flatten()).any(|part| has_part(part, pattern))
+}
+
+/// Panics unless a value [`fits`] a pattern.
+#[track_caller]
+pub(crate) fn assert_fits(value: &Value, pattern: &Value) {
+    assert!(fits(value, pattern), "{value}\ndoes not fit\n{pattern}");
 }

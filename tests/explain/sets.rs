@@ -1,8 +1,11 @@
 //! Broadcast: values that do not reach every node.
 
+use serde_json::json;
+
 use crate::explain::claims_hold;
+use crate::explain::expected::assert_expected;
 use crate::explain::oracle::Oracle;
-use crate::explain::run::{Run, hints, is_possible, sentences};
+use crate::explain::run::{Run, assert_fits, hints, is_possible};
 
 const CUT: &str = "-w broadcast --node-count 5 --rate 10 --time-limit 10 --latency 100 --nemesis partition \
                    --nemesis-interval 3";
@@ -17,27 +20,23 @@ fn a_value_that_a_partition_dropped_is_followed_to_the_message() {
     let explanations = run.explanations(&[]);
     let lost = &explanations[0];
     assert_eq!((lost["anomaly"].as_str(), lost["value"].as_str()), (Some("lost"), Some("12")));
-    assert_eq!(lost["title"], "12 was acknowledged, but the last reads of n0, n1 and n2 lack it");
-    assert_eq!(
-        sentences(lost),
-        [
-            "Value 12 was acknowledged by n3 at 2.77 s (operation 45).",
-            "n3 sent it to n0 once (2.77 s; message 111); it was dropped by the partition [n0 n1 n2 | n3 n4], which \
-             lasted from 0.00 s to 5.52 s.",
-            "Nobody sent it to n0 again after the heal.",
-            "n0's final read at 19.90 s lacks it (operation 211).",
-            "n1's final read at 19.90 s lacks it, too (operation 212).",
-            "n2's final read at 19.90 s lacks it, too (operation 213).",
-        ]
+    assert_fits(
+        &lost["steps"],
+        &json!([
+            {"claim": "operation", "kind": "ok", "node": "n3", "op": 45},
+            {"claim": "sent", "node": "n3", "to": "n0", "fate": "refused", "messages": [111]},
+            {"claim": "not-sent", "node": "n0"},
+            {"claim": "lacks", "node": "n0", "op": 211},
+            {"claim": "lacks", "node": "n1", "op": 212},
+            {"claim": "lacks", "node": "n2", "op": 213},
+        ]),
     );
-    assert_eq!(hints(lost), ["no retry after a drop"]);
+    assert_expected("broadcast-partition", &explanations[..1]);
+    assert_eq!(hints(lost), ["no-retry"]);
     let is_told_once = run.printed.matches("\nlost: ").count() == 1;
-    assert!(is_told_once && run.printed.contains(" more: gloomers explain store/latest\n"), "{}", run.printed);
-    let shown: Vec<_> = run.explained(&[]).lines().map(str::to_owned).collect();
-    assert!(
-        shown.iter().any(|line| line == "  19.90 s  n0's final read at 19.90 s lacks it (operation 211)."),
-        "{shown:?}"
-    );
+    assert!(is_told_once && run.printed.contains("gloomers explain store/latest"), "{}", run.printed);
+    let (shown, last) = (run.explained(&[]), lost["steps"][3]["sentence"].as_str().expect("a sentence"));
+    assert!(shown.lines().any(|line| line == format!("  19.90 s  {last}")), "{shown}");
 }
 
 #[test]
@@ -57,7 +56,7 @@ fn claims_hold_in_real_time() {
     let oracle = Oracle::of(&run);
     let checked: usize = explanations.iter().map(|explanation| oracle.check(explanation)).sum();
     assert!(run.status == 1 && checked > 20, "{checked}: {}", run.printed);
-    assert_eq!(hints(&explanations[0]), ["no retry after a drop"]);
+    assert_eq!(hints(&explanations[0]), ["no-retry"]);
 }
 
 #[test]

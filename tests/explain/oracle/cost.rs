@@ -1,60 +1,38 @@
-//! What is said of the time and the messages that a set took.
+//! Checks the remarks about the time and the messages that a set took.
 
 use serde_json::Value;
 
-use super::remarks::{number, parsed, parts, seconds};
-use super::{Context, Oracle};
+use super::Oracle;
+use super::facts::{Context, Fields as _};
 
 impl Oracle {
-    pub(super) fn cost_remark(&self, sentence: &str, context: &Context<'_>) -> bool {
-        if let Some([node, at, _]) = parts(sentence, "It came to {} last, at {}, over {}.") {
-            let wanted = context.wanted.expect("a value");
-            let first = |name: &String| {
-                let own =
-                    self.messages.iter().filter(|message| message["dest"] == **name && self.carries(message, wanted));
-                own.flat_map(|message| self.deliveries(message)).min()
-            };
-            let last = self.nodes.iter().filter_map(first).max().expect("it arrived");
-            assert_eq!(first(&node.to_owned()), Some(last), "{sentence}");
-            assert_eq!(seconds(last), at, "{sentence}");
-        } else if let Some([kinds]) = parts(sentence, "Messages between servers for each operation: {}.") {
-            let operations = self.ops.iter().filter(|op| op.process.is_some() && op.kind == "invoke").count();
-            for kind in kinds.split(", ") {
-                let [per, name] = parts(kind, "{} of {}").expect("a type");
-                let count = self.between_servers().filter(|message| message["body"]["type"] == *name).count();
-                let tenths = (10 * count + operations / 2) / operations;
-                assert_eq!(per, format!("{}.{}", tenths / 10, tenths % 10), "{sentence}");
-            }
-        } else if let Some([_, needed, _]) =
-            parts(sentence, "A value was in {} messages between servers, where {} bring it to every node; {}.")
-        {
-            assert_eq!(needed, (self.nodes.len() - 1).to_string(), "{sentence}");
-        } else if let Some(is_right) = self.grew(sentence) {
-            assert!(is_right, "{sentence}");
-        } else {
-            return false;
-        }
-        true
+    pub(super) fn arrived_last(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let arrivals = || self.nodes.iter().filter_map(|node| self.first_had(node, context));
+        let (first, last) = (arrivals().min()?, arrivals().max()?);
+        let is_last = self.first_had(fact.text("node"), context)? == last && fact["time_us"] == last;
+        let is_split = fact.int("in_transit_us") + fact.int("held_us") == last - first;
+        let is_hold = self.first_had(fact.text("longest_holder"), context)? + fact.int("longest_hold_us") <= last;
+        Some(is_last && is_split && is_hold && fact.count("hops") < self.nodes.len())
     }
 
-    /// A compare-and-set from a value to itself.
-    pub(super) fn idle_remark(&self, sentence: &str) -> bool {
-        let pattern = "{}'s cas from {} to the same value at {} (message {}) changes nothing, so that seq-kv may \
-                       compare it with the same old state: it is no write.";
-        let Some([node, from, at, id]) = parts(sentence, pattern) else { return false };
-        let message = self.message(&parsed(id));
-        let body = &message["body"];
-        let is_it = message["src"] == *node && body["type"] == "cas" && body["from"] == body["to"];
-        assert!(is_it && body["from"] == parsed(from) && seconds(self.us(&message["sent"])) == at, "{sentence}");
-        true
+    pub(super) fn are_counted_by_type(&self, fact: &Value) -> bool {
+        let until = fact["until_us"].as_i64().unwrap_or(i64::MAX);
+        let operations = self.ops.iter().filter(|op| op.process.is_some() && op.kind == "invoke" && op.us <= until);
+        let is_counted = |entry: &Value| {
+            entry["count"] == self.between_servers().filter(|it| it["body"]["type"] == entry["message_type"]).count()
+        };
+        fact["operations"] == operations.count() && fact.list("counts").iter().all(is_counted)
     }
 
-    /// All ids that are too large for a float are as a float holds them.
-    pub(super) fn were_rounded(&self, sentence: &str) -> Option<bool> {
-        let (count, _) = sentence.strip_prefix("all ")?.split_once(" above 2^53 have no more digits")?;
-        let given = self.ops.iter().filter(|op| op.kind == "ok").map(super::Op::json);
-        let large: Vec<i64> = given.filter_map(|id| Value::as_i64(&id)).filter(|id| *id > 1 << 53).collect();
-        let is_float = |id: &i64| id.to_string().parse().is_ok_and(|float: f64| float.to_string() == id.to_string());
-        Some(number(count) == i64::try_from(large.len()).ok()? && large.iter().all(is_float))
+    pub(super) fn grew(&self, fact: &Value) -> bool {
+        let own = self.between_servers().filter(|message| message["body"]["type"] == fact["message_type"]);
+        let lengths: Vec<_> = own.map(|message| message["body"].to_string().len()).collect();
+        let part = lengths.len() / 5;
+        // The program may have written spaces, at most one after each character that is not part of a word.
+        let is_near = |field: &str, lengths: &[usize]| {
+            let mean = lengths.iter().sum::<usize>() / part;
+            (mean..=mean * 3 / 2).contains(&fact.count(field))
+        };
+        is_near("first_bytes", &lengths[..part]) && is_near("last_bytes", &lengths[lengths.len() - part..])
     }
 }

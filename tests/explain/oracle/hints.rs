@@ -1,305 +1,231 @@
-//! Hints: each names a known pattern, and its evidence is counted again. A hint may count less than there is, as some
-//! look at one key or one window of time, but never more.
+//! Checks the evidence of hints, here that about sets, ids and muted nodes.
 
-use std::collections::BTreeMap;
+use serde_json::{Map, Value};
 
-use serde_json::Value;
-
-use super::bodies::SERVICES;
-use super::remarks::{Context, id_of, number, parsed, parts, seconds};
+use super::bodies::Wanted;
+use super::facts::{Context, Fields as _, contains, id_of};
 use super::{Op, Oracle};
 
-/// Whether a time in words, such as `430 ms`, `0.2 ms` or `1.31 s`, is this one, to its last digit.
-fn is_time(words: &str, us: i64) -> bool {
-    let (number, unit) = words.split_once(' ').expect("a unit");
-    let places = number.split_once('.').map_or("", |(_, places)| places);
-    let digit_us = places.chars().fold(if unit == "s" { 1_000_000 } else { 1_000 }, |us, _| us / 10);
-    let digits: i64 = number.replace('.', "").parse().expect("a number");
-    (digits * digit_us - us).abs() <= digit_us
-}
-
-/// A request that a service did not refuse, and when it was handled.
-struct Call<'a> {
-    at: i64,
-    request: &'a Value,
-    reply: &'a Value,
-}
-
 impl Oracle {
-    /// Panics if the evidence of a hint is wrong, or its pattern unknown.
-    pub(super) fn hint_holds(&self, hint: &Value, context: &Context<'_>) {
-        let [pattern, sentence] = ["pattern", "sentence"].map(|name| hint[name].as_str().expect("text"));
-        let is_right = match pattern {
-            "no retry after a drop" | "gave up" => self.was_sent_in_vain(sentence, context),
-            "not passed on" => self.was_passed_over(sentence, context),
-            "reply before replication" => self.was_acknowledged_early(sentence, context),
-            "cas to the same value" => Some(self.idle_remark(sentence)),
-            "reply after the time-out" => self.was_late(sentence),
-            "ids repeat after a restart" => self.gave(sentence, context),
-            "ids that look rounded to floats" => self.were_rounded(sentence),
-            "read served by a stale replica" | "write acknowledged by one node alone" => self.answered_alone(sentence),
-            "read-modify-write race"
-            | "init race"
-            | "stale answer of a service"
-            | "a register that falls"
-            | "cas on an old state" => self.services_did(sentence),
-            "failed cas ignored" if sentence.starts_with("the read lacks") => self.ignored(sentence),
-            "an offset left out" => self.left_out(sentence),
-            "offsets before the one asked for" => self.began_early(sentence),
-            other => self.mistake_holds(other, sentence, context),
-        };
-        assert_eq!(is_right, Some(true), "{hint}");
+    /// Whether the fact of a hint is true; `None` if something that it names does not exist.
+    pub(super) fn hint_holds(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        match fact.text("type") {
+            "no-communication" => Some(self.between_servers().next().is_none()),
+            "late-reply" => self.was_late(fact),
+            "only-zero-lost" => self.lost_only_zero(fact),
+            "value-replaced" => self.was_replaced(fact, context),
+            "neighbour-left-out" => self.told_nothing(fact, context),
+            "reply-before-replication" => self.was_acknowledged_early(fact, context),
+            "not-passed-on" => self.was_passed_over(fact, context),
+            "dropped-with-answer" => self.came_between(fact, context),
+            "retries-ended-early" => self.retried_others_longer(fact, context),
+            "smaller-sets-ignored" => self.were_no_larger(fact, context),
+            "part-of-batch" => self.took_some(fact),
+            "no-retry" | "gave-up" => self.was_sent_in_vain(fact, context),
+            "ids-repeat-after-restart" => self.repeated_ids(fact, context),
+            "id-without-separator" => Some(self.is_ambiguous(fact, context)),
+            "ids-from-clock" => self.follow_a_clock(fact, context),
+            "ids-from-small-range" => self.are_from_range(fact),
+            "same-ids-on-each-node" => self.are_in_step(fact),
+            "ids-rounded" => Some(self.were_rounded(fact)),
+            _ => self.mistake_holds(fact, context),
+        }
     }
 
-    fn began_early(&self, sentence: &str) -> Option<bool> {
-        let pattern = "{} was asked for log {} from offset {} on (message {}), and its answer begins with offset {} \
-                       (message {}){}";
-        let [node, log, from, request, first, reply, _] = parts(sentence, pattern)?;
-        let [request, reply] = [request, reply].map(|id| self.message(&parsed(id)));
-        let is_pair = request["dest"] == *node && reply["body"]["in_reply_to"] == request["body"]["msg_id"];
-        let is_so =
-            request["body"]["offsets"][log] == parsed(from) && reply["body"]["msgs"][log][0][0] == parsed(first);
-        Some(is_pair && is_so && number(first) < number(from))
-    }
-
-    pub(super) fn left_out(&self, sentence: &str) -> Option<bool> {
-        let [node, log, from, request, first, offset, reply] = parts(
-            sentence,
-            "{} was asked for log {} from offset {} on (message {}), and answered with offset {}, but not with {} \
-             (message {}).",
-        )?;
-        let [request, reply] = [request, reply].map(|id| self.message(&parsed(id)));
-        let brought: Vec<_> = reply["body"]["msgs"][log].as_array()?.iter().map(|pair| &pair[0]).collect();
-        let is_pair = request["dest"] == *node && reply["body"]["in_reply_to"] == request["body"]["msg_id"];
-        let [from, first, offset] = [from, first, offset].map(parsed);
-        let is_asked = request["body"]["offsets"][log] == from && from.as_i64() <= offset.as_i64();
-        Some(is_pair && is_asked && brought.contains(&&first) && !brought.contains(&&offset))
-    }
-
-    fn was_sent_in_vain(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
-        let once = parts(sentence, "the one message that carried it to {} did not arrive, and no other followed.");
-        let [count, node] = if let Some([node]) = once {
-            ["1", node]
-        } else if let Some(each) =
-            parts(sentence, "{} sent it to {} once each, in vain, and no other message followed.")
-        {
-            each
-        } else {
-            let [count, node, _] = parts(sentence, "{} messages to {} failed, the last at {}; none followed.")?;
-            [count, node]
-        };
-        let until = context.next_time("lacks");
-        let carried = self.between_servers().filter(|message| message["dest"] == *node);
-        let carried = carried.filter(|message| self.carries(message, context.wanted.expect("a value")));
-        let carried: Vec<_> = carried.filter(|message| self.us(&message["sent"]) <= until).collect();
-        let arrived = carried.iter().any(|message| self.deliveries(message).any(|at| at <= until));
-        Some(!arrived && number(count) == i64::try_from(carried.len()).expect("small"))
-    }
-
-    fn was_passed_over(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
-        let pattern = "{} had it from {} on. Its {} to {} at {} (message {}) does not show it, nor does any other \
-                       message to {}.";
-        let [src, since, kind, dest, _, id, _] = parts(sentence, pattern)?;
-        let (named, had) = (self.message(&parsed(id)), self.first_had(src, context)?);
-        let is_so = named["src"] == *src && named["dest"] == *dest && named["body"]["type"] == *kind;
-        let mut all = self.between_servers().filter(|message| message["dest"] == *dest);
-        let is_in_none = !all.any(|message| self.carries(message, context.wanted.expect("a value")));
-        Some(is_so && is_in_none && seconds(had) == since && had <= self.us(&named["sent"]))
-    }
-
-    fn was_acknowledged_early(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
-        let pattern =
-            "{} replied at {}, before any message with the value had reached another node, and was killed at {}.";
-        let [node, replied, killed] = parts(sentence, pattern)?;
-        let op = context.steps.iter().find(|step| step["claim"] == "operation" && step["kind"] == "ok")?;
-        let op = self.op(op);
-        let mut own = self.between_servers().filter(|message| message["src"] == *node);
-        let is_out = own.any(|message| {
-            self.carries(message, context.wanted.expect("a value")) && self.deliveries(message).any(|at| at <= op.us)
-        });
-        let is_killed = self.outages(node, "killed").any(|us| seconds(us) == killed && us >= op.us);
-        Some(!is_out && is_killed && self.node_of(op) == node && seconds(op.us) == replied)
-    }
-
-    /// When a node was killed or started, by the words of the history.
-    pub(super) fn outages(&self, node: &str, what: &str) -> impl Iterator<Item = i64> {
-        let named = format!("\"{node}\" :{what}");
-        self.ops.iter().filter(move |op| op.process.is_none() && op.value.contains(&named)).map(|op| op.us)
-    }
-
-    /// The first reply to a request, before another one with its number: a node that is started again counts anew.
-    pub(super) fn reply_to(&self, request: &Value) -> Option<&Value> {
-        let first = self.messages.partition_point(|message| id_of(message) <= id_of(request));
-        let number = request["body"].get("msg_id")?;
-        let (src, dest) = (&request["src"], &request["dest"]);
-        let is_next =
-            |other: &&Value| other["src"] == *src && other["dest"] == *dest && other["body"]["msg_id"] == *number;
-        let until_next = self.messages[first..].iter().take_while(|other| !is_next(other));
-        let mut replies = until_next.filter(|reply| reply["src"] == *dest && reply["dest"] == *src);
-        replies.find(|reply| reply["body"]["in_reply_to"] == *number)
-    }
-
-    fn was_late(&self, sentence: &str) -> Option<bool> {
-        let [node, client, at, _] =
-            parts(sentence, "{} answered {} at {}, but {} had stopped waiting: answer in time, or not at all.")?;
-        let mute = self.muted.iter().find(|mute| mute["node"] == *node)?;
-        let muted = self.us(&mute["at_ns"]);
-        let requests = self.messages.iter().filter(|message| message["src"] == *client && message["dest"] == *node);
-        let last = requests.map(|message| self.us(&message["sent"])).rfind(|sent| *sent <= muted)?;
+    fn was_late(&self, fact: &Value) -> Option<bool> {
+        let node = fact.text("node");
+        let muted = self.us(&self.muted.iter().find(|mute| mute["node"] == *node)?["at_ns"]);
+        let requests = self.messages.iter().filter(|it| it["src"] == fact["client"] && it["dest"] == *node);
+        let last = requests.map(|message| self.sent_us(message)).rfind(|sent| *sent <= muted)?;
         let gave_up = |(begin, end): (&Op, &Op)| {
             end.kind != "ok" && (begin.us..=end.us).contains(&last) && end.us <= muted && self.node_of(begin) == node
         };
-        Some(seconds(muted) == at && self.pairs().any(gave_up))
+        Some(fact["time_us"] == muted && self.pairs().any(gave_up))
     }
 
-    fn gave(&self, sentence: &str, context: &Context<'_>) -> Option<bool> {
-        let wanted = &context.wanted.expect("an id").value;
-        let given = self.ops.iter().filter(|op| op.f == "generate" && op.kind == "ok" && op.json() == *wanted);
-        let given: Vec<(&str, i64)> = given.map(|op| (self.node_of(op), op.us)).collect();
-        let (first, last) = (given.first()?.1, given.last()?.1);
-        let by_one = |node: &str| given.len() > 1 && given.iter().all(|(other, _)| *other == node);
-        let starts = |node: &str| self.outages(node, "started").filter(|us| (first..=last).contains(us)).count();
-        let [node, killed, started, then] =
-            parts(sentence, "{} was killed at {} and started again at {}, between the two. {}")?;
-        let kill = self.outages(node, "killed").find(|us| seconds(*us) == killed)?;
-        let own = self.ops.iter().filter(|op| op.kind == "ok" && op.process.is_some() && self.node_of(op) == node);
-        let (before, after): (Vec<_>, Vec<_>) = own.partition(|op| op.us <= kill);
-        let [from, to, next] = [before.first()?, before.last()?, after.first()?].map(|op| op.json());
-        let expected = if from == next {
-            format!("It began again with {next},")
+    fn lost_only_zero(&self, fact: &Value) -> Option<bool> {
+        let added: Vec<_> = self.done("add").chain(self.done("broadcast")).map(Op::json).collect();
+        let last = self.done("read").next_back()?.json();
+        Some(added.iter().all(|value| value == 0 || contains(&last, value)) && fact["count"] == added.len())
+    }
+
+    fn was_replaced(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let (node, wanted) = (fact.text("node"), context.value());
+        let has = |op: &Op| contains(&op.json(), &wanted.value);
+        let had = if let Some(id) = fact["witness"].get("message") {
+            self.sent_us(Some(self.message(id)).filter(|it| it["src"] == *node && self.carries(it, wanted))?)
         } else {
-            format!("It had come from {from} to {to}, and went on with {next}:")
+            Some(self.indexed(&fact["witness"]["op"])?.1).filter(|op| self.node_of(op) == node && has(op))?.us
         };
-        assert!(then.starts_with(&expected), "{sentence}");
-        let is_at = |what: &str, at: &str| self.outages(node, what).any(|us| seconds(us) == at);
-        Some(by_one(node) && starts(node) > 0 && is_at("killed", killed) && is_at("started", started))
+        let (_, lacking) = self.indexed(&fact["op"]).filter(|(_, op)| self.node_of(op) == node && !has(op))?;
+        let other = self.sent_by(fact.text("sender"), &fact["replacement"])?;
+        let is_between = other["dest"] == *node && self.deliveries(other).any(|at| (had..=lacking.us).contains(&at));
+        let are_times_right = fact["had_us"] == had && fact["lacked_us"] == lacking.us;
+        Some(is_between && are_times_right && other["body"]["type"] == fact["message_type"])
     }
 
-    fn ignored(&self, sentence: &str) -> Option<bool> {
-        let pattern = "the read lacks {}, the sum of {} acknowledged right after a cas had failed; the first is \
-                       operation {} (message {}).";
-        let [sum, _, op, id] = parts(sentence, pattern)?;
-        let done = |f| self.ops.iter().filter(move |op| op.f == f && op.kind == "ok");
-        let all: i64 = done("add").map(|add| number(&add.value)).sum();
-        let (add, answer) = (done("add").find(|add| add.index.to_string() == op)?, self.message(&parsed(id)));
-        let is_lacking = done("read").any(|read| number(&read.value) + number(sum) == all);
-        Some(is_lacking && answer["dest"] == *self.node_of(add) && answer["body"]["code"] == 22)
+    fn told_nothing(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let (node, left_out) = (fact.text("node"), fact.list("left_out"));
+        let mut own = self.between_servers().filter(|it| it["src"] == *node);
+        let is_told = own.any(|it| left_out.contains(&it["dest"]) && it["body"]["in_reply_to"].is_null());
+        let are_nodes = left_out.iter().all(|other| self.nodes.iter().any(|node| other == node));
+        let is_counted = |(to, count): (&String, &Value)| {
+            *count == self.carriers(context).filter(|it| it["src"] == *node && it["dest"] == *to).count()
+        };
+        let are_counted = fact["copies"].as_object()?.iter().all(is_counted);
+        Some(fact["since_us"] == self.first_had(node, context)? && are_nodes && are_counted && !is_told)
     }
 
-    fn answered_alone(&self, sentence: &str) -> Option<bool> {
-        let [node, took, request, reply, _] = parts(
-            sentence,
-            "{} answered {} after the request came (messages {} and {}), before anyone could tell it anything: {}.",
-        )?;
-        let [request, reply] = [request, reply].map(|id| self.message(&parsed(id)));
-        let (from, to) = (self.deliveries(request).next()?, self.us(&reply["sent"]));
-        let mut told = self.between_servers().filter(|message| {
-            message["dest"] == *node
-                && self.us(&message["sent"]) > from
-                && self.deliveries(message).any(|arrived| arrived < to)
-        });
-        let is_pair = reply["body"]["in_reply_to"] == request["body"]["msg_id"] && request["dest"] == *node;
-        Some(is_pair && is_time(took, to - from) && told.next().is_none())
+    fn was_acknowledged_early(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let (node, op) = (fact.text("node"), self.op(context.acknowledgements().next()?));
+        let mut own = self.carriers(context).filter(|message| message["src"] == *node);
+        let is_out = own.any(|message| self.deliveries(message).any(|at| at <= op.us));
+        let is_killed = self.outages(node, "killed").any(|us| fact["killed_us"] == us && us >= op.us);
+        Some(!is_out && is_killed && self.node_of(op) == node && fact["replied_us"] == op.us)
     }
 
-    /// The calls of each key of each service, in the order in which they were handled.
-    fn calls(&self) -> BTreeMap<String, Vec<Call<'_>>> {
-        let mut calls: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let to_services = self.messages.iter().filter(|message| SERVICES.iter().any(|name| message["dest"] == **name));
-        for request in to_services {
-            let (Some(at), Some(reply)) = (self.deliveries(request).next(), self.reply_to(request)) else { continue };
-            if reply["body"]["type"] != "error" || request["body"]["type"] == "read" {
-                let key = format!("{} {}", request["dest"], request["body"]["key"]);
-                calls.entry(key).or_default().push(Call { at, request, reply });
-            }
-        }
-        for of_key in calls.values_mut() {
-            of_key.sort_by_key(|call| (call.at, id_of(call.reply)));
-        }
-        calls
+    /// The `batch` of a fact, if it has the sender, the receiver and the type that the fact states.
+    fn batch(&self, fact: &Value) -> Option<&Value> {
+        let batch = self.sent_by(fact.text("node"), &fact["batch"]);
+        batch.filter(|it| it["dest"] == fact["to"] && it["body"]["type"] == fact["message_type"])
     }
 
-    /// Whether a node wrote to a key of a service when that had this value.
-    pub(super) fn replaced(&self, key: &str, value: &str, node: &str) -> bool {
-        let mut held = "nothing".to_owned();
-        self.calls()[key].iter().any(|Call { request, .. }| {
-            let body = &request["body"];
-            let new = body.get("to").or_else(|| body.get("value")).filter(|new| **new != body["from"]);
-            new.is_some_and(|new| std::mem::replace(&mut held, new.to_string()) == value && request["src"] == *node)
-        })
+    fn was_passed_over(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let had = self.first_had(fact.text("node"), context)?;
+        let is_in_none = self.carriers(context).all(|message| message["dest"] != fact["to"]);
+        Some(is_in_none && fact["since_us"] == had && had <= self.sent_us(self.batch(fact)?))
     }
 
-    /// Counts the updates that overwrote another node's, and the reads that returned what had been replaced.
-    fn services_did(&self, sentence: &str) -> Option<bool> {
-        let (mut overwritten, mut initial, mut stale, mut fallen) = (0, 0, 0, 0);
-        for calls in self.calls().values() {
-            // Who made the key what it was, the latest last.
-            let mut values: Vec<(&Value, &Value)> = Vec::new();
-            for Call { request, reply, .. } in calls {
-                let (src, body) = (&request["src"], &request["body"]);
-                let last = values.last().copied();
-                if body["type"] == "read" {
-                    let read = &reply["body"]["value"];
-                    let is_old = last.is_some_and(|(_, value)| value != read);
-                    stale += i64::from(is_old && (read.is_null() || values.iter().any(|(_, value)| *value == read)));
-                    continue;
-                }
-                let is_swap = body["type"] == "cas";
-                let value = &body[if is_swap { "to" } else { "value" }];
-                if let Some((writer, over)) = last {
-                    let is_shorter = |(new, old): (&Vec<Value>, &Vec<Value>)| new.len() <= old.len() && new != old;
-                    let is_undone =
-                        value.as_i64() < over.as_i64() || value.as_array().zip(over.as_array()).is_some_and(is_shorter);
-                    overwritten += i64::from(if is_swap { body["from"] != *over } else { writer != src || is_undone });
-                    fallen += i64::from(value.as_i64() < over.as_i64());
-                    initial += i64::from(writer != src && over != value && self.was_only_initialized(request));
-                }
-                if !is_swap || body["from"] != *value {
-                    values.push((src, value));
-                }
-            }
-        }
-        let counted = |pattern: &str| parts(sentence, pattern).map(|[count]: [&str; 1]| number(count));
-        let is_within = |pattern: &str, most: i64| counted(pattern).map(|count| (1..=most).contains(&count));
-        is_within("{} overwrote what was written after the read: use cas, and try again when it fails.", overwritten)
-            .or_else(|| {
-                let advice = "{} overwrote another node's value: create the key with a cas from the initial value and \
-                              create_if_not_exists, and answer init when that is done.";
-                is_within(advice, initial)
-            })
-            .or_else(|| {
-                let advice = "{} of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with \
-                              what is current after a write that changes something.";
-                is_within(advice, stale)
-            })
-            .or_else(|| {
-                let advice = "{} of a service said that a key does not exist, though it had been written, as seq-kv \
-                              and lww-kv may answer: where a key must exist, ask again.";
-                is_within(advice, stale)
-            })
-            .or_else(|| is_within("{} made a number smaller, though no add is negative.", fallen))
-            .or_else(|| is_within("{} of cas succeeded from a value that was replaced.", overwritten))
+    fn came_between(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let (had, batch) = (self.first_had(fact.text("node"), context)?, self.batch(fact)?);
+        let answer = self.reply_to(batch).filter(|it| fact["answer"]["message"] == id_of(it))?;
+        let came = self.deliveries(answer).find(|at| fact["answer"]["time_us"] == *at)?;
+        Some((self.sent_us(batch)..=came).contains(&had))
     }
 
-    /// Whether a node had heard nothing from clients since `init` when it sent this.
-    fn was_only_initialized(&self, message: &Value) -> bool {
-        let sent = self.us(&message["sent"]);
-        let from_clients = self.messages.iter().filter(|other| !self.is_server(&other["src"]));
-        let to_it = from_clients.filter(|other| other["dest"] == message["src"]);
-        let heard = to_it.flat_map(|other| self.deliveries(other).map(move |at| (at, id_of(other), other)));
-        let last = heard.filter(|(at, ..)| *at <= sent).max_by_key(|(at, id, _)| (*at, *id));
-        last.is_some_and(|(_, _, last)| last["body"]["type"] == "init")
+    fn retried_others_longer(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let from = |named: &Value| Some(self.message(&named["message"])).filter(|it| it["src"] == named["node"]);
+        let longer = from(&fact["longer"])?;
+        let content = |it: &Value| {
+            let mut body = it["body"].as_object().cloned().unwrap_or_else(Map::new);
+            body.remove("msg_id");
+            (it["src"].clone(), it["dest"].clone(), body)
+        };
+        let repeated = self.between_servers().filter(|it| content(it) == content(longer)).count();
+        let own: Vec<_> = self.carriers(context).filter(|it| it["src"] == fact["node"]).collect();
+        let failed: Vec<_> = own.iter().filter(|it| it["dest"] == fact["to"]).collect();
+        let answer = if fact["answer"].is_null() { None } else { Some(from(&fact["answer"])?) };
+        let is_answered = answer.is_none() || own.iter().any(|it| self.reply_to(it) == answer);
+        let is_in_vain = !failed.iter().any(|it| self.has_arrived(it));
+        Some(is_answered && is_in_vain && fact["tries"] == failed.len() && repeated > failed.len())
     }
 
-    pub(super) fn grew(&self, sentence: &str) -> Option<bool> {
-        let [kind, first, last] =
-            parts(sentence, "{} messages have {} bytes on average at the beginning and {} at the end.")?;
-        let own = self.between_servers().filter(|message| message["body"]["type"] == *kind);
-        let lengths: Vec<_> = own.map(|message| message["body"].to_string().len()).collect();
-        let part = lengths.len() / 5;
-        let mean = |lengths: &[usize]| i64::try_from(lengths.iter().sum::<usize>() / part).expect("small");
-        // The program may have written spaces, at most one after each character that is not part of a word.
-        let is_near = |stated: &str, own: i64| (own..=own * 3 / 2).contains(&number(stated));
-        Some(is_near(first, mean(&lengths[..part])) && is_near(last, mean(&lengths[lengths.len() - part..])))
+    fn last_read(&self, node: &str) -> Option<Value> {
+        self.done("read").rfind(|op| self.node_of(op) == node).map(Op::json)
+    }
+
+    fn were_no_larger(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let node = fact.text("node");
+        let given: Vec<_> = self.carriers(context).filter(|it| it["dest"] == *node && self.has_arrived(it)).collect();
+        let size = given.last()?["body"].as_object()?.values().filter_map(|it| it.as_array().map(Vec::len)).max()?;
+        let own = self.last_read(node)?.as_array()?.len();
+        let is_no_larger = (size..=own).contains(&fact.count("largest_size"));
+        Some(fact["count"] == given.len() && fact["own_size"] == own && is_no_larger)
+    }
+
+    fn took_some(&self, fact: &Value) -> Option<bool> {
+        let (node, batch) = (fact.text("node"), self.message(&fact["message"]));
+        let (read, came) = (self.last_read(node)?, self.deliveries(batch).next()?);
+        let holds = |entry: &Value| {
+            let wanted = Wanted { key: None, value: entry.parsed("value") };
+            let mut others = self.messages.iter().filter(|it| it["dest"] == *node && it["id"] != batch["id"]);
+            let was_given = others.any(|it| self.carries(it, &wanted) && self.deliveries(it).any(|at| at <= came));
+            let is_right = entry["is_read"] == contains(&read, &wanted.value) && self.carries(batch, &wanted);
+            is_right && (was_given || entry["was_known"] == false)
+        };
+        Some(batch["dest"] == *node && fact.list("values").iter().all(holds))
+    }
+
+    fn was_sent_in_vain(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let until = context.next_time("lacks");
+        let carried = self.carriers(context).filter(|it| it["dest"] == fact["to"] && self.sent_us(it) <= until);
+        let carried: Vec<_> = carried.collect();
+        let arrived = carried.iter().any(|message| self.deliveries(message).any(|at| at <= until));
+        let last = carried.iter().map(|it| self.sent_us(it)).max()?;
+        let is_heal = |us: i64| self.ops.iter().any(|op| op.process.is_none() && op.us == us) && us > last;
+        let are_details_right = if fact["type"] == "gave-up" {
+            fact["last_us"] == last && fact["healed_us"].as_i64().is_none_or(is_heal)
+        } else {
+            carried.iter().all(|one| carried.iter().filter(|other| other["src"] == one["src"]).count() == 1)
+        };
+        Some(!arrived && fact["count"] == carried.len() && are_details_right)
+    }
+
+    fn ids_of(&self, node: &str) -> Vec<&Op> {
+        self.done("generate").filter(|op| self.node_of(op) == node).collect()
+    }
+
+    /// The operations that returned the id of an explanation.
+    fn duplicates(&self, context: &Context<'_>) -> Vec<&Op> {
+        self.done("generate").filter(|op| op.json() == context.value().value).collect()
+    }
+
+    fn repeated_ids(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let (outage, given) = (&fact["outage"], self.duplicates(context));
+        let node = outage.text("node");
+        let is_by_one = given.len() > 1 && given.iter().all(|op| self.node_of(op) == node);
+        let is_between = (given.first()?.us..=given.last()?.us).contains(&outage.int("to_us"));
+        let (before, after): (Vec<_>, Vec<_>) =
+            self.ids_of(node).into_iter().partition(|op| op.us <= outage.int("from_us"));
+        let ids = [before.first()?, before.last()?, after.first()?].map(|op| op.json());
+        Some(
+            is_by_one
+                && is_between
+                && self.is_restart(outage)
+                && ids == ["first", "last", "next"].map(|it| fact.parsed(it)),
+        )
+    }
+
+    fn is_ambiguous(&self, fact: &Value, context: &Context<'_>) -> bool {
+        let (splits, id) = (fact.list("splits"), context.value().value.to_string());
+        let is_made = |split: &Value| {
+            let node = split.text("node");
+            let is_giver = self.duplicates(context).iter().any(|op| self.node_of(op) == node);
+            is_giver && id.trim_matches('"').ends_with(&format!("{}{}", &node[1..], split.text("rest")))
+        };
+        splits[0]["node"] != splits[1]["node"] && splits.iter().all(is_made)
+    }
+
+    fn follow_a_clock(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let time =
+            |op: &Op| op.value.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse::<i64>().ok()).max();
+        let (own, given) = (self.ids_of(fact.text("node")), self.duplicates(context));
+        let (first, last) = (own.first()?, own.last()?);
+        let rise = time(last)? - time(first)?;
+        let is_clock = (rise - (last.us - first.us) * fact.int("per_second") / 1_000_000).abs() <= 1 + rise / 100;
+        Some(is_clock && (given.get(1)?.us - given[0].us - fact.int("apart_us")).abs() <= 1)
+    }
+
+    fn are_from_range(&self, fact: &Value) -> Option<bool> {
+        let ending = |op: &Op| op.value.rsplit(|it: char| !it.is_ascii_digit()).find_map(|it| it.parse::<i64>().ok());
+        let all: Vec<_> = self.done("generate").filter_map(ending).collect();
+        let is_range = fact["least"] == *all.iter().min()? && fact["most"] == *all.iter().max()?;
+        Some(fact["count"] == all.len() && is_range && !all.is_sorted())
+    }
+
+    fn are_in_step(&self, fact: &Value) -> Option<bool> {
+        let first = |node: &Value| {
+            let ids = self.ids_of(node.as_str()?);
+            Some(ids.get(..fact.count("count"))?.iter().map(|op| op.json()).collect::<Vec<_>>())
+        };
+        let [one, other] = fact.list("nodes") else { return None };
+        Some(one != other && first(one)? == first(other)?)
+    }
+
+    fn were_rounded(&self, fact: &Value) -> bool {
+        let large: Vec<_> =
+            self.done("generate").filter_map(|op| op.json().as_i64()).filter(|id| *id > 1 << 53).collect();
+        let is_float = |id: &i64| id.to_string().parse().is_ok_and(|float: f64| float.to_string() == id.to_string());
+        fact["count"] == large.len() && large.iter().all(is_float)
     }
 }

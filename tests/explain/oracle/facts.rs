@@ -1,0 +1,155 @@
+//! Reads the fields of facts, and looks up the messages, operations and faults that they name.
+
+use serde_json::Value;
+
+use super::bodies::Wanted;
+use super::{Op, Oracle};
+
+/// Typed access to the members of a JSON object. A missing member or a wrong type panics.
+pub(super) trait Fields {
+    fn text(&self, name: &str) -> &str;
+    fn int(&self, name: &str) -> i64;
+    fn count(&self, name: &str) -> usize;
+    fn list(&self, name: &str) -> &[Value];
+    /// A member that is JSON text.
+    fn parsed(&self, name: &str) -> Value;
+}
+
+impl Fields for Value {
+    fn text(&self, name: &str) -> &str {
+        self[name].as_str().unwrap_or_else(|| panic!("{name} is no string: {self}"))
+    }
+
+    fn int(&self, name: &str) -> i64 {
+        self[name].as_i64().unwrap_or_else(|| panic!("{name} is no integer: {self}"))
+    }
+
+    fn count(&self, name: &str) -> usize {
+        usize::try_from(self.int(name)).unwrap_or_else(|_| panic!("{name} is negative: {self}"))
+    }
+
+    fn list(&self, name: &str) -> &[Value] {
+        self[name].as_array().unwrap_or_else(|| panic!("{name} is no array: {self}"))
+    }
+
+    fn parsed(&self, name: &str) -> Value {
+        serde_json::from_str(self.text(name)).unwrap_or_else(|error| panic!("{name}: {error}: {self}"))
+    }
+}
+
+/// Whether a text is the JSON of a value, or the start of it followed by an ellipsis.
+pub(super) fn is_excerpt(text: &str, value: &Value) -> bool {
+    let whole = value.to_string();
+    text == whole || text.split_once('…').is_some_and(|(start, _)| whole.starts_with(start))
+}
+
+/// Whether a value is an array with this element.
+pub(super) fn contains(list: &Value, element: &Value) -> bool {
+    list.as_array().is_some_and(|all| all.contains(element))
+}
+
+pub(super) fn id_of(message: &Value) -> i64 {
+    message.int("id")
+}
+
+/// The fates of a message, each with its time.
+pub(super) fn fates(message: &Value) -> impl Iterator<Item = (&Value, &str)> {
+    message.list("fates").iter().map(|fate| (&fate[0], fate[1].as_str().expect("a name")))
+}
+
+/// The explanation to which a fact belongs.
+pub(super) struct Context<'a> {
+    pub(super) wanted: Option<&'a Wanted>,
+    pub(super) key: Option<&'a str>,
+    pub(super) steps: &'a [Value],
+    /// The index of the step that is checked; 0 for a hint.
+    pub(super) place: usize,
+}
+
+impl Context<'_> {
+    pub(super) fn value(&self) -> &Wanted {
+        self.wanted.expect("the explanation has a value")
+    }
+
+    pub(super) fn step(&self) -> &Value {
+        &self.steps[self.place]
+    }
+
+    pub(super) fn earlier(&self) -> &[Value] {
+        &self.steps[..self.place]
+    }
+
+    /// The first step with this claim from the current one on.
+    pub(super) fn next(&self, claim: &str) -> Option<&Value> {
+        self.steps[self.place..].iter().find(|step| step["claim"] == *claim)
+    }
+
+    pub(super) fn next_time(&self, claim: &str) -> i64 {
+        self.next(claim).map_or(i64::MAX, |step| step.int("time_us"))
+    }
+
+    /// The steps that are about a successful operation.
+    pub(super) fn acknowledgements(&self) -> impl DoubleEndedIterator<Item = &Value> {
+        self.steps.iter().filter(|step| step["claim"] == "operation" && step["kind"] == "ok")
+    }
+}
+
+impl Oracle {
+    pub(super) fn sent_us(&self, message: &Value) -> i64 {
+        self.us(&message["sent"])
+    }
+
+    pub(super) fn has_arrived(&self, message: &Value) -> bool {
+        self.deliveries(message).next().is_some()
+    }
+
+    /// The message that a `{message, time_us}` names, if this node sent it at that time.
+    pub(super) fn sent_by(&self, node: &str, named: &Value) -> Option<&Value> {
+        Some(self.message(&named["message"])).filter(|it| it["src"] == *node && named["time_us"] == self.sent_us(it))
+    }
+
+    /// The operation that ends with this index, and its invocation.
+    pub(super) fn indexed(&self, index: &Value) -> Option<(&Op, &Op)> {
+        self.pairs().find(|(_, end)| *index == end.index)
+    }
+
+    /// The successful operations with this name.
+    pub(super) fn done<'s>(&'s self, f: &'s str) -> impl DoubleEndedIterator<Item = &'s Op> + Clone {
+        self.ops.iter().filter(move |op| op.f == f && op.kind == "ok")
+    }
+
+    /// The times at which a node was `killed` or `started`.
+    pub(super) fn outages(&self, node: &str, what: &str) -> impl Iterator<Item = i64> {
+        let named = format!("\"{node}\" :{what}");
+        self.ops.iter().filter(move |op| op.process.is_none() && op.value.contains(&named)).map(|op| op.us)
+    }
+
+    /// Whether the history has the kill and the restart of an outage.
+    pub(super) fn is_restart(&self, outage: &Value) -> bool {
+        let is_at = |what: &str, time: &str| self.outages(outage.text("node"), what).any(|us| outage[time] == us);
+        outage["stop"] == "killed" && is_at("killed", "from_us") && is_at("started", "to_us")
+    }
+
+    /// The first reply to a request, before another one with its number: a node that is started again counts anew.
+    pub(super) fn reply_to(&self, request: &Value) -> Option<&Value> {
+        let first = self.messages.partition_point(|message| id_of(message) <= id_of(request));
+        let number = request["body"].get("msg_id")?;
+        let (src, dest) = (&request["src"], &request["dest"]);
+        let is_next =
+            |other: &&Value| other["src"] == *src && other["dest"] == *dest && other["body"]["msg_id"] == *number;
+        let until_next = self.messages[first..].iter().take_while(|other| !is_next(other));
+        let mut replies = until_next.filter(|reply| reply["src"] == *dest && reply["dest"] == *src);
+        replies.find(|reply| reply["body"]["in_reply_to"] == *number)
+    }
+
+    /// The messages between servers that carry the value of an explanation.
+    pub(super) fn carriers(&self, context: &Context<'_>) -> impl Iterator<Item = &Value> {
+        self.between_servers().filter(|message| self.carries(message, context.value()))
+    }
+
+    /// When a node was first given the value of an explanation.
+    pub(super) fn first_had(&self, node: &str, context: &Context<'_>) -> Option<i64> {
+        let brought = self.messages.iter().filter(|it| it["dest"] == *node && self.carries(it, context.value()));
+        brought.flat_map(|message| self.deliveries(message)).min()
+    }
+}
