@@ -15,8 +15,8 @@ const LOG: &str =
 const REGISTER: &str = "-w lin-kv --node-count 1 --concurrency 2n --rate 100 --time-limit 2";
 const LISTS: &str = "-w txn-list-append --node-count 2 --rate 40 --time-limit 2 --key-count 2 --latency 20";
 
-/// Runs a mistake of `mistakes.py`. The first hint of the type of `fact` must fit that pattern, and the only other hints
-/// are of the types `others`.
+/// Runs a mistake of `mistakes.py`. The first hint of the type of `fact` must fit that pattern, and the only other
+/// hints are of the types `others`.
 fn is_named(mistake: &str, options: &str, fact: &Value, others: &[&str]) {
     if !is_possible() {
         return;

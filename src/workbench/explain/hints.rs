@@ -80,16 +80,21 @@ facts! {
             ),
         /// A node stopped after some `tries`, although a `longer` series of retries exists. Another receiver may have
         /// sent an `answer`.
-        RetriesEndedEarly { node: String, to: String, tries: usize, longer: MessageFrom, answer: Option<MessageFrom> } =>
-            format!(
-                "{node} sent it to {to} {} in vain, though {} went on longer with another message ({}).{}",
-                times(*tries),
-                longer.node,
-                longer.message,
-                answer.as_ref().map_or_else(String::new, |MessageFrom { node, message }| format!(
-                    " {node} did answer for it (message {message}): each receiver must confirm for itself."
-                ))
-            ),
+        RetriesEndedEarly {
+            node: String,
+            to: String,
+            tries: usize,
+            longer: MessageFrom,
+            answer: Option<MessageFrom>,
+        } => format!(
+            "{node} sent it to {to} {} in vain, though {} went on longer with another message ({}).{}",
+            times(*tries),
+            longer.node,
+            longer.message,
+            answer.as_ref().map_or_else(String::new, |MessageFrom { node, message }| format!(
+                " {node} did answer for it (message {message}): each receiver must confirm for itself."
+            ))
+        ),
         /// `count` messages brought a node the value, the last ones in sets no larger than its own.
         SmallerSetsIgnored { node: String, count: usize, largest_size: usize, own_size: usize } => format!(
             "{count} messages brought it to {node}, the last ones among at most {largest_size} values, and {node} has \
@@ -304,8 +309,12 @@ facts! {
             counted(*count, "id")
         ),
         /// Two nodes generate the same sequence.
-        SameIdsOnEachNode { count: usize, nodes: [String; 2] } =>
-            format!("the first {} of {} are those of {}, in the same order.", counted(*count, "id"), nodes[0], nodes[1]),
+        SameIdsOnEachNode { count: usize, nodes: [String; 2] } => format!(
+            "the first {} of {} are those of {}, in the same order.",
+            counted(*count, "id"),
+            nodes[0],
+            nodes[1]
+        ),
         /// All ids above 2^53 are exactly representable as floats.
         IdsRounded { count: usize } => format!(
             "all {} above 2^53 have no more digits than a float keeps. If they were made with more, they lost them as \

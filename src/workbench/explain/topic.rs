@@ -2,7 +2,7 @@
 
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 
-/// The kind of an explanation. Its JSON is the key `anomaly` with the [name](Self::name), and the fields of the variant.
+/// The kind of an explanation. In JSON, its [name](Self::name) is the key `anomaly`, beside its fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Topic {
     /// Nodes exited before the end of the test.
