@@ -160,9 +160,15 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_that_has_it() {
     let cause = run.explanations(&[]).pop().expect("a cause");
     assert_fits(&cause, &json!({"anomaly": "cause", "needs_no_fault": false}));
     let options = "-w g-counter --node-count 2 --rate 10 --time-limit 4 --latency 40 --virtual-time";
-    let run = Run::proven("counter_hasty.py", options, 1, 50);
+    let run = Run::proven("counter_hasty.py", options, 2, 50);
     let cause = run.explanations(&[]).pop().expect("a cause");
     assert_fits(&cause, &json!({"anomaly": "cause", "needs_no_fault": true}));
+    // The last step states the least latency at which the test fails, which is that of the command.
+    let mut words = cause["command"].as_str().expect("a command").split(' ').skip_while(|word| *word != "--latency");
+    let latency = words.nth(1).expect("a latency");
+    let last = cause["steps"].as_array().and_then(|steps| steps.last()).expect("a step");
+    let mut numbers = last["sentence"].as_str().expect("a sentence").split(|it: char| !it.is_ascii_digit());
+    assert!(last["time_us"].is_null() && numbers.any(|number| number == latency), "{cause}");
     assert_expected("cause-latency", &[cause]);
 }
 
