@@ -19,7 +19,8 @@ fn a_session_with_a_program_is_repeated_by_its_scenario_and_explained() {
     }
     let programs = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
     let folder = tempfile::tempdir().expect("a folder");
-    let test = format!("{TEST} --bin {programs}/broadcast_once.py");
+    // The typed steps rely on the exact order of deliveries.
+    let test = format!("{TEST} --jitter none --bin {programs}/broadcast_once.py");
     let typed = r#"run 1.2s\ncut n0 n3 | n1 n2 n4\nstep\nsend n0 {"type": "broadcast", "message": 1000}\nstep\n"#;
     let typed = format!("{typed}state n0\\nmessages\\nkill n4\\nrun 500ms\\nheal\\nstart\\ncontinue\\n");
     let session = shell(folder.path(), &format!("printf '{typed}' | {test} --interactive"));
