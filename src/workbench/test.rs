@@ -380,6 +380,12 @@ impl Test<'_> {
         }
         self.router.watch.on_phase(Phase::Recovering);
         self.recover()?;
+        if matches!(self.config.subject, Subject::Program(_)) {
+            // Final reads have no writes to race with. A final poll may call a service for each of thousands of
+            // messages, which a warm machine does within the time-out, and one with the delays of an idle one does not.
+            self.router.network.delay(Delays::default());
+            self.router.cluster.delay(Delays::default());
+        }
         self.router.watch.on_phase(Phase::Final);
         let began = self.router.cluster.now();
         loop {

@@ -44,3 +44,13 @@ fn programs_of_a_list_are_run_with_their_arguments_and_one_that_ends_does_not_en
     let (status, told) = challenges(folder.path(), &["--bin-dir", "."]);
     assert!(status == 254 && told.contains("has no program for any challenge"), "{told}");
 }
+
+#[test]
+#[ignore = "takes long: .ci/thorough"]
+fn the_examples_meet_the_challenges_that_depend_on_timing() {
+    let Some((folder, example)) = program("../../examples/challenges/ids.py") else { return };
+    let manifest = example.with_file_name("challenges.txt");
+    let options = ["--manifest", manifest.to_str().expect("UTF-8"), "--only", "3d,3e,5a,5b"];
+    let (status, table) = challenges(folder.path(), &options);
+    assert!(status == 0 && table.contains("\n4 of 4 met"), "{table}");
+}

@@ -151,6 +151,15 @@ fn syncs_and_local_sockets_take_a_short_time_unless_there_is_no_jitter() {
 }
 
 #[test]
+fn final_reads_take_no_time_however_often_they_call_a_service() {
+    let Some((_folder, node)) = program("racy/counter_callbacks.py") else { return };
+    let run = run(&node, 1, "-w g-counter --node-count 2 --time-limit 1", &[Path::new("fixed")]);
+    let finals = run.history.lines().filter(|line| line.contains(":final? true"));
+    let times: Vec<_> = finals.filter_map(|line| line.split(", ").find(|field| field.starts_with(":time "))).collect();
+    assert!(times.len() == 4 && times.iter().all(|time| *time == times[0]), "{}", run.history);
+}
+
+#[test]
 fn a_cache_that_the_first_run_fills_does_not_change_the_second() {
     let Some((folder, source)) = program("racy/registers_files.py") else { return };
     for file in [source.with_file_name("threaded.py"), source] {

@@ -10,6 +10,7 @@ use super::Tracer;
 use super::process::{Resume, State, Thread, ThreadId};
 use super::registers::calls;
 use crate::network::DrawDelay;
+use gossip_gloomers_runtime::time::Duration;
 
 /// How long the simulated machine takes for a program's I/O.
 pub struct Pace {
@@ -70,6 +71,12 @@ impl Tracer {
     pub fn set_pace(&mut self, Pace { packet, sync, call }: Pace) {
         self.network.set_packet_delay(packet);
         self.pace = Some(CallPace { sync, call });
+    }
+
+    /// Makes packets and system calls take no time from now on.
+    pub fn clear_pace(&mut self) {
+        self.network.set_packet_delay(Box::new(|| Duration::ZERO));
+        self.pace = None;
     }
 
     /// Whether a pace has been set.

@@ -349,8 +349,9 @@ impl Cluster for TracedCluster {
     fn delay(&mut self, delays: Delays) {
         self.delays = delays;
         self.tracer.set_stalls(self.delays.stalls());
-        if let Some(ProgramDelays { packet, sync, call }) = self.delays.of_programs() {
-            self.tracer.set_pace(tracer::Pace { packet, sync, call });
+        match self.delays.of_programs() {
+            Some(ProgramDelays { packet, sync, call }) => self.tracer.set_pace(tracer::Pace { packet, sync, call }),
+            None => self.tracer.clear_pace(),
         }
         for host in &mut self.hosts {
             host.waking = self.delays.waking();

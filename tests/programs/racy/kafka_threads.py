@@ -7,18 +7,17 @@ The fixed version holds a lock meanwhile.
 import collections
 import os
 import sys
-import tempfile
 import time
 
 from threaded import guard, serve
 
 logs, committed = collections.defaultdict(dict), {}
-journal = tempfile.TemporaryFile(buffering=0)
+journal = os.open(os.path.join(os.environ["GLOOMERS_NODE_DIR"], "journal"), os.O_CREAT | os.O_WRONLY)
 
 
 def persist(line):
-    journal.write(line.encode())
-    os.fsync(journal.fileno())
+    os.write(journal, line.encode())
+    os.fsync(journal)
 
 
 between = {
