@@ -6,7 +6,7 @@ from node import Node
 node = Node()
 values = set()
 unacknowledged = {}  # peer: values
-period = float(sys.argv[1]) if len(sys.argv) > 1 else 0.3
+period = float(sys.argv[1]) if len(sys.argv) > 1 else 0.2
 
 
 def neighbours():
