@@ -35,8 +35,8 @@ fn a_value_that_a_partition_dropped_is_followed_to_the_message() {
     assert_eq!(hints(lost), ["no-retry"]);
     let is_told_once = run.printed.matches("\nlost: ").count() == 1;
     assert!(is_told_once && run.printed.contains("gloomers explain store/latest"), "{}", run.printed);
-    let (shown, last) = (run.explained(&[]), lost["steps"][3]["sentence"].as_str().expect("a sentence"));
-    assert!(shown.lines().any(|line| line == format!("  19.90 s  {last}")), "{shown}");
+    let (shown, sentence) = (run.explained(&[]), lost["steps"][3]["sentence"].as_str().expect("a sentence"));
+    assert!(shown.lines().any(|line| line == format!("  19.90 s  {sentence}")), "{shown}");
 }
 
 #[test]

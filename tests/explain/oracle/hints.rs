@@ -106,12 +106,12 @@ impl Oracle {
     fn retried_others_longer(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let from = |named: &Value| Some(self.message(&named["message"])).filter(|it| it["src"] == named["node"]);
         let longer = from(&fact["longer"])?;
-        let content = |it: &Value| {
+        let unnumbered = |it: &Value| {
             let mut body = it["body"].as_object().cloned().unwrap_or_else(Map::new);
             body.remove("msg_id");
             (it["src"].clone(), it["dest"].clone(), body)
         };
-        let repeated = self.between_servers().filter(|it| content(it) == content(longer)).count();
+        let repeated = self.between_servers().filter(|it| unnumbered(it) == unnumbered(longer)).count();
         let own: Vec<_> = self.carriers(context).filter(|it| it["src"] == fact["node"]).collect();
         let failed: Vec<_> = own.iter().filter(|it| it["dest"] == fact["to"]).collect();
         let answer = if fact["answer"].is_null() { None } else { Some(from(&fact["answer"])?) };
