@@ -94,7 +94,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessm
     assessment
 }
 
-/// Judges a history by the reports of the checkers alone; `counts` are the message counts of its run, if they are known.
+/// Judges a history by the reports of the checkers alone; `counts` are the message counts of its run, if known.
 #[cfg(test)]
 pub fn judge_history(
     workload: WorkloadKind,

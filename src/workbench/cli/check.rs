@@ -37,8 +37,8 @@ const HISTORIES: [&str; 7] = [
 /// The name of stdin among the histories.
 const STDIN: &str = "-";
 
-const STATUS: &str = "Exit status: 0 if every history is valid, 1 if one is not, 2 if that cannot be decided or nothing \
-    was judged, 254 for bad arguments and for a file that is not a history of the workload.";
+const STATUS: &str = "Exit status: 0 if every history is valid, 1 if one is not, 2 if that cannot be decided or \
+    nothing was judged, 254 for bad arguments and for a file that is not a history of the workload.";
 
 /// Checks stored histories, of gloomers or Maelstrom; also called analyze
 #[derive(Debug, Args)]
@@ -176,8 +176,8 @@ impl Request {
         shape::with_initial_as_nil(history, initial).map_err(|error| error.to_string())
     }
 
-    /// The end of a report. A failure of the statistics rule alone gets a line of its own, so that nobody takes it for a
-    /// violation of consistency.
+    /// The end of a report. A failure of the statistics rule alone gets a line of its own, so that nobody takes it for
+    /// a violation of consistency.
     fn closing(&self, judged: &StoredJudgement, screen: Screen) -> String {
         if !judged.fails_only_stats() {
             return closing(&judged.assessment, None, screen);

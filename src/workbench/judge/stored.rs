@@ -295,8 +295,8 @@ impl fmt::Display for Note {
             }
             Self::TimeStepsBack(count) => write!(
                 f,
-                ":time decreases from one operation to the next ({count} ×); the order in the file was checked, not the \
-                 order of the times"
+                ":time decreases from one operation to the next ({count} ×); the order in the file was checked, not \
+                 the order of the times"
             ),
             Self::StatsNotCounted(why) => write!(f, "Maelstrom's statistics rule was not counted: {why}"),
             Self::SuspectedInitialValue(value) => {

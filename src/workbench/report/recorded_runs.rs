@@ -57,8 +57,8 @@ fn every_workload_has_a_recorded_run_and_six_have_an_invalid_one() {
 }
 
 /// No recording of lin-kv is invalid, so this test makes invalid ones of the histories that Knossos accepted. Two reads
-/// of a key, one after the other, must return the same value if no write can have taken effect from the beginning of the
-/// first to the end of the second. If the second returns an older value instead, that read is the violation.
+/// of a key, one after the other, must return the same value if no write can have taken effect from the beginning of
+/// the first to the end of the second. If the second returns an older value instead, that read is the violation.
 #[test]
 fn a_recorded_register_history_with_one_outdated_read_is_rejected_at_that_read() {
     let mut tried = 0;

@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use super::{BAD_ARGUMENTS, gloomers, run};
 
-/// Checks operations written as `process type f value` with further fields, such as `0 ok read 3 :key 1`. A value of `_`
-/// is left out. A completion without an invocation follows one with the same fields, and without the result of a read.
+/// Checks operations written as `process type f value` with further fields, such as `0 ok read 3 :key 1`. A value of
+/// `_` is left out. A completion without an invocation follows one with the same fields, but without a read's result.
 fn check(ops: &[&str], arguments: &str) -> (i32, String) {
     let (mut lines, mut open) = (Vec::new(), Vec::new());
     for op in ops {
