@@ -37,9 +37,9 @@ struct Write {
     /// The number of its step. Steps are numbered from 1, and the numbers of one process rise.
     step: usize,
     /// The previous acknowledged write of its process to the key.
-    after_write: Option<Required>,
+    last_written: Option<Required>,
     /// The last value in the previous read of the key by its process.
-    after_read: Option<Required>,
+    last_seen: Option<Required>,
 }
 
 /// Who wrote each version, and what the writer knew.
@@ -78,10 +78,10 @@ impl Versions {
                     continue;
                 }
                 let earlier = versions.by_key.entry(key).or_default().entry(process).or_default();
-                let (after_write, after_read) =
+                let (last_written, last_seen) =
                     (earlier.last().map(|it| it.1), last_reads.get(&(process, key)).copied());
                 earlier.extend(is_ok.then_some((step, (value, number))));
-                let write = Write { transaction: number, process, step, after_write, after_read };
+                let write = Write { transaction: number, process, step, last_written, last_seen };
                 let is_repeated = versions.writes.insert((key, value), write).is_some();
                 if is_repeated || input.transactions.value(value).is_nil() {
                     versions.ambiguous.insert(key);
@@ -221,8 +221,8 @@ impl<'a> Pass<'a> {
                     (Anomaly::MissedOwnWrite, self.missed(read, session.written.get(&read.key)?.iter().copied())?)
                 }
                 Guarantee::MonotonicReads => (Anomaly::NonmonotonicRead, self.reverted(session, read)?),
-                Guarantee::MonotonicWrites => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.after_write)?),
-                Guarantee::WritesFollowReads => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.after_read)?),
+                Guarantee::MonotonicWrites => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.last_written)?),
+                Guarantee::WritesFollowReads => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.last_seen)?),
                 Guarantee::Pram => (Anomaly::MissedDependency, self.missed_dependency(session, read)?),
                 // It only widens the clocks that the previous guarantee checks.
                 Guarantee::Causal => return None,
