@@ -1,8 +1,8 @@
 //! The judge: turns the outcome of a test into a verdict and, if the test failed, the signature of its failure.
 //!
-//! `gloomers test`, the experiments, the swarm, the challenges and the test kit all call [`judge`], and `gloomers check`
-//! calls [`judge_stored`]. Nothing else decides what counts as a failure, so a configuration gets the same verdict
-//! whichever command runs it.
+//! `gloomers test`, the experiments, the swarm, the challenges and the test kit all call [`judge`], and `gloomers
+//! check` calls [`judge_stored`]. Nothing else decides what counts as a failure, so a configuration gets the same
+//! verdict whichever command runs it.
 
 mod checks;
 mod discount;
@@ -77,10 +77,12 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessm
         ..Results::with_report(excused.report, history, &options, Some(&outcome.counts))
     };
     let mut checks = checks::of_results(&results);
-    checks.push(evidence::completion(outcome));
-    checks.push(evidence::check(outcome, &results));
-    checks.push(progress::check(&outcome.requests, config));
-    if outcome.cut_short.is_none() {
+    let of_run =
+        [evidence::completion(outcome), evidence::check(outcome, &results), progress::check(&outcome.requests, config)];
+    // Each of these findings would already explain final reads that are missing.
+    let has_final_reads = of_run.iter().all(|check| check.verdict == Verdict::True);
+    checks.extend(of_run);
+    if has_final_reads {
         checks.extend(final_reads::check(&excused.history, config, &results));
     }
     if config.rules.excuses_faults {

@@ -55,6 +55,7 @@ fn the_determinism_check_includes_the_cause() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[expect(clippy::disallowed_methods, reason = "the affinity of a thread of its own does not affect other tests")]
 fn the_results_with_their_cause_are_the_same_on_one_core_and_on_all() {
     use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
     let json = || run(tempfile::tempdir().expect("a folder").path(), &format!("{FAILURE} --json")).1;

@@ -25,9 +25,9 @@ const AFTER: &str = "A program of a folder is found by its name: a challenge (3d
     (broadcast), or several of them with words of the project, as maelstrom-broadcast-3d. Extensions do not matter, \
     and the most specific name counts. In the file, each line is NAME = COMMAND LINE, and a file named in it may lie \
     beside it.\n\n\
-    Such programs run in virtual time where that is possible. They must be valid, keep answering, keep what is written, and be within \
-    the published limits. A challenge without a program is no failure. Of several folders, --bin-dir submissions/*/, \
-    the table has a row for each.\n\n\
+    Such programs run in virtual time where that is possible. They must be valid, keep answering, keep what is \
+    written, and be within the published limits. A challenge without a program is no failure. Of several folders, \
+    --bin-dir submissions/*/, the table has a row for each.\n\n\
     Exit status: 0 if every challenge is met, 1 if one is not, 254 for bad arguments, 255 if one could not be run, \
     130 for Ctrl-C.";
 

@@ -27,8 +27,8 @@ pub(super) struct FirstDifference {
     lines: [Option<String>; 2],
 }
 
-/// Compares the messages, histories, results, causes and logs in the folders of two runs. The messages come first: the first
-/// difference shows there.
+/// Compares the messages, histories, results, causes and logs in the folders of two runs. The messages come first: the
+/// first difference shows there.
 pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>> {
     let compressed = format!("history.edn{COMPRESSED}");
     let mut files: Vec<_> =

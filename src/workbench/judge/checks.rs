@@ -8,6 +8,9 @@ use crate::edn::Value;
 use crate::network::{Muted, Unread};
 use crate::test::{Convergence, Difference, Extended};
 
+/// The anomaly of replicas that did not all answer when they were compared.
+const NOT_COMPARED: &str = "not-compared";
+
 /// The checks of a run. Maelstrom's come first, in the order of its results, then two for stored histories; the others
 /// are [strict](Self::is_strict).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,6 +143,7 @@ impl CheckOutcome {
         match self.check {
             Check::Muted => "a node was muted",
             Check::Unread => "a node printed more after a message",
+            Check::Converged if self.anomalies == [NOT_COMPARED] => "the replicas could not be compared",
             Check::Converged => "the replicas differ",
             Check::Perf
             | Check::Timeline
@@ -228,7 +232,7 @@ fn of_run(extended: &Extended) -> Vec<CheckOutcome> {
         let violations = match convergence {
             Convergence::Equal => Vec::new(),
             Convergence::Different(first) => {
-                let anomaly = if matches!(first, Difference::Values { .. }) { "different" } else { "not-compared" };
+                let anomaly = if matches!(first, Difference::Values { .. }) { "different" } else { NOT_COMPARED };
                 vec![violation(anomaly, format!("the replicas differ, first: {first}"))]
             }
         };

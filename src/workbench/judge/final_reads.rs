@@ -12,8 +12,8 @@ use crate::history::{History, Op, OpKind};
 use crate::test::TestConfig;
 use crate::workload::Agreement;
 
-/// Fails if a final read did not succeed, if two of them differ, or if all of them lack an acknowledged value. `None` if
-/// the workload does not expect agreement, or its checker has already rejected the history.
+/// Fails if a final read did not succeed, if two of them differ, or if all of them lack an acknowledged value. `None`
+/// if the workload does not expect agreement, or its checker has already rejected the history.
 pub(super) fn check(history: &History, config: &TestConfig, results: &Results) -> Option<CheckOutcome> {
     let expected = config.workload.descriptor().swarm.final_reads;
     (expected != Agreement::None && results.workload.verdict() != Verdict::False).then(|| {

@@ -72,7 +72,9 @@ fn of_nodes(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
 fn of_cluster(log: &RequestLog, config: &TestConfig) -> Option<Violation> {
     let operations: Vec<_> = log.requests.iter().filter(|request| request.f.is_some()).collect();
     let mut by_f: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-    operations.iter().for_each(|request| by_f.entry(request.f.unwrap_or_default()).or_default().push(*request));
+    for request in &operations {
+        by_f.entry(request.f.unwrap_or_default()).or_default().push(*request);
+    }
     std::iter::once(("operation", operations)).chain(by_f).find_map(|(what, requests)| {
         let stall = stall(&requests, log, is_served).filter(|stall| stall.nodes.len() == config.nodes.len())?;
         let (since, requests) = (stall.since.as_secs_f64(), stall.requests);

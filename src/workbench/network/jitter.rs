@@ -4,8 +4,8 @@
 //! times at which each message was sent and received. A thread delivers its message late, more so after a sleep; a node
 //! wakes up late; and at times the whole machine stalls for some milliseconds. How nodes and clients start is from four
 //! other runs. The delays of a program's packets and system calls are not from journals: they are chosen so that the
-//! races of `tests/programs/racy` show as they do in real time. All of it is drawn from streams of the seed that nothing
-//! else uses.
+//! races of `tests/programs/racy` show as they do in real time. All of it is drawn from streams of the seed that
+//! nothing else uses.
 
 use chacha20::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};

@@ -222,7 +222,7 @@ impl ChallengeResult {
         let results = &assessment.results;
         // The checkers' verdict on a run that was cut short may be due to the cut.
         let cut_short = assessment.warnings.iter().find(|warning| warning.check == Check::Completed);
-        let caveat = cut_short.or(assessment.caveat()).map(|caveat| Shortcoming::Caveat(caveat.why.clone()));
+        let caveat = cut_short.or(assessment.caveat()).cloned().map(Shortcoming::Caveat);
         let count =
             |of: fn(OutcomeCounts) -> usize| results.stats.expected_to_succeed().map(|(_, tally)| of(tally)).sum();
         let is_short = results.extended.as_ref().is_some_and(|extended| {

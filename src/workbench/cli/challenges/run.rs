@@ -108,7 +108,8 @@ impl Runner {
         if matches!(program, Some(None)) {
             return Ok(attempt);
         }
-        // The table shows the commands of the built-in nodes as Maelstrom takes them, so their words lack these options.
+        // The table shows the commands of the built-in nodes as Maelstrom takes them, so their words lack these
+        // options.
         let implied = ["--virtual-time".to_owned(), "--seed".to_owned(), self.seed.to_string()];
         let implied = implied.into_iter().filter(|_| self.interrupts.is_none());
         let options = match Options::parse(implied.chain(words).map(OsString::from)) {

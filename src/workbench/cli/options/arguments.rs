@@ -149,7 +149,8 @@ pub(super) struct TimeArguments {
     /// How often a failed test may be run again, in about 10 s of work, to find which faults it needs [default: 200]
     #[arg(long, value_name = "N")]
     pub(super) experiments: Option<String>,
-    /// How late processes and timers are, as on a real machine: none, quiet or busy [default: quiet with --bin, else none]
+    /// How late processes and timers are, as on a real machine: none, quiet or busy [default: quiet with --bin, else
+    /// none]
     #[arg(long, value_name = "J")]
     pub(super) jitter: Option<String>,
     /// Processors that programs see; from two on, threads are also switched while they compute [default: 1]

@@ -157,11 +157,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
     let workload = workload.map_err(|error| reader.errors.push(error)).ok();
     config.workload = workload.unwrap_or(config.workload);
     config.subject = Subject::of_bin(subject.bin.as_ref());
-    config.rules = Rules {
-        is_strict: arguments.judgement.strict,
-        excuses_faults: arguments.rules.excuse_faults,
-        checks_progress: arguments.rules.check_progress,
-    };
+    config.rules = rules(arguments);
     config.arguments.clone_from(&arguments.arguments);
     let nodes = reader.nodes(arguments);
     if !nodes.is_empty() {
@@ -253,6 +249,10 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
         quiet: output.quiet,
         notes: ignored.chain(unnamed).chain(disks).chain(reader.notes).collect(),
     })
+}
+
+const fn rules(TestArguments { judgement, rules, .. }: &TestArguments) -> Rules {
+    Rules { is_strict: judgement.strict, excuses_faults: rules.excuse_faults, checks_progress: rules.check_progress }
 }
 
 /// Reads what the machine is like that virtual time simulates.

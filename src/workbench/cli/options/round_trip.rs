@@ -82,7 +82,7 @@ prop_compose! {
         (mean_ms, shape) in (0_u64..4, select(&[Shape::Constant, Shape::Uniform, Shape::Exponential][..])),
         (is_free, topology) in (any::<bool>(), select(&Topology::ALL[..])),
         (loss, duplication) in (probability(), probability()),
-        (nemesis, interval) in (subsequence(&Fault::ALL[..], 0..4).prop_shuffle(), 1_000_000_u64..20_000_000_000),
+        (nemesis, gap) in (subsequence(&Fault::ALL[..], 0..4).prop_shuffle(), 1_000_000_u64..20_000_000_000),
         availability in prop_oneof![
             Just(None),
             Just(Some(Availability::Total)),
@@ -94,13 +94,14 @@ prop_compose! {
     ) -> TestConfig {
         let scenario = if has_scenario { "[[step]]\nat = \"1.5s\"\ndo = \"heal\"\n" } else { "" };
         let nemesis: Vec<_> = nemesis.into_iter().filter(|fault| virtual_time || !fault.is_virtual()).collect();
+        let nemesis_interval = if nemesis.is_empty() { cluster.nemesis_interval } else { Duration::from_nanos(gap) };
         TestConfig {
             latency: Latency { shape: if mean_ms == 0 { Shape::Constant } else { shape }, mean_ms },
             delivery: if is_free { Delivery::Free } else { Delivery::Held },
             topology: topology.1,
             loss,
             duplication,
-            nemesis_interval: if nemesis.is_empty() { cluster.nemesis_interval } else { Duration::from_nanos(interval) },
+            nemesis_interval,
             nemesis,
             scenario: Scenario::parse(scenario, &cluster.nodes).expect("a scenario").0,
             availability,

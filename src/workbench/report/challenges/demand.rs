@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::edn::Value;
 use crate::history::{History, OpKind};
+use crate::judge::{Check, CheckOutcome};
 use crate::test::{Convergence, Difference};
 
 /// So many reads find something, unless nothing is kept: a register is written 16 times before it is given up, so that
@@ -15,8 +16,8 @@ const ENOUGH_READS: usize = 100;
 /// Why a valid test does not meet a challenge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shortcoming {
-    /// The judge found that the run showed nothing, or that nodes stopped for good, as the sentence says.
-    Caveat(String),
+    /// The judge found that the run showed nothing, or that nodes stopped for good.
+    Caveat(CheckOutcome),
     /// The main phase began far fewer operations than requested.
     TooFewOperations,
     /// No transaction ever read what another had written.
@@ -26,9 +27,10 @@ pub enum Shortcoming {
 }
 
 impl Shortcoming {
-    pub(super) fn text(&self) -> &str {
+    pub(super) fn text(&self) -> &'static str {
         match self {
-            Self::Caveat(why) => why,
+            Self::Caveat(caveat) if caveat.check == Check::Progress => "stalled",
+            Self::Caveat(_) => "inconclusive",
             Self::TooFewOperations => "too few operations",
             Self::KeepsNothing => "no value was ever read",
             Self::SharesNothing => "no node has values of another",

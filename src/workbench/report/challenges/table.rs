@@ -1,6 +1,6 @@
 //! The table of the challenges, a line at a time, as text or Markdown.
 
-use super::{Challenge, ChallengeResult, Published};
+use super::{Challenge, ChallengeResult, Published, Shortcoming};
 use crate::check::Verdict;
 use crate::quote::one_line;
 use crate::report::markdown::{code_in_cell, escape};
@@ -90,7 +90,12 @@ pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'sta
 
 /// The verdict with what was measured and the limit, in one line.
 pub(super) fn comparison(challenge: &Challenge, attempt: &ChallengeResult) -> String {
-    format!("{}: {} (limit: {})", verdict(challenge, attempt), measured(attempt), limit(challenge))
+    let why = if let Some(Shortcoming::Caveat(caveat)) = &attempt.shortcoming {
+        format!("; {}", caveat.why)
+    } else {
+        String::new()
+    };
+    format!("{}: {} (limit: {}){why}", verdict(challenge, attempt), measured(attempt), limit(challenge))
 }
 
 fn limit(challenge: &Challenge) -> String {
@@ -116,7 +121,7 @@ fn format_metrics(Metrics { msgs_per_op, median_ms, max_ms }: &Metrics) -> Strin
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ALL, Shortcoming};
+    use super::super::ALL;
     use super::*;
 
     fn attempt(msgs_per_op: f64) -> ChallengeResult {

@@ -184,7 +184,8 @@ body{margin:0 auto;padding:1.5rem;max-width:80rem;background:var(--paper);color:
 font:15px/1.5 system-ui,sans-serif}.wide{overflow-x:auto}a{color:var(--link)}table{border-collapse:collapse;width:100%}\
 th,td{text-align:left;padding:.3rem 1rem .3rem 0;border-bottom:1px solid var(--line);\
 font-variant-numeric:tabular-nums}th{color:var(--soft);font-weight:400}.figure{text-align:right}\
-.valid{color:var(--good)}.invalid{color:var(--bad)}.unknown,.stalled,.inconclusive{color:var(--doubt)}</style></head><body><h1>Runs</h1>
+.valid{color:var(--good)}.invalid{color:var(--bad)}
+.unknown,.stalled,.inconclusive{color:var(--doubt)}</style></head><body><h1>Runs</h1>
 ";
 
 const TABLE: &str = "\
