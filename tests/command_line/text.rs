@@ -254,13 +254,13 @@ fn every_file_that_users_edit_reads_the_same_however_it_was_saved() {
     ] {
         let outputs = saved(text).map(|bytes| {
             fs::write(folder.path().join("file"), bytes).expect("written");
-            let (status, text) = run(&format!("{line} file"));
-            (status, text.lines().filter(|line| !line.starts_with("took")).collect::<Vec<_>>().join("\n"))
+            let (status, page) = run(&format!("{line} file"));
+            (status, page.lines().filter(|line| !line.starts_with("took")).collect::<Vec<_>>().join("\n"))
         });
         assert!(outputs[0].0 != Some(254) && outputs.iter().all(|other| *other == outputs[0]), "{line}: {outputs:#?}");
         fs::write(folder.path().join("file"), b"\n# caf\xe9\n").expect("written");
-        let (status, text) = run(&format!("{line} file"));
-        assert!(status == Some(254) && text.contains("line 2 is not text"), "{line}: {text}");
+        let (status, page) = run(&format!("{line} file"));
+        assert!(status == Some(254) && page.contains("line 2 is not text"), "{line}: {page}");
     }
 }
 
@@ -287,6 +287,6 @@ fn the_page_does_not_link_to_a_journal_that_could_not_be_written() {
     super::script(&node, &format!("mkdir '{root}'/store/current/{JOURNAL}; exec '{program}' node echo"));
     gloomers(folder.path(), &[&test[..], &["--bin", "./node"]].concat());
     assert!(!page().contains(JOURNAL) && page().contains("\"node-logs/a_b.log\""));
-    let (status, text) = gloomers(folder.path(), &["explain"]);
-    assert!(status == Some(254) && text.contains("could not write it"), "{text}");
+    let (status, error) = gloomers(folder.path(), &["explain"]);
+    assert!(status == Some(254) && error.contains("could not write it"), "{error}");
 }

@@ -60,9 +60,9 @@ impl Programs {
     fn build() -> Option<Self> {
         let folder = is_permitted().then(|| tempfile::tempdir().expect("a folder"))?;
         let go = folder.path().join("racy");
-        let mut build = Command::new("go");
-        build.args(["build", "-o"]).arg(&go).args(["node.go", "counter.go", "kafka.go", "registers.go"]);
-        let built = build.current_dir(Path::new(SOURCES).join("racy")).status();
+        let mut compiler = Command::new("go");
+        compiler.args(["build", "-o"]).arg(&go).args(["node.go", "counter.go", "kafka.go", "registers.go"]);
+        let built = compiler.current_dir(Path::new(SOURCES).join("racy")).status();
         match &built {
             Ok(status) => assert!(status.success(), "go builds the racy nodes"),
             Err(_) => skip("racy nodes in Go", "go"),
@@ -98,8 +98,8 @@ fn a_race_across_each_kind_of_call_fails_and_its_fixed_version_passes() {
     {
         let race = *RACES.iter().find(|race| race.command == command).expect("it is listed");
         let status = |arguments| programs.virtual_status(race, seconds, 1, arguments);
-        let Some(racy) = status(&[]) else { continue };
-        assert_eq!((racy, status(&["fixed"])), (INVALID, Some(VALID)), "{race:?}");
+        let Some(broken) = status(&[]) else { continue };
+        assert_eq!((broken, status(&["fixed"])), (INVALID, Some(VALID)), "{race:?}");
     }
 }
 

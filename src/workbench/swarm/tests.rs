@@ -111,7 +111,7 @@ fn messages_of_one_instant_that_are_reordered_leave_no_node_behind() {
         loss: 0.1,
         duplication: 0.2,
         nemesis: vec![Fault::Skew],
-        nemesis_interval: Duration::from_millis(2000),
+        nemesis_interval: Duration::from_secs(2),
         ..drawn(WorkloadKind::PnCounter, 470, 9)
     };
     assert_eq!(failure(&config), None, "{}", config.command(None));
@@ -153,7 +153,7 @@ fn a_lost_stability_update_is_retransmitted() {
         rate: 9.0,
         time_limit: Duration::from_secs(8),
         nemesis: vec![Fault::OneWay, Fault::Pause, Fault::Skew],
-        nemesis_interval: Duration::from_millis(4000),
+        nemesis_interval: Duration::from_secs(4),
         ..base(7490)
     };
     let lost = TestConfig {
@@ -161,7 +161,7 @@ fn a_lost_stability_update_is_retransmitted() {
         time_limit: Duration::from_secs(6),
         loss: 0.05,
         nemesis: vec![Fault::Pause, Fault::Slow, Fault::Skew],
-        nemesis_interval: Duration::from_millis(3000),
+        nemesis_interval: Duration::from_secs(3),
         ..base(1_099_511_628_954)
     };
     for config in [cut, lost] {

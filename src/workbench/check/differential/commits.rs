@@ -69,9 +69,9 @@ impl Service for Offsets {
         if !errs && (is_acknowledged || rng.random()) {
             self.store(node, offset);
             if self.design == Design::LastShared {
-                self.store(1 - node, offset)
+                self.store(1 - node, offset);
             } else {
-                self.in_flight[1 - node].push(offset)
+                self.in_flight[1 - node].push(offset);
             }
         }
         // The generator drops the value of an indeterminate operation, so `with_fields` makes those of failures.

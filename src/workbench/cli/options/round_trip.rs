@@ -24,7 +24,9 @@ const AWKWARD: [&str; 9] = ["a", "n7", "a,b", " padded ", "-x", "--seed", "it's"
 fn read_back(config: &TestConfig) -> TestConfig {
     let folder = tempfile::tempdir().expect("a folder");
     let file = (!config.scenario.steps().is_empty()).then(|| folder.path().join("a scenario.toml"));
-    file.iter().for_each(|file| std::fs::write(file, config.scenario.to_toml()).expect("writable"));
+    if let Some(file) = &file {
+        std::fs::write(file, config.scenario.to_toml()).expect("writable");
+    }
     let printed = config.command(file.as_deref());
     let script = format!("gloomers() {{ printf '%s\\0' \"$@\"; }}; {printed}");
     let split = std::process::Command::new("/bin/sh").args(["-c", &script]).output().expect("a shell").stdout;

@@ -127,9 +127,12 @@ fn a_read_after_nil_is_reported_exactly_if_no_step_on_its_key_is_between_them() 
 /// Writes are ordered by Lamport timestamps.
 struct Replicas {
     requests: Database,
-    /// The writes that each replica has: timestamp, process, place in the transaction, key and value.
-    writes: BTreeMap<u64, BTreeSet<(u64, u64, usize, i64, i64)>>,
+    /// The writes that each replica has.
+    writes: BTreeMap<u64, BTreeSet<StampedWrite>>,
 }
+
+/// A write: timestamp, process, place in the transaction, key and value.
+type StampedWrite = (u64, u64, usize, i64, i64);
 
 impl Service for Replicas {
     fn request(&mut self, process: u64, rng: &mut Rng) -> (&'static str, Value) {
