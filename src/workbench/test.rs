@@ -299,15 +299,13 @@ impl Test<'_> {
     /// Fails if a node whose answer is awaited never will, since it is muted or has ended.
     fn refuse_lost(&mut self, asked: &str, greeting: &Greeting) -> Result<(), TestError> {
         for node in greeting.awaited() {
-            let what = if let Some(muted) = self.router.network.muted_now(node) {
-                format!("can never answer {asked}: {}", muted.in_words())
-            } else if let Status::Dead(status) = self.router.cluster.status(node) {
+            if let Some(muted) = self.router.network.muted_now(node) {
+                return Err(self.unready(node, format!("can never answer {asked}: {}", muted.in_words())));
+            }
+            if let Status::Dead(status) = self.router.cluster.status(node) {
                 let stray = self.router.stray(node).map(|stray| format!("; {stray}")).unwrap_or_default();
-                format!("ended ({status}) before it answered {asked}{stray}")
-            } else {
-                continue;
-            };
-            return Err(self.unready(node, what));
+                return Err(self.blame(node, format!("ended ({status}) before it answered {asked}{stray}")));
+            }
         }
         Ok(())
     }
@@ -518,12 +516,15 @@ impl Test<'_> {
         Ok(())
     }
 
+    /// The error of a node that is not ready, which also says if the node has died.
     fn unready(&mut self, node: usize, mut what: String) -> TestError {
-        if let Status::Dead(status) = self.router.cluster.status(node)
-            && !what.contains(&status)
-        {
+        if let Status::Dead(status) = self.router.cluster.status(node) {
             what = format!("{what}; it has died ({status})");
         }
+        self.blame(node, what)
+    }
+
+    fn blame(&self, node: usize, what: String) -> TestError {
         let output_tail = self.router.cluster.output_tail(node);
         TestError::Unready { node: self.config.nodes[node].clone(), what, output_tail }
     }

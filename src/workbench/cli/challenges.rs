@@ -153,7 +153,7 @@ fn one_row_a_challenge(
     for challenge in challenges {
         let attempt = runner.run(challenge, entry.programs.as_ref(), output)?;
         let Attempt { challenge, command, result, .. } = &attempt;
-        write!(output.page, "{}", table.row(challenge, command, result.as_ref().map_err(NotRun::word)))?;
+        write!(output.page, "{}", table.row(challenge, command, result.as_ref().map_err(NotRun::grade)))?;
         output.page.flush()?;
         match result {
             Err(NotRun::Interrupted) => return Ok(None),
@@ -204,7 +204,7 @@ fn one_row_each(
             if let Err(NotRun::Failed(why)) = result {
                 failures.push(format!("{} of {} was not run to its end: {why}", challenge.name, entry.name));
             }
-            write!(output.page, "{}", table.cell(challenge, result.as_ref().map_err(NotRun::word)))?;
+            write!(output.page, "{}", table.cell(challenge, result.as_ref().map_err(NotRun::grade)))?;
             met += usize::from(result.as_ref().is_ok_and(|result| challenge.is_met(result)));
             status = status.max(attempt.status());
             cases.push(attempt.into_case());

@@ -11,7 +11,7 @@ use crate::edn::Value;
 use crate::experiments::{Cause, Deed, Difference, NeededLatency, Thing};
 use crate::explain::words::counted;
 use crate::explain::{Explanation, Line, Step, Topic};
-use crate::scenario::{ScenarioStep, in_words};
+use crate::scenario::{Scenario, ScenarioStep, in_words};
 use gossip_gloomers_runtime::time::Duration;
 
 /// How the title begins if the test fails by itself.
@@ -27,7 +27,9 @@ pub fn explain(cause: &Cause, store: &mut RunFolder) -> Explanation {
     // The run's own folder is named after the wall clock, and the same seed must give the same command.
     let file = (!scenario.steps().is_empty()).then(|| store.share(SCENARIO, &scenario.to_toml()));
     let command = cause.config.command(file.as_deref());
-    let explanation = Explanation { command: cause.is_known().then_some(command), ..explanation(cause) };
+    // A scenario file cannot name a node whose name has a space or a separator in it.
+    let can_be_run = cause.is_known() && Scenario::parse(&scenario.to_toml(), &cause.config.nodes).is_ok();
+    let explanation = Explanation { command: can_be_run.then_some(command), ..explanation(cause) };
     store.write(SCENARIO, |file| {
         let text = Line::texts(&explanation.lines(usize::MAX)).join("\n");
         text.lines().try_for_each(|line| writeln!(file, "# {line}"))?;

@@ -14,7 +14,7 @@ use crate::workload::WorkloadKind;
 
 pub use class::ClassTable;
 pub use demand::Shortcoming;
-pub use table::{Table, TableFormat};
+pub use table::{Grade, Table, TableFormat};
 
 /// One challenge.
 #[derive(Debug, Clone, Copy)]

@@ -12,7 +12,7 @@ use crate::cluster::processes::Interrupts;
 use crate::judge::{Judgement, judge};
 use crate::network::jitter::Jitter;
 use crate::quote::shell_word;
-use crate::report::challenges::{Challenge, ChallengeResult, Shortcoming};
+use crate::report::challenges::{Challenge, ChallengeResult, Grade, Shortcoming};
 use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, NameOfRun, VALID, finish};
 use crate::report::junit::{Case, CaseResult, Reason};
 use crate::report::screen::Screen;
@@ -51,11 +51,11 @@ pub(super) enum NotRun {
 }
 
 impl NotRun {
-    /// What the table says.
-    pub(super) const fn word(&self) -> &'static str {
+    /// The entry in the table.
+    pub(super) const fn grade(&self) -> Grade {
         match self {
-            Self::NoProgram => "no program",
-            Self::Interrupted | Self::Failed(_) => "not run",
+            Self::NoProgram => Grade::NoProgram,
+            Self::Interrupted | Self::Failed(_) => Grade::NotRun,
         }
     }
 }

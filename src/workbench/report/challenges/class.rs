@@ -1,7 +1,6 @@
 //! The table of a class: a row for each of many people, a column for each challenge.
 
-use super::table::word;
-use super::{Challenge, ChallengeResult, TableFormat};
+use super::{Challenge, ChallengeResult, Grade, TableFormat};
 use crate::quote::one_line;
 use crate::report::markdown::escape;
 
@@ -14,10 +13,6 @@ const LAST_WIDTH: usize = 8;
 
 /// The width of a terminal, for which the cells of many challenges are marks instead of words.
 const MAX_WIDTH: usize = 80;
-
-/// The mark for each word.
-const MARKS: [(&str, &str); 6] =
-    [("met", "+"), ("missed", "o"), ("invalid", "x"), ("unknown", "?"), ("-", "-"), ("not run", "!")];
 
 /// How cells are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,9 +55,7 @@ impl ClassTable {
             Cells::Words => line,
             Cells::Markdown => format!("{line}{}|\n", "|---".repeat(self.challenges.len() + 2)),
             Cells::Marks => {
-                let legend = MARKS.map(
-                    |(word, mark)| if word == mark { "- no program".to_owned() } else { format!("{mark} {word}") },
-                );
+                let legend = Grade::ALL.map(Grade::name_and_mark).map(|(name, mark)| format!("{mark} {name}"));
                 let (first, second) = (titles(|name| parts(name)[0]), titles(|name| parts(name)[1]));
                 let (above, below) = (self.name(TITLE) + &first + &self.last("met"), self.name("") + &second);
                 format!("{}\n\n{above}{}\n", legend.join(", "), below.trim_end())
@@ -79,10 +72,9 @@ impl ClassTable {
     }
 
     /// The next cell of a row; instead of an attempt, why there is none.
-    pub fn cell(&self, challenge: &Challenge, attempt: Result<&ChallengeResult, &'static str>) -> String {
-        let word = word(challenge, attempt);
-        let mark = MARKS.iter().find(|(other, _)| self.cells == Cells::Marks && *other == word);
-        self.padded(mark.map_or(word, |(_, mark)| mark), challenge.name)
+    pub fn cell(&self, challenge: &Challenge, attempt: Result<&ChallengeResult, Grade>) -> String {
+        let grade = Grade::of(challenge, attempt);
+        self.padded(if self.cells == Cells::Marks { grade.name_and_mark().1 } else { grade.word() }, challenge.name)
     }
 
     /// The end of a row: how many challenges are met.
@@ -130,8 +122,8 @@ mod tests {
         };
         let table = ClassTable::new(format, ["ada", "benjamin"].into_iter(), &challenges);
         let rows = [
-            ("ada", [Ok(result(Verdict::True, 1.0)), Ok(result(Verdict::True, 31.0)), Err("no program")]),
-            ("benjamin", [Ok(result(Verdict::False, 1.0)), Ok(result(Verdict::Unknown, 1.0)), Err("not run")]),
+            ("ada", [Ok(result(Verdict::True, 1.0)), Ok(result(Verdict::True, 31.0)), Err(Grade::NoProgram)]),
+            ("benjamin", [Ok(result(Verdict::False, 1.0)), Ok(result(Verdict::Unknown, 1.0)), Err(Grade::NotRun)]),
         ];
         let mut text = table.head();
         for (name, results) in rows {
@@ -165,7 +157,7 @@ benjamin  invalid  unknown  not run  1 of 3
     fn all_challenges_fit_a_terminal() {
         let all: Vec<_> = ALL.iter().collect();
         let table = ClassTable::new(TableFormat::Text, ["ada"].into_iter(), &all);
-        let cells: String = ALL.iter().map(|challenge| table.cell(challenge, Err("no program"))).collect();
+        let cells: String = ALL.iter().map(|challenge| table.cell(challenge, Err(Grade::NoProgram))).collect();
         let text = table.head() + &table.name("ada") + &cells + &table.end(0);
         let expected = "\
 + met, o missed, x invalid, ? unknown, - no program, ! not run

@@ -42,13 +42,13 @@ impl Table {
     }
 
     /// The line of a challenge, run by this command; instead of an attempt, why there is none.
-    pub fn row(self, challenge: &Challenge, command: &str, attempt: Result<&ChallengeResult, &'static str>) -> String {
+    pub fn row(self, challenge: &Challenge, command: &str, attempt: Result<&ChallengeResult, Grade>) -> String {
         let (limit, measured) = (limit(challenge), attempt.map(measured).unwrap_or_default());
         if self.0 == TableFormat::Text {
             let [limit, measured] = [limit, measured].map(|text| text.replace(" / ", "/"));
-            return aligned([challenge.name, word(challenge, attempt), &limit, &measured]);
+            return aligned([challenge.name, Grade::of(challenge, attempt).word(), &limit, &measured]);
         }
-        let verdict = attempt.map_or_else(|why| why, |attempt| verdict(challenge, attempt));
+        let verdict = attempt.map_or_else(|grade| grade.name_and_mark().0, |attempt| verdict(challenge, attempt));
         let best = challenge.best.map(|Published { metrics, source }| format!("[{metrics}]({source})"));
         markdown(&[challenge.name, &code_in_cell(command), verdict, &limit, &measured, &best.unwrap_or_default()])
     }
@@ -64,15 +64,54 @@ fn markdown(cells: &[&str]) -> String {
     cells.iter().map(cell).collect::<String>() + "|\n"
 }
 
-/// The result in a word of at most seven letters.
-pub(super) fn word(challenge: &Challenge, attempt: Result<&ChallengeResult, &'static str>) -> &'static str {
-    match attempt {
-        Ok(attempt) if challenge.is_met(attempt) => "met",
-        Ok(ChallengeResult { verdict: Verdict::True, .. }) => "missed",
-        Ok(ChallengeResult { verdict: Verdict::False, .. }) => "invalid",
-        Ok(ChallengeResult { verdict: Verdict::Unknown, .. }) => "unknown",
-        Err("no program") => "-",
-        Err(why) => why,
+/// The outcome of a challenge in a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Grade {
+    /// The run was valid and within the limits.
+    Met,
+    /// The run was valid by Maelstrom's rules, but falls short of the challenge.
+    Missed,
+    /// The run was invalid.
+    Invalid,
+    /// The run could not be decided.
+    Unknown,
+    /// No program was given for the challenge.
+    NoProgram,
+    /// The program could not be run to the end.
+    NotRun,
+}
+
+impl Grade {
+    pub(super) const ALL: [Self; 6] =
+        [Self::Met, Self::Missed, Self::Invalid, Self::Unknown, Self::NoProgram, Self::NotRun];
+
+    /// The grade of an attempt; without an attempt, the grade is given.
+    pub(super) fn of(challenge: &Challenge, attempt: Result<&ChallengeResult, Self>) -> Self {
+        match attempt {
+            Ok(attempt) if challenge.is_met(attempt) => Self::Met,
+            Ok(ChallengeResult { verdict: Verdict::True, .. }) => Self::Missed,
+            Ok(ChallengeResult { verdict: Verdict::False, .. }) => Self::Invalid,
+            Ok(ChallengeResult { verdict: Verdict::Unknown, .. }) => Self::Unknown,
+            Err(grade) => grade,
+        }
+    }
+
+    /// Its name, and its mark in a narrow table.
+    pub(super) const fn name_and_mark(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Met => ("met", "+"),
+            Self::Missed => ("missed", "o"),
+            Self::Invalid => ("invalid", "x"),
+            Self::Unknown => ("unknown", "?"),
+            Self::NoProgram => ("no program", "-"),
+            Self::NotRun => ("not run", "!"),
+        }
+    }
+
+    /// The text of its cell, in at most seven letters.
+    pub(super) fn word(self) -> &'static str {
+        let (name, mark) = self.name_and_mark();
+        if self == Self::NoProgram { mark } else { name }
     }
 }
 
@@ -133,7 +172,7 @@ mod tests {
         ALL.iter().find(|challenge| challenge.name == name).expect("there is one")
     }
 
-    fn line_of(table: Table, challenge: &Challenge, attempt: Result<&ChallengeResult, &'static str>) -> String {
+    fn line_of(table: Table, challenge: &Challenge, attempt: Result<&ChallengeResult, Grade>) -> String {
         table.row(challenge, &challenge.command(), attempt)
     }
 
@@ -157,7 +196,9 @@ mod tests {
             Ok(&ChallengeResult { shortcoming: Some(Shortcoming::TooFewOperations), ..attempt(1.138) }),
         );
         assert!(short.contains("| valid, missed |") && short.contains("459 ms, too few operations |"), "{short}");
-        assert!(line_of(table, challenge("3e"), Err("not run")).contains("100 -- --max-staleness 1700ms` | not run |"));
+        assert!(
+            line_of(table, challenge("3e"), Err(Grade::NotRun)).contains("100 -- --max-staleness 1700ms` | not run |")
+        );
         let none = Metrics { msgs_per_op: Some(0.0), ..Metrics::default() };
         let echoed = |ok| {
             line_of(table, challenge("1"), Ok(&ChallengeResult { metrics: none, answered: (ok, 53), ..attempt(0.0) }))
