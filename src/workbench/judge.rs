@@ -77,8 +77,9 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessm
         ..Results::with_report(excused.report, history, &options, Some(&outcome.counts))
     };
     let mut checks = checks::of_results(&results);
-    let of_run =
-        [evidence::completion(outcome), evidence::check(outcome, &results), progress::check(&outcome.requests, config)];
+    let progress = progress::check(&outcome.requests, config);
+    let evidence = evidence::check(outcome, config, &results, progress.verdict == Verdict::False);
+    let of_run = [evidence::completion(outcome), evidence, progress];
     // Each of these findings would already explain final reads that are missing.
     let has_final_reads = of_run.iter().all(|check| check.verdict == Verdict::True);
     checks.extend(of_run);
@@ -148,7 +149,9 @@ impl Assessment {
     fn new(results: Results, all: Vec<CheckOutcome>, is_strict: bool) -> Self {
         let (checks, mut warnings): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|it| is_strict || !it.check.is_strict());
-        warnings.retain(|warning| warning.verdict == Verdict::False);
+        // If no operation succeeded, Maelstrom's statistics rule has usually counted that already.
+        let fails_stats = checks.iter().any(|it| it.check == Check::Stats && it.verdict == Verdict::False);
+        warnings.retain(|it| it.verdict == Verdict::False && !(fails_stats && it.anomalies == [evidence::NO_SUCCESS]));
         let verdict = checks.iter().map(|check| check.verdict).fold(Verdict::True, Verdict::merge);
         Self { results, checks, warnings, verdict }
     }

@@ -224,12 +224,7 @@ impl Test<'_> {
         }
         let mut outcome = self.close(cut_short);
         if outcome.crashes.is_empty() && outcome.cut_short.is_none() {
-            let convergence = config.virtual_time.then(|| self.compare(outcome.history.ops())).flatten();
-            let is_idle = !matches!(convergence, Some(Convergence::Different(Difference::Unasked(_))));
-            outcome.extended.convergence = convergence;
-            if config.rules.checks_progress && has_final_state && is_idle {
-                outcome.cut_short = self.run_fault_free_period_off_the_record().err();
-            }
+            self.examine_nodes(&mut outcome, config.rules.checks_progress && has_final_state);
         }
         Ok(Outcome { requests: std::mem::take(&mut self.log), work: self.router.work(), ..outcome })
     }

@@ -4,7 +4,7 @@ use std::any::Any;
 
 use super::checks::violation;
 use super::failure::describe;
-use super::{Check, CheckOutcome, Results};
+use super::{Check, CheckOutcome, Results, progress};
 use crate::check::{CheckError, CheckReport, txn};
 use crate::network::jitter::Jitter;
 use crate::test::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
@@ -22,15 +22,24 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
 }
 
 /// Fails if the checker had nothing to check.
-pub(super) fn check(outcome: &Outcome, results: &Results) -> CheckOutcome {
+pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, has_stalled: bool) -> CheckOutcome {
     let log = &outcome.requests;
     let final_phase = &log.requests[log.final_phase.clone()];
     let error = (&*results.workload as &dyn Any).downcast_ref::<CheckError>();
+    // A fault-free period has settled the question, and so has a stall that was proven without one.
+    let may_recover = !has_stalled && !config.rules.checks_progress;
     let missing = if results.stats.total.ok == 0 {
         Some(violation(NO_SUCCESS, "no operation succeeded, so nothing was checked".to_owned()))
     } else if !final_phase.is_empty() && final_phase.iter().all(|request| request.result != RequestResult::Success) {
         let sentence = "no final read succeeded, so nothing shows that acknowledged writes still exist";
         Some(violation("no-final-read", sentence.to_owned()))
+    } else if let Some(since) = progress::unserved_after_heal(log, config).filter(|_| may_recover) {
+        let since = since.as_secs_f64();
+        let sentence = format!(
+            "no operation succeeded from {since:.2} s on, not even after a heal; \
+             --check-progress tests whether the cluster recovers"
+        );
+        Some(violation("no-success-after-heal", sentence))
     } else {
         // A history that is too large to search is not the nodes' fault; one that contradicts itself is.
         let error = error.filter(|error| !matches!(error, CheckError::TooManyEdges { .. }));

@@ -14,6 +14,10 @@ use crate::history::History;
 use crate::test::{Convergence, Outcome, RequestResult, TestConfig};
 use crate::workload::{LossOnKill, WorkloadKind};
 
+/// The number of declined requests up to which chance explains that none succeeded. One `cas` in five finds the value
+/// that it expects, so a correct register declines this many in a row with a probability of 2 in 100 million.
+const MAX_DECLINED: usize = 80;
+
 /// The workload's check of a history from which the losses of killed nodes may have been discounted.
 pub struct Excused<'a> {
     /// The history that Maelstrom's checker was given.
@@ -62,18 +66,17 @@ pub(super) fn apply(checks: &mut [CheckOutcome], outcome: &Outcome, config: &Tes
 /// The verdict that a check has once the faults are allowed for; `None` if they change nothing.
 fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results: &Results) -> Option<Verdict> {
     let Outcome { history, extended, requests, .. } = outcome;
-    let has_request = |f: Option<&str>, result| {
-        requests.requests.iter().any(|it| it.f.is_some() && f.is_none_or(|f| it.f == Some(f)) && it.result == result)
+    let operations = requests.requests.iter().filter(|request| request.f.is_some());
+    let is_bad_luck = |(f, _)| {
+        let declined = operations.clone().filter(|it| it.f == Some(f) && it.result == RequestResult::Declined);
+        (1..=MAX_DECLINED).contains(&declined.count())
     };
     let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
     let may_stop = || loss == LossOnKill::Everything && loses_its_quorum(history, Layout::of(config));
-    // Maelstrom mutes a node that replies to a client which has timed out. A paused program cannot know that, and a
-    // node with a disk may be paused while it stores its reply. The rest of such a run shows nothing about the node.
-    let may_reply_late = config.subject.program().is_some() || config.durable;
-    let is_unfairly_muted = may_reply_late && extended.muted.first().is_some_and(|muted| muted.late_reply);
+    let is_muting = is_muted_by_faults(outcome, config) && may_follow_from_silence(check.check, config.workload);
     match (check.check, check.verdict) {
-        (Check::Completed, _) | (_, Verdict::True) => None,
-        _ if is_unfairly_muted => Some(Verdict::Unknown),
+        (_, Verdict::True) => None,
+        _ if is_muting => Some(Verdict::Unknown),
         // Every write may have been discounted. The comparison of the replicas has still checked them.
         (Check::Workload, Verdict::Unknown) => {
             let is_undecidable = (&*results.workload as &dyn Any).is::<CheckError>();
@@ -81,18 +84,32 @@ fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results:
             (was_discounted && extended.convergence == Some(Convergence::Equal)).then_some(Verdict::True)
         }
         (Check::Workload, _) => (check.anomalies == [Anomaly::EmptyGraph.name()]).then_some(Verdict::Unknown),
-        // In a short test every `cas` may find another value.
-        (Check::Stats, _)
-            if results.stats.never_succeeded().all(|(f, _)| has_request(Some(f), RequestResult::Declined)) =>
-        {
-            Some(Verdict::True)
-        }
+        (Check::Stats, _) if results.stats.never_succeeded().all(is_bad_luck) => Some(Verdict::True),
         // The nodes may have been down throughout. If they still do not work afterwards, the progress check fails.
         (Check::Stats, _) => Some(Verdict::Unknown),
         (Check::Evidence, _) if check.anomalies == [evidence::NO_SUCCESS] => {
-            (has_request(None, RequestResult::Success) || may_stop()).then_some(Verdict::Unknown)
+            (operations.clone().any(|it| it.result == RequestResult::Success) || may_stop()).then_some(Verdict::Unknown)
         }
         (Check::Progress, _) => may_stop().then_some(Verdict::True),
         _ => None,
     }
+}
+
+/// Whether a node was muted for a late reply that a fault or the network may have delayed.
+///
+/// Maelstrom mutes a node that replies to a client which has timed out. A paused program cannot know that it has, and a
+/// node with a disk may be paused while it stores its reply.
+fn is_muted_by_faults(outcome: &Outcome, config: &TestConfig) -> bool {
+    let may_reply_late = config.subject.program().is_some() || config.durable;
+    let was_delayed = outcome.requests.fault_free.had_faults() || config.latency.mean_ms > 0;
+    may_reply_late && was_delayed && outcome.extended.muted.first().is_some_and(|muted| muted.late_reply)
+}
+
+/// Whether a correct cluster can fail this check once one of its nodes is no longer heard. It can lose values that
+/// way, but it cannot repeat an id or break linearizability.
+fn may_follow_from_silence(check: Check, workload: WorkloadKind) -> bool {
+    if matches!(check, Check::Workload | Check::Gloomers) {
+        return workload.descriptor().data.has_final_state();
+    }
+    !matches!(check, Check::Completed | Check::Races)
 }

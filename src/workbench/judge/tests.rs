@@ -104,11 +104,12 @@ fn a_cluster_that_stops_working_fails_the_rules_of_a_swarm_in_every_workload() {
 #[test]
 fn a_cluster_that_still_reads_but_no_longer_writes_makes_no_progress() {
     use WorkloadKind::{Broadcast, GCounter, Kafka, LinKv};
-    for workload in [Broadcast, GCounter, Kafka, LinKv] {
+    let (of_nodes, of_cluster) = ("failing-operation", "no-progress");
+    for (workload, anomaly) in [(Broadcast, of_nodes), (GCounter, of_nodes), (Kafka, of_cluster), (LinKv, of_cluster)] {
         let is_write = |kind: &str| matches!(kind, "broadcast" | "add" | "send" | "write" | "cas");
         let broken = assessed(&breaking(config(workload, SWARM), Breakdown::Replies { code: 11 }, is_write));
         let signature = broken.failure().map(|failure| failure.signature);
-        assert_eq!(signature, Some(Signature::new("progress", ["no-progress"])), "{workload:?}");
+        assert_eq!(signature, Some(Signature::new("progress", [anomaly])), "{workload:?}");
     }
 }
 
@@ -118,6 +119,32 @@ fn without_strict_a_stall_keeps_maelstroms_verdict_and_is_its_caveat() {
     assert_eq!((plain.verdict, plain.strict_verdict(), plain.failure()), (Verdict::True, Verdict::False, None));
     assert_eq!((plain.caveat().map(|caveat| caveat.check), plain.word()), (Some(Check::Progress), "stalled"));
     assert!(plain.warnings.iter().any(|warning| warning.anomalies == ["no-final-read"]), "{:?}", plain.warnings);
+}
+
+#[test]
+fn a_plain_test_finds_a_stall_even_if_it_ends_soon_after_it_and_in_a_partition() {
+    for workload in WorkloadKind::ALL {
+        let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, Rules::default()) };
+        let has_stalled = |config| assessed(&config).warnings.iter().any(|warning| warning.check == Check::Progress);
+        assert!(has_stalled(breaking(config.clone(), Breakdown::Replies { code: 13 }, |_| true)), "{workload:?}");
+        assert!(!has_stalled(config), "{workload:?}");
+    }
+}
+
+#[test]
+fn a_register_that_declines_every_cas_is_excused_only_in_a_short_test() {
+    let fails = |seconds| {
+        let config = TestConfig { time_limit: Duration::from_secs(seconds), ..config(WorkloadKind::LinKv, SWARM) };
+        // The first operation comes after the breakdown.
+        let scenario = Scenario::parse(
+            "[[step]]\nat = \"0s\"\ndo = \"pause n0 n1\"\n[[step]]\nat = \"1s\"\ndo = \"resume\"\n",
+            &config.nodes,
+        );
+        let config = TestConfig { scenario: scenario.expect("a scenario").0, ..config };
+        failed(&assessed(&breaking(config, Breakdown::Replies { code: 22 }, |kind| kind == "cas")))
+            .contains(&Check::Stats)
+    };
+    assert_eq!([fails(2), fails(8)], [false, true]);
 }
 
 #[test]

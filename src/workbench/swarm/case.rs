@@ -46,7 +46,7 @@ pub struct ShrunkFailure {
     pub config: TestConfig,
     /// Its failure.
     pub failure: Failure,
-    /// The faults without each of which it did not fail in that way; empty if the search ended before that was known.
+    /// The faults that the shrinker tried to leave out and could not; empty if it did not get to try all of them.
     pub needs: Vec<FaultKind>,
     /// The number of tests that were run.
     pub tries: usize,
@@ -99,12 +99,18 @@ pub(super) fn shrink_case(
     let max_tries = if config.subject.program().is_some() { MAX_TRIES_OF_PROGRAMS } else { MAX_TRIES };
     // The swarm shrinks several failures at once, each on one thread.
     let mut trials = Trials::new(&try_variant, Limits { runs: max_tries - TRIES_FOR_FAULTS, work: None, threads: 1 });
-    let smaller = shrink(config.clone(), Scope::All { min_nodes }, &mut trials);
+    // The faults come first, so that the report can name those that matter even if the time runs out later.
+    let fewest_faults = shrink(config.clone(), Scope::Faults, &mut trials);
+    let smaller = shrink(fewest_faults.config, Scope::All { min_nodes }, &mut trials);
     trials.limits.runs = max_tries;
     let smallest = shrink(smaller.config, Scope::Faults, &mut trials);
     ShrunkFailure {
         failure: trials.failure_of(&smallest.config).unwrap_or(failure).clone(),
-        needs: if smallest.is_minimal { FaultKind::all_of(&smallest.config) } else { Vec::new() },
+        needs: if fewest_faults.is_minimal || smallest.is_minimal {
+            FaultKind::all_of(&smallest.config)
+        } else {
+            Vec::new()
+        },
         config: smallest.config,
         tries: trials.runs,
     }

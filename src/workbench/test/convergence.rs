@@ -33,7 +33,7 @@ const AT_ONCE: usize = 100;
 pub enum Convergence {
     /// All answers were equal.
     Equal,
-    /// They did not; where they differ first.
+    /// The answers were not all equal; this is the first difference.
     Different(Difference),
 }
 

@@ -1,18 +1,26 @@
-//! The fault-free period of `--check-progress`, in which clients find out whether the cluster still works.
+//! The fault-free period at the end of a test, in which clients find out whether the cluster still works.
+//!
+//! A test has one if `--check-progress` asks for it, and in virtual time also if its last requests failed.
 //!
 //! New writes can repair what a fault broke: a node that forwards its whole state with each new value would never seem
-//! to lose one. So the period comes after the final reads and the comparison of the replicas, outside the history, in
-//! the workloads that have these. In the other workloads it is the last part of the history, and the checker sees it.
+//! to lose one. So the period comes after the final reads and the comparison of the replicas, outside the history. Only
+//! with `--check-progress`, and in a workload that has neither, it is the last part of the history.
 
-use super::{RECOVERY, Test, TestError};
+use super::{Convergence, Difference, Outcome, RECOVERY, Test, TestError};
 use crate::generator::Stagger;
 use gossip_gloomers_runtime::time::Duration;
 
-/// How long clients begin operations. It exceeds their timeout of 5 s, so a silent node gets a second request.
-const LENGTH: Duration = Duration::from_secs(6);
+/// The period consists of this many rounds, which together exceed a client's timeout of 5 s. So a silent node gets a
+/// second request.
+const ROUNDS: u32 = 6;
 
-/// Each client thread begins about one operation a second, and all of them together at least this many.
-const MIN_RATE: u32 = 10;
+/// Each client thread begins about one operation in a round, and all of them together at least this many.
+const MIN_OPERATIONS_PER_ROUND: u32 = 10;
+
+/// A round lasts a second plus this many latencies, so that optimistic retries do not starve each other on a slow
+/// network, but no longer than [`MAX_ROUND`].
+const LATENCIES_PER_ROUND: u64 = 20;
+const MAX_ROUND: Duration = Duration::from_secs(5);
 
 impl Test<'_> {
     /// Heals all faults, gives the nodes time to recover, and runs operations.
@@ -20,9 +28,10 @@ impl Test<'_> {
         if !self.log.fault_free.covers(self.age()..self.age(), RECOVERY) {
             self.recover()?;
         }
-        let rate = u32::try_from(self.config.concurrency).expect("the number of threads is bounded").max(MIN_RATE);
-        let mut clients = Stagger::new(Duration::from_secs(1) / rate);
-        let end = self.router.cluster.now() + LENGTH;
+        let round = Duration::from_millis(1_000 + LATENCIES_PER_ROUND * self.config.latency.mean_ms).min(MAX_ROUND);
+        let threads = u32::try_from(self.config.concurrency).expect("the number of threads is bounded");
+        let mut clients = Stagger::new(round / threads.max(MIN_OPERATIONS_PER_ROUND));
+        let end = self.router.cluster.now() + ROUNDS * round;
         loop {
             self.handle_replies()?;
             let now = self.router.cluster.now();
@@ -40,15 +49,22 @@ impl Test<'_> {
         }
     }
 
-    /// Runs the period after the history was closed. A node that dies now is no longer among the outcome's crashes, so
-    /// the request log records it.
-    pub(super) fn run_fault_free_period_off_the_record(&mut self) -> Result<(), TestError> {
-        let error = match self.run_fault_free_period() {
-            Err(error) if error.is_requested() => return Err(error),
-            result => result.err(),
-        };
-        let death = self.crashes().first().map(|crash| format!("{} died ({})", crash.node, crash.status));
-        self.log.aborted = death.or(error.map(|error| error.to_string()));
-        Ok(())
+    /// Compares the replicas and runs the fault-free period, after the history was closed; `is_wanted` says whether the
+    /// period must be run in any case. A node that dies now is not among the outcome's crashes, so the log records it.
+    pub(super) fn examine_nodes(&mut self, outcome: &mut Outcome, is_wanted: bool) {
+        let is_suspect = self.config.virtual_time && !self.config.rules.checks_progress && self.log.ends_with_failure();
+        if self.config.virtual_time {
+            outcome.extended.convergence = self.compare(outcome.history.ops());
+        }
+        let can_go_on = !matches!(outcome.extended.convergence, Some(Convergence::Different(Difference::Unasked(_))));
+        if (is_wanted || is_suspect) && can_go_on {
+            match self.run_fault_free_period() {
+                Err(error) if error.is_requested() => outcome.cut_short = Some(error),
+                result => self.log.aborted = result.err().map(|error| error.to_string()),
+            }
+        }
+        if let Some(crash) = self.crashes().first() {
+            self.log.aborted = Some(format!("{} died ({})", crash.node, crash.status));
+        }
     }
 }

@@ -3,6 +3,7 @@
 //! The history cannot serve for this. It does not tell a timeout from an error reply in every workload, it has
 //! operations that never reach a node, and it ends before the replicas are compared.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::nemesis::{Fault, Turn};
@@ -20,8 +21,16 @@ pub struct RequestLog {
     pub final_phase: Range<usize>,
     /// The periods in which no fault was active.
     pub fault_free: FaultFree,
-    /// Why the fault-free period of `--check-progress` could not be completed after the history was closed.
+    /// The death of a node, or another error, after the history was closed.
     pub aborted: Option<String>,
+}
+
+impl RequestLog {
+    /// Whether some node has failed its last request for some kind of operation, and so may have stopped for good.
+    pub(super) fn ends_with_failure(&self) -> bool {
+        let mut seen = BTreeSet::new();
+        self.requests.iter().rev().any(|request| seen.insert((request.node, request.f)) && !request.result.is_served())
+    }
 }
 
 /// One request of a client to a node.
@@ -46,7 +55,9 @@ pub enum RequestResult {
     Success,
     /// The node executed it, and the error is its regular result, as for a `cas` that finds another value.
     Declined,
-    /// The node replied with any other error, or with a malformed body.
+    /// The node replied with another definite error, as a follower does that leaves requests to its leader.
+    Refused,
+    /// The node replied with an indefinite error, such as `crash`, or with a malformed body.
     Error,
     /// No reply arrived in time.
     Timeout,
@@ -58,8 +69,14 @@ impl RequestResult {
         match reason {
             Reason::TimeoutHints(_) => Self::Timeout,
             Reason::Error { code: Some(code), .. } if is_regular(*code) => Self::Declined,
+            _ if reason.is_definite() => Self::Refused,
             Reason::Error { .. } | Reason::Malformed { .. } => Self::Error,
         }
+    }
+
+    /// Whether the node executed the request.
+    pub const fn is_served(self) -> bool {
+        matches!(self, Self::Success | Self::Declined)
     }
 }
 

@@ -190,7 +190,7 @@ pub(super) struct RuleArguments {
     /// Excuse what faults can cause in a correct program, such as the loss of a killed node's memory
     #[arg(long)]
     pub(super) excuse_faults: bool,
-    /// End with a fault-free period of 6 s, in which the cluster must make progress
+    /// Always end with a fault-free period, in which the cluster must make progress
     #[arg(long)]
     pub(super) check_progress: bool,
 }

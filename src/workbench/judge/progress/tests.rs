@@ -2,14 +2,14 @@
 
 use super::*;
 use crate::nemesis::{Fault, Turn};
-use crate::test::RequestResult::{Declined, Error, Success, Timeout};
+use crate::test::RequestResult::{Declined, Error, Refused, Success, Timeout};
 use crate::workload::WorkloadKind;
 
 /// A request: its node, its operation, the second at which it was sent, and its result. A timeout takes five seconds.
 type Request = (usize, &'static str, u64, RequestResult);
 
-/// The anomalies of a test of two nodes, which had a partition during these seconds.
-fn anomalies(workload: WorkloadKind, partition: Option<(u64, u64)>, requests: &[Request]) -> Vec<&'static str> {
+/// The log of a test that had a partition during these seconds.
+fn log(partition: Option<(u64, u64)>, requests: &[Request]) -> RequestLog {
     let mut log = RequestLog::default();
     if let Some((from, to)) = partition {
         log.fault_free.on_turn(Turn::Begins(Fault::Partition), Duration::from_secs(from));
@@ -21,7 +21,15 @@ fn anomalies(workload: WorkloadKind, partition: Option<(u64, u64)>, requests: &[
         RequestRecord { node, f: Some(f), sent, ended, result }
     }));
     log.requests.sort_by_key(|request| request.ended);
-    check(&log, &TestConfig { workload, nodes: TestConfig::numbered(2), ..TestConfig::default() }).anomalies
+    log
+}
+
+fn config(workload: WorkloadKind) -> TestConfig {
+    TestConfig { workload, nodes: TestConfig::numbered(2), ..TestConfig::default() }
+}
+
+fn anomalies(workload: WorkloadKind, partition: Option<(u64, u64)>, requests: &[Request]) -> Vec<&'static str> {
+    check(&log(partition, requests), &config(workload)).anomalies
 }
 
 const NONE: [&str; 0] = [];
@@ -53,11 +61,13 @@ fn errors_must_last_five_seconds() {
 #[test]
 fn a_follower_may_refuse_everything_as_long_as_a_leader_might_serve() {
     let of = |leader: &[Request]| {
-        let follower = [(0, "write", 1, Error), (0, "write", 9, Error), (0, "write", 19, Error)];
+        let follower = [(0, "write", 1, Refused), (0, "write", 9, Refused), (0, "write", 19, Refused)];
         anomalies(WorkloadKind::LinKv, None, &[&follower, leader].concat())
     };
     assert_eq!(of(&[(1, "write", 2, Success)]), NONE, "the leader was not asked again");
-    assert_eq!(of(&[(1, "write", 2, Success), (1, "write", 10, Error)]), ["no-progress"]);
+    assert_eq!(of(&[(1, "write", 2, Success), (1, "write", 10, Refused)]), ["no-progress"]);
+    let crashes = [(0, "write", 1, Error), (0, "write", 9, Error), (1, "write", 10, Success)];
+    assert_eq!(anomalies(WorkloadKind::LinKv, None, &crashes), ["failing-node"], "a crash is no refusal");
 }
 
 #[test]
@@ -66,8 +76,26 @@ fn one_kind_of_operation_can_stall_while_another_works() {
         let requests = [(0, f, 1, result), (1, f, 9, result), (0, "read", 20, Success), (1, "read", 20, Success)];
         anomalies(WorkloadKind::LinKv, None, &requests)
     };
-    assert_eq!(of("write", Timeout), ["no-progress"]);
+    assert_eq!(of("write", Refused), ["no-progress"]);
     assert_eq!(of("cas", Declined), NONE, "a cas that finds another value was executed");
+}
+
+#[test]
+fn a_node_that_still_serves_reads_is_not_called_silent() {
+    let adds = [1, 6, 12, 17].map(|second| (0, "add", second, Timeout));
+    let others = [(0, "read", 11, Success), (1, "add", 20, Success)];
+    assert_eq!(anomalies(WorkloadKind::GSet, None, &[&adds[..], &others].concat()), ["failing-operation"]);
+}
+
+#[test]
+fn a_cluster_that_serves_nothing_soon_after_a_heal_shows_nothing() {
+    let since = |second| {
+        let log =
+            log(Some((0, 10)), &[(0, "read", 1, Refused), (0, "read", second, Refused), (1, "read", second, Refused)]);
+        unserved_after_heal(&log, &config(WorkloadKind::LinKv))
+    };
+    assert_eq!(since(10 + SHORT_RECOVERY.as_secs()), Some(Duration::from_secs(1)));
+    assert_eq!(since(9 + SHORT_RECOVERY.as_secs()), None);
 }
 
 #[test]

@@ -211,7 +211,14 @@ impl Reason {
         matches!(self, Self::Error { code: Some(20 | 21 | 22 | 30), .. })
     }
 
-    /// The same for a request that every node must answer, as a predicate that follows the node's name.
+    /// Whether the node replied that the operation has not taken effect and never will.
+    #[must_use]
+    pub fn is_definite(&self) -> bool {
+        let Self::Error { code: Some(code), .. } = self else { return false };
+        named(*code).is_some_and(|(_, _, is_definite)| is_definite)
+    }
+
+    /// Describes the failure of a request that every node must answer, as a predicate that follows the node's name.
     #[must_use]
     pub fn of_request(&self, asked: &str) -> String {
         match self {
