@@ -7,7 +7,7 @@ use gossip_gloomers::simulation::{Fault, Process, Shape, Value};
 use crate::simulation::client_history::{MS, Read, acknowledged, reads};
 use crate::simulation::fixture::{Fixture, Outcome, seeds};
 
-/// By then all nodes have detected a partition and follow another hub.
+/// The time in which a node detects a partition and follows another hub, once it has had something to send.
 const REELECTION_MS: i64 = 2000;
 
 /// The state of the network for some time: for each node, the nodes from which it drops messages.
@@ -73,10 +73,13 @@ fn assert_propagation(outcome: &Outcome, hop_ms: i64, heal_ms: i64) {
             if *known > state.to {
                 continue;
             }
+            let own = values.iter().filter(|(_, other, known)| other == origin && *known >= state.from);
+            let first_sent = own.map(|(_, _, known)| *known).min().filter(|_| *known >= state.from);
+            let detected = first_sent.unwrap_or(state.from) + REELECTION_MS * MS;
             for read in &reads {
                 let due = match hops[*origin].get(&read.node) {
                     Some(_) if state.refuses.is_empty() => known.max(&state.from) + heal_ms * MS,
-                    Some(hops) => known.max(&(state.from + REELECTION_MS * MS)) + hops * hop_ms * MS,
+                    Some(hops) => known.max(&detected) + hops * hop_ms * MS,
                     None => continue,
                 };
                 assert!(
