@@ -262,7 +262,7 @@ fn repeat(
     };
     // With --json, the page has nothing but results.
     let page: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.page };
-    write_line(page, format_args!("{:<16}{message}", "determinism"))?;
+    format!("{:<16}{message}", "determinism").lines().try_for_each(|line| write_line(page, format_args!("{line}")))?;
     Ok(if difference.is_some() { DIFFERENT } else { status })
 }
 

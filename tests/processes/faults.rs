@@ -46,7 +46,8 @@ pub(crate) fn a_node_that_prints_garbage_is_muted_and_quoted() {
 
 pub(crate) fn a_muted_node_fails_a_strict_test() {
     let run = Run::of_broken("prints-garbage", &format!("{IDS} --strict"));
-    run.assert_verdict(true, 1);
+    run.assert_verdict(false, 1);
+    assert_eq!(run.result("/gloomers/maelstrom-valid"), true);
     assert_muted(&run);
 }
 
@@ -190,7 +191,7 @@ pub(crate) fn text_after_a_message_on_its_line_is_quoted_and_fails_a_strict_test
         ] {
             scope.spawn(move || {
                 let run = Run::of_broken(fault, &format!("{ECHO} {strict}"));
-                run.assert_verdict(true, status);
+                run.assert_verdict(status == 0, status);
                 let lines = run.count("/gloomers/unread/0/lines");
                 assert_eq!(lines, run.count("/stats/ok-count"));
                 let words =

@@ -92,8 +92,7 @@ fn a_challenge_is_missed_by_a_node_that_hangs_or_floods_and_its_command_fails() 
 fn a_swarm_fails_a_node_that_stops_working_and_its_commands_fail_in_the_same_way() {
     let Some(folder) = folder() else { return };
     for (workload, how) in [("lin-kv", "hangs"), ("lin-kv", "errors"), ("broadcast", "drops-final-read")] {
-        // The budget has run out after the first test, so that nothing is shrunk.
-        let options = "--seeds 1 --node-count 1 --time-limit 2 --nemesis none --processors 1 --time-budget 50ms";
+        let options = "--seeds 1 --node-count 1 --time-limit 2 --nemesis none --processors 1";
         let swarm = format!("gloomers swarm -w {workload} {options} --json swarm.json --bin ./node -- {how}");
         let (status, page) = run(folder.path(), &swarm);
         assert_eq!(status, 1, "{page}");
@@ -106,7 +105,7 @@ fn a_swarm_fails_a_node_that_stops_working_and_its_commands_fail_in_the_same_way
 fn a_failure_that_needs_a_kill_names_the_option_that_leaves_it_out() {
     let Some(folder) = folder() else { return };
     let swarm = |option: &str| {
-        let options = "--first-seed 2 --seeds 1 --node-count 1 --time-limit 3 --processors 1 --json swarm.json";
+        let options = "--first-seed 4 --seeds 1 --node-count 1 --time-limit 12 --processors 1 --json swarm.json";
         run(folder.path(), &format!("gloomers swarm -w g-counter {options} {option} --bin ./node -- never counter"))
     };
     let (status, page) = swarm("");

@@ -7,8 +7,9 @@ use crate::report::browser::Browser;
 use crate::report::page::{assert_no_errors, middle_of, opened, settle};
 use crate::skip::skip;
 
-/// The failure of `docs/debugging.md`.
-const FAILURE: &str = "-w broadcast --bin PROGRAM --seed 1 --node-count 5 --rate 10 --time-limit 10 --latency 100 \
+/// The failure of `docs/debugging.md`, without jitter so that its times do not depend on the timing model.
+const FAILURE: &str = "-w broadcast --bin PROGRAM --seed 1 --jitter none \
+                       --node-count 5 --rate 10 --time-limit 10 --latency 100 \
                        --nemesis partition --nemesis-interval 3";
 
 fn failed() -> Option<Ran> {

@@ -52,7 +52,7 @@ impl Test<'_> {
     /// Compares the replicas and runs the fault-free period, after the history was closed; `is_wanted` says whether the
     /// period must be run in any case. A node that dies now is not among the outcome's crashes, so the log records it.
     pub(super) fn examine_nodes(&mut self, outcome: &mut Outcome, is_wanted: bool) {
-        let is_suspect = self.config.virtual_time && !self.config.rules.checks_progress && self.log.ends_with_failure();
+        let is_suspect = self.config.virtual_time && self.log.ends_with_failure();
         if self.config.virtual_time {
             outcome.extended.convergence = self.compare(outcome.history.ops());
         }
