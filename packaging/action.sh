@@ -12,10 +12,10 @@ tell() {
 }
 
 # Splits a text into the array `words` as a shell does, with quotes, backslashes and comments, but expands nothing.
-# Ends the action if a quote is not closed.
+# Sets `continued` if the text ends with a line continuation. Ends the action if a quote is not closed.
 split() {
     local rest=${1//$'\r'/} word='' in_word='' quote='' letter
-    words=()
+    words=() continued=''
     while [[ -n $rest ]]; do
         letter=${rest:0:1}
         rest=${rest:1}
@@ -23,6 +23,7 @@ split() {
             quote=
         elif [[ $letter == \\ && -n $rest && (-z $quote || ($quote == \" && $rest == [\"\\\$\`$'\n']*)) ]]; then
             [[ $rest == $'\n'* ]] || word+=${rest:0:1} in_word=yes
+            [[ $rest != $'\n' ]] || continued=yes
             rest=${rest:1}
         elif [[ -n $quote ]]; then
             word+=$letter
@@ -38,7 +39,7 @@ split() {
         fi
     done
     if [[ -n $quote ]]; then
-        tell error "a quote ($quote) is not closed: $1"
+        tell error "a quote ($quote) is not closed: ${1%$'\n'}"
         exit 254
     fi
     [[ -z $in_word ]] || words+=("$word")
@@ -63,7 +64,11 @@ status=0
 printed=$(mktemp)
 trap 'rm -f "$printed"' EXIT
 while IFS= read -r line; do
-    split "$line"
+    split "$line"$'\n'
+    while [[ -n $continued ]] && IFS= read -r next; do
+        line+=$'\n'$next
+        split "$line"$'\n'
+    done
     [[ ${#words[@]} -gt 0 ]] || continue
     number=$((number + 1))
     # The words after `--` go to the node, before those that all tests share.

@@ -121,7 +121,7 @@ pub struct History {
     partners: Vec<Option<usize>>,
     open: HashMap<u64, usize>,
     unpaired: Option<Unpaired>,
-    /// The positions of the operations that their file gave no `:value`, in order.
+    /// The positions of the operations that have no `:value` in their file, in ascending order.
     without_value: Vec<usize>,
 }
 
@@ -166,7 +166,7 @@ impl History {
         &self.ops
     }
 
-    /// All operations, to make another history of.
+    /// Consumes the history and returns its operations.
     #[must_use]
     pub(crate) fn into_ops(self) -> Vec<Op> {
         self.ops

@@ -51,6 +51,15 @@ fn a_test_may_have_quotes_a_comment_and_arguments_for_the_node() {
 }
 
 #[test]
+fn a_backslash_continues_a_test_unless_it_is_escaped_or_in_a_comment() {
+    let tests = "echo \\\r\n  --rate 1\\\n0 # a \\\nkafka a\\\\\ng-set \\";
+    let (status, text, calls) = recorded(&[("TESTS", tests)]);
+    let starts: Vec<_> = calls.lines().filter_map(|call| call.split("[--bin]").next()).collect();
+    assert_eq!(status, Some(0), "{text}");
+    assert_eq!(starts, ["[test][-w][echo][--rate][10]", "[test][-w][kafka][a\\]", "[test][-w][g-set]"]);
+}
+
+#[test]
 fn an_open_quote_and_a_merge_of_no_reports_fail() {
     for inputs in [
         [("TESTS", "echo"), ("ARGUMENTS", "it's")],

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::verdict::brief_list;
+
 /// A part of a requested property that was not checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caveat {
@@ -13,6 +15,8 @@ pub enum Caveat {
     OnlyLinearizability,
     /// A counter's adds have too many distinct sums, so that some reads were compared only with their range.
     CounterRange,
+    /// A read of these keys does not identify its writer, so the guarantees were not checked for them.
+    AmbiguousKeys(Vec<String>),
 }
 
 /// The part of a consistency model that is not checked.
@@ -24,8 +28,12 @@ pub enum ModelGap {
     AcrossKeys,
     /// Reads of registers whose values the history does not order.
     UnorderedValues,
-    /// Everything except reads that miss an earlier write. The check of the named, stronger model covers the rest.
+    /// Whether some order of all operations explains the reads of lists. The named, stronger model checks that.
     TotalOrder(&'static str),
+    /// The same for registers, for which the named, stronger model also checks it only in part.
+    RegisterOrder(&'static str),
+    /// Reads of aborted writes, because such a write was repeated.
+    AbortedReads,
     /// Causal dependencies that pass through a third process, because the history is too large.
     Transitivity,
     /// The order in which a transaction sees different transactions.
@@ -44,6 +52,12 @@ impl fmt::Display for Caveat {
             Self::OnlyLinearizability => {
                 f.write_str("--consistency-models has no effect: lin-kv is always checked for linearizability")
             }
+            Self::AmbiguousKeys(keys) => write!(
+                f,
+                "nil or a repeated value was written to these keys, so their reads were not checked for missed or \
+                 reordered writes: {}",
+                brief_list(keys, ", ")
+            ),
             Self::CounterRange => f.write_str(
                 "the adds have too many distinct sums, so some reads were only checked to lie between the least and \
                  the greatest sum",
@@ -51,6 +65,10 @@ impl fmt::Display for Caveat {
         }
     }
 }
+
+/// The start of the notes on the order of operations.
+const EACH_READ: &str = "each read is compared with the writes that it must or cannot see, but whether some order of \
+                         the operations on all keys explains the reads is not checked";
 
 impl ModelGap {
     fn describe(self, model: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -66,10 +84,14 @@ impl ModelGap {
                 "an old value of a register is detected only if the history shows that it is older than the value \
                  that the read missed",
             ),
-            Self::TotalOrder(stronger) => write!(
+            Self::TotalOrder(stronger) => write!(f, "{EACH_READ}; the stronger model {stronger} checks that"),
+            Self::RegisterOrder(stronger) => write!(
                 f,
-                "reads that miss an earlier write are detected, but whether some order of the writes explains the \
-                 reads is not checked; the stronger model {stronger} checks that"
+                "{EACH_READ}, and an old value is detected only if the history shows that it is older; the stronger \
+                 model {stronger} detects more violations with --strict, but for registers not all"
+            ),
+            Self::AbortedReads => f.write_str(
+                "a write of an aborted transaction was repeated, so reads of aborted writes are not checked",
             ),
             Self::Transitivity => f.write_str(
                 "the history is too large to follow dependencies through a third process, so those are not checked",

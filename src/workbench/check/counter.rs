@@ -42,7 +42,10 @@ pub fn check(history: &History, sent: &[Value]) -> Result<CounterReport, CheckEr
         ops.filter(move |op| op.kind == kind && op.f == f)
     };
     let definite = with(OpKind::Ok, "add").try_fold(0_i64, |sum, add| integer(add).map(|by| sum.saturating_add(by)))?;
+    // An add that never completed is indeterminate, too.
+    let open = history.pairs().filter(|(op, end)| op.f == "add" && end.is_none()).map(|(op, _)| op);
     let acceptable = with(OpKind::Info, "add")
+        .chain(open)
         .try_fold(vec![(definite, definite)], |sums, add| integer(add).map(|delta| with_or_without(&sums, delta)))?;
     let (mut final_reads, mut wrong) = (Vec::new(), Vec::new());
     for read in with(OpKind::Ok, "read").filter(|op| op.is_final()) {

@@ -28,6 +28,7 @@ use graph::{Edges, Graph};
 use guarantees::Additions;
 use report::AnomalyVerdict;
 use transactions::{Transaction, Transactions};
+use visibility::Examined;
 
 pub use anomaly::Anomaly;
 pub use case::{CycleEdge, ReadFault, TxnCase};
@@ -36,7 +37,7 @@ pub use graph::{REALTIME, RW};
 pub use report::TxnReport;
 pub use transactions::Dialect;
 
-use super::{Budget, CheckError, Verdict, quoted};
+use super::{Budget, Caveat, CheckError, Verdict, quoted};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -88,13 +89,20 @@ fn check(
     let prohibited = prohibited(models)?;
     let transactions = Transactions::new(history, dialect)?;
     let input = TxnHistory { history, transactions: &transactions, dialect, budget };
-    let additions = Additions::of(models, dialect, visibility::can_follow_causality(&transactions));
-    let extended = extended_anomalies(input, &prohibited, &additions);
+    let default = [DEFAULT_MODEL.to_owned()];
+    let models = if models.is_empty() { &default } else { models };
+    let mut additions = Additions::of(models, dialect, visibility::limits(&transactions));
+    let (extended, examined) = extended_anomalies(input, &prohibited, &additions);
+    if !examined.skipped.is_empty() {
+        let keys = examined.skipped.iter().map(|key| quoted(transactions.key(*key)));
+        additions.caveats.push(Caveat::AmbiguousKeys(keys.collect()));
+    }
     let mut report = match judge(input, &prohibited) {
         Ok(report) => report,
         Err(problem) if extended.is_empty() => return Err(problem),
         Err(problem) => TxnReport::undecided(dialect, &problem),
     };
+    report.has_checked_guarantees = examined.has_read && !additions.prohibited.is_empty();
     report.extend(extended, &prohibited, additions);
     Ok(report)
 }
@@ -143,15 +151,15 @@ fn judge_register(input: TxnHistory<'_>, prohibited: &Anomalies) -> Result<TxnRe
 }
 
 /// The anomalies that the models prohibit and Maelstrom does not detect.
-fn extended_anomalies(input: TxnHistory<'_>, prohibited: &Anomalies, additions: &Additions) -> Found {
+fn extended_anomalies(input: TxnHistory<'_>, prohibited: &Anomalies, additions: &Additions) -> (Found, Examined) {
     let mut collector = Collector::new(input);
     steps::invented(input, &mut collector);
     steps::changed_answers(input, &mut collector);
-    if prohibited.contains(&Anomaly::Internal) {
+    if prohibited.contains(&Anomaly::Internal) || additions.implied.contains(&Anomaly::Internal) {
         steps::reads_after_nil(input, &mut collector);
     }
-    visibility::find(input, &additions.guarantees, &mut collector);
-    collector.found
+    let examined = visibility::find(input, &additions.guarantees, &mut collector);
+    (collector.found, examined)
 }
 
 /// A history with its transactions.

@@ -214,7 +214,7 @@ fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &
     ];
     let unused =
         unused.into_iter().filter(|(_, is_unused)| *is_unused).map(|(name, _)| Note::UnusedOption(name, workload));
-    let models = given.consistency_models.as_ref().and_then(|_| workload.unused_models(&options.consistency_models));
+    let models = given.consistency_models.first().and_then(|_| workload.unused_models(&options.consistency_models));
     models.map(Note::NotChecked).into_iter().chain(unused).collect()
 }
 

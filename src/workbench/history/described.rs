@@ -73,6 +73,11 @@ impl Described {
 /// more comes before them.
 pub(super) fn by_words(line: &str) -> Result<Value, &'static str> {
     const PROBLEM: &str = "is neither a map, such as {:type :invoke, :f :read}, nor a line of history.txt";
+    if line.starts_with('\u{feff}') {
+        return Err(
+            "begins with a byte order mark; if files were concatenated, remove the mark or check them separately",
+        );
+    }
     let mut words = Reader::new(line);
     let mut next = || words.next_value().ok().flatten().ok_or(PROBLEM);
     let (mut process, mut kind) = (next()?, next()?);
@@ -80,15 +85,27 @@ pub(super) fn by_words(line: &str) -> Result<Value, &'static str> {
         (process, kind) = (kind, next()?);
     }
     let (f, value) = (next()?, next()?);
-    let error = words.rest_of_line().trim();
-    // An invocation has no error. The text may be further operations, after a line end that is not known as one.
-    if kind_of(&kind) == Some(OpKind::Invoke) && !error.is_empty() && !error.starts_with(';') {
-        return Err("is an invocation with more text after its value");
-    }
-    let error = (!error.is_empty() && !error.starts_with(';'))
-        .then(|| ("error", edn::read(error).unwrap_or_else(|_| Value::str(error))));
+    let rest = words.rest_of_line().trim();
+    // The rest may be further operations, after a line end that is missing or not known as one.
+    let error = match kind_of(&kind) {
+        _ if rest.is_empty() || rest.starts_with(';') => None,
+        Some(OpKind::Invoke) => return Err("is an invocation with more text after its value"),
+        Some(OpKind::Ok) => return Err("is an :ok with more text after its value"),
+        _ => match edn::read(rest) {
+            Ok(error) => Some(("error", error)),
+            Err(_) if has_operation(rest) => return Err("is followed by another operation on the same line"),
+            Err(_) => Some(("error", Value::str(rest))),
+        },
+    };
     let entries = [("process", process), ("type", kind), ("f", f), ("value", value)];
     Ok(Value::record(entries.into_iter().chain(error)))
+}
+
+/// Whether a text contains the start of a line of `history.txt`: a process number, a type and a function.
+fn has_operation(text: &str) -> bool {
+    let words: Vec<_> = text.split_whitespace().collect();
+    let is_kind = |word: &str| matches!(word, ":invoke" | ":ok" | ":fail" | ":info");
+    words.windows(3).any(|three| three[0].parse::<u64>().is_ok() && is_kind(three[1]) && three[2].starts_with(':'))
 }
 
 /// Sets the value of a key, which may occur only once.

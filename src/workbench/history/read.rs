@@ -39,7 +39,7 @@ pub enum HistoryError {
         /// What is wrong with the operation.
         problem: &'static str,
     },
-    /// The completion of an operation has another `:f` than its invocation.
+    /// The completion of an operation has a different `:f` from its invocation.
     #[error("the :{ended} at index {index} of the history ends an operation that began as :{begun}")]
     Turned {
         /// The index of the completion.
@@ -97,7 +97,7 @@ impl History {
         }
     }
 
-    /// The history, unless a completion has another `:f` than its invocation.
+    /// The history, unless a completion has a different `:f` from its invocation.
     fn in_pairs(self) -> Result<Self, HistoryError> {
         for (begun, ended) in self.pairs() {
             if let Some(ended) = ended.filter(|ended| ended.f != begun.f) {
@@ -221,6 +221,24 @@ mod tests {
         }
         assert!(problem("0 :invoke :read nil\r7").starts_with("the operation on line 2 "));
         assert!(problem("0 :invoke :read nil \u{2028}0 :ok :read 3").ends_with("with more text after its value"));
+    }
+
+    #[test]
+    fn a_line_of_history_txt_does_not_swallow_further_operations() {
+        for kind in ["invoke", "ok", "fail", "info"] {
+            let problem = problem(&format!("0 :{kind} :read 1 0 :invoke :read nil 0 :ok :read 2"));
+            assert!(problem.ends_with("more text after its value") || problem.ends_with("the same line"), "{problem}");
+        }
+        assert!(problem("0 :ok :read 1 2").ends_with("more text after its value"));
+        assert_eq!(read("0 :ok :read 1 ; a comment\n0 :fail :read nil [11 :info :busy]").ops().len(), 2);
+    }
+
+    #[test]
+    fn a_byte_order_mark_between_operations_is_named() {
+        for op in ["{:type :invoke, :f :read}", "0 :invoke :read nil"] {
+            let problem = problem(&format!("{op}\n\u{feff}{op}"));
+            assert!(problem.contains("line 2 of the history begins with a byte order mark"), "{problem}");
+        }
     }
 
     #[test]

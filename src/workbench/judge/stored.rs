@@ -13,7 +13,7 @@ use super::{Assessment, Check, CheckOutcome, Results, checks, results};
 use crate::check::kafka::commits;
 use crate::check::linearizable::LinearizableReport;
 use crate::check::net::Counts;
-use crate::check::txn::Anomaly;
+use crate::check::txn::{Anomaly, TxnReport};
 use crate::check::{Caveat, ModelGap, Options, Verdict, keyed, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
@@ -72,6 +72,8 @@ pub enum Note {
     SuspectedInitialValue(Value),
     /// This many reads of registers returned nil, although the registers have an initial value.
     NilReads(usize),
+    /// The only operations that observed a register are failed `cas` operations.
+    OnlyFailedCas,
     /// Transactions are shown with nil in place of this initial value.
     InitialValueAsNil(Value),
     /// The history of kafka does not record the committed offsets.
@@ -110,11 +112,12 @@ pub fn judge_stored(
     let is_of_reads =
         |check| matches!(check, Check::Workload | Check::Reads) || rules.is_strict && check == Check::Gloomers;
     let is_refuted = checks.iter().any(|it| it.verdict == Verdict::False && is_of_reads(it.check) && !is_vacuous(it));
+    let has_checked_guarantees = report::<TxnReport>(&results).is_some_and(|it| it.has_checked_guarantees);
     let unjudged = unjudged(workload.descriptor().data, history, options, &results)
-        .or_else(|| checks.iter().any(is_vacuous).then_some(Unjudged::NoDependency))
+        .or_else(|| (checks.iter().any(is_vacuous) && !has_checked_guarantees).then_some(Unjudged::NoDependency))
         .filter(|_| !is_refuted);
+    checks.retain(|check| !is_vacuous(check));
     if let Some(unjudged) = &unjudged {
-        checks.retain(|check| !is_vacuous(check));
         let outcome = CheckOutcome::of(Check::Coverage, &[violation(unjudged.name(), unjudged.to_string())], &[]);
         checks.push(CheckOutcome { verdict: Verdict::Unknown, ..outcome });
     }
@@ -163,6 +166,17 @@ fn count_requested_violations(checks: &mut Vec<CheckOutcome>, results: &Results)
     checks.extend([CheckOutcome::of(Check::Reads, &requested, &[]), CheckOutcome::of(Check::Gloomers, &others, &[])]);
 }
 
+/// The report of the workload's checker, if it has this type.
+fn report<T: Any>(results: &Results) -> Option<&T> {
+    (&*results.workload as &dyn Any).downcast_ref()
+}
+
+/// Whether a history of registers has a successful write and a failed `cas`, and no other operation succeeded.
+fn has_only_failed_cas(history: &History) -> bool {
+    let has_failed_cas = history.client_ops().any(|(_, op)| op.f == "cas" && op.kind == OpKind::Fail);
+    has_failed_cas && successes(history).next().is_some() && successes(history).all(|op| op.f == "write")
+}
+
 fn successes(history: &History) -> impl Iterator<Item = &Op> {
     history.client_ops().map(|(_, op)| op).filter(|op| op.kind == OpKind::Ok)
 }
@@ -175,6 +189,9 @@ fn is_nil_read(op: &Op) -> bool {
 fn unjudged(data: Data, history: &History, options: &Options, results: &Results) -> Option<Unjudged> {
     if successes(history).next().is_none() {
         return Some(Unjudged::NoSuccess);
+    }
+    if data == Data::Registers && has_only_failed_cas(history) {
+        return None;
     }
     let observes = |op: &Op| match data {
         Data::Nothing | Data::Ids => true,
@@ -230,19 +247,26 @@ fn notes(data: Data, history: &History, options: &Options, results: &Results) ->
     let steps_back = times().zip(times().skip(1)).filter(|(time, next)| next < time).count();
     notes.extend((steps_back > 0).then_some(Note::TimeStepsBack(steps_back)));
 
+    notes.extend((data == Data::Registers && has_only_failed_cas(history)).then_some(Note::OnlyFailedCas));
+
     let initial = &options.initial_value;
     match data {
         Data::Registers if initial.is_nil() => {
-            let report = (&*results.workload as &dyn Any).downcast_ref::<LinearizableReport>();
+            let report = report::<LinearizableReport>(results);
             notes.extend(report.and_then(LinearizableReport::suspected_initial_value).map(Note::SuspectedInitialValue));
         }
         Data::Registers => {
             let count = successes(history).filter(|op| is_nil_read(op)).count();
             notes.extend((count > 0).then_some(Note::NilReads(count)));
         }
-        Data::Versions if !initial.is_nil() => notes.push(Note::InitialValueAsNil(initial.clone())),
+        Data::Versions if initial.is_nil() => {
+            let suspected = report::<TxnReport>(results).and_then(TxnReport::suspected_initial_value);
+            let is_accepted = |value: &Value| shape::with_initial_as_nil(history.clone(), value).is_ok();
+            notes.extend(suspected.filter(is_accepted).map(Note::SuspectedInitialValue));
+        }
+        Data::Versions => notes.push(Note::InitialValueAsNil(initial.clone())),
         Data::Logs if ops().all(|op| op.extra(commits::LISTED).is_none()) => notes.push(Note::NoCommittedOffsets),
-        Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs | Data::Lists | Data::Versions => {}
+        Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs | Data::Lists => {}
     }
     notes
 }
@@ -295,8 +319,8 @@ impl fmt::Display for Note {
             }
             Self::TimeStepsBack(count) => write!(
                 f,
-                ":time decreases from one operation to the next ({count} ×); the order in the file was checked, not \
-                 the order of the times"
+                ":time decreases at {count} of the operations; the order in the file was checked, not the order of the \
+                 times"
             ),
             Self::StatsNotCounted(why) => write!(f, "Maelstrom's statistics rule was not counted: {why}"),
             Self::SuspectedInitialValue(value) => {
@@ -306,8 +330,12 @@ impl fmt::Display for Note {
             }
             Self::NilReads(count) => write!(
                 f,
-                "reads of nil ({count} ×) were not compared with the initial value: as in Knossos, they are legal in \
-                 any state"
+                "{count} of the reads returned nil, which was not compared with the initial value: as in Knossos, nil \
+                 is legal in any state"
+            ),
+            Self::OnlyFailedCas => f.write_str(
+                "no read or cas succeeded; as in Knossos, a cas may fail in any state, so the failures were only \
+                 checked for reporting a written key as missing, which --strict counts",
             ),
             Self::InitialValueAsNil(value) => {
                 write!(f, "the results show each read of the initial value {} as a read of nil", quoted(value))

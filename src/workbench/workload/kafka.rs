@@ -72,7 +72,7 @@ struct Consumer {
     positions: Positions,
     /// The result of the poll whose offsets are being committed.
     polled: Option<Value>,
-    /// The further entries for the completion of its operation.
+    /// Extra fields to add to the completion of the current operation.
     marks: Vec<(Value, Value)>,
 }
 

@@ -98,7 +98,9 @@ fn each_key_has_its_own_register_set_or_counter() {
 fn a_field_that_cannot_be_honoured_is_refused_by_name() {
     for (ops, workload, why) in [
         (&["0 ok write 1 :key 7", "0 ok read 1"][..], "lin-kv", "has no :key"),
-        (&["0 invoke write 1 :key 7", "0 ok write 1 :key 8"], "lin-kv", "another :key than its invocation"),
+        (&["0 invoke write 1 :key 7", "0 ok write 1 :key 8"], "lin-kv", "a different :key from its invocation"),
+        (&["0 invoke read [1 nil]", "0 ok read [0 1]"], "lin-kv", "a different key in its :value"),
+        (&["0 invoke read [1 nil]", "0 ok read [0 #{1}]"], "g-set", "a different key in its :value"),
         (&["0 invoke read [1 nil] :key 7"], "lin-kv", "another key in its :value"),
         (&["0 ok txn [[:r 1 nil]] :key 7"], "txn-rw-register", "has a :key, but"),
         (&["0 ok generate 1 :key 7"], "unique-ids", "has a :key, but"),
@@ -107,7 +109,7 @@ fn a_field_that_cannot_be_honoured_is_refused_by_name() {
         (&["0 ok add _", "0 ok read [nil]"], "g-set", "has no :value"),
         (&["0 ok echo _"], "echo", "has no :value"),
         (&["0 ok generate _"], "unique-ids", "has no :value"),
-        (&["0 invoke add 1", "0 ok add 5"], "g-counter", "another :value than its invocation"),
+        (&["0 invoke add 1", "0 ok add 5"], "g-counter", "a different :value from its invocation"),
         (&["0 ok read 0 :final? \"yes\""], "g-counter", "neither true nor false"),
         (&["0 ok poll [[:poll {9 [1 2]}]]"], "kafka", "is not an operation of kafka"),
     ] {
@@ -147,6 +149,43 @@ fn a_consistency_model_is_checked_or_said_to_be_unchecked() {
 }
 
 #[test]
+fn a_further_model_does_not_turn_off_the_first() {
+    let older = ["0 ok txn [[:w 1 1]]", "0 ok txn [[:w 1 2]]", "0 ok txn [[:r 1 1]]"];
+    for models in ["causal,strict-serializable", "causal --consistency-models serializable"] {
+        assert_ends(&older, &format!("txn-rw-register --consistency-models {models}"), 1, "missed-own-write");
+    }
+}
+
+#[test]
+fn a_guarantee_is_judged_without_dependencies_between_transactions() {
+    for (workload, txn) in
+        [("txn-list-append", "[[:append 1 1] [:r 1 [1]]]"), ("txn-rw-register", "[[:w 1 1] [:r 1 1]]")]
+    {
+        let (txn, with_model) =
+            (format!("0 ok txn {txn}"), format!("{workload} --consistency-models read-your-writes"));
+        assert_ends(&[&txn], &with_model, 0, "");
+        assert_ends(&[&txn], &format!("{with_model} --strict"), 0, "");
+        assert_ends(&[&txn], workload, 2, "no operation depends on another");
+        assert_ends(&["0 ok txn [[:r 1 nil]]"], &with_model, 2, "no operation depends on another");
+    }
+    let aborted = ["0 fail txn [[:append 1 1]]", "1 ok txn [[:r 1 [1]]]"];
+    let (status, page) = check(&aborted, "txn-list-append --consistency-models sequential");
+    assert!(status == 1 && page.contains("G1a") && !page.contains("empty-transaction-graph"), "{page}");
+}
+
+#[test]
+fn an_add_that_never_completed_may_count_or_not() {
+    for (read, status) in [(1, 0), (4, 0), (3, 1)] {
+        assert_ends(
+            &["1 invoke add 3", "0 ok add 1", &format!("0 ok read {read} :final? true")],
+            "g-counter",
+            status,
+            "",
+        );
+    }
+}
+
+#[test]
 fn a_test_says_which_model_it_does_not_check() {
     let store = tempfile::tempdir().expect("a folder");
     for (workload, note) in
@@ -167,7 +206,12 @@ fn an_unused_option_or_field_gets_a_note() {
     let stale = ["0 ok write 1", "0 ok write 2", "1 ok read 1"];
     assert_ends(&stale, "lin-kv --consistency-models sequential", 1, "always checked for linearizability");
     assert_ends(&["0 ok generate 1 :shard 2"], "unique-ids", 0, "fields of the operations: :shard");
-    assert_ends(&["0 invoke generate nil :time 5", "0 ok generate 1 :time 4"], "unique-ids", 0, ":time decreases");
+    assert_ends(
+        &["0 invoke generate nil :time 5", "0 ok generate 1 :time 4"],
+        "unique-ids",
+        0,
+        ":time decreases at 1 of",
+    );
     let (_, page) = check(&["0 ok write 1", "0 ok read 1"], "lin-kv --strict --check-timeout 5 --initial-value 0");
     assert!(!page.contains("note") && !page.contains("results"), "{page}");
 }
@@ -184,6 +228,7 @@ fn registers_begin_with_the_initial_value() {
     let arguments = "txn-rw-register --strict --initial-value 0";
     assert_ends(&["0 ok txn [[:r 1 0]]", "1 ok txn [[:w 1 5]]"], arguments, 0, "");
     assert_ends(&["1 ok txn [[:w 1 5]]", "0 ok txn [[:r 1 0]]"], arguments, 1, "G-single-item-realtime");
+    assert_ends(&["0 ok txn [[:r 1 0] [:w 1 5]]", "1 ok txn [[:r 1 5]]"], "txn-rw-register", 0, "--initial-value 0");
     assert_ends(&["1 ok txn [[:w 1 0]]"], arguments, BAD_ARGUMENTS, "writes 0");
 }
 
@@ -192,6 +237,8 @@ fn the_statistics_rule_is_named_apart_and_can_be_turned_off() {
     let refused = ["0 ok write 1", "0 fail cas [3 4]", "0 ok read 1"];
     assert_ends(&refused, "lin-kv", 1, "The history is linearizable, but fails Maelstrom's statistics rule");
     assert_ends(&refused, "lin-kv --no-stats", 0, "statistics rule was not counted");
+    assert_ends(&refused[..2], "lin-kv", 1, "The history is linearizable, but");
+    assert_ends(&refused[..2], "lin-kv --no-stats", 0, "no read or cas succeeded");
     let (status, page) = check(&[&refused[..], &["0 ok read 2"]].concat(), "lin-kv");
     assert!(status == 1 && !page.contains("is linearizable"), "{page}");
 }

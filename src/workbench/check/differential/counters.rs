@@ -46,7 +46,10 @@ fn oracle(history: &History) -> Option<(Verdict, CounterReport)> {
     };
     let ints = |ops: &[&Op]| ops.iter().map(|op| op.value.as_int()).collect::<Option<Vec<i64>>>();
     let finals: Vec<&Op> = with(OpKind::Ok, "read").into_iter().filter(|op| op.is_final()).collect();
-    let (certain, open) = (ints(&with(OpKind::Ok, "add"))?, ints(&with(OpKind::Info, "add"))?);
+    let is_last = |op: &&Op| history.ops().iter().all(|other| other.process != op.process || other.index <= op.index);
+    let mut open = with(OpKind::Info, "add");
+    open.extend(with(OpKind::Invoke, "add").into_iter().filter(is_last));
+    let (certain, open) = (ints(&with(OpKind::Ok, "add"))?, ints(&open)?);
     let chosen = |subset: u32| open.iter().enumerate().filter(move |(index, _)| subset >> index & 1 == 1);
     let certain: i64 = certain.iter().sum();
     let sums: BTreeSet<i64> =

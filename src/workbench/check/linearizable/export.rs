@@ -80,7 +80,7 @@ impl CheckReport for LinearizableReport {
         let violation = |first: &Vanished| {
             let (key, written, found) = (quoted(&first.key), first.written, first.missing[0]);
             let sentence = format!(
-                "keys found missing after a write to them was acknowledged ({count} times), the first: key {key}, \
+                "keys found missing after a write to them was acknowledged ({count}), the first: key {key}, \
                  written by operation {written}, missing for operation {found}"
             );
             Violation { anomaly: "vanished", count, sentence }

@@ -44,6 +44,7 @@ anomalies! {
         PlSiCycle = "PL-SI-cycle-exists",
         PlSsCycle = "PL-SS-cycle-exists",
         ChangedAnswer = "changed-answer",
+        ConflictingOrder = "conflicting-order",
         Timeout = "cycle-search-timeout",
         CyclicVersions = "cyclic-versions",
         DirtyUpdate = "dirty-update",
@@ -58,6 +59,7 @@ anomalies! {
         MissedDependency = "missed-dependency",
         MissedOwnWrite = "missed-own-write",
         NonmonotonicRead = "nonmonotonic-read",
+        PrematureRead = "premature-read",
         ReorderedAppend = "reordered-append",
         StaleRead = "stale-read",
         StrongPl1Cycle = "strong-PL-1-cycle-exists",
@@ -264,7 +266,7 @@ impl Anomaly {
     }
 }
 
-const PLAIN: [(Anomaly, &str); 24] = [
+const PLAIN: [(Anomaly, &str); 26] = [
     (Anomaly::G0, "transactions overwrote each other in a circle"),
     (Anomaly::G1a, "a read saw what an aborted transaction wrote"),
     (Anomaly::G1b, "a read saw another transaction halfway"),
@@ -279,7 +281,7 @@ const PLAIN: [(Anomaly, &str); 24] = [
     (Anomaly::IncompatibleOrder, "two reads of a list cannot both be right"),
     (Anomaly::DirtyUpdate, "an append stands upon one that was aborted"),
     (Anomaly::CyclicVersions, "values of a key came after each other in a circle"),
-    (Anomaly::EmptyGraph, "no transaction depends on another, so there is nothing to judge"),
+    (Anomaly::EmptyGraph, "no transaction depends on another, so there are no cycles to find"),
     (Anomaly::Timeout, "the search for cycles did not come to its end"),
     (Anomaly::Invented, "a read saw what nobody ever wrote"),
     (Anomaly::ChangedAnswer, "an answer is not of the steps that were asked for"),
@@ -287,7 +289,9 @@ const PLAIN: [(Anomaly, &str); 24] = [
     (Anomaly::MissedDependency, "a process saw a write and then missed a write that came before it"),
     (Anomaly::MissedOwnWrite, "a process did not read its own earlier write"),
     (Anomaly::NonmonotonicRead, "a process read an older state than it had read before"),
-    (Anomaly::ReorderedAppend, "an append took effect before an element that its process had appended or read"),
+    (Anomaly::ReorderedAppend, "an append took effect before another one that had to precede it"),
+    (Anomaly::ConflictingOrder, "processes saw the values of a register in orders that contradict each other"),
+    (Anomaly::PrematureRead, "a read saw a value before its write began"),
     (Anomaly::StaleRead, "a read missed a write that was acknowledged or read before it began"),
 ];
 

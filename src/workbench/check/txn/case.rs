@@ -34,7 +34,7 @@ pub enum TxnCase {
     DirtyUpdate { key: Value, values: Value, aborted: Op, writer: Op },
     /// Transactions that read the same value and overwrote it.
     LostUpdate { key: Value, value: Value, txns: Vec<Op> },
-    /// Values that were each written over another of them.
+    /// Values that were each written over another of them, or that processes saw in a cycle.
     CyclicVersions { key: Value, values: Vec<Value> },
     /// A reply and what was asked for, with the steps that differ.
     Changed { op: Op, asked: Value, wrong: Vec<usize> },
@@ -59,6 +59,8 @@ pub enum ReadFault {
     AfterNil,
     /// The read misses a value that it must see, which the transaction `source` wrote or read.
     Missed { value: Value, source: Op },
+    /// The write of the value began only after the read.
+    Premature { value: Value, writer: Op },
 }
 
 /// A cycle of transactions.
@@ -191,7 +193,11 @@ impl TxnCase {
             }
             Self::CyclicVersions { key, values } => {
                 let (values, key) = (quoted(&Value::Set(values.clone())), quoted(key));
-                format!("the values {values} of key {key} were each written over another of them")
+                if anomaly == Anomaly::ConflictingOrder {
+                    format!("no single order of the values {values} of key {key} agrees with what each process saw")
+                } else {
+                    format!("the values {values} of key {key} were each written over another of them")
+                }
             }
             Self::Changed { op, asked, wrong } => return changed(op, asked, wrong, dialect),
         };
@@ -218,6 +224,7 @@ impl ReadFault {
             Self::Future(element) => vec![("element", element.clone())],
             Self::Invented { key, value } => vec![("key", key.clone()), ("value", value.clone())],
             Self::AfterNil => vec![("expected", Value::Nil)],
+            Self::Premature { value, writer } => vec![("value", value.clone()), ("writer", writer.to_value())],
             Self::Missed { value, source } => vec![("value", value.clone()), ("source", source.to_value())],
         }
     }
@@ -249,6 +256,9 @@ impl ReadFault {
             Self::Future(_) => "which has an element that it appends only later".to_owned(),
             Self::Invented { value, .. } => format!("but nobody ever wrote {} to it", quoted(value)),
             Self::AfterNil => "but it had read the key as null before and has not written it since".to_owned(),
+            Self::Premature { value, writer } => {
+                format!("but {} was written only later, by {}", quoted(value), name(writer))
+            }
             Self::Missed { value, source } => {
                 let (value, source) = (quoted(value), name(source));
                 match anomaly {

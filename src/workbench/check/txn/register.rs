@@ -240,7 +240,7 @@ fn version(transactions: &Transactions, value: u32) -> Version {
 }
 
 /// The cycles of an order of versions.
-fn cycles_of(pairs: &BTreeSet<(Version, u32)>) -> Vec<Vec<u32>> {
+pub(super) fn cycles_of(pairs: &BTreeSet<(Version, u32)>) -> Vec<Vec<u32>> {
     let values: BTreeSet<u32> =
         pairs.iter().flat_map(|(before, after)| before.iter().copied().chain([*after])).collect();
     let values: Vec<u32> = values.into_iter().collect();

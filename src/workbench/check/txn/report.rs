@@ -1,7 +1,7 @@
 //! The report of transactions: Maelstrom's results, and the extended ones under `:gloomers`.
 
 use super::anomaly::{Anomalies, Anomaly, EXTENDED, UNDECIDED};
-use super::case::TxnCase;
+use super::case::{ReadFault, TxnCase};
 use super::collector::{Collector, Found, MAX_EXPLAINED};
 use super::guarantees::Additions;
 use super::models::{ModelNames, boundary, ruled_out};
@@ -25,6 +25,8 @@ pub struct TxnReport {
     /// The anomalies that the requested models prohibit although Elle does not.
     requested: Anomalies,
     caveats: Vec<Caveat>,
+    /// Whether a read was checked against a guarantee of the requested models, which needs no dependency graph.
+    pub(crate) has_checked_guarantees: bool,
 }
 
 /// The verdict on a set of anomalies.
@@ -71,7 +73,17 @@ impl TxnReport {
 
     fn new(dialect: Dialect, error: Option<String>, maelstrom: AnomalyVerdict, found: Found) -> Self {
         let (extended_found, requested, caveats) = Default::default();
-        Self { dialect, error, maelstrom, found, extended: None, extended_found, requested, caveats }
+        Self {
+            dialect,
+            error,
+            maelstrom,
+            found,
+            extended: None,
+            extended_found,
+            requested,
+            caveats,
+            has_checked_guarantees: false,
+        }
     }
 
     /// Adds anomalies that Maelstrom does not detect, and makes the extended judgement.
@@ -82,11 +94,29 @@ impl TxnReport {
         }
         // The extended rules for registers have repeated the whole search. For lists, they only add to Maelstrom's.
         let kept = self.found.keys().filter(|_| self.dialect.is_list());
-        let all = kept.chain(self.extended_found.keys()).map(|anomaly| (*anomaly, Vec::new())).collect();
-        let extended = AnomalyVerdict::of(&all, &(prohibited | &additions.prohibited));
+        let mut all: Found = kept.chain(self.extended_found.keys()).map(|anomaly| (*anomaly, Vec::new())).collect();
+        if self.has_checked_guarantees || all.keys().any(|anomaly| additions.prohibited.contains(anomaly)) {
+            all.remove(&Anomaly::EmptyGraph);
+        }
+        let prohibited = prohibited | &additions.prohibited;
+        let mut extended = AnomalyVerdict::of(&all, &prohibited);
+        if extended.verdict != Verdict::False {
+            extended = AnomalyVerdict::of(&all, &(&prohibited | &additions.implied));
+        }
         let is_empty = self.dialect.is_list() && extended.reported.is_empty() && additions.caveats.is_empty();
         self.extended = (!is_empty).then_some(extended);
         (self.requested, self.caveats) = (additions.prohibited, additions.caveats);
+    }
+
+    /// The only value that was read and never written, if there is exactly one. The registers of the tested system may
+    /// begin with that value.
+    #[must_use]
+    pub fn suspected_initial_value(&self) -> Option<Value> {
+        let mut values = self.cases(Anomaly::Invented).iter().filter_map(|case| {
+            if let TxnCase::Read { fault: ReadFault::Invented { value, .. }, .. } = case { Some(value) } else { None }
+        });
+        let first = values.next()?;
+        values.all(|value| value.same(first)).then(|| first.clone())
     }
 
     /// The cases of an anomaly by the extended rules.

@@ -1,4 +1,4 @@
-//! Finds reads that miss a write which a [`Guarantee`] obliges them to see.
+//! Finds reads that break a [`Guarantee`]: they miss a write, see one too early, or see writes in a wrong order.
 //!
 //! A read of a list misses an element that the list lacks. A read of a register misses a value only if the history
 //! proves that the returned value is older: it is nil, or the process that wrote the missed value had read or written
@@ -9,19 +9,34 @@ use std::rc::Rc;
 
 use super::TxnHistory;
 use super::anomaly::Anomaly;
-use super::case::ReadFault;
+use super::case::{ReadFault, TxnCase};
 use super::collector::Collector;
-use super::guarantees::Guarantee;
+use super::guarantees::{Guarantee, Limits};
+use super::register::cycles_of;
 use super::transactions::{Action, Transactions, writes};
 use crate::history::{OpKind, Process};
 
 /// The maximum number of entries in the vector clocks of all writes, one for each write and process: 400 MB.
 const MAX_CLOCK_ENTRIES: usize = 50_000_000;
 
-/// Whether the vector clocks for [`Guarantee::Causal`] fit in memory.
-pub(super) fn can_follow_causality(transactions: &Transactions) -> bool {
+/// The properties of a history that limit its checks.
+pub(super) fn limits(transactions: &Transactions) -> Limits {
     let processes: HashSet<Process> = transactions.all.iter().map(|transaction| transaction.process).collect();
-    transactions.writes().count().saturating_mul(processes.len()) <= MAX_CLOCK_ENTRIES
+    let is_too_large = transactions.writes().count().saturating_mul(processes.len()) > MAX_CLOCK_ENTRIES;
+    let failed = transactions.all.iter().filter(|transaction| transaction.kind == OpKind::Fail);
+    let aborted: HashSet<Version> = failed.flat_map(|transaction| writes(&transaction.steps)).collect();
+    let has_retried_write =
+        transactions.possible().flat_map(|(_, it)| writes(&it.steps)).any(|write| aborted.contains(&write));
+    Limits { is_too_large, has_retried_write }
+}
+
+/// The part of a history that [`find`] examined.
+#[derive(Default)]
+pub(super) struct Examined {
+    /// Whether it checked a read of a key that was written.
+    pub(super) has_read: bool,
+    /// The keys that it skipped, because their reads do not identify a writer.
+    pub(super) skipped: BTreeSet<u32>,
 }
 
 /// A key and a value that was written to it.
@@ -137,11 +152,15 @@ struct Pass<'a> {
 }
 
 /// Adds an anomaly for each read that breaks one of the guarantees.
-pub(super) fn find(input: TxnHistory<'_>, guarantees: &BTreeSet<Guarantee>, collector: &mut Collector<'_>) {
+pub(super) fn find(input: TxnHistory<'_>, guarantees: &BTreeSet<Guarantee>, collector: &mut Collector<'_>) -> Examined {
+    let mut examined = Examined::default();
     if guarantees.is_empty() {
-        return;
+        return examined;
     }
     let versions = &Versions::of(input);
+    if guarantees.contains(&Guarantee::OneOrder) && !input.dialect.is_list() {
+        conflicting_orders(input, versions, collector);
+    }
     let count = versions.processes.len();
     let (written, last_read, read) = Default::default();
     let sessions = vec![Session { written, last_read, read, clock: Rc::new(vec![0; count]) }; count];
@@ -152,16 +171,41 @@ pub(super) fn find(input: TxnHistory<'_>, guarantees: &BTreeSet<Guarantee>, coll
         for (place, step) in transaction.steps.iter().enumerate() {
             match &step.action {
                 Action::Write(value) => pass.write(process, number, (step.key, *value), is_ok),
-                Action::Read(seen) if is_ok && !versions.ambiguous.contains(&step.key) => {
+                Action::Read(_) if !is_ok => {}
+                Action::Read(_) if versions.ambiguous.contains(&step.key) => {
+                    examined.skipped.insert(step.key);
+                }
+                Action::Read(seen) => {
                     let read = Read::new(step.key, seen.as_ref());
-                    if let Some((anomaly, (value, source))) = pass.broken(process, number, place, &read) {
+                    examined.has_read |= versions.by_key.contains_key(&step.key);
+                    if let Some((value, writer)) = pass.premature(process, number, place, &read) {
+                        let (value, writer) = (input.transactions.value(value).clone(), input.op(writer));
+                        let case = input.read(number, place, ReadFault::Premature { value, writer });
+                        collector.add(Anomaly::PrematureRead, case);
+                    } else if let Some((anomaly, (value, source))) = pass.broken(process, number, place, &read) {
                         let (value, source) = (input.transactions.value(value).clone(), input.op(source));
                         collector.add(anomaly, input.read(number, place, ReadFault::Missed { value, source }));
                     }
                     pass.observe(process, number, &read);
                 }
-                Action::Read(_) => {}
             }
+        }
+    }
+    examined
+}
+
+/// Adds the values of a register that the processes together saw in a cycle. A process that returns to a value by
+/// itself breaks another guarantee, so only its first sight of each value counts.
+fn conflicting_orders(input: TxnHistory<'_>, versions: &Versions, collector: &mut Collector<'_>) {
+    let sights = versions.first_seen.iter().map(|((process, (key, value)), step)| (*key, *process, *step, *value));
+    let mut sights: Vec<_> = sights.filter(|(key, ..)| !versions.ambiguous.contains(key)).collect();
+    sights.sort_unstable();
+    for of_key in sights.chunk_by(|one, next| one.0 == next.0) {
+        let pairs = of_key.windows(2).filter(|two| two[0].1 == two[1].1).map(|two| (Some(two[0].3), two[1].3));
+        for cycle in cycles_of(&pairs.collect()) {
+            let key = input.transactions.key(of_key[0].0).clone();
+            let values = cycle.into_iter().map(|value| input.transactions.value(value).clone()).collect();
+            collector.add(Anomaly::ConflictingOrder, TxnCase::CyclicVersions { key, values });
         }
     }
 }
@@ -224,9 +268,12 @@ impl<'a> Pass<'a> {
                 Guarantee::MonotonicWrites => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.last_written)?),
                 Guarantee::WritesFollowReads => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.last_seen)?),
                 Guarantee::Pram => (Anomaly::MissedDependency, self.missed_dependency(session, read)?),
-                // It only widens the clocks that the previous guarantee checks.
-                Guarantee::Causal => return None,
-                Guarantee::RealTime => (Anomaly::StaleRead, self.stale(number, read)?),
+                // `Causal` only widens the clocks that `Pram` checks, and `conflicting_orders` checks `OneOrder`.
+                Guarantee::Causal | Guarantee::OneOrder => return None,
+                Guarantee::RealTime => match self.stale(number, read) {
+                    Some(required) => (Anomaly::StaleRead, required),
+                    None => (Anomaly::ReorderedAppend, self.overtaken(read)?),
+                },
                 Guarantee::AtomicView => {
                     (Anomaly::FracturedRead, self.fractured(number, read, |other, _| other <= place)?)
                 }
@@ -235,6 +282,32 @@ impl<'a> Pass<'a> {
                     (Anomaly::FracturedRead, self.fractured(number, read, |_, key| key != read.key)?)
                 }
             })
+        })
+    }
+
+    /// A value of a read whose write comes later in the order of the reader's process, or in real time.
+    fn premature(&self, process: usize, number: u32, place: usize, read: &Read<'_>) -> Option<(u32, u32)> {
+        let reader = self.input.transactions.of(number);
+        read.seen.iter().find_map(|value| {
+            let write = self.versions.writes.get(&(read.key, *value))?;
+            let is_later = if write.transaction == number {
+                writes(&reader.steps[place..]).any(|later| later == (read.key, *value))
+            } else {
+                self.input.transactions.of(write.transaction).begin > reader.end
+            };
+            let is_ordered = self.has(Guarantee::RealTime) || self.has(Guarantee::Pram) && write.process == process;
+            (is_later && is_ordered).then_some((*value, write.transaction))
+        })
+    }
+
+    /// An element of a list whose append was acknowledged before the append of an earlier element began.
+    fn overtaken(&self, read: &Read<'_>) -> Option<Required> {
+        let mut last_begin = 0;
+        read.seen.iter().find_map(|value| {
+            let number = self.versions.writes.get(&(read.key, *value))?.transaction;
+            let writer = self.input.transactions.of(number);
+            last_begin = last_begin.max(writer.begin);
+            (writer.kind == OpKind::Ok && writer.end < last_begin).then_some((*value, number))
         })
     }
 

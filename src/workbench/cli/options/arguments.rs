@@ -169,7 +169,7 @@ pub(in crate::cli) struct JudgementArguments {
     pub(super) availability: Option<String>,
     /// Consistency models to check, separated by commas [default: strict-serializable]
     #[arg(long, value_name = "M")]
-    pub(in crate::cli) consistency_models: Option<String>,
+    pub(in crate::cli) consistency_models: Vec<String>,
     /// Seconds that the search for an order of operations may take; then the verdict is unknown [default: 60]
     #[arg(long, value_name = "S")]
     pub(in crate::cli) check_timeout: Option<String>,

@@ -187,7 +187,8 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
         arguments.faults.nemesis_interval.as_ref(),
         duration,
     );
-    let (availability, models, report) = judged(&arguments.judgement, &mut reader);
+    let (availability, models, report) =
+        judged(&arguments.judgement, arguments.judgement.consistency_models.last(), &mut reader);
     (config.availability, config.consistency_models) = (availability, models);
     let positive = |text: &str| text.parse().ok();
     reader.number(&mut config.key_count, "key-count", subject.key_count.as_ref(), positive);
@@ -327,13 +328,16 @@ pub(in crate::cli) fn for_builtin(workload: WorkloadKind, arguments: &[String]) 
 pub(in crate::cli) fn judgement(
     arguments: &JudgementArguments,
 ) -> Result<(Option<Availability>, Vec<String>, ReportOptions), Vec<String>> {
+    // Repeated options are combined here. In a test the last one wins, as in Maelstrom.
+    let models = (!arguments.consistency_models.is_empty()).then(|| arguments.consistency_models.join(","));
     let mut reader = Reader::default();
-    let judged = judged(arguments, &mut reader);
+    let judged = judged(arguments, models.as_ref(), &mut reader);
     if reader.errors.is_empty() { Ok(judged) } else { Err(reader.errors) }
 }
 
 fn judged<'a>(
     arguments: &'a JudgementArguments,
+    given_models: Option<&'a String>,
     reader: &mut Reader<'a>,
 ) -> (Option<Availability>, Vec<String>, ReportOptions) {
     let mut availability = None;
@@ -344,7 +348,7 @@ fn judged<'a>(
         number(text).filter(|share| (0.0..=1.0).contains(share)).map(|share| Some(Availability::AtLeast(share)))
     });
     let mut models = vec![txn::DEFAULT_MODEL.to_owned()];
-    reader.set(&mut models, "consistency-models", arguments.consistency_models.as_ref(), consistency_models);
+    reader.set(&mut models, "consistency-models", given_models, consistency_models);
     let mut report = ReportOptions { json: arguments.json, verbose: arguments.verbose, ..ReportOptions::default() };
     reader.set(&mut report.check_timeout, "check-timeout", arguments.check_timeout.as_ref(), |text| {
         let seconds = number(text).filter(|seconds| TIMEOUTS_S.contains(seconds));

@@ -34,8 +34,11 @@ pub enum FieldProblem {
     #[error("has no :value{0}")]
     NoValue(String),
     /// The invocation and the completion disagree on this field.
-    #[error("has another :{0} than its invocation")]
+    #[error("has a different :{0} from its invocation")]
     Contradiction(&'static str),
+    /// The values of a read's invocation and completion begin with different keys.
+    #[error("has a different key in its :value from its invocation")]
+    OtherKey,
     /// `:final?` is not a boolean.
     #[error("has a :final? that is neither true nor false")]
     NotBoolean,
@@ -75,6 +78,9 @@ pub(super) fn normalised(data: Data, history: History) -> Result<History, BadFie
         }
         if let Some(begin) = partners[position].filter(|begin| *begin < position) {
             reconcile(&mut before[begin], op)?;
+            if reads_other_key(data, &before[begin], op) {
+                return Err(bad(op, FieldProblem::OtherKey));
+            }
         }
     }
     for (position, op) in ops.iter().enumerate().filter(|(_, op)| op.is_invocation() && op.value.is_nil()) {
@@ -129,6 +135,14 @@ fn reconcile(begin: &mut Op, end: &mut Op) -> Result<(), BadField> {
         begin.value = end.value.clone();
     }
     Ok(())
+}
+
+/// Whether a read asks for `[key nil]` and returns the value of another key.
+fn reads_other_key(data: Data, begin: &Op, end: &Op) -> bool {
+    let key = |op: &Op| item(&op.value, 0).filter(|_| count(&op.value) == Some(2)).map(std::borrow::Cow::into_owned);
+    // A pair of two elements may be a whole set.
+    let has_key = data == Data::Registers || data == Data::Set && item(&begin.value, 1).is_some_and(|it| it.is_nil());
+    end.f == "read" && has_key && key(begin).zip(key(end)).is_some_and(|(asked, found)| !asked.same(&found))
 }
 
 /// Checks that all operations have a `:key` or none has, and moves the keys of registers into their values.

@@ -176,7 +176,7 @@ fn a_serial_database_keeps_every_guarantee_of_every_model() {
     for (seed, model) in (0..).zip(model_names().repeat(2)) {
         for is_list in [true, false] {
             let report = check(&draw(seed, 60, |_| database(is_list, false)), is_list, model).expect("well formed");
-            assert_eq!(report.requested_violations(), [], "seed {seed}, {model}");
+            assert_eq!(report.extended_violations(), [], "seed {seed}, {model}");
         }
     }
 }

@@ -152,7 +152,7 @@ fn every_anomaly_of_the_verdict_has_a_plain_sentence() {
     ];
     assert_eq!(text(written_report(&lines, "read-committed")), expected);
     let alone = written_report(&serial(&["0 ok [[:w 1 1]]"]), "read-committed");
-    let expected = "1 × empty-transaction-graph: no transaction depends on another, so there is nothing to judge";
+    let expected = "1 × empty-transaction-graph: no transaction depends on another, so there are no cycles to find";
     assert_eq!(text(alone), [expected]);
 }
 

@@ -85,6 +85,8 @@ fn sequential_lists_have_one_order() {
 fn a_register_to_which_nil_was_written_may_be_read_as_nil() {
     let cleared = ["0 ok [[:w 7 1]]", "1 ok [[:w 7 nil]]", "0 ok [[:r 7 nil]]"];
     assert_eq!(found(check_register, &cleared, "read-your-writes"), [""; 0]);
+    let report = judged(check_register, &serial(&cleared), "read-your-writes").expect("well formed");
+    assert!(report.caveats().contains(&Caveat::AmbiguousKeys(vec!["7".to_owned()])));
 }
 
 #[test]
@@ -96,5 +98,61 @@ fn a_read_of_nil_and_then_of_a_value_is_an_internal_anomaly_that_maelstrom_misse
         assert_eq!(report("read-atomic").verdict(), Verdict::True);
         assert!(report("read-atomic").extended_violations().iter().any(|violation| violation.anomaly == "internal"));
         assert_ne!(report("read-committed").extended_verdict(), Some(Verdict::False));
+    }
+}
+
+#[test]
+fn a_value_is_not_read_before_it_is_written() {
+    assert_needs(&["1 ok [[:r 7 [1]]]", "0 ok [[:append 7 1]]"], "premature-read", ["linearizable", "sequential"]);
+    assert_needs(&["0 ok [[:r 7 [1]]]", "0 ok [[:append 7 1]]"], "premature-read", ["PRAM", "monotonic-reads"]);
+}
+
+#[test]
+fn linearizable_appends_are_in_real_time_order() {
+    let swapped = |first| [first, "1 ok [[:append 7 2]]", "2 ok [[:r 7 [2 1]]]"];
+    assert_eq!(found(check_append, &swapped("0 ok [[:append 7 1]]"), "linearizable"), ["reordered-append"]);
+    assert_eq!(found(check_append, &swapped("0 ok [[:append 7 1]]"), "sequential"), [""; 0]);
+    assert_eq!(found(check_append, &swapped("0 info [[:append 7 1]]"), "linearizable"), [""; 0]);
+}
+
+#[test]
+fn a_read_returns_only_values_that_were_written_and_not_aborted() {
+    let with = |last: &[&'static str]| [&["0 ok [[:append 8 1]]", "1 ok [[:r 8 [1]]]"], last].concat();
+    assert_needs(&with(&["1 ok [[:r 7 [1]]]"]), "invented-value", ["PRAM", "monotonic-reads"]);
+    assert_needs(&with(&["0 fail [[:append 7 1]]", "1 ok [[:r 7 [1]]]"]), "G1a", ["PRAM", "monotonic-reads"]);
+    let retried = ["0 fail [[:w 7 1]]", "0 ok [[:w 7 1]]", "1 ok [[:r 7 1]]"];
+    assert_eq!(found(check_register, &retried, "sequential"), [""; 0]);
+}
+
+#[test]
+fn registers_break_the_strong_session_models_without_a_cycle_in_the_graph() {
+    let older = ["0 ok [[:w 7 1]]", "0 ok [[:w 7 2]]", "0 ok [[:r 7 1]]"];
+    let reads = ["2 ok [[:r 7 1]]", "2 ok [[:r 7 2]]", "3 ok [[:r 7 2]]", "3 ok [[:r 7 1]]"];
+    let forked = [&["0 ok [[:w 7 1]]", "1 ok [[:w 7 2]]"], &reads[..]].concat();
+    for (transactions, anomaly) in [(&older[..], "missed-own-write"), (&forked, "conflicting-order")] {
+        let report = |model| judged(check_register, &serial(transactions), model).expect("well formed");
+        for model in ["strong-session-snapshot-isolation", "strong-session-serializable", "strict-serializable"] {
+            assert_eq!(
+                (report(model).verdict(), report(model).extended_verdict()),
+                (Verdict::True, Some(Verdict::False))
+            );
+        }
+        for model in ["serializable", "strong-session-read-committed"] {
+            assert_eq!(report(model).extended_verdict(), Some(Verdict::True), "{model}");
+        }
+        assert_eq!(found(check_register, transactions, "sequential"), [anomaly]);
+    }
+    assert_eq!(found(check_register, &forked, "causal"), [""; 0]);
+}
+
+#[test]
+fn a_read_of_a_register_is_repeatable() {
+    for reader in ["0 ok [[:r 7 nil] [:r 7 2]]", "0 ok [[:r 7 1] [:r 7 2]]"] {
+        let lines = concurrent(&["1 ok [[:w 7 1]]", "2 ok [[:w 7 2]]", reader]);
+        let verdict = |model| judged(check_register, &lines, model).expect("well formed").extended_verdict();
+        assert_eq!(
+            [verdict("repeatable-read"), verdict("read-committed")],
+            [Some(Verdict::False), Some(Verdict::True)]
+        );
     }
 }
