@@ -12,8 +12,11 @@ use crate::check::Violation;
 use crate::test::{RECOVERY, RequestLog, RequestRecord, RequestResult, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
 
-/// A stall has at least this many failed requests: a single one may be a dropped reply.
-const MIN_REQUESTS: usize = 2;
+/// A node is silent after this many timeouts: a single one may be a dropped reply.
+const MIN_TIMEOUTS: usize = 2;
+
+/// Any other stall has at least this many failed requests, because a correct node on a slow network fails some, too.
+const MIN_FAILURES: usize = 6;
 
 /// A stall lasts at least this long, which is the longest timeout of a client.
 const MIN_LENGTH: Duration = Duration::from_secs(5);
@@ -29,6 +32,8 @@ struct Stall {
     /// When the first of the requests was sent.
     since: Duration,
     requests: usize,
+    /// The number of the requests that had a fair chance.
+    fair_requests: usize,
     /// The nodes that failed a request although it had a fair chance.
     nodes: BTreeSet<usize>,
 }
@@ -81,16 +86,17 @@ fn of_nodes(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
 
 /// The stall of the node that got these requests, if any.
 fn of_node(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig) -> Option<(Symptom, Stall)> {
-    let may_refuse = config.workload.descriptor().data.may_have_leader();
-    let works = |result: RequestResult| result.is_served() || may_refuse && result == RequestResult::Refused;
-    let of_operations = by_operation(requests)
-        .into_iter()
-        .filter_map(|(f, requests)| Some((Symptom::FailingOperation(f), stall(&requests, log, RECOVERY, works)?)));
+    let works = |result: RequestResult| result.is_healthy(config.workload.descriptor().data);
+    let of_operations = by_operation(requests).into_iter().filter_map(|(f, requests)| {
+        let stall = stall(&requests, log, RECOVERY, works).filter(|stall| stall.fair_requests >= MIN_FAILURES)?;
+        Some((Symptom::FailingOperation(f), stall))
+    });
     let of_operation = of_operations.min_by_key(|(_, stall)| stall.since);
     // A node that fails only its writes looks dead if its last requests happen to be writes.
     let is_total = |whole: &Stall| of_operation.as_ref().is_none_or(|(_, part)| whole.since <= part.since + MIN_LENGTH);
     let silent = stall(requests, log, RECOVERY, |result| result != RequestResult::Timeout).filter(is_total);
-    let failing = stall(requests, log, RECOVERY, works).filter(is_total);
+    let failing =
+        stall(requests, log, RECOVERY, works).filter(|stall| stall.requests >= MIN_FAILURES && is_total(stall));
     silent.map(|stall| (Symptom::Silent, stall)).or(failing.map(|stall| (Symptom::Failing, stall))).or(of_operation)
 }
 
@@ -131,7 +137,8 @@ fn cluster_stall(
     config: &TestConfig,
     margin: Duration,
 ) -> Option<Stall> {
-    stall(requests, log, margin, RequestResult::is_served).filter(|stall| stall.nodes.len() == config.nodes.len())
+    stall(requests, log, margin, RequestResult::is_served)
+        .filter(|stall| stall.requests >= MIN_FAILURES && stall.nodes.len() == config.nodes.len())
 }
 
 /// The stall with which these requests end, if any; `is_good` recognises the results that break a stall. A request
@@ -148,8 +155,9 @@ fn stall(
     let fair = failed.clone().filter(|request| log.fault_free.covers(request.sent..request.ended, margin));
     let since = failed.clone().map(|request| request.sent).min()?;
     let until = fair.clone().map(|request| request.ended).max()?;
-    let stall = Stall { since, requests: failed.count(), nodes: fair.map(|request| request.node).collect() };
-    (stall.requests >= MIN_REQUESTS && until >= since + MIN_LENGTH).then_some(stall)
+    let (requests, fair_requests) = (failed.count(), fair.clone().count());
+    let stall = Stall { since, requests, fair_requests, nodes: fair.map(|request| request.node).collect() };
+    (stall.requests >= MIN_TIMEOUTS && until >= since + MIN_LENGTH).then_some(stall)
 }
 
 /// The end of a finding's sentence, which rules out the faults as its cause.

@@ -8,11 +8,14 @@
 
 use super::{Convergence, Difference, Outcome, RECOVERY, Test, TestError};
 use crate::generator::Stagger;
-use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// The period consists of this many rounds, which together exceed a client's timeout of 5 s. So a silent node gets a
-/// second request.
-const ROUNDS: u32 = 6;
+/// The period consists of batches of this many rounds. A batch is longer than a client's timeout of 5 s.
+const ROUNDS_PER_BATCH: u32 = 6;
+
+/// Another batch follows while some node has failed its last request of some kind, up to this many. So a node that only
+/// fails now and then has many chances to succeed.
+const MAX_BATCHES: u32 = 5;
 
 /// Each client thread begins about one operation in a round, and all of them together at least this many.
 const MIN_OPERATIONS_PER_ROUND: u32 = 10;
@@ -31,7 +34,18 @@ impl Test<'_> {
         let round = Duration::from_millis(1_000 + LATENCIES_PER_ROUND * self.config.latency.mean_ms).min(MAX_ROUND);
         let threads = u32::try_from(self.config.concurrency).expect("the number of threads is bounded");
         let mut clients = Stagger::new(round / threads.max(MIN_OPERATIONS_PER_ROUND));
-        let end = self.router.cluster.now() + ROUNDS * round;
+        let data = self.config.workload.descriptor().data;
+        for _ in 0..MAX_BATCHES {
+            self.run_operations_until(self.router.cluster.now() + ROUNDS_PER_BATCH * round, &mut clients)?;
+            if self.log.last_results().all(|result| result.is_healthy(data)) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins operations until `end`, and waits for their completion.
+    fn run_operations_until(&mut self, end: Time, clients: &mut Stagger) -> Result<(), TestError> {
         loop {
             self.handle_replies()?;
             let now = self.router.cluster.now();
@@ -52,7 +66,7 @@ impl Test<'_> {
     /// Compares the replicas and runs the fault-free period, after the history was closed; `is_wanted` says whether the
     /// period must be run in any case. A node that dies now is not among the outcome's crashes, so the log records it.
     pub(super) fn examine_nodes(&mut self, outcome: &mut Outcome, is_wanted: bool) {
-        let is_suspect = self.config.virtual_time && self.log.ends_with_failure();
+        let is_suspect = self.config.virtual_time && self.log.last_results().any(|result| !result.is_served());
         if self.config.virtual_time {
             outcome.extended.convergence = self.compare(outcome.history.ops());
         }

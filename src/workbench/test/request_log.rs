@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::nemesis::{Fault, Turn};
+use crate::workload::Data;
 use crate::workload::client::Reason;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -26,10 +27,10 @@ pub struct RequestLog {
 }
 
 impl RequestLog {
-    /// Whether some node has failed its last request for some kind of operation, and so may have stopped for good.
-    pub(super) fn ends_with_failure(&self) -> bool {
+    /// The result of each node's last request for each kind of operation.
+    pub(super) fn last_results(&self) -> impl Iterator<Item = RequestResult> {
         let mut seen = BTreeSet::new();
-        self.requests.iter().rev().any(|request| seen.insert((request.node, request.f)) && !request.result.is_served())
+        self.requests.iter().rev().filter(move |it| seen.insert((it.node, it.f))).map(|request| request.result)
     }
 }
 
@@ -72,6 +73,11 @@ impl RequestResult {
             _ if reason.is_definite() => Self::Refused,
             Reason::Error { .. } | Reason::Malformed { .. } => Self::Error,
         }
+    }
+
+    /// Whether a working node can give this result every time, in a workload of this kind of data.
+    pub const fn is_healthy(self, data: Data) -> bool {
+        self.is_served() || matches!(self, Self::Refused) && data.may_have_leader()
     }
 
     /// Whether the node executed the request.

@@ -51,30 +51,37 @@ fn a_request_counts_only_if_it_was_sent_long_after_the_heal() {
     assert_eq!(last_at(9 + RECOVERY.as_secs()), NONE);
 }
 
+/// Requests to a node that all end alike, a second apart; just enough of them for a stall, which lasts just long
+/// enough.
+fn repeated(node: usize, f: &'static str, first: u64, result: RequestResult) -> Vec<Request> {
+    (first..).take(MIN_FAILURES).map(|second| (node, f, second, result)).collect()
+}
+
 #[test]
-fn errors_must_last_five_seconds() {
-    let last_at = |second| anomalies(WorkloadKind::GSet, None, &[(0, "add", 1, Error), (0, "read", second, Error)]);
-    assert_eq!(last_at(1 + MIN_LENGTH.as_secs()), ["failing-node"]);
-    assert_eq!(last_at(MIN_LENGTH.as_secs()), NONE);
+fn errors_must_be_many_and_last_five_seconds() {
+    let of = |requests: &[Request]| anomalies(WorkloadKind::GSet, None, requests);
+    let errors = repeated(0, "add", 1, Error);
+    assert_eq!(of(&errors), ["failing-node"]);
+    assert_eq!(of(&[&errors[..2], &errors[3..]].concat()), NONE, "they are too few");
+    assert_eq!(of(&[&errors[1..], &errors[1..]].concat()), NONE, "they last four seconds");
 }
 
 #[test]
 fn a_follower_may_refuse_everything_as_long_as_a_leader_might_serve() {
-    let of = |leader: &[Request]| {
-        let follower = [(0, "write", 1, Refused), (0, "write", 9, Refused), (0, "write", 19, Refused)];
-        anomalies(WorkloadKind::LinKv, None, &[&follower, leader].concat())
+    let of = |follower, leader: &[Request]| {
+        anomalies(WorkloadKind::LinKv, None, &[&repeated(0, "write", 3, follower), leader].concat())
     };
-    assert_eq!(of(&[(1, "write", 2, Success)]), NONE, "the leader was not asked again");
-    assert_eq!(of(&[(1, "write", 2, Success), (1, "write", 10, Refused)]), ["no-progress"]);
-    let crashes = [(0, "write", 1, Error), (0, "write", 9, Error), (1, "write", 10, Success)];
-    assert_eq!(anomalies(WorkloadKind::LinKv, None, &crashes), ["failing-node"], "a crash is no refusal");
+    let served = (1, "write", 2, Success);
+    assert_eq!(of(Refused, &[served]), NONE, "the leader was not asked again");
+    assert_eq!(of(Refused, &[served, (1, "write", 10, Refused)]), ["no-progress"]);
+    assert_eq!(of(Error, &[served]), ["failing-node"], "a crash is no refusal");
 }
 
 #[test]
 fn one_kind_of_operation_can_stall_while_another_works() {
     let of = |f, result| {
-        let requests = [(0, f, 1, result), (1, f, 9, result), (0, "read", 20, Success), (1, "read", 20, Success)];
-        anomalies(WorkloadKind::LinKv, None, &requests)
+        let others = vec![(1, f, 9, result), (0, "read", 20, Success), (1, "read", 20, Success)];
+        anomalies(WorkloadKind::LinKv, None, &[repeated(0, f, 1, result), others].concat())
     };
     assert_eq!(of("write", Refused), ["no-progress"]);
     assert_eq!(of("cas", Declined), NONE, "a cas that finds another value was executed");
@@ -82,16 +89,16 @@ fn one_kind_of_operation_can_stall_while_another_works() {
 
 #[test]
 fn a_node_that_still_serves_reads_is_not_called_silent() {
-    let adds = [1, 6, 12, 17].map(|second| (0, "add", second, Timeout));
-    let others = [(0, "read", 11, Success), (1, "add", 20, Success)];
-    assert_eq!(anomalies(WorkloadKind::GSet, None, &[&adds[..], &others].concat()), ["failing-operation"]);
+    let others = vec![(0, "read", 11, Success), (0, "add", 12, Timeout), (0, "add", 17, Timeout)];
+    let requests = [repeated(0, "add", 1, Timeout), others].concat();
+    assert_eq!(anomalies(WorkloadKind::GSet, None, &requests), ["failing-operation"]);
 }
 
 #[test]
 fn a_cluster_that_serves_nothing_soon_after_a_heal_shows_nothing() {
     let since = |second| {
-        let log =
-            log(Some((0, 10)), &[(0, "read", 1, Refused), (0, "read", second, Refused), (1, "read", second, Refused)]);
+        let last = vec![(0, "read", second, Refused), (1, "read", second, Refused)];
+        let log = log(Some((0, 10)), &[repeated(0, "read", 1, Refused), last].concat());
         unserved_after_heal(&log, &config(WorkloadKind::LinKv))
     };
     assert_eq!(since(10 + SHORT_RECOVERY.as_secs()), Some(Duration::from_secs(1)));
