@@ -96,31 +96,32 @@ fn assert_propagation(outcome: &Outcome, hop_ms: i64, heal_ms: i64) {
     }
 }
 
-/// Asserts the bounds for a cluster whose rounds have this period.
-fn assert_all(nodes: usize, latency_ms: u32, period_ms: u32, few: u64) {
+/// Asserts the bounds for a cluster with this latency, whose nodes reckon with `believed_ms` and whose rounds have this
+/// period.
+fn assert_all(nodes: usize, [latency_ms, believed_ms]: [u32; 2], period_ms: u32, few: u64) {
     let fixture = Fixture::new(nodes).latency(latency_ms.into(), Shape::Constant).faults(&[Fault::Partition], 10, 60);
-    let (latency, period) = (i64::from(latency_ms), i64::from(period_ms));
+    let [latency, believed, period] = [latency_ms, believed_ms, period_ms].map(i64::from);
     for seed in seeds(few) {
         let outcome = fixture.run(seed);
         outcome.assert_nothing_lost();
-        assert_propagation(&outcome, 2 * (period + 2 * latency), 2 * period + 4 * latency + 500);
+        assert_propagation(&outcome, 2 * (period + 2 * believed), 2 * period + 4 * latency + 500);
     }
 }
 
 #[test]
 fn values_reach_all_connected_nodes_with_3_nodes() {
-    assert_all(3, 100, 380, 10);
-    // With a one-way partition from the start, the nodes never measure that the latency is zero.
-    assert_all(3, 0, 380, 10);
+    assert_all(3, [100, 100], 380, 10);
+    // With a one-way partition from the start, the nodes never measure that the latency is zero, and assume 100 ms.
+    assert_all(3, [0, 100], 380, 10);
 }
 
 #[test]
 fn values_reach_all_connected_nodes_with_5_nodes() {
-    assert_all(5, 100, 380, 10);
-    assert_all(5, 0, 50, 10);
+    assert_all(5, [100, 100], 380, 10);
+    assert_all(5, [0, 0], 50, 10);
 }
 
 #[test]
 fn values_reach_all_connected_nodes_with_25_nodes() {
-    assert_all(25, 100, 380, 2);
+    assert_all(25, [100, 100], 380, 2);
 }
