@@ -67,10 +67,8 @@ pub(super) fn apply(checks: &mut [CheckOutcome], outcome: &Outcome, config: &Tes
 fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results: &Results) -> Option<Verdict> {
     let Outcome { history, extended, requests, .. } = outcome;
     let operations = requests.requests.iter().filter(|request| request.f.is_some());
-    let is_bad_luck = |(f, _)| {
-        let declined = operations.clone().filter(|it| it.f == Some(f) && it.result == RequestResult::Declined);
-        (1..=MAX_DECLINED).contains(&declined.count())
-    };
+    let declined = |f| operations.clone().filter(|it| it.f == Some(f) && it.result == RequestResult::Declined).count();
+    let declined = || results.stats.never_succeeded().map(|(f, _)| declined(f));
     let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
     let may_stop = || loss == LossOnKill::Everything && loses_its_quorum(history, Layout::of(config));
     let is_muting = is_muted_by_faults(outcome, config) && may_follow_from_silence(check.check, config.workload);
@@ -84,7 +82,8 @@ fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results:
             (was_discounted && extended.convergence == Some(Convergence::Equal)).then_some(Verdict::True)
         }
         (Check::Workload, _) => (check.anomalies == [Anomaly::EmptyGraph.name()]).then_some(Verdict::Unknown),
-        (Check::Stats, _) if results.stats.never_succeeded().all(is_bad_luck) => Some(Verdict::True),
+        (Check::Stats, _) if declined().any(|count| count > MAX_DECLINED) => None,
+        (Check::Stats, _) if declined().all(|count| count > 0) => Some(Verdict::True),
         // The nodes may have been down throughout. If they still do not work afterwards, the progress check fails.
         (Check::Stats, _) => Some(Verdict::Unknown),
         (Check::Evidence, _) if check.anomalies == [evidence::NO_SUCCESS] => {
