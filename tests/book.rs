@@ -111,7 +111,7 @@ fn the_readme_is_short() {
     assert!(lines <= 110, "{lines} lines: what is more belongs into the book");
 }
 
-/// The files below a folder that people wrote.
+/// The files below a folder that are tracked.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
     let is_ours = |path: &PathBuf| ![".git", "target", "store"].iter().any(|name| path.ends_with(name));

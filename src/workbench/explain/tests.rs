@@ -1,4 +1,4 @@
-//! Explanations of small runs that are made by hand: each message, cut and operation at a time that is given.
+//! Explanations of small scripted runs, in which each message, cut and operation has a given time.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! Small histories judged by hand, and many drawn at random.
+//! Small histories with known verdicts, and many drawn at random.
 
 use super::super::differential::draw;
 use super::super::differential::registers::{numbers, registers};
