@@ -248,7 +248,7 @@ fn every_call_that_waits_takes_its_time_to_the_nanosecond() {
 }
 
 const ECHO: &str = "-w echo --node-count 1 --time-limit 2";
-/// The same for programs that check exact times.
+/// The options of an echo test for programs that check exact times.
 const EXACT_ECHO: &str = "-w echo --node-count 1 --time-limit 2 --jitter none";
 
 /// Builds a program in C from the folder with these options; `None` if there is no compiler, or not for these.

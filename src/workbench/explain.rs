@@ -405,7 +405,7 @@ impl Cases {
         Self { explanations, left, decisive, strict, have_values: cases.have_values }
     }
 
-    /// What a history that fails Maelstrom's check or a strict one shows without its messages.
+    /// Explains a history that fails Maelstrom's check or a strict one, without using its messages.
     fn of_history(report: &dyn CheckReport) -> Self {
         let counts = report.verdict() != Verdict::True;
         let has_failed = counts || report.extended_verdict() == Some(Verdict::False);

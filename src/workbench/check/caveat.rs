@@ -30,7 +30,7 @@ pub enum ModelGap {
     UnorderedValues,
     /// Whether some order of all operations explains the reads of lists. The named, stronger model checks that.
     TotalOrder(&'static str),
-    /// The same for registers, for which the named, stronger model also checks it only in part.
+    /// The order of writes to registers, which even the named, stronger model checks only in part.
     RegisterOrder(&'static str),
     /// Reads of aborted writes, because such a write was repeated.
     AbortedReads,

@@ -18,7 +18,7 @@ const MAX_SUMMARY: u64 = 1 << 20;
 const MAX_DETAILED: u64 = MAX_SUMMARY / 4 * 3;
 /// How much of a reason or a line is shown, in characters: a node's answer may have megabytes.
 const MAX_LINE: usize = 400;
-/// The same for a line of an explanation, which may be a command with long paths that must stay whole to be of use.
+/// The maximum length of a line of an explanation. It may be a command with long paths, which must stay whole.
 const MAX_CODE_LINE: usize = 4_000;
 /// How many lines of an explanation are shown: several nodes may have died, each after a long traceback.
 const MAX_LINES: usize = 60;

@@ -18,7 +18,7 @@ pub struct Crash {
     pub status: String,
     /// When that was noticed, in the time of the history.
     pub after: Duration,
-    /// What it wrote last.
+    /// Its last lines of output.
     pub output_tail: OutputTail,
 }
 
@@ -26,7 +26,7 @@ pub struct Crash {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Outcome {
-    /// What cut it short after its first operation; faults may be active and the final operations missing.
+    /// The error that ended it after its first operation; faults may be active and the final operations missing.
     pub cut_short: Option<TestError>,
     /// The operations of clients and nemesis.
     pub history: History,
@@ -40,11 +40,11 @@ pub struct Outcome {
     pub requests: RequestLog,
     /// The counted work of the test, in roughly microseconds of an idle machine.
     pub work: u64,
-    /// What else was recorded.
+    /// The facts that Maelstrom does not record.
     pub extended: Extended,
 }
 
-/// What a test records beyond Maelstrom's results; `:gloomers` in the results.
+/// The facts that a test records beyond Maelstrom's results; `:gloomers` in the results.
 #[derive(Debug, Clone, Default)]
 pub struct Extended {
     /// The seed of every random choice.
@@ -79,9 +79,9 @@ pub struct Extended {
     pub remarks: Vec<Remark>,
     /// The bodies of the scenario's requests, which are not in the history.
     pub sent: Vec<String>,
-    /// What a failure needs, if that was found out.
+    /// The cause of a failure, if the experiments found one.
     pub cause: Option<Value>,
-    /// What the nemesis did, and when.
+    /// The actions of the nemesis, with their times.
     pub faults: Vec<(Duration, NemesisAction)>,
 }
 
@@ -102,9 +102,9 @@ pub enum TestError {
     Unready {
         /// Its id.
         node: String,
-        /// What it did instead.
+        /// A description of its failure, which follows its name.
         what: String,
-        /// What it wrote last.
+        /// Its last lines of output.
         output_tail: OutputTail,
     },
     /// Every node has ended by itself. A test that comes so far has an outcome, which says how each did.

@@ -106,7 +106,7 @@ impl Oracle {
         (is_own && is_during && (self.reply_to(call)?["body"]["type"] != "error") == succeeded).then_some(call)
     }
 
-    /// The same for a field with a message and the time at which it was sent.
+    /// The call that a field of the fact names by its message and the time at which it was sent.
     fn timed_call(&self, fact: &Value, field: &str, succeeded: bool) -> Option<&Value> {
         self.call(fact, &self.sent_by(fact.text("node"), &fact[field])?["id"], succeeded)
     }

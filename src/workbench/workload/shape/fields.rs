@@ -23,7 +23,7 @@ pub struct BadField {
     index: u64,
     kind: &'static str,
     f: String,
-    /// What is wrong.
+    /// The problem with its fields.
     pub problem: FieldProblem,
 }
 
