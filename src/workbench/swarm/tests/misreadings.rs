@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 
 use super::mutants::{assert_found, engine};
 use crate::cluster::simulated::SimulatedCluster;
+use crate::judge::Signature;
 use crate::swarm::report::FailedCase;
 use crate::test::Subject;
 use crate::workload::WorkloadKind;
@@ -167,7 +168,7 @@ fn registers_that_keep_the_value_received_last_are_found() {
     };
     let found = assert_found(WorkloadKind::TxnRwRegister, misreading(program::TXN, last), 10);
     // The consistency model does not require replicas to converge.
-    let differ = |failed: &FailedCase| failed.failure.starts_with("the replicas differ in the end");
+    let differ = |failed: &FailedCase| failed.signature == Some(Signature::new("converged", ["different"]));
     assert!(found.failures.iter().any(differ), "{found}");
 }
 
