@@ -81,11 +81,11 @@ fn a_hub_that_forgets_one_follower_is_found() {
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
 fn an_acknowledgement_of_more_than_has_arrived_is_found() {
-    // What the sender still lacks is the third number.
+    // The fourth number is the position up to which the sender has this node's log.
     let overstated = || -> Misread {
         Box::new(|message| {
-            if let Some(echo) = message["body"].get_mut("echo").and_then(Json::as_array_mut) {
-                echo.truncate(2);
+            if let Some(position) = message.pointer_mut("/body/heard/3") {
+                *position = json!(position.as_u64().expect("a position") + 1);
             }
         })
     };
@@ -98,9 +98,8 @@ fn a_lost_message_that_goes_unnoticed_is_found() {
     // Each message seems to contain everything since the start of its sender.
     let complete = || -> Misread {
         Box::new(|message| {
-            let body = &mut message["body"];
-            if !body["since"].is_null() {
-                body["since"] = body["age"].clone();
+            if let Some(after) = message.pointer_mut("/body/log/0") {
+                *after = json!(0);
             }
         })
     };
@@ -175,12 +174,11 @@ fn registers_that_keep_the_value_received_last_are_found() {
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
 fn a_poll_that_returns_messages_before_they_are_stable_is_found() {
-    // What the hub has is taken for what all nodes have.
+    // The end of the sender's log is taken for the position up to which all nodes have it.
     let early = || -> Misread {
         Box::new(|message| {
-            let body = &mut message["body"];
-            if !body["have"].is_null() {
-                body["stable"] = body["have"].clone();
+            if let Some(log) = message.pointer_mut("/body/log").and_then(Json::as_array_mut) {
+                *log = vec![log[0].clone(), log[1].clone(), log[1].clone()];
             }
         })
     };
