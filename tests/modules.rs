@@ -120,7 +120,7 @@ fn the_module_graph_has_no_cycle() {
 #[test]
 fn only_descriptors_tell_workloads_apart() {
     // The default of `--workload`, and the workload of challenge 3d.
-    const NAMED: [(&str, &str); 2] = [("test/config.rs", "LinKv"), ("report/challenges.rs", "Broadcast")];
+    const NAMED: [(&str, &str); 2] = [("runner/config.rs", "LinKv"), ("report/challenges.rs", "Broadcast")];
     for (module, file, code) in sources() {
         let variants = code.match_indices("WorkloadKind::").map(|(at, found)| &code[at + found.len()..]);
         for rest in variants.filter(|_| module != "workbench::workload") {

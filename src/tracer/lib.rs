@@ -13,13 +13,13 @@ pub mod clock;
 mod kernel;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 mod network;
+#[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
+mod ptrace;
 #[cfg(all(test, target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 #[path = "../../tests/skip.rs"]
 mod skip;
-#[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-mod tracer;
 
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use network::{DrawDelay, Fate, Links, Transfer};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use tracer::{Pace, Status, Tracer, block_stops, explain_refusal, prepare, prepare_with_disk, prepare_with_pace};
+pub use ptrace::{Pace, Status, Tracer, block_stops, explain_refusal, prepare, prepare_with_disk, prepare_with_pace};

@@ -35,8 +35,8 @@ use crate::quote::one_line;
 use crate::report::finish::{BROKEN, Failed, INTERRUPTED, VALID, finish, report_broken};
 use crate::report::screen::{Colour, Screen, hanging};
 use crate::report::store::{ERROR, ROOT, RunFolder};
+use crate::runner::{Host, Outcome, Subject, TestConfig, TestError, execute};
 use crate::terminal::{self, write_line};
-use crate::test::{Host, Outcome, Subject, TestConfig, TestError, execute};
 use crate::workload::WorkloadKind;
 
 /// The exit status of bad arguments.

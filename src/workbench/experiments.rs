@@ -14,9 +14,9 @@ mod minimise;
 mod sequels;
 mod things;
 
+use crate::runner::{Outcome, TestConfig};
 use crate::scenario::Scenario;
 use crate::shrink::{Scope, shrink};
-use crate::test::{Outcome, TestConfig};
 use crate::trials::{Limits, Over, Trials, TryVariant};
 pub use course::{Course, Deed};
 pub use delays::NeededLatency;

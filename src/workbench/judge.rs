@@ -20,7 +20,7 @@ use crate::check::{Budget, Options, Verdict, sent_values};
 use crate::edn::Value;
 #[cfg(test)]
 use crate::history::History;
-use crate::test::{Outcome, TestConfig, TestError};
+use crate::runner::{Outcome, TestConfig, TestError};
 #[cfg(test)]
 use crate::workload::WorkloadKind;
 
@@ -49,7 +49,7 @@ pub struct Assessment {
     pub checks: Vec<CheckOutcome>,
     /// The strict checks that failed but do not count, because the test is not strict.
     pub warnings: Vec<CheckOutcome>,
-    /// The verdict. It is Maelstrom's unless the test has [rules](crate::test::Rules) of its own.
+    /// The verdict. It is Maelstrom's unless the test has [rules](crate::runner::Rules) of its own.
     pub verdict: Verdict,
 }
 

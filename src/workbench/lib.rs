@@ -26,7 +26,7 @@ mod generator;
 mod scenario;
 mod workload;
 
-mod test;
+mod runner;
 
 mod judge;
 

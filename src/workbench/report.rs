@@ -29,7 +29,7 @@ pub mod summary;
 use crate::judge::{Assessment, Results};
 #[cfg(feature = "command")]
 use crate::report::findings::Findings;
-use crate::test::{Outcome, TestConfig};
+use crate::runner::{Outcome, TestConfig};
 
 /// A finished run, as the page shows it.
 #[cfg(feature = "command")]

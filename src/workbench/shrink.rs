@@ -8,7 +8,7 @@ use std::fmt;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Delivery, Latency, Shape};
-use crate::test::TestConfig;
+use crate::runner::TestConfig;
 use crate::trials::Trials;
 use gossip_gloomers_runtime::time::Duration;
 

@@ -27,7 +27,7 @@ use std::fmt;
 use std::path::Path;
 
 use crate::cluster::builtin::factory;
-use crate::test::{Host, Problem, Subject, TestConfig, run};
+use crate::runner::{Host, Problem, Subject, TestConfig, run};
 use gossip_gloomers_runtime::node::{Node, Options as _};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_runtime::wire::Requests;
@@ -41,8 +41,8 @@ pub use crate::history::{History, Op, OpKind, Process};
 pub use crate::nemesis::Fault;
 pub use crate::network::jitter::Jitter;
 pub use crate::network::{Counts, Delivery, Muted, Shape, Stderr, Traffic};
+pub use crate::runner::{Phase, TestError, Unwatched, Watch};
 pub use crate::services::Services;
-pub use crate::test::{Phase, TestError, Unwatched, Watch};
 pub use crate::workload::WorkloadKind as Workload;
 pub use crate::workload::topology::Topology;
 pub use report::Report;
@@ -385,7 +385,7 @@ impl fmt::Debug for Simulation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test::Convergence;
+    use crate::runner::Convergence;
 
     #[test]
     fn the_convergence_probe_changes_neither_history_nor_counts() {

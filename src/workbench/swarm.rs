@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
-use crate::test::Subject;
+use crate::runner::Subject;
 use crate::workers::{IsCancelled, parallel_map};
 use crate::workload::WorkloadKind;
 

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use crate::check::{Budget, Verdict};
 use crate::cluster::Halt;
 use crate::judge::{Check, Failure, Judgement, Signature, judge};
-use crate::test::{Host, Outcome, TestConfig, TestError, Watch, execute};
+use crate::runner::{Host, Outcome, TestConfig, TestError, Watch, execute};
 use crate::workers::{IsCancelled, parallel_map};
 
 /// The work that is charged for a test whose nodes could not start, about the start of a few Python processes.

@@ -10,7 +10,7 @@ use crate::cluster::processes::Interrupts;
 use crate::cluster::traced::block_stops;
 use crate::experiments::{Cause, Course, MAX_WORK, find};
 use crate::report::finish::Failed;
-use crate::test::TestConfig;
+use crate::runner::TestConfig;
 use crate::trials::{Limits, Original};
 
 /// Finds the cause of a failure, if the test can be repeated and experiments are wanted.

@@ -17,8 +17,8 @@ pub(super) use typo::{did_you_mean, parse, without_command};
 
 use crate::cli::{Command, Reporting, command};
 use crate::report::finish::ReportOptions;
+use crate::runner::{TestConfig, TestError};
 use crate::simulation::Simulation;
-use crate::test::{TestConfig, TestError};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The validated options of a command line.

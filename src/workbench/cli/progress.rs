@@ -17,9 +17,9 @@ use crate::edn::Value;
 use crate::history::{Op, OpKind, Process};
 use crate::nemesis::Turn;
 use crate::network::Muted;
+use crate::runner::{Moment, Phase, Resume, Watch};
 use crate::scenario::{Scenario, in_words};
 use crate::terminal;
-use crate::test::{Moment, Phase, Resume, Watch};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The interval between updates of the bar, and between lines.

@@ -5,8 +5,8 @@ use std::io::{BufRead, Write};
 
 use crate::quote::one_line;
 use crate::report::screen::hanging;
+use crate::runner::{Moment, Resume, TestConfig};
 use crate::scenario::{ACTIONS, Action, Scenario, ScenarioStep, duration, in_words, not_a_duration};
-use crate::test::{Moment, Resume, TestConfig};
 
 /// The most messages that are listed.
 const MAX_MESSAGES: usize = 20;

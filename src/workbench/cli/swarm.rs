@@ -18,9 +18,9 @@ use crate::cluster::processes::Interrupts;
 use crate::cluster::traced::block_stops;
 use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
+use crate::runner::{Host, MAX_NODES, Subject};
 use crate::swarm::{DEFAULT_SEEDS, FailedCase, Phase, Seeds, Shard, Swarm, SwarmReport, print_command_on_panic};
 use crate::terminal::{self, write_line};
-use crate::test::{Host, MAX_NODES, Subject};
 use gossip_gloomers_runtime::time::Duration;
 use progress::Progress;
 
@@ -372,7 +372,7 @@ mod tests {
         for seed in 0..20 {
             assert_eq!(
                 without.config(seed),
-                crate::test::TestConfig { loss: 0.0, duplication: 0.0, ..all.config(seed) }
+                crate::runner::TestConfig { loss: 0.0, duplication: 0.0, ..all.config(seed) }
             );
         }
     }

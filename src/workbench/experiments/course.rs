@@ -7,7 +7,7 @@ use super::Incident;
 use crate::edn::Value;
 use crate::history::{Op, OpKind, Process};
 use crate::quote::cut;
-use crate::test::{Outcome, TestConfig};
+use crate::runner::{Outcome, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
 
 /// Of a test with more operations that changed or brought anything, only the number of all is kept.

@@ -6,8 +6,8 @@
 use super::things::{Incident, single_messages};
 use super::{Search, Thing};
 use crate::network::{Latency, Shape};
+use crate::runner::TestConfig;
 use crate::shrink::FEWEST_OPERATIONS;
-use crate::test::TestConfig;
 
 /// What a failure needs of the latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

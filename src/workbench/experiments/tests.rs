@@ -4,8 +4,8 @@ use super::*;
 use crate::history::Process;
 use crate::nemesis::Fault;
 use crate::network::{Latency, Mishap, Shape};
+use crate::runner::{Host, Unwatched, execute};
 use crate::scenario::Action;
-use crate::test::{Host, Unwatched, execute};
 use crate::trials::{Trial, Unfinished};
 use crate::workload::WorkloadKind;
 

@@ -6,9 +6,9 @@ use super::MOST_TOLD_APART;
 use super::sequels::sequel;
 use crate::nemesis::{Fault, NemesisAction, Turn};
 use crate::network::{Fate, Journal, Latencies, Mishap, Passage, Shape};
+use crate::runner::{Outcome, TestConfig};
 use crate::scenario::{Action, ScenarioStep, in_words, lines};
 use crate::services::Services;
-use crate::test::{Outcome, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
 
 /// Something that goes wrong.

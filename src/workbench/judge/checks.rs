@@ -6,7 +6,7 @@ use crate::check::{CheckReport, Verdict, Violation};
 use crate::cluster::last_words::DataRace;
 use crate::edn::Value;
 use crate::network::{Muted, Unread};
-use crate::test::{Convergence, Difference, Extended};
+use crate::runner::{Convergence, Difference, Extended};
 
 /// The anomaly of replicas that did not all answer when they were compared.
 const NOT_COMPARED: &str = "not-compared";

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
 use crate::nemesis::{Fault, Turn};
-use crate::test::TestConfig;
+use crate::runner::TestConfig;
 
 /// The nodes of a test and the number of client threads, which together say where an operation went.
 #[derive(Debug, Clone, Copy)]

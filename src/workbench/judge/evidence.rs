@@ -7,7 +7,7 @@ use super::failure::describe;
 use super::{Check, CheckOutcome, Results, progress};
 use crate::check::{CheckError, CheckReport, txn};
 use crate::network::jitter::Jitter;
-use crate::test::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
+use crate::runner::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
 
 /// The anomaly of a history in which no operation succeeded.
 pub(super) const NO_SUCCESS: &str = "no-operation-succeeded";

@@ -11,7 +11,7 @@ use super::{Check, CheckOutcome, Layout, Results, evidence};
 use crate::check::txn::Anomaly;
 use crate::check::{CheckError, CheckReport, Options, Verdict};
 use crate::history::History;
-use crate::test::{Convergence, Outcome, RequestResult, TestConfig};
+use crate::runner::{Convergence, Outcome, RequestResult, TestConfig};
 use crate::workload::{LossOnKill, WorkloadKind};
 
 /// The number of declined requests up to which chance explains that none succeeded. One `cas` in five finds the value

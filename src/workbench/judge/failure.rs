@@ -10,7 +10,7 @@ use crate::cluster::OutputTail;
 use crate::cluster::last_words::{cause, kind_of_cause};
 use crate::edn::Value;
 use crate::quote::cut;
-use crate::test::{Crash, TestError};
+use crate::runner::{Crash, TestError};
 
 /// The maximum length of a reason or of a node's output in the description of a failure, in characters.
 const MAX_QUOTE: usize = 160;

@@ -9,7 +9,7 @@ use super::{Check, CheckOutcome, Layout, Results};
 use crate::check::{Verdict, Violation};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
-use crate::test::TestConfig;
+use crate::runner::TestConfig;
 use crate::workload::Agreement;
 
 /// Fails if a final read did not succeed, if two of them differ, or if all of them lack an acknowledged value. `None`

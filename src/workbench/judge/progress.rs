@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::checks::violation;
 use super::{Check, CheckOutcome};
 use crate::check::Violation;
-use crate::test::{RECOVERY, RequestLog, RequestRecord, RequestResult, TestConfig};
+use crate::runner::{RECOVERY, RequestLog, RequestRecord, RequestResult, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
 
 /// A node is silent after this many timeouts: a single one may be a dropped reply.

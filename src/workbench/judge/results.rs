@@ -10,7 +10,7 @@ use crate::cluster::last_words::DataRace;
 use crate::edn::Value;
 use crate::history::History;
 use crate::network::Delivery;
-use crate::test::{Convergence, Extended, Throughput};
+use crate::runner::{Convergence, Extended, Throughput};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Duration;
 

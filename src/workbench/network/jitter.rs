@@ -279,7 +279,7 @@ mod tests {
     use super::*;
     use crate::cluster::builtin::engines;
     use crate::network::{Journal, Latency, Shape};
-    use crate::test::{TestConfig, Unwatched, run};
+    use crate::runner::{TestConfig, Unwatched, run};
     use crate::workload::WorkloadKind;
 
     /// How many of a hundred messages between servers took at most this many ms more than 99, in the three journals,

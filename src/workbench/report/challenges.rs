@@ -9,7 +9,7 @@ use crate::check::Verdict;
 use crate::check::stats::OutcomeCounts;
 use crate::judge::{Assessment, Check};
 use crate::report::metrics::Metrics;
-use crate::test::TestConfig;
+use crate::runner::TestConfig;
 use crate::workload::WorkloadKind;
 
 pub use class::ClassTable;

@@ -20,8 +20,8 @@ use crate::report::markdown::RunSummary;
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
 use crate::report::summary::{Facts, abridged, closing, summary, warnings};
+use crate::runner::{Outcome, Remark, Subject, TestConfig, TestError};
 use crate::terminal::{self, Filter};
-use crate::test::{Outcome, Remark, Subject, TestConfig, TestError};
 use gossip_gloomers_runtime::time::Duration;
 
 /// Every test was valid.

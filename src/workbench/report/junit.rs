@@ -9,7 +9,7 @@ use crate::check::Verdict;
 use crate::judge::CheckOutcome;
 use crate::quote::cut;
 use crate::report::escape::Escaped;
-use crate::test::TestConfig;
+use crate::runner::TestConfig;
 
 /// The maximum length of a message in characters: CI systems show it in a list.
 const MAX_MESSAGE: usize = 1_000;

@@ -10,7 +10,7 @@ use crate::check::stats::OutcomeCounts;
 use crate::judge::{Assessment, CheckOutcome, Results};
 use crate::quote::{cut, one_line};
 use crate::report::metrics::Metrics;
-use crate::test::TestConfig;
+use crate::runner::TestConfig;
 
 /// The size from which on GitHub shows nothing of the file that a step writes.
 const MAX_SUMMARY: u64 = 1 << 20;

@@ -13,7 +13,7 @@ use crate::quote::one_line;
 use crate::report::challenges::Challenge;
 use crate::report::metrics::Metrics;
 use crate::report::screen::{Colour, Screen};
-use crate::test::{Convergence, TestError, Throughput};
+use crate::runner::{Convergence, TestError, Throughput};
 
 /// What the summary shows beside the results.
 #[derive(Debug, Clone, Default)]

@@ -17,7 +17,7 @@ use crate::judge::{Check, CheckOutcome, judge_history};
 use crate::network::{BadLine, Conditions, Counts, Delivery, Latency, Muted, Network, Shape, Stderr, Unread};
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
-use crate::test::{Convergence, Difference, Extended, StaleReader};
+use crate::runner::{Convergence, Difference, Extended, StaleReader};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::{Duration, Time};
 

@@ -10,7 +10,7 @@ use crate::judge::{Assessment, Failure, assess};
 use crate::network::{Counts, Muted};
 use crate::report::metrics::{Metrics, stable_latency_ms};
 use crate::report::summary::abridged;
-use crate::test::{Outcome, TestConfig};
+use crate::runner::{Outcome, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The history and results of a simulation. Its `Debug` output begins with the builder calls that reproduce it.

@@ -5,9 +5,9 @@ use std::cell::RefCell;
 use crate::check::Verdict;
 use crate::history::OpKind;
 use crate::judge::Failure;
+use crate::runner::TestConfig;
 use crate::shrink::{FaultKind, Scope, shrink};
 use crate::terminal;
-use crate::test::TestConfig;
 use crate::trials::{Judged, Limits, Original, Trials, run_and_judge};
 use crate::workers::IsCancelled;
 

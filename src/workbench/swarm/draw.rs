@@ -10,7 +10,7 @@ use super::Swarm;
 use crate::nemesis::Fault;
 use crate::network::jitter::{Jitter, stream};
 use crate::network::{Delivery, Latency, Shape};
-use crate::test::{Rules, TestConfig};
+use crate::runner::{Rules, TestConfig};
 use crate::workload::SwarmRules;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -87,7 +87,7 @@ fn probability(rng: &mut ChaCha8Rng) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test::Subject;
+    use crate::runner::Subject;
     use crate::workload::WorkloadKind;
 
     #[test]

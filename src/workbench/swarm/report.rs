@@ -14,8 +14,8 @@ use crate::judge::{Failure, Signature};
 use crate::quote::one_line;
 use crate::report::junit::{self, CaseResult, Reason, Suite};
 use crate::report::markdown;
+use crate::runner::TestConfig;
 use crate::shrink::FaultKind;
-use crate::test::TestConfig;
 
 /// Why text can be appended to a string.
 const INFALLIBLE: &str = "a string takes everything";

@@ -9,7 +9,7 @@ use crate::cli::tests::gloomers;
 use crate::judge::Failure;
 use crate::network::{Delivery, Latency, Shape};
 use crate::report::finish::VALID;
-use crate::test::{Host, TestConfig, Unwatched, execute};
+use crate::runner::{Host, TestConfig, Unwatched, execute};
 use gossip_gloomers_runtime::time::Duration;
 
 fn swarm(workload: WorkloadKind, seeds: u64, jobs: usize) -> Swarm {

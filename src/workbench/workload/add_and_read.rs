@@ -134,7 +134,7 @@ mod tests {
 
     use super::*;
     use crate::json;
-    use crate::test::TestConfig;
+    use crate::runner::TestConfig;
     use crate::workload::WorkloadKind;
 
     /// Values that 30,000 operations add.

@@ -181,7 +181,7 @@ mod tests {
 
     use super::*;
     use crate::history::Process;
-    use crate::test::TestConfig;
+    use crate::runner::TestConfig;
 
     fn on(nodes: usize, threads: usize) -> LinKv {
         let mut lin_kv = LinKv::new(&TestConfig::default().workload_options());

@@ -67,7 +67,7 @@ mod tests {
     use rand::SeedableRng as _;
 
     use super::*;
-    use crate::test::TestConfig;
+    use crate::runner::TestConfig;
 
     fn draw(options: &WorkloadOptions, count: usize) -> Vec<MicroOp> {
         let mut rng = ChaCha8Rng::seed_from_u64(1);

@@ -182,7 +182,7 @@ mod tests {
 
     use super::*;
     use crate::json;
-    use crate::test::TestConfig;
+    use crate::runner::TestConfig;
 
     #[test]
     fn a_register_is_asked_for_its_one_value() {

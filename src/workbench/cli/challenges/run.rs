@@ -16,8 +16,8 @@ use crate::report::challenges::{Challenge, ChallengeResult, Grade, Shortcoming};
 use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, NameOfRun, VALID, finish};
 use crate::report::junit::{Case, CaseResult, Reason};
 use crate::report::screen::Screen;
+use crate::runner::{Host, TestConfig, TestError, Unwatched, execute};
 use crate::terminal;
-use crate::test::{Host, TestConfig, TestError, Unwatched, execute};
 
 /// Runs challenges.
 pub(super) struct Runner {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::nemesis::{Fault, Turn};
-use crate::test::RequestResult::{Declined, Error, Refused, Success, Timeout};
+use crate::runner::RequestResult::{Declined, Error, Refused, Success, Timeout};
 use crate::workload::WorkloadKind;
 
 /// A request: its node, its operation, the second at which it was sent, and its result. A timeout takes five seconds.

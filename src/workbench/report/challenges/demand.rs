@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 use crate::judge::{Check, CheckOutcome};
-use crate::test::{Convergence, Difference};
+use crate::runner::{Convergence, Difference};
 
 /// So many reads find something, unless nothing is kept: a register is written 16 times before it is given up, so that
 /// one read in 17 comes before the first write.

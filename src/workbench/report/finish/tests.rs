@@ -8,7 +8,7 @@ use crate::cli::options::Options;
 use crate::cluster::OutputTail;
 use crate::cluster::last_words::excerpt;
 use crate::network::{BadLine, Death, Journal, Muted};
-use crate::test::{Crash, Extended};
+use crate::runner::{Crash, Extended};
 use gossip_gloomers_runtime::time::Time;
 
 fn options(line: &str) -> Options {

@@ -10,7 +10,7 @@ use super::pieces::Pieces;
 use crate::edn::{Growth, Ints};
 use crate::network::{Fate, Passage};
 use crate::quote::cut;
-use crate::test::Outcome;
+use crate::runner::Outcome;
 
 /// How many elements of long lists are stored as they were sent; later lists are sorted, so that the same values in
 /// another order add nothing, and of these as many elements are stored.

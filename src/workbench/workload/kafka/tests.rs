@@ -5,7 +5,7 @@ use rand::SeedableRng as _;
 use super::*;
 use crate::edn;
 use crate::history::Process;
-use crate::test::TestConfig;
+use crate::runner::TestConfig;
 
 fn value(text: &str) -> Value {
     edn::read(text).expect("valid EDN")

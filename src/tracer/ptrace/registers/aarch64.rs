@@ -5,32 +5,32 @@ use std::io;
 use libc::pid_t;
 
 use super::{Function, Registers};
-use crate::tracer::process::Memory;
-use crate::tracer::system::{self, Request};
+use crate::ptrace::process::Memory;
+use crate::ptrace::system::{self, Request};
 
 /// `AUDIT_ARCH_AARCH64`: a call of another architecture (32 bits) has other numbers.
-pub(in crate::tracer) const ARCHITECTURE: u32 = 0xc000_00b7;
+pub(in crate::ptrace) const ARCHITECTURE: u32 = 0xc000_00b7;
 /// The argument of `clone` that is the address for the number of the new thread, in its own memory.
-pub(in crate::tracer) const CLONE_CHILD_TID: usize = 4;
+pub(in crate::ptrace) const CLONE_CHILD_TID: usize = 4;
 
 /// The numbers of system calls. Linux lacks some here, since newer ones do the same; they have numbers below zero.
 #[expect(non_upper_case_globals, reason = "the names of libc")]
-pub(in crate::tracer) mod calls {
+pub(in crate::ptrace) mod calls {
     use libc::c_long;
 
-    pub(in crate::tracer) const SYS_alarm: c_long = -1;
-    pub(in crate::tracer) const SYS_epoll_wait: c_long = -2;
-    pub(in crate::tracer) const SYS_getpgrp: c_long = -3;
-    pub(in crate::tracer) const SYS_open: c_long = -4;
-    pub(in crate::tracer) const SYS_pause: c_long = -5;
-    pub(in crate::tracer) const SYS_poll: c_long = -6;
-    pub(in crate::tracer) const SYS_select: c_long = -7;
-    pub(in crate::tracer) const SYS_signalfd: c_long = -8;
-    pub(in crate::tracer) const SYS_time: c_long = -9;
-    pub(in crate::tracer) const SYS_access: c_long = -10;
-    pub(in crate::tracer) const SYS_lstat: c_long = -11;
-    pub(in crate::tracer) const SYS_readlink: c_long = -12;
-    pub(in crate::tracer) const SYS_stat: c_long = -13;
+    pub(in crate::ptrace) const SYS_alarm: c_long = -1;
+    pub(in crate::ptrace) const SYS_epoll_wait: c_long = -2;
+    pub(in crate::ptrace) const SYS_getpgrp: c_long = -3;
+    pub(in crate::ptrace) const SYS_open: c_long = -4;
+    pub(in crate::ptrace) const SYS_pause: c_long = -5;
+    pub(in crate::ptrace) const SYS_poll: c_long = -6;
+    pub(in crate::ptrace) const SYS_select: c_long = -7;
+    pub(in crate::ptrace) const SYS_signalfd: c_long = -8;
+    pub(in crate::ptrace) const SYS_time: c_long = -9;
+    pub(in crate::ptrace) const SYS_access: c_long = -10;
+    pub(in crate::ptrace) const SYS_lstat: c_long = -11;
+    pub(in crate::ptrace) const SYS_readlink: c_long = -12;
+    pub(in crate::ptrace) const SYS_stat: c_long = -13;
 }
 
 /// How many registers `user_regs_struct` has: x0 to x30, sp, pc, pstate.
@@ -46,7 +46,7 @@ pub(super) const POSITION: usize = 32;
 const CALL_NUMBER: usize = 0x404;
 
 /// There are no `ptrace` requests for the general registers alone.
-pub(in crate::tracer) const OWN_REQUESTS: Option<(Request, Request)> = None;
+pub(in crate::ptrace) const OWN_REQUESTS: Option<(Request, Request)> = None;
 
 /// Where a program puts the number of the call that it makes, and the length of the instruction that makes it.
 pub(super) const WANTED_NUMBER: usize = NUMBER;
@@ -59,7 +59,7 @@ pub(super) fn set_number(tid: pid_t, _: &mut Registers, number: i64) -> io::Resu
 
 /// What a program executes first: `prctl(PR_SET_TSC, PR_TSC_SIGSEGV)`, which each `exec` undoes here. Registers are
 /// zero at the start; x16, which any call may change, has the address where the program itself begins.
-pub(in crate::tracer) const BEGINNING: [u8; 32] = [
+pub(in crate::ptrace) const BEGINNING: [u8; 32] = [
     0x40, 0x03, 0x80, 0xd2, // mov x0, #26
     0x41, 0x00, 0x80, 0xd2, // mov x1, #2
     0xe8, 0x14, 0x80, 0xd2, // mov x8, #167
@@ -71,7 +71,7 @@ pub(in crate::tracer) const BEGINNING: [u8; 32] = [
 ];
 
 /// Makes a program that has not executed anything yet begin with [`BEGINNING`], which is at this address.
-pub(in crate::tracer) fn begin_at(tid: pid_t, address: u64) -> io::Result<()> {
+pub(in crate::ptrace) fn begin_at(tid: pid_t, address: u64) -> io::Result<()> {
     let mut registers: Registers = system::registers(tid)?;
     registers[16] = registers[POSITION];
     registers[POSITION] = address;
@@ -79,21 +79,21 @@ pub(in crate::tracer) fn begin_at(tid: pid_t, address: u64) -> io::Result<()> {
 }
 
 /// Nothing has to replace `std::random_device`, which asks the kernel here.
-pub(in crate::tracer) const RANDOM_NUMBER: &[u8] = &[];
+pub(in crate::ptrace) const RANDOM_NUMBER: &[u8] = &[];
 
 /// No instruction is watched here.
-pub(in crate::tracer) const WATCHES: (usize, usize) = (0, 0);
+pub(in crate::ptrace) const WATCHES: (usize, usize) = (0, 0);
 
 /// An instruction that returns a random number: few of these processors have one, and none is looked for.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::tracer) enum RandomInstruction {}
+pub(in crate::ptrace) enum RandomInstruction {}
 
 impl RandomInstruction {
-    pub(in crate::tracer) fn find(_: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
+    pub(in crate::ptrace) fn find(_: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
         std::iter::empty()
     }
 
-    pub(in crate::tracer) fn decode(_: [u8; 4]) -> Option<Self> {
+    pub(in crate::ptrace) fn decode(_: [u8; 4]) -> Option<Self> {
         None
     }
 
@@ -103,8 +103,8 @@ impl RandomInstruction {
 }
 
 /// The instruction `brk #0`, and how far the instruction pointer is behind its address afterwards.
-pub(in crate::tracer) const BREAKPOINT: [u8; 4] = [0x00, 0x00, 0x20, 0xd4];
-pub(in crate::tracer) const AFTER_BREAKPOINT: u64 = 0;
+pub(in crate::ptrace) const BREAKPOINT: [u8; 4] = [0x00, 0x00, 0x20, 0xd4];
+pub(in crate::ptrace) const AFTER_BREAKPOINT: u64 = 0;
 
 /// Whether the next instruction of a thread can be stepped.
 pub(super) fn can_step(_: &Registers, _: &Memory) -> bool {
@@ -126,7 +126,7 @@ pub(super) fn return_address(before: &Registers, after: &Registers, _: &Memory) 
 /// An instruction that reads the cycle counter or its frequency into a register; 31 is none. The kernel lets it fault
 /// from Linux 6.12 on.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::tracer) enum CycleCounter {
+pub(in crate::ptrace) enum CycleCounter {
     /// `mrs xN, cntvct_el0`, or its variant that waits for earlier instructions.
     Count(usize),
     /// `mrs xN, cntfrq_el0`.
@@ -138,7 +138,7 @@ const FREQUENCY: u64 = 1_000_000_000;
 
 impl CycleCounter {
     /// The instruction at an address, if it is one of these.
-    pub(in crate::tracer) fn at(memory: &Memory, address: u64) -> Option<Self> {
+    pub(in crate::ptrace) fn at(memory: &Memory, address: u64) -> Option<Self> {
         let instruction = memory.read_u32(address).ok()?;
         let register = (instruction & 31) as usize;
         match instruction & !31 {
@@ -184,7 +184,7 @@ const COPY_TIME: &[u32] = &[
 
 /// `clock_gettime` as a function: w0 is the clock, x1 the address for the time. Clocks 0 and 5 show the time of day,
 /// 1, 4, 6 and 7 the time since the start; other clocks are a system call. The four words of the table follow.
-pub(in crate::tracer) fn read_clock() -> Vec<u8> {
+pub(in crate::ptrace) fn read_clock() -> Vec<u8> {
     let begin = [
         BEGIN,
         0x7100_1c1f, // cmp w0, #7
@@ -198,11 +198,11 @@ pub(in crate::tracer) fn read_clock() -> Vec<u8> {
 }
 
 /// There is no function that tells the number of the processor.
-pub(in crate::tracer) const GET_CPU: u64 = 0;
+pub(in crate::ptrace) const GET_CPU: u64 = 0;
 
 /// `clock_gettime`, in place of [`read_clock`]. It counts down in a page at this address, and is a system call when
 /// nothing is left. The four words of the table follow the count.
-pub(in crate::tracer) fn budgeted(page: u64) -> Vec<u8> {
+pub(in crate::ptrace) fn budgeted(page: u64) -> Vec<u8> {
     let begin = [
         BEGIN,
         0x7100_1c1f, // cmp w0, #7
@@ -228,7 +228,7 @@ fn code(instructions: &[u32]) -> Vec<u8> {
 }
 
 /// The functions of the vDSO.
-pub(in crate::tracer) const FUNCTIONS: [(&str, Function); 4] = [
+pub(in crate::ptrace) const FUNCTIONS: [(&str, Function); 4] = [
     ("__kernel_clock_gettime", Function::ReadClock),
     ("__kernel_gettimeofday", Function::System(169)),
     ("__kernel_clock_getres", Function::System(114)),
@@ -237,7 +237,7 @@ pub(in crate::tracer) const FUNCTIONS: [(&str, Function); 4] = [
 
 impl Function {
     /// The code of a function at this offset, if [`read_clock`] is at the other one.
-    pub(in crate::tracer) fn code(self, at: i32, read_clock: i32) -> Vec<u8> {
+    pub(in crate::ptrace) fn code(self, at: i32, read_clock: i32) -> Vec<u8> {
         match self {
             // b, whose distance is in instructions and has 26 bits.
             Self::ReadClock => {
@@ -254,7 +254,7 @@ impl Function {
 
 /// The names of the system calls of this processor, in the order of their numbers from 0 on.
 #[rustfmt::skip]
-pub(in crate::tracer) const CALLS: &str = "\
+pub(in crate::ptrace) const CALLS: &str = "\
     io_setup io_destroy io_submit io_cancel io_getevents setxattr lsetxattr fsetxattr getxattr lgetxattr fgetxattr \
     listxattr llistxattr flistxattr removexattr lremovexattr fremovexattr getcwd lookup_dcookie eventfd2 \
     epoll_create1 epoll_ctl epoll_pwait dup dup3 fcntl inotify_init1 inotify_add_watch inotify_rm_watch ioctl \

@@ -158,7 +158,7 @@ mod tests {
         };
         let classes = all();
         let undecided: Vec<_> = newest.iter().filter(|(number, _)| !classes.contains_key(number)).collect();
-        assert!(undecided.is_empty(), "src/tracer/tracer/classes.rs has no class for {undecided:?}");
+        assert!(undecided.is_empty(), "src/tracer/ptrace/classes.rs has no class for {undecided:?}");
         let misnamed: Vec<_> = newest.iter().filter(|(number, called)| name(**number) != **called).collect();
         assert!(misnamed.is_empty(), "these have other names: {misnamed:?}");
     }

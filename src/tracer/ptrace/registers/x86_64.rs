@@ -5,15 +5,15 @@ use std::io;
 use libc::pid_t;
 
 use super::{Function, Registers};
-use crate::tracer::process::Memory;
-use crate::tracer::system::Request;
+use crate::ptrace::process::Memory;
+use crate::ptrace::system::Request;
 
-pub(in crate::tracer) use libc as calls;
+pub(in crate::ptrace) use libc as calls;
 
 /// `AUDIT_ARCH_X86_64`: a call of another architecture (32 bits) has other numbers.
-pub(in crate::tracer) const ARCHITECTURE: u32 = 0xc000_003e;
+pub(in crate::ptrace) const ARCHITECTURE: u32 = 0xc000_003e;
 /// The argument of `clone` that is the address for the number of the new thread, in its own memory.
-pub(in crate::tracer) const CLONE_CHILD_TID: usize = 3;
+pub(in crate::ptrace) const CLONE_CHILD_TID: usize = 3;
 
 /// How many registers `user_regs_struct` has, and the places of some of them.
 pub(super) const REGISTERS: usize = 27;
@@ -37,7 +37,7 @@ pub(super) const RESULT: usize = RAX;
 pub(super) const POSITION: usize = RIP;
 
 /// The `ptrace` requests that read and set the general registers alone, a tenth faster than those for any set.
-pub(in crate::tracer) const OWN_REQUESTS: Option<(Request, Request)> =
+pub(in crate::ptrace) const OWN_REQUESTS: Option<(Request, Request)> =
     Some((libc::PTRACE_GETREGS, libc::PTRACE_SETREGS));
 
 /// Where a program puts the number of the call that it makes, and the length of the instruction that makes it.
@@ -52,16 +52,16 @@ pub(super) fn set_number(_: pid_t, registers: &mut Registers, number: i64) -> io
 }
 
 /// What a program executes first: nothing but its own instructions, since the cycle counter faults from its start.
-pub(in crate::tracer) const BEGINNING: [u8; 0] = [];
+pub(in crate::ptrace) const BEGINNING: [u8; 0] = [];
 
 /// Makes a program that has not executed anything yet begin with [`BEGINNING`], which is at this address.
 #[expect(clippy::unnecessary_wraps, reason = "on other processors its registers change")]
-pub(in crate::tracer) fn begin_at(_: pid_t, _: u64) -> io::Result<()> {
+pub(in crate::ptrace) fn begin_at(_: pid_t, _: u64) -> io::Result<()> {
     Ok(())
 }
 
 /// A function that returns four bytes of `getrandom`.
-pub(in crate::tracer) const RANDOM_NUMBER: &[u8] = &[
+pub(in crate::ptrace) const RANDOM_NUMBER: &[u8] = &[
     0x50, // push rax
     0x48, 0x89, 0xe7, // mov rdi, rsp
     0xbe, 0x04, 0x00, 0x00, 0x00, // mov esi, 4
@@ -73,14 +73,14 @@ pub(in crate::tracer) const RANDOM_NUMBER: &[u8] = &[
 ];
 
 /// Where `PTRACE_POKEUSER` finds the debug registers, and how many of them hold addresses.
-pub(in crate::tracer) const WATCHES: (usize, usize) = (848, 4);
+pub(in crate::ptrace) const WATCHES: (usize, usize) = (848, 4);
 
 /// The flag by which the next instruction passes its hardware breakpoint, set whenever a thread stops before one.
 const RESUMED: u64 = 0x1_0000;
 
 /// `RDRAND` or `RDSEED`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::tracer) struct RandomInstruction {
+pub(in crate::ptrace) struct RandomInstruction {
     /// The place of its register, and how many bits it draws.
     register: usize,
     bits: u32,
@@ -89,7 +89,7 @@ pub(in crate::tracer) struct RandomInstruction {
 
 impl RandomInstruction {
     /// Where code may have one; and where it begins if what looks like its prefix ends the instruction before.
-    pub(in crate::tracer) fn find(code: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
+    pub(in crate::ptrace) fn find(code: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
         // These bytes are also the distance of many a call or jump.
         let leads_into_code = |at: usize| {
             let distance = code[at..].first_chunk().map(|bytes| i32::from_le_bytes(*bytes) as isize);
@@ -105,7 +105,7 @@ impl RandomInstruction {
     }
 
     /// The one with which these bytes begin.
-    pub(in crate::tracer) fn decode(bytes: [u8; 5]) -> Option<Self> {
+    pub(in crate::ptrace) fn decode(bytes: [u8; 5]) -> Option<Self> {
         /// The places of the registers, in the order in which instructions number them.
         const PLACES: [usize; 16] = [RAX, RCX, RDX, 5, RSP, 4, RSI, RDI, R8, R9, R10, 6, 3, 2, 1, 0];
         let (bits, rest) = bytes.strip_prefix(&[0x66]).map_or((32, &bytes[..]), |rest| (16, rest));
@@ -129,8 +129,8 @@ impl RandomInstruction {
 }
 
 /// The instruction `int3`, and how far the instruction pointer is behind its address afterwards.
-pub(in crate::tracer) const BREAKPOINT: [u8; 1] = [0xcc];
-pub(in crate::tracer) const AFTER_BREAKPOINT: u64 = 1;
+pub(in crate::ptrace) const BREAKPOINT: [u8; 1] = [0xcc];
+pub(in crate::ptrace) const AFTER_BREAKPOINT: u64 = 1;
 /// The length of the longest instruction that calls a function.
 const LONGEST_CALL: u64 = 8;
 
@@ -168,7 +168,7 @@ pub(super) fn return_address(before: &Registers, after: &Registers, memory: &Mem
 
 /// An instruction that reads the cycle counter.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::tracer) enum CycleCounter {
+pub(in crate::ptrace) enum CycleCounter {
     /// RDTSC.
     Alone,
     /// RDTSCP, which also reads the number of the processor.
@@ -177,7 +177,7 @@ pub(in crate::tracer) enum CycleCounter {
 
 impl CycleCounter {
     /// The instruction at an address, if it is one of these.
-    pub(in crate::tracer) fn at(memory: &Memory, address: u64) -> Option<Self> {
+    pub(in crate::ptrace) fn at(memory: &Memory, address: u64) -> Option<Self> {
         match memory.read::<2>(address).ok()? {
             [0x0f, 0x31] => Some(Self::Alone),
             [0x0f, 0x01] if memory.read::<3>(address).ok()?[2] == 0xf9 => Some(Self::WithProcessor),
@@ -221,7 +221,7 @@ const COPY_TIME: &[u8] = &[
 
 /// `clock_gettime` as a function: rdi is the clock, rsi the address for the time. Clocks 0 and 5 show the time of day,
 /// 1, 4, 6 and 7 the time since the start; other clocks are a system call. The four words of the table follow.
-pub(in crate::tracer) fn read_clock() -> Vec<u8> {
+pub(in crate::ptrace) fn read_clock() -> Vec<u8> {
     let begin = [
         0x83, 0xff, 0x07, // cmp edi, 7
         0x77, 0x2f, // ja system
@@ -234,7 +234,7 @@ pub(in crate::tracer) fn read_clock() -> Vec<u8> {
 }
 
 /// The functions of the vDSO.
-pub(in crate::tracer) const FUNCTIONS: [(&str, Function); 6] = [
+pub(in crate::ptrace) const FUNCTIONS: [(&str, Function); 6] = [
     ("__vdso_clock_gettime", Function::ReadClock),
     ("__vdso_gettimeofday", Function::System(96)),
     ("__vdso_time", Function::System(201)),
@@ -245,7 +245,7 @@ pub(in crate::tracer) const FUNCTIONS: [(&str, Function); 6] = [
 
 impl Function {
     /// The code of a function at this offset, if [`read_clock`] is at the other one.
-    pub(in crate::tracer) fn code(self, at: i32, read_clock: i32) -> Vec<u8> {
+    pub(in crate::ptrace) fn code(self, at: i32, read_clock: i32) -> Vec<u8> {
         match self {
             // jmp
             Self::ReadClock => [&[0xe9][..], &(read_clock - at - 5).to_le_bytes()].concat(),
@@ -258,11 +258,11 @@ impl Function {
 }
 
 /// Where the second function of [`budgeted`] begins.
-pub(in crate::tracer) const GET_CPU: u64 = 72;
+pub(in crate::ptrace) const GET_CPU: u64 = 72;
 
 /// `clock_gettime`, in place of [`read_clock`], and `getcpu`, which says 0. Both count down in a page at this address,
 /// and the first is a system call when nothing is left. The four words of the table follow the count.
-pub(in crate::tracer) fn budgeted(page: u64) -> Vec<u8> {
+pub(in crate::ptrace) fn budgeted(page: u64) -> Vec<u8> {
     let page = page.to_le_bytes();
     let parts: [&[u8]; 7] = [
         &[
@@ -302,7 +302,7 @@ pub(in crate::tracer) fn budgeted(page: u64) -> Vec<u8> {
 
 /// The names of the system calls of this processor, in the order of their numbers from 0 on.
 #[rustfmt::skip]
-pub(in crate::tracer) const CALLS: &str = "\
+pub(in crate::ptrace) const CALLS: &str = "\
     read write open close stat fstat lstat poll lseek mmap mprotect munmap brk rt_sigaction rt_sigprocmask \
     rt_sigreturn ioctl pread64 pwrite64 readv writev access pipe select sched_yield mremap msync mincore madvise \
     shmget shmat shmctl dup dup2 pause nanosleep getitimer alarm setitimer getpid sendfile socket connect accept \
