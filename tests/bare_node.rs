@@ -85,9 +85,9 @@ impl<N: Node> BareNode<N> {
     /// The node itself.
     ///
     /// # Panics
-    /// It was not initialised.
+    /// It was not initialized.
     pub(crate) fn node(&self) -> &N {
-        self.engine.node().expect("it was initialised")
+        self.engine.node().expect("it was initialized")
     }
 }
 

@@ -265,7 +265,7 @@ fn messages_before_init_are_handled_after_it_in_order() {
     let pings: Vec<_> = sent.iter().filter_map(|message| message.integer("pings")).collect();
     assert_eq!(pings, [1, 3], "the peer's was the second");
     assert_eq!(host.engine.counters().unreadable, 1);
-    assert_eq!(settled(&host), 0, "a request before init does not show that the peers are initialised");
+    assert_eq!(settled(&host), 0, "a request before init does not show that the peers are initialized");
     let sent = host.deliver(&from_client(3, r#""type":"ping""#));
     assert_eq!(kinds(&sent), [("n1", "hello"), ("n1", "ping_ok"), ("n1", "settled"), ("c9", "ping_ok")]);
     assert_eq!((sent[1].integer("pings"), sent[3].integer("pings")), (Some(2), Some(4)));

@@ -37,7 +37,7 @@ impl<N: Node<Options: Default>> Host<N> {
         Self(node)
     }
 
-    /// Node `n0` of `n0`, `n1` and `n2`, initialised and settled.
+    /// Node `n0` of `n0`, `n1` and `n2`, initialized and settled.
     pub(crate) fn started() -> Self {
         let mut host = Self::new();
         let sent = host.deliver(&init("c0", "n0", &["n0", "n1", "n2"]));

@@ -57,7 +57,7 @@ impl Process {
         reply.split("\"id\":\"").nth(1).and_then(|rest| rest.split('"').next()).expect("an id").to_owned()
     }
 
-    fn initialised(program: &str, directory: &Path) -> Self {
+    fn initialized(program: &str, directory: &Path) -> Self {
         let mut process = Self::start(program, directory);
         let reply = process.ask(INIT);
         assert!(reply.contains("init_ok"), "{reply}");
@@ -92,7 +92,7 @@ fn ids_of_a_killed_node_do_not_repeat() {
     let directory = folder.path().join("n1");
     let mut expected = None;
     for _ in 0..3 {
-        let mut process = Process::initialised(UNIQUE_IDS, &directory);
+        let mut process = Process::initialized(UNIQUE_IDS, &directory);
         let ids = [process.generate(), process.generate()];
         process.kill();
         let start = starts(&ids[0]).next().expect("a number");
@@ -166,7 +166,7 @@ fn what_an_earlier_version_stored_is_refused_by_nodes_of_another_kind_and_left_a
 
 /// Asserts that a node has what it had stored, and ends it.
 fn assert_continues(name: &str, program: &str, directory: &Path, question: &str, expected: &str) {
-    let mut process = Process::initialised(program, directory);
+    let mut process = Process::initialized(program, directory);
     let mut reply = process.ask(question);
     while !reply.contains(r#""dest":"c1""#) {
         reply = process.line();
@@ -178,7 +178,7 @@ fn assert_continues(name: &str, program: &str, directory: &Path, question: &str,
 #[test]
 fn what_a_later_version_has_written_is_not_taken_for_damage() {
     let folder = tempfile::tempdir().expect("a folder");
-    Process::initialised(UNIQUE_IDS, folder.path()).kill();
+    Process::initialized(UNIQUE_IDS, folder.path()).kill();
     for kind in ["log", "snapshot"] {
         let file = only_file(folder.path(), kind);
         let before = fs::read(&file).expect("a file");
@@ -195,7 +195,7 @@ fn what_a_later_version_has_written_is_not_taken_for_damage() {
 fn a_directory_of_another_node_is_refused_and_left_as_it_is() {
     let broadcast = env!("CARGO_BIN_EXE_broadcast");
     let folder = tempfile::tempdir().expect("a folder");
-    let mut owner = Process::initialised(broadcast, folder.path());
+    let mut owner = Process::initialized(broadcast, folder.path());
     assert!(owner.ask(r#""type":"broadcast","message":7"#).contains("broadcast_ok"));
     owner.kill();
     let others = [
@@ -211,14 +211,14 @@ fn a_directory_of_another_node_is_refused_and_left_as_it_is() {
         let expected = format!("it belongs to \"broadcast node n1 of n1\", and this is \"{name}\"");
         assert!(why.contains(&expected), "{why}");
     }
-    let reply = Process::initialised(broadcast, folder.path()).ask(r#""type":"read""#);
+    let reply = Process::initialized(broadcast, folder.path()).ask(r#""type":"read""#);
     assert!(reply.contains(r#""messages":[7]"#), "{reply}");
 }
 
 #[test]
 fn a_log_that_was_removed_is_missed() {
     let folder = tempfile::tempdir().expect("a folder");
-    Process::initialised(env!("CARGO_BIN_EXE_broadcast"), folder.path()).kill();
+    Process::initialized(env!("CARGO_BIN_EXE_broadcast"), folder.path()).kill();
     fs::remove_file(only_file(folder.path(), "log")).expect("ours");
     let why = Process::start(env!("CARGO_BIN_EXE_broadcast"), folder.path()).failure();
     assert!(why.contains("a file is missing"), "{why}");
@@ -229,7 +229,7 @@ fn a_log_that_was_removed_is_missed() {
 fn a_log_that_was_removed_is_missed_also_after_one_of_version_1() {
     let directory = copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/version-1/broadcast"));
     let broadcast = env!("CARGO_BIN_EXE_broadcast");
-    let mut node = Process::initialised(broadcast, directory.path());
+    let mut node = Process::initialized(broadcast, directory.path());
     assert!(node.ask(r#""type":"broadcast","message":70"#).contains("broadcast_ok"));
     node.kill();
     let logs = fs::read_dir(directory.path()).expect("a folder").map(|file| file.expect("a file").path());
@@ -323,7 +323,7 @@ fn starts(text: &str) -> impl Iterator<Item = u64> {
 #[test]
 fn a_directory_in_use_is_refused() {
     let folder = tempfile::tempdir().expect("a folder");
-    let first = Process::initialised(UNIQUE_IDS, folder.path());
+    let first = Process::initialized(UNIQUE_IDS, folder.path());
     let why = Process::start(UNIQUE_IDS, folder.path()).failure();
     assert!(why.contains("another process uses "), "{why}");
     first.kill();
@@ -332,7 +332,7 @@ fn a_directory_in_use_is_refused() {
 #[test]
 fn a_damaged_file_is_named_and_nothing_is_answered() {
     let folder = tempfile::tempdir().expect("a folder");
-    Process::initialised(UNIQUE_IDS, folder.path()).kill();
+    Process::initialized(UNIQUE_IDS, folder.path()).kill();
     let snapshot = only_file(folder.path(), "snapshot");
     let mut bytes = fs::read(&snapshot).expect("a snapshot");
     *bytes.last_mut().expect("bytes") ^= 1;

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_of_neighbouring_points_do_not_overlap() {
+    fn labels_of_neighboring_points_do_not_overlap() {
         let points = [(100.0, 100.0), (110.0, 104.0), (120.0, 108.0), (104.0, 96.0)];
         let mut taken: Vec<Area> = points.iter().map(|point| Area::around(*point, 5.0)).collect();
         for point in points {

@@ -103,7 +103,7 @@ fn picture(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Resul
         taken.extend(lines(&[pixel(from.0, y), pixel(x, y), pixel(x, from.1)]));
     }
     taken.extend(written.iter().map(|(area, ..)| *area));
-    for ((x, y), name, colour) in names {
+    for ((x, y), name, color) in names {
         let point = pixel(x, y);
         let place = place(point, extent(&name), &taken);
         taken.push(place);
@@ -113,10 +113,10 @@ fn picture(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Resul
             (_, true) => HPos::Right,
             _ => HPos::Center,
         };
-        written.push((place, side, name, colour));
+        written.push((place, side, name, color));
     }
-    for (place, side, name, colour) in written {
-        let style = (FONT, LABEL_PX).into_font().color(&colour).pos(Pos::new(side, VPos::Center));
+    for (place, side, name, color) in written {
+        let style = (FONT, LABEL_PX).into_font().color(&color).pos(Pos::new(side, VPos::Center));
         let x = match side {
             HPos::Left => place.left,
             HPos::Center => place.left + place.width / 2.0,

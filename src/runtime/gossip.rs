@@ -351,7 +351,7 @@ enum Event {
     Round,
     /// Choose whom to follow, from the replies so far.
     Choose,
-    /// Make sure that the neighbours know this replica.
+    /// Make sure that the neighbors know this replica.
     Audit,
     /// Send a message to a peer.
     Send(Peer),

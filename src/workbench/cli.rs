@@ -28,12 +28,12 @@ use crate::cli::options::{
 use crate::cli::output::ReportWriter;
 use crate::cli::progress::Progress;
 use crate::cluster::Halt;
-use crate::cluster::last_words::excerpt;
+use crate::cluster::crash_output::excerpt;
 use crate::cluster::processes::Interrupts;
 use crate::judge::Judgement;
 use crate::quote::one_line;
 use crate::report::finish::{BROKEN, Failed, INTERRUPTED, VALID, finish, report_broken};
-use crate::report::screen::{Colour, Screen, hanging};
+use crate::report::screen::{Color, Screen, hanging};
 use crate::report::store::{ERROR, ROOT, RunFolder};
 use crate::runner::{Host, Outcome, Subject, TestConfig, TestError, execute};
 use crate::terminal::{self, write_line};
@@ -209,7 +209,7 @@ fn reject(rejection: &Rejection, output: &mut Output<'_>) -> io::Result<u8> {
             return Ok(BAD_ARGUMENTS);
         }
     };
-    if matches!(output.screen, Screen::Terminal { colours: true, .. }) {
+    if matches!(output.screen, Screen::Terminal { colors: true, .. }) {
         write!(output.page, "{}", text.ansi())?;
     } else {
         write!(output.page, "{text}")?;
@@ -274,8 +274,8 @@ fn run_test(
 ) -> io::Result<(u8, Option<RunFolder>)> {
     let Options { config, report, .. } = options;
     if !report.json {
-        let colour = if config.subject == Subject::Builtin { Colour::Yellow } else { Colour::Plain };
-        name_tested(&output.screen.paint(colour, &config.tested()), output.page)?;
+        let color = if config.subject == Subject::Builtin { Color::Yellow } else { Color::Plain };
+        name_tested(&output.screen.paint(color, &config.tested()), output.page)?;
         writeln!(output.page, "{:<16}{}", "seed", config.seed)?;
         output.page.flush()?;
     }

@@ -4,7 +4,7 @@
 //! both. Nodes are identified by their index.
 
 pub mod builtin;
-pub mod last_words;
+pub mod crash_output;
 #[cfg(feature = "command")]
 pub mod processes;
 #[cfg_attr(

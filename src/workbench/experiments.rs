@@ -10,7 +10,7 @@
 
 mod course;
 mod delays;
-mod minimise;
+mod minimize;
 mod sequels;
 mod things;
 
@@ -21,7 +21,7 @@ use crate::trials::{Limits, Over, Trials, TryVariant};
 pub use course::{Course, Deed};
 pub use delays::NeededLatency;
 use gossip_gloomers_runtime::time::Duration;
-use minimise::{Smallest, smallest};
+use minimize::{Smallest, smallest};
 pub use things::Thing;
 use things::{Incident, single_messages, suspected, whole_faults};
 
@@ -30,10 +30,10 @@ use things::{Incident, single_messages, suspected, whole_faults};
 pub const MAX_WORK: u64 = 12_000_000;
 
 /// How many there are at most, unless another number is asked for.
-pub const MOST_RUNS: usize = 200;
+pub const MAX_RUNS: usize = 200;
 
 /// More single messages than this explain less than the partition that dropped them.
-const MOST_MESSAGES: usize = 3;
+const MAX_MESSAGES: usize = 3;
 
 /// With more single messages than this, it pays to look for a shorter test first.
 const MANY: usize = 32;
@@ -121,7 +121,7 @@ pub fn find(
             let messages = search.of_the_beginning(messages);
             let single = search.fewest_messages(messages);
             let before: usize = found.things.iter().map(Thing::count).sum();
-            if single.is_complete && single.things.len() <= before.max(MOST_MESSAGES) {
+            if single.is_complete && single.things.len() <= before.max(MAX_MESSAGES) {
                 found = single;
             } else {
                 search.base.time_limit = whole;
@@ -164,7 +164,7 @@ impl<'a> Search<'a> {
         self.trials.first_failing(&tests)
     }
 
-    fn minimise(&mut self, things: Vec<Thing>) -> Smallest<Thing> {
+    fn minimize(&mut self, things: Vec<Thing>) -> Smallest<Thing> {
         smallest(things, &mut |sets| self.first_failing(sets))
     }
 
@@ -189,12 +189,12 @@ impl<'a> Search<'a> {
         things
     }
 
-    /// As [`Self::minimise`]. One message may be needed only since it changes the numbers of others, which are then
+    /// As [`Self::minimize`]. One message may be needed only since it changes the numbers of others, which are then
     /// enough without it, by other numbers.
     fn fewest_messages(&mut self, things: Vec<Thing>) -> Smallest<Thing> {
-        let found = self.minimise(things);
+        let found = self.minimize(things);
         let count = found.things.len();
-        if !found.is_complete || !(2..=MOST_MESSAGES).contains(&count) {
+        if !found.is_complete || !(2..=MAX_MESSAGES).contains(&count) {
             return found;
         }
         let without = |(by, out): (i32, usize)| {

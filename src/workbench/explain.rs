@@ -55,7 +55,7 @@ use crate::check::echo::EchoReport;
 use crate::check::{CheckReport, Paragraph, Verdict};
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
-use crate::network::{Fate, Passage};
+use crate::network::{Fate, MessageRecord};
 use crate::workload::Data;
 use words::seconds;
 
@@ -204,7 +204,7 @@ impl Step {
     }
 
     /// About a message, and what became of it.
-    fn sent(evidence: &Evidence<'_>, passage: &Passage, sentence: String) -> Self {
+    fn sent(evidence: &Evidence<'_>, passage: &MessageRecord, sentence: String) -> Self {
         let claim = Claim::Sent { to: passage.dest.to_string(), fate: passage.fates.first().map(|(_, fate)| *fate) };
         Self::of(claim, sentence).at(evidence.us(passage.sent)).with([passage.id])
     }

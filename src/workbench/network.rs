@@ -9,7 +9,7 @@ pub mod jitter;
 mod journal;
 mod latency;
 mod line;
-mod mishaps;
+mod message_faults;
 mod wires;
 
 use std::collections::{HashMap, VecDeque};
@@ -28,11 +28,11 @@ use journal::Slot;
 
 pub use counts::{Counts, Traffic};
 pub use inbox::Delivery;
-pub use journal::{Death, End, Fate, Journal, Mute, Passage, Stderr, Transfer};
+pub use journal::{Death, End, Fate, Journal, MessageRecord, Mute, Stderr, Transfer};
 pub use latency::{Latencies, Latency, Shape};
 pub(crate) use line::LONGEST_LINE;
 pub use line::{Array, BadLine, Lines};
-pub use mishaps::Mishap;
+pub use message_faults::MessageFault;
 pub use wires::Wires;
 
 /// A message in flight.
@@ -186,7 +186,7 @@ pub struct Network {
     /// Draws mishaps: latencies are the same with and without them.
     chance: ChaCha8Rng,
     /// Mishaps of single messages, by sender, receiver and the number of the message on that link, from 1.
-    planned: HashMap<(usize, usize, u32), Mishap>,
+    planned: HashMap<(usize, usize, u32), MessageFault>,
     delays: Delays,
     places: HashMap<Rc<str>, Place>,
     receivers: Vec<Receiver>,
@@ -350,7 +350,7 @@ impl Network {
             Place::Client(number) => (End::Clients, Some(number)),
         };
         let ends = [from.map_or(End::Clients, End::Receiver), to_end];
-        let passage = || Passage {
+        let passage = || MessageRecord {
             id,
             src: Rc::clone(&src),
             dest: Rc::clone(&dest),
@@ -369,17 +369,17 @@ impl Network {
             self.log.push(log_line(":send", &message));
         }
         let mishap = if client { None } else { self.mishap(ends) };
-        if mishap == Some(Mishap::Lost) {
+        if mishap == Some(MessageFault::Lost) {
             self.settle(slot, now, Fate::Lost);
             return Ok(sent);
         }
-        if let Some(Mishap::Takes(latency)) = mishap {
+        if let Some(MessageFault::Takes(latency)) = mishap {
             message.deadline = now + latency;
         }
         match to {
             Place::Client(number) => self.mail[number].push_back(message),
             Place::Receiver(index) => {
-                if mishap == Some(Mishap::Repeated) {
+                if mishap == Some(MessageFault::Repeated) {
                     self.receivers[index].inbox.push(message.clone(), now, &mut self.delays);
                     if let (Some(journal), Some(slot)) = (&mut self.journal, slot) {
                         journal.duplicate(slot);
@@ -525,12 +525,12 @@ impl Network {
 }
 
 /// The message that a muted node printed at `now`, when `id` messages had been sent.
-fn unheard(line: &[u8], id: u64, now: Time) -> Option<Passage> {
+fn unheard(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
     let line = String::from_utf8_lossy(line);
     let line::Envelope { src, dest, body, .. } = line::parse(&line).ok()?;
     let fates = std::iter::once((now, Fate::Ignored)).collect();
     let (src, dest, body) = (src.into(), dest.into(), body.into());
-    Some(Passage { id, src, dest, body, array: None, sent: now, fates, twice: false })
+    Some(MessageRecord { id, src, dest, body, array: None, sent: now, fates, twice: false })
 }
 
 /// The id of a client.

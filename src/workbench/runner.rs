@@ -1,6 +1,6 @@
 //! One test from start to end (protocol §5), over any [`Cluster`].
 //!
-//! Single-threaded, without a clock of its own: the seed and the behaviour of the nodes decide everything.
+//! Single-threaded, without a clock of its own: the seed and the behavior of the nodes decide everything.
 
 mod command;
 mod config;
@@ -24,7 +24,7 @@ use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
 
-use crate::cluster::last_words::{data_races, excerpt};
+use crate::cluster::crash_output::{data_races, excerpt};
 use crate::cluster::{Cluster, OutputTail, Status};
 use crate::generator::{MainPhase, Step};
 use crate::history::Op;

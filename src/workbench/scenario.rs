@@ -17,7 +17,7 @@ use crate::edn::Value;
 use crate::format::{self, Version};
 use crate::json;
 use crate::nemesis::{Effect, Fault, Grudges, NemesisAction, Turn};
-use crate::network::Mishap;
+use crate::network::MessageFault;
 use crate::quote::is_visible;
 use crate::services::Services;
 use crate::terminal::Filter;
@@ -62,7 +62,7 @@ pub enum Action {
         /// Its number among all that go from one to the other, from 1; `None` for the next one.
         number: Option<u32>,
         /// What happens.
-        mishap: Mishap,
+        mishap: MessageFault,
     },
     /// From now on this share of what servers send each other is lost at random.
     Loss(f64),
@@ -208,12 +208,12 @@ impl Action {
             "resume" => ends(Fault::Pause)?,
             "end-slow" => ends(Fault::Slow)?,
             "end-skew" => ends(Fault::Skew)?,
-            "lose" => return message(rest, nodes, Mishap::Lost),
-            "repeat" => return message(rest, nodes, Mishap::Repeated),
+            "lose" => return message(rest, nodes, MessageFault::Lost),
+            "repeat" => return message(rest, nodes, MessageFault::Repeated),
             "delay" => {
                 let usage = "delay needs a message and how long it takes, such as delay n0 > n1 59 by 200ms";
                 let (which, time) = rest.split_once(" by ").ok_or(usage)?;
-                return message(which, nodes, Mishap::Takes(duration(time).ok_or_else(|| not_a_duration(time))?));
+                return message(which, nodes, MessageFault::Takes(duration(time).ok_or_else(|| not_a_duration(time))?));
             }
             "loss" => {
                 let share = rest.parse().ok().filter(|share| (0.0..=1.0).contains(share));
@@ -259,7 +259,7 @@ fn node_and<'a>(rest: &'a str, nodes: &[String], word: &str, example: &str) -> R
 }
 
 /// A message by its two ends and perhaps its number: `n0 > n1 59`.
-fn message(which: &str, nodes: &[String], mishap: Mishap) -> Result<Action, String> {
+fn message(which: &str, nodes: &[String], mishap: MessageFault) -> Result<Action, String> {
     let usage = || "this needs a sender and a receiver, such as n0 > n1, and perhaps a number".to_owned();
     let (from, to) = which.split_once('>').ok_or_else(usage)?;
     let (to, number) = to.trim().split_once(char::is_whitespace).unwrap_or((to, ""));

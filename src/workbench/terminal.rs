@@ -13,7 +13,7 @@ use crate::quote::{is_visible, one_line};
 /// An escape has the form `\u001b`, so JSON and EDN that pass through keep their meaning.
 #[derive(Debug, Default)]
 pub struct Filter {
-    /// Whether colours and links pass.
+    /// Whether colors and links pass.
     keeps_styles: bool,
     recent: Recent,
 }
@@ -30,7 +30,7 @@ enum Recent {
 }
 
 impl Filter {
-    /// A filter for a stream that may have colours and links, or not.
+    /// A filter for a stream that may have colors and links, or not.
     #[must_use]
     pub fn new(keeps_styles: bool) -> Self {
         Self { keeps_styles, ..Self::default() }
@@ -66,7 +66,7 @@ impl Filter {
     }
 }
 
-/// The length of the colour (SGR) or the end of a link to a file (OSC 8) at the start of the text.
+/// The length of the color (SGR) or the end of a link to a file (OSC 8) at the start of the text.
 fn style_length(text: &str) -> Option<usize> {
     let rest = if let Some(parameters) = text.strip_prefix("\x1b[") {
         parameters.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m')?
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_colour_terminal_gets_only_colours_and_links_to_files() {
+    fn a_color_terminal_gets_only_colors_and_links_to_files() {
         let styled = "\x1b[1;33ma\x1b[0m \x1b]8;;file:///a%20b\x1b\\a b\x1b]8;;\x1b\\";
         assert_eq!(Filter::new(true).apply(styled), styled);
         for other in ["\x1b[2J", "\x1b[1A", "\x1b]0;title\x07", "\x1b]8;;https://example.com\x1b\\", "\x1b"] {

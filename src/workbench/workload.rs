@@ -136,7 +136,7 @@ pub trait Workload {
 /// The options that matter to workloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WorkloadOptions {
-    /// The neighbours that broadcast suggests to its nodes.
+    /// The neighbors that broadcast suggests to its nodes.
     pub topology: Topology,
     /// The mean latency between servers.
     pub latency: Duration,

@@ -21,7 +21,7 @@ fn line(length: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_line_of_exactly_the_limit_is_handled_with_its_neighbours() {
+fn a_line_of_exactly_the_limit_is_handled_with_its_neighbors() {
     let mut bytes = b"before\n".to_vec();
     bytes.extend(line(MAX_LINE));
     bytes.extend(b"after\n");
@@ -38,7 +38,7 @@ fn a_line_of_exactly_the_limit_may_be_the_last_and_lack_its_newline() {
 }
 
 #[test]
-fn a_longer_line_is_skipped_and_reported_and_its_neighbours_handled() {
+fn a_longer_line_is_skipped_and_reported_and_its_neighbors_handled() {
     for beyond in [1, 300_000] {
         let mut bytes = b"before\n".to_vec();
         bytes.extend(line(MAX_LINE + beyond));

@@ -118,9 +118,9 @@ fn a_zero_that_alone_is_missing_is_named() {
 }
 
 #[test]
-fn a_neighbour_that_is_told_nothing_is_named() {
+fn a_neighbor_that_is_told_nothing_is_named() {
     let options = "-w broadcast --node-count 3 --topology line --time-limit 2 --strict";
-    is_named("last_neighbour", options, &json!({"type": "neighbour-left-out", "copies": {"n2": 2}}), &[]);
+    is_named("last_neighbour", options, &json!({"type": "neighbor-left-out", "copies": {"n2": 2}}), &[]);
 }
 
 #[test]

@@ -74,7 +74,7 @@ pub(crate) fn a_node_that_exits_leaves_a_history_without_a_verdict() {
     assert_eq!(u64::try_from(answered), Ok(GOOD));
 }
 
-pub(crate) fn a_node_that_does_not_initialise_ends_the_test_before_it_starts() {
+pub(crate) fn a_node_that_does_not_initialize_ends_the_test_before_it_starts() {
     std::thread::scope(|scope| {
         for fault in ["exits-at-init", "refuses-init", "ignores-init"] {
             scope.spawn(move || {

@@ -54,7 +54,7 @@ const TESTS: [Test; 46] = tests![
     faults::a_muted_node_fails_a_strict_test,
     faults::an_echo_that_never_comes_does_not_count_and_the_bad_line_is_quoted,
     faults::a_node_that_exits_leaves_a_history_without_a_verdict,
-    faults::a_node_that_does_not_initialise_ends_the_test_before_it_starts,
+    faults::a_node_that_does_not_initialize_ends_the_test_before_it_starts,
     faults::a_node_that_never_answers_is_invalid,
     faults::the_defect_of_an_init_reply_is_named,
     faults::the_defect_of_a_topology_reply_is_named,

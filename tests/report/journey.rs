@@ -22,12 +22,12 @@ fn failed() -> Option<Ran> {
 }
 
 /// How many pixels of the diagram are of a color of the style sheet.
-fn pixels_of(browser: &mut Browser, colour: &str) -> u64 {
+fn pixels_of(browser: &mut Browser, color: &str) -> u64 {
     let count = browser.evaluate(&format!(
         "(() => {{ const canvas = find('diagram'); \
          const copy = make('canvas', {{ width: canvas.width, height: canvas.height }}); \
          const context = copy.getContext('2d', {{ willReadFrequently: true }}); context.drawImage(canvas, 0, 0); \
-         context.fillStyle = colour('{colour}'); const hex = parseInt(context.fillStyle.slice(1), 16); \
+         context.fillStyle = colour('{color}'); const hex = parseInt(context.fillStyle.slice(1), 16); \
          const {{ data }} = context.getImageData(0, 0, canvas.width, canvas.height); let found = 0; \
          for (let i = 0; i < data.length; i += 4) \
          found += (data[i] << 16 | data[i + 1] << 8 | data[i + 2]) === hex && data[i + 3] > 250; return found; }})()"
@@ -54,8 +54,8 @@ fn two_clicks_lead_from_the_verdict_to_the_journey_of_the_lost_value() {
     let shown = browser.evaluate("find('diagram').getBoundingClientRect().top < innerHeight");
     assert_eq!(shown, true, "the diagram is in view");
     // Its messages are those of the explanation, and carry the value; the message to n0 was dropped by the partition.
-    let in_colour = browser.evaluate("[...diagram.journey.messages].map((i) => messages.id[i])");
-    assert!(in_colour.as_array().expect("numbers").contains(&json!(111)), "{in_colour}");
+    let in_color = browser.evaluate("[...diagram.journey.messages].map((i) => messages.id[i])");
+    assert!(in_color.as_array().expect("numbers").contains(&json!(111)), "{in_color}");
     let fate = browser.evaluate("fateInWords(messages.byId.get(111))");
     assert_eq!(fate, "dropped: cut [n0 n1 n2 | n3 n4]");
     assert!(pixels_of(&mut browser, "bad") > 50, "the reason is written in the diagram");
@@ -200,7 +200,7 @@ fn paper_is_light_and_complete() {
     browser.evaluate("dispatchEvent(new Event('beforeprint'))");
     let paper = ink(&mut browser);
     assert_ne!(paper[0], dark[0]);
-    assert!(pixels_of(&mut browser, "bad") > 50, "the diagram is drawn at once, in the colours of paper");
+    assert!(pixels_of(&mut browser, "bad") > 50, "the diagram is drawn at once, in the colors of paper");
     browser.evaluate("dispatchEvent(new Event('afterprint'))");
     assert_eq!(ink(&mut browser)[0], dark[0]);
     assert_no_errors(&mut browser);

@@ -1,6 +1,6 @@
 //! Whom this replica follows, and how it finds out that this must change.
 //!
-//! A node follows the lowest peer that it reaches, or a neighbour that reaches a lower one; a node that finds nobody
+//! A node follows the lowest peer that it reaches, or a neighbor that reaches a lower one; a node that finds nobody
 //! lower is a hub. A route states when the hub was last heard on it, by the hub's own clock. After a node has lost its
 //! route, it accepts only one that is more recent than its own was, so no route that leads through itself, and no
 //! circle (destination-sequenced distance vectors, Perkins and Bhagwat 1994).
@@ -41,7 +41,7 @@ impl Replica {
     }
 
     /// Whether a peer is followed by this replica, or follows it.
-    pub(super) fn is_neighbour(&self, peer: Peer) -> bool {
+    pub(super) fn is_neighbor(&self, peer: Peer) -> bool {
         self.parent == Some(peer) || self.is_follower(peer)
     }
 
@@ -255,9 +255,9 @@ impl Replica {
             // A parent that has stated no slots may not know that it is followed.
             if !link.has_echoed() || parent.is_some() && self.slots.is_none() {
                 self.deadlines.by(Event::Audit, now + AUDIT);
-                // What was sent to a neighbour has a time-out, and what came from it is acknowledged soon.
+                // What was sent to a neighbor has a time-out, and what came from it is acknowledged soon.
                 let speaks = link.inbound.is_unacknowledged() || link.outbound.is_unacked();
-                if !speaks || !self.is_neighbour(peer) {
+                if !speaks || !self.is_neighbor(peer) {
                     self.ask(peer, now);
                 }
             }

@@ -96,7 +96,7 @@ impl Replica {
         self.log.insert((slot, first), Some(from), operations.clone());
         let end = self.log.end();
         apply(&mut self.log, start..end, view);
-        let is_known = is_told || self.is_neighbour(from);
+        let is_known = is_told || self.is_neighbor(from);
         if is_known {
             self.links[from].outbound.acked.insert(start..end);
         }
@@ -249,7 +249,7 @@ impl Replica {
             self.deadlines.clear(Event::Timeout(from));
         }
         if is_unacked {
-            // What was sent before the peer became a neighbour has no time-out yet.
+            // What was sent before the peer became a neighbor has no time-out yet.
             self.deadlines.by(Event::Timeout(from), now + timeout + self.acknowledgement_delay());
         }
         if is_lost {

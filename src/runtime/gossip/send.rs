@@ -114,7 +114,7 @@ impl Replica {
     fn content(&self, to: Peer, now: Time) -> Content {
         let link = &self.links[to];
         let is_asked = self.is_to_be_asked(to, now);
-        let shares = self.is_neighbour(to) || link.owes || link.has_rest && link.is_trusted();
+        let shares = self.is_neighbor(to) || link.owes || link.has_rest && link.is_trusted();
         // What one holds of which nothing is known, or that gets operations from everyone, is better compared. But one
         // that does not respond may hear this replica, and be unable to ask for what it lacks.
         let is_unsure = link.state == State::New && (self.rounds.is_direct || !self.is_follower(to));
@@ -195,7 +195,7 @@ impl Replica {
 
     /// Called when a message was sent; `told` is the part of the log that is new with it.
     fn on_sent(&mut self, to: Peer, content: Content, told: Option<Told>, is_news: bool, now: Time) {
-        let (is_neighbour, is_parent) = (self.is_neighbour(to), self.parent == Some(to));
+        let (is_neighbor, is_parent) = (self.is_neighbor(to), self.parent == Some(to));
         if let Some(source) = self.sources.iter_mut().find(|source| source.peer == to && content.digest) {
             source.asked = Some(now);
         }
@@ -219,7 +219,7 @@ impl Replica {
                 self.deadlines.by(Event::Send(to), now + REST_AFTER);
             }
         }
-        if is_news && is_neighbour {
+        if is_news && is_neighbor {
             if is_awaited && !asks && self.omits_last_acknowledgements() {
                 self.deadlines.clear(Event::Timeout(to));
             } else {

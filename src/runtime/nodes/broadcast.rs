@@ -13,7 +13,7 @@ requests! {
         "broadcast" => Broadcast { message: Json<'a> },
         /// Read all values.
         "read" => Read {},
-        /// Suggested neighbours, which this node ignores.
+        /// Suggested neighbors, which this node ignores.
         "topology" => Topology {},
         /// A message from another replica.
         "gossip" => Gossip(Message<'a>),

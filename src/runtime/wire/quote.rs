@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Maximum number of bytes quoted of untrusted input: enough to recognise it.
+/// Maximum number of bytes quoted of untrusted input: enough to recognize it.
 pub const MAX_QUOTE: usize = 200;
 
 /// Maximum length, in bytes, of an error message that contains untrusted input.

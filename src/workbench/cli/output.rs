@@ -23,7 +23,7 @@ pub(super) fn screen() -> Screen {
     }
     let width = rustix::termios::tcgetwinsize(&stdout).map_or(0, |size| usize::from(size.ws_col));
     let width = if width == 0 { USUAL_WIDTH } else { width.max(LEAST_WIDTH) };
-    Screen::Terminal { colours: std::env::var_os("NO_COLOR").is_none(), width }
+    Screen::Terminal { colors: std::env::var_os("NO_COLOR").is_none(), width }
 }
 
 /// A buffered writer to stdout that falls back to stderr. Everything passes a [`Filter`].
@@ -52,9 +52,9 @@ impl<O: Write, E: Write> ReportWriter<O, E> {
         Self { stdout, stderr, buffer: Vec::new(), filter: Filter::default(), target: Target::Stdout, outlives_reader }
     }
 
-    /// Lets colours and links through if the screen shows them.
+    /// Lets colors and links through if the screen shows them.
     pub fn on(self, screen: Screen) -> Self {
-        Self { filter: Filter::new(matches!(screen, Screen::Terminal { colours: true, .. })), ..self }
+        Self { filter: Filter::new(matches!(screen, Screen::Terminal { colors: true, .. })), ..self }
     }
 }
 

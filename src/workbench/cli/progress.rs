@@ -11,7 +11,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use crate::cli::options::Options;
 use crate::cli::prompt::Prompt;
 use crate::cluster::OutputTail;
-use crate::cluster::last_words::{cause, kind_of_cause};
+use crate::cluster::crash_output::{cause, kind_of_cause};
 use crate::cluster::processes::Caught;
 use crate::edn::Value;
 use crate::history::{Op, OpKind, Process};

@@ -14,7 +14,7 @@ use gossip_gloomers_runtime::time::Duration;
 const MOST_DEEDS: usize = 12;
 
 /// The maximum length of an operation in words.
-const MOST_CHARS: usize = 160;
+const MAX_CHARS: usize = 160;
 
 /// The course of a test that failed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -88,5 +88,5 @@ fn deed(config: &TestConfig, begin: &Op, end: Option<&Op>) -> Deed {
         (None, None) => ", without an end".to_owned(),
     };
     let at = end.unwrap_or(begin).time.max(0).unsigned_abs();
-    Deed { at: Duration::from_nanos(at), words: cut(&format!("{words}{result}"), MOST_CHARS) }
+    Deed { at: Duration::from_nanos(at), words: cut(&format!("{words}{result}"), MAX_CHARS) }
 }

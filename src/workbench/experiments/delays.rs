@@ -19,7 +19,7 @@ pub enum NeededLatency {
 }
 
 /// More late or early messages than this explain no more than that latencies vary.
-const MOST_LATE: usize = 6;
+const MAX_LATE: usize = 6;
 
 /// Latencies that differ by less than one in so many are not told apart.
 const PRECISION: u64 = 16;
@@ -72,7 +72,7 @@ impl Search<'_> {
             return Vec::new();
         }
         let found = self.fewest_messages(all);
-        if found.is_complete && found.things.len() <= MOST_LATE { found.things } else { Vec::new() }
+        if found.is_complete && found.things.len() <= MAX_LATE { found.things } else { Vec::new() }
     }
 
     /// The constant latency with which the test is valid, and a little more, with which it fails: a time-out that is

@@ -1,31 +1,31 @@
 //! What followed when a message was lost or late, as far as the journal shows it: that is usually why it mattered.
 
-use crate::network::{Mishap, Passage};
+use crate::network::{MessageFault, MessageRecord};
 
 /// The end of a sentence about the message at this place among all; it begins with a comma.
-pub(super) fn sequel(passages: &[Passage], place: usize, mishap: Mishap) -> Option<String> {
+pub(super) fn sequel(passages: &[MessageRecord], place: usize, mishap: MessageFault) -> Option<String> {
     let (earlier, [passage, later @ ..]) = passages.split_at(place) else { return None };
-    let Passage { src, dest, .. } = passage;
-    let is_back = |other: &&Passage| other.src == *dest && other.dest == *src;
+    let MessageRecord { src, dest, .. } = passage;
+    let is_back = |other: &&MessageRecord| other.src == *dest && other.dest == *src;
     let answered = passage.member("in_reply_to");
     let request =
         answered.and_then(|id| earlier.iter().filter(is_back).rfind(|it| it.member("msg_id") == Some(id.clone())));
     match mishap {
-        Mishap::Lost => {
+        MessageFault::Lost => {
             let (kind, asked) = (request?.kind()?, request?.content());
             let mut again = later.iter().filter(is_back).filter(|other| other.has_arrived());
             again.any(|other| other.content() == asked).then(|| format!(", and {src} gets the same {kind} again"))
         }
-        Mishap::Takes(_) => {
-            let is_same_way = |other: &&Passage| other.src == *src && other.dest == *dest;
-            let before = |message: &Passage| {
+        MessageFault::Takes(_) => {
+            let is_same_way = |other: &&MessageRecord| other.src == *src && other.dest == *dest;
+            let before = |message: &MessageRecord| {
                 let arrived = message.arrivals().next();
                 later.iter().take_while(move |other| Some(other.sent) < arrived)
             };
-            let is_earlier = |other: &&Passage| other.arrivals().any(|at| Some(at) < passage.arrivals().next());
-            let is_request = |other: &&Passage| other.member("in_reply_to").is_none();
-            let is_later = |other: &&Passage| passage.arrivals().any(|at| other.arrivals().next() > Some(at));
-            let is_alike = |other: &&Passage| is_same_way(other) && other.kind() == passage.kind();
+            let is_earlier = |other: &&MessageRecord| other.arrivals().any(|at| Some(at) < passage.arrivals().next());
+            let is_request = |other: &&MessageRecord| other.member("in_reply_to").is_none();
+            let is_later = |other: &&MessageRecord| passage.arrivals().any(|at| other.arrivals().next() > Some(at));
+            let is_alike = |other: &&MessageRecord| is_same_way(other) && other.kind() == passage.kind();
             if request.is_some() {
                 let kind = before(passage).filter(is_back).find(is_request)?.kind()?;
                 Some(format!(", and {dest} sends {src} another request ({kind}) before it arrives"))
@@ -41,7 +41,7 @@ pub(super) fn sequel(passages: &[Passage], place: usize, mishap: Mishap) -> Opti
                 Some(format!(", and {src} sends {dest} another request ({kind}) before the answer arrives"))
             }
         }
-        Mishap::Repeated => None,
+        MessageFault::Repeated => None,
     }
 }
 
@@ -51,11 +51,11 @@ mod tests {
     use crate::network::Fate;
     use gossip_gloomers_runtime::time::{Duration, Time};
 
-    const LATE: Mishap = Mishap::Takes(Duration::from_millis(50));
+    const LATE: MessageFault = MessageFault::Takes(Duration::from_millis(50));
 
     /// The sequel of one of these messages between a and b: its sender, body, and when it is sent and arrives.
-    fn of(place: usize, mishap: Mishap, messages: &[(&str, &str, u64, Option<u64>)]) -> Option<String> {
-        let passage = |(id, (src, body, sent, arrived)): (u64, &(&str, &str, u64, Option<u64>))| Passage {
+    fn of(place: usize, mishap: MessageFault, messages: &[(&str, &str, u64, Option<u64>)]) -> Option<String> {
+        let passage = |(id, (src, body, sent, arrived)): (u64, &(&str, &str, u64, Option<u64>))| MessageRecord {
             id,
             src: (*src).into(),
             dest: if *src == "a" { "b" } else { "a" }.into(),
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn a_request_comes_again_only_if_the_same_arrives() {
         let after = |body, arrived| {
-            of(1, Mishap::Lost, &[("a", ADD, 0, Some(1)), ("b", DONE, 1, None), ("a", body, 9, arrived)])
+            of(1, MessageFault::Lost, &[("a", ADD, 0, Some(1)), ("b", DONE, 1, None), ("a", body, 9, arrived)])
         };
         assert_eq!(after(AGAIN, Some(10)).as_deref(), Some(", and b gets the same add again"));
         assert_eq!([after(AGAIN, None), after(OTHER, Some(10))], [None, None]);

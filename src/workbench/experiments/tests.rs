@@ -3,7 +3,7 @@
 use super::*;
 use crate::history::Process;
 use crate::nemesis::Fault;
-use crate::network::{Latency, Mishap, Shape};
+use crate::network::{Latency, MessageFault, Shape};
 use crate::runner::{Host, Unwatched, execute};
 use crate::scenario::Action;
 use crate::trials::{Trial, Unfinished};
@@ -73,7 +73,7 @@ fn what_went_wrong_goes_wrong_again_at_the_same_times_as_a_scenario() {
 fn lost(config: &TestConfig) -> Vec<([usize; 2], u32)> {
     let lost = |step: &crate::scenario::ScenarioStep| {
         let Action::Message { ends, number, mishap } = step.action else { return None };
-        Some((ends, number?)).filter(|_| mishap == Mishap::Lost)
+        Some((ends, number?)).filter(|_| mishap == MessageFault::Lost)
     };
     config.scenario.steps().iter().filter_map(lost).collect()
 }
@@ -86,7 +86,7 @@ fn a_failure_that_needs_one_message_is_traced_to_it() {
     let search = search(&config);
     let needed = lost(&search.with(&single_messages(&[], &all, &config.nodes)))[5];
     let run = |config: &TestConfig| trial(lost(config).contains(&needed), Course::of(&outcome(config), config));
-    let cause = find(&config, &first, &run, MOST_RUNS).expect("it has one");
+    let cause = find(&config, &first, &run, MAX_RUNS).expect("it has one");
     assert_eq!((lost(&cause.config), cause.needs.len(), cause.is_smallest), (vec![needed], 1, true), "{cause:?}");
     assert!(cause.config.time_limit < config.time_limit && cause.runs < 40, "{cause:?}");
     // With the other faults, the message with that number was sent at another time.
@@ -103,14 +103,14 @@ fn a_failure_without_a_fault_or_without_a_pattern_is_called_so() {
         let run = |config: &TestConfig| trial(fails(config), Course::default());
         find(&config, &first, &run, most)
     };
-    let always = find(&|_| true, MOST_RUNS).expect("it fails without any fault");
+    let always = find(&|_| true, MAX_RUNS).expect("it fails without any fault");
     assert_eq!((always.needs.len(), always.is_smallest), (0, true));
-    assert_eq!(find(&|_| false, MOST_RUNS), None, "it does not fail again");
+    assert_eq!(find(&|_| false, MAX_RUNS), None, "it does not fail again");
     let has_kills =
         |config: &TestConfig| config.scenario.steps().iter().filter(|step| step.text.starts_with("kill")).count();
     let all = has_kills(&find(&|config| has_kills(config) > 0, 2).expect("all are enough").config);
     assert!(all > 1);
-    let two = find(&|config| has_kills(config) > 1, MOST_RUNS).expect("two are");
+    let two = find(&|config| has_kills(config) > 1, MAX_RUNS).expect("two are");
     assert_eq!((has_kills(&two.config), two.needs.len(), two.is_smallest), (2, 2, true));
 }
 
@@ -120,7 +120,7 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_and_the_latency_t
     let first = outcome(&config);
     let fails = |config: &TestConfig| config.nodes.len() >= 2 && config.rate >= 4.0 && config.latency.mean_ms >= 7;
     let run = |config: &TestConfig| trial(fails(config), Course::of(&outcome(config), config));
-    let cause = find(&config, &first, &run, MOST_RUNS).expect("a smaller one fails");
+    let cause = find(&config, &first, &run, MAX_RUNS).expect("a smaller one fails");
     let Cause { needs, config, course, latency, .. } = cause;
     assert_eq!(
         (needs.len(), config.nodes.len(), config.rate, latency),
@@ -130,7 +130,7 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_and_the_latency_t
     let is_told = |words: &str| course.deeds.iter().any(|deed| deed.words.starts_with(words));
     assert!(is_told("broadcast 0 on n") && is_told("read on n1: [0"), "{course:?}");
     let never = |config: &TestConfig| trial(false, Course::of(&outcome(config), config));
-    let whole = find(&config, &first, &never, MOST_RUNS).expect("it has failed without a fault");
+    let whole = find(&config, &first, &never, MAX_RUNS).expect("it has failed without a fault");
     assert_eq!((whole.differs, whole.config), (Difference::None, config));
 }
 
@@ -140,7 +140,7 @@ fn no_latency_is_called_short_enough_with_which_the_test_fails_in_another_way() 
     let run = |config: &TestConfig| {
         if config.latency.mean_ms < 7 { Trial::Otherwise } else { Trial::Fails(Course::of(&outcome(config), config)) }
     };
-    let cause = find(&config, &outcome(&config), &run, MOST_RUNS).expect("a smaller one fails");
+    let cause = find(&config, &outcome(&config), &run, MAX_RUNS).expect("a smaller one fails");
     assert!(cause.latency.is_none() && cause.config.latency.mean_ms >= 7, "{cause:?}");
 }
 
@@ -149,7 +149,7 @@ fn no_latency_is_called_short_enough_that_only_makes_a_race_less_likely() {
     let config = config(4, &[], 0.0);
     let fails = |test: &TestConfig| test.latency.mean_ms >= 7 || test.time_limit == config.time_limit;
     let run = |test: &TestConfig| trial(fails(test), Course::of(&outcome(test), test));
-    let cause = find(&config, &outcome(&config), &run, MOST_RUNS).expect("a smaller one fails");
+    let cause = find(&config, &outcome(&config), &run, MAX_RUNS).expect("a smaller one fails");
     assert_eq!((cause.latency, cause.differs), (None, Difference::Operations));
 }
 
@@ -173,12 +173,12 @@ fn a_failure_that_needs_a_late_message_is_traced_to_it() {
         let course = Course::of(&outcome(config), config);
         let delays = single_messages(&[], &course.delays, &config.nodes);
         let is_late = |thing: &Thing| {
-            let Action::Message { mishap: Mishap::Takes(time), .. } = thing.steps[0].action else { return false };
+            let Action::Message { mishap: MessageFault::Takes(time), .. } = thing.steps[0].action else { return false };
             time.as_millis() > 50
         };
         trial(delays.iter().any(is_late), course)
     };
-    let cause = find(&config, &outcome(&config), &run, MOST_RUNS).expect("it has one");
+    let cause = find(&config, &outcome(&config), &run, MAX_RUNS).expect("it has one");
     assert_eq!((cause.needs.len(), cause.latency), (1, Some(NeededLatency::Varying)), "{cause:?}");
     assert!(cause.config.latency.shape == Shape::Constant && cause.needs[0].words.contains(" takes "), "{cause:?}");
 }
@@ -196,7 +196,7 @@ fn a_message_that_only_changes_the_number_of_another_one_is_not_needed() {
         let lost = lost(config);
         trial(lost.contains(&(ends, number - u32::from(!lost.contains(&shifts)))), course.clone())
     };
-    let cause = find(&config, &first, &run, MOST_RUNS).expect("it has one");
+    let cause = find(&config, &first, &run, MAX_RUNS).expect("it has one");
     assert_eq!(lost(&cause.config), [(ends, number - 1)]);
 }
 
@@ -206,6 +206,6 @@ fn four_needed_losses_are_not_told_as_all_losses() {
     let first = outcome(&config);
     let course = Course::of(&first, &config);
     let run = |config: &TestConfig| trial(lost(config).len() >= 4, course.clone());
-    let cause = find(&config, &first, &run, MOST_RUNS).expect("it has one");
+    let cause = find(&config, &first, &run, MAX_RUNS).expect("it has one");
     assert_eq!((lost(&cause.config).len(), cause.needs.len()), (4, 4));
 }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::MOST_TOLD_APART;
 use super::sequels::sequel;
 use crate::nemesis::{Fault, NemesisAction, Turn};
-use crate::network::{Fate, Journal, Latencies, Mishap, Passage, Shape};
+use crate::network::{Fate, Journal, Latencies, MessageFault, MessageRecord, Shape};
 use crate::runner::{Outcome, TestConfig};
 use crate::scenario::{Action, ScenarioStep, in_words, lines};
 use crate::services::Services;
@@ -72,7 +72,7 @@ pub struct Incident {
     number: u32,
     /// Its `type`.
     kind: String,
-    mishap: Mishap,
+    mishap: MessageFault,
     /// Whether a partition dropped it.
     is_refused: bool,
     /// What followed, as the end of a sentence.
@@ -80,7 +80,7 @@ pub struct Incident {
 }
 
 /// Of more incidents than this in a run, nobody is told what followed.
-const MOST_FOLLOWED: usize = 12;
+const MAX_FOLLOWED: usize = 12;
 
 impl Incident {
     /// The messages of a run that did not arrive once, in the order of sending.
@@ -96,7 +96,9 @@ impl Incident {
         }
         let (names, mut latencies) = (names(&config.nodes), Latencies::new(config.latency, config.seed));
         let planned = config.scenario.steps().iter().filter_map(|step| match step.action {
-            Action::Message { ends, number: Some(number), mishap: Mishap::Takes(time) } => Some(((ends, number), time)),
+            Action::Message { ends, number: Some(number), mishap: MessageFault::Takes(time) } => {
+                Some(((ends, number), time))
+            }
             Action::Message { .. } | Action::Fault(_) | Action::Loss(_) | Action::Send { .. } => None,
         });
         let (planned, mean) = (planned.collect::<HashMap<_, _>>(), Duration::from_millis(config.latency.mean_ms));
@@ -104,13 +106,16 @@ impl Incident {
             let ends = [*names.get(&*passage.src)?, *names.get(&*passage.dest)?];
             let drawn = latencies.draw();
             let time = planned.get(&(ends, number)).copied().unwrap_or(drawn);
-            (time != mean).then_some((Mishap::Takes(time), false))
+            (time != mean).then_some((MessageFault::Takes(time), false))
         });
         if all.len() <= MOST_TOLD_APART { all } else { Vec::new() }
     }
 
     /// Those for which `happened` says what did, given the number of each on its link, and whether by a partition.
-    fn among(journal: &Journal, mut happened: impl FnMut(&Passage, u32) -> Option<(Mishap, bool)>) -> Vec<Self> {
+    fn among(
+        journal: &Journal,
+        mut happened: impl FnMut(&MessageRecord, u32) -> Option<(MessageFault, bool)>,
+    ) -> Vec<Self> {
         let mut numbers: HashMap<(&str, &str), u32> = HashMap::new();
         let found = journal.passages().iter().enumerate().filter_map(|(place, passage)| {
             let number = numbers.entry((&passage.src, &passage.dest)).or_default();
@@ -118,8 +123,8 @@ impl Incident {
             Some((place, passage, *number, happened(passage, *number)?))
         });
         let found: Vec<_> = found.collect();
-        let are_few = found.len() <= MOST_FOLLOWED;
-        let incident = |(place, passage, number, (mishap, is_refused)): (usize, &Passage, u32, _)| Self {
+        let are_few = found.len() <= MAX_FOLLOWED;
+        let incident = |(place, passage, number, (mishap, is_refused)): (usize, &MessageRecord, u32, _)| Self {
             id: passage.id,
             at: Duration::from_micros(u64::try_from(journal.us(passage.sent)).unwrap_or_default()),
             src: passage.src.to_string(),
@@ -137,9 +142,9 @@ impl Incident {
         let Self { at, src, dest, number, kind, mishap, sequel, .. } = self;
         let ends = [*names.get(&**src)?, *names.get(&**dest)?];
         let fate = match mishap {
-            Mishap::Lost => "is lost".to_owned(),
-            Mishap::Repeated => "arrives twice".to_owned(),
-            Mishap::Takes(time) => format!("takes {} ms", time.as_millis()),
+            MessageFault::Lost => "is lost".to_owned(),
+            MessageFault::Repeated => "arrives twice".to_owned(),
+            MessageFault::Takes(time) => format!("takes {} ms", time.as_millis()),
         };
         let kind = if kind.is_empty() { String::new() } else { format!(" ({kind})") };
         let words = format!("the {} message from {src} to {dest}{kind} {fate}{sequel}", ordinal(*number));
@@ -153,11 +158,11 @@ impl Incident {
 }
 
 /// The step by which something happens to a message; its ends by name, and by index.
-fn step(at: Duration, [src, dest]: [&str; 2], ends: [usize; 2], number: u32, mishap: Mishap) -> ScenarioStep {
+fn step(at: Duration, [src, dest]: [&str; 2], ends: [usize; 2], number: u32, mishap: MessageFault) -> ScenarioStep {
     let text = match mishap {
-        Mishap::Lost => format!("lose {src} > {dest} {number}"),
-        Mishap::Repeated => format!("repeat {src} > {dest} {number}"),
-        Mishap::Takes(time) => format!("delay {src} > {dest} {number} by {}", in_words(time)),
+        MessageFault::Lost => format!("lose {src} > {dest} {number}"),
+        MessageFault::Repeated => format!("repeat {src} > {dest} {number}"),
+        MessageFault::Takes(time) => format!("delay {src} > {dest} {number} by {}", in_words(time)),
     };
     ScenarioStep { at, text, action: Action::Message { ends, number: Some(number), mishap } }
 }
@@ -170,8 +175,8 @@ fn names(nodes: &[String]) -> Names<'_> {
     nodes.iter().map(String::as_str).chain(Services::NAMES).zip(0..).collect()
 }
 
-fn several(count: usize, mishap: Mishap) -> String {
-    format!("{count} messages {}", if mishap == Mishap::Lost { "are lost" } else { "arrive twice" })
+fn several(count: usize, mishap: MessageFault) -> String {
+    format!("{count} messages {}", if mishap == MessageFault::Lost { "are lost" } else { "arrive twice" })
 }
 
 /// `59th`
@@ -187,19 +192,19 @@ fn ordinal(number: u32) -> String {
 }
 
 /// What happened to a message, and whether because of a partition.
-fn mishap(passage: &Passage) -> Option<(Mishap, bool)> {
+fn mishap(passage: &MessageRecord) -> Option<(MessageFault, bool)> {
     let has = |wanted: Fate| passage.fates.iter().any(|(_, fate)| *fate == wanted);
     if has(Fate::Lost) {
-        Some((Mishap::Lost, false))
+        Some((MessageFault::Lost, false))
     } else if has(Fate::Refused) {
-        Some((Mishap::Lost, true))
+        Some((MessageFault::Lost, true))
     } else {
-        passage.twice.then_some((Mishap::Repeated, false))
+        passage.twice.then_some((MessageFault::Repeated, false))
     }
 }
 
 /// The most messages that are tried before all faults: more are a fault of the network.
-const MOST_SUSPECTS: usize = 12;
+const MAX_SUSPECTS: usize = 12;
 
 /// Those of the messages with these numbers that did not arrive once, and others with the same content; none if they
 /// are too many.
@@ -210,11 +215,11 @@ pub(super) fn suspected(suspects: &[u64], outcome: &Outcome, incidents: &[Incide
         .iter()
         .filter(|incident| suspects.contains(&incident.id))
         .filter_map(|incident| of(incident.id))
-        .map(Passage::content)
+        .map(MessageRecord::content)
         .collect();
     let is_suspect = |incident: &&Incident| of(incident.id).is_some_and(|passage| bodies.contains(&passage.content()));
     let all: Vec<_> = incidents.iter().filter(is_suspect).filter_map(|incident| incident.thing(&names)).collect();
-    if all.len() > MOST_SUSPECTS { Vec::new() } else { all }
+    if all.len() > MAX_SUSPECTS { Vec::new() } else { all }
 }
 
 /// Whether a step of a scenario makes something go wrong or ends that.
@@ -278,7 +283,7 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
         });
     }
     let loss = if has_sockets { 0.0 } else { config.loss };
-    for (mishap, share) in [(Mishap::Lost, loss), (Mishap::Repeated, config.duplication)] {
+    for (mishap, share) in [(MessageFault::Lost, loss), (MessageFault::Repeated, config.duplication)] {
         let random =
             incidents.iter().filter(|incident| share > 0.0 && incident.mishap == mishap && !incident.is_refused);
         let steps: Vec<_> =

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde_json::Value as Json;
 
 use crate::edn::Value;
-use crate::network::Passage;
+use crate::network::MessageRecord;
 use crate::services::Services;
 use crate::workload::roles::{ENVELOPE, Role, Roles};
 use gossip_gloomers_runtime::time::Time;
@@ -153,7 +153,7 @@ impl<'a> Given<'a> {
     }
 
     /// Adds every value of these requests, which are not those of the workload.
-    pub(super) fn learn(&mut self, roles: &Roles, requests: impl Iterator<Item = &'a Passage>) {
+    pub(super) fn learn(&mut self, roles: &Roles, requests: impl Iterator<Item = &'a MessageRecord>) {
         let has_keys = self.has_keys();
         for request in requests {
             walk(roles, has_keys, request, &mut |scalar| {
@@ -197,7 +197,7 @@ impl ValuePaths {
     #[must_use]
     pub fn find<'a>(
         roles: Roles,
-        passages: impl Iterator<Item = &'a Passage>,
+        passages: impl Iterator<Item = &'a MessageRecord>,
         mut given: Given<'a>,
         greatest: &[(u64, u64)],
     ) -> Self {
@@ -259,7 +259,7 @@ impl ValuePaths {
 
     /// For each of the items the messages that carry it, by their indices in `passages`, in one pass over all.
     #[must_use]
-    pub fn carriers<'a>(&self, passages: impl Iterator<Item = &'a Passage>, items: &[Item]) -> Vec<Vec<usize>> {
+    pub fn carriers<'a>(&self, passages: impl Iterator<Item = &'a MessageRecord>, items: &[Item]) -> Vec<Vec<usize>> {
         let mut by_value: HashMap<&str, Vec<usize>> = HashMap::new();
         for (number, item) in items.iter().enumerate() {
             by_value.entry(&item.value).or_default().push(number);
@@ -334,7 +334,7 @@ fn unfold(value: &mut Json) {
 const TUPLE: [&str; 4] = ["[0]", "[1]", "[2]", "[3]"];
 
 /// Visits everything in the body of a message that may be a value.
-fn walk(roles: &Roles, has_keys: bool, passage: &Passage, visit: &mut dyn FnMut(&Scalar<'_>)) {
+fn walk(roles: &Roles, has_keys: bool, passage: &MessageRecord, visit: &mut dyn FnMut(&Scalar<'_>)) {
     let Ok(Json::Object(mut members)) = serde_json::from_str(&passage.body) else { return };
     let kind = members.get("type").and_then(Json::as_str).unwrap_or("?").to_owned();
     members.retain(|name, _| !ENVELOPE.contains(&name.as_str()));

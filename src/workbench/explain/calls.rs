@@ -9,7 +9,7 @@ use crate::explain::bodies::Item;
 use crate::explain::evidence::{Evidence, Pair, span};
 use crate::explain::{Hint, MessageAt, Remark, ServiceCall, Step, Stop, WriteFault};
 use crate::history::OpKind;
-use crate::network::Passage;
+use crate::network::MessageRecord;
 use crate::quote::cut;
 use crate::services::Services;
 use crate::workload::Data;
@@ -46,8 +46,8 @@ pub(super) struct Call<'a> {
     pub(super) service: &'a str,
     pub(super) key: Json,
     pub(super) action: Action,
-    pub(super) request: &'a Passage,
-    pub(super) reply: &'a Passage,
+    pub(super) request: &'a MessageRecord,
+    pub(super) reply: &'a MessageRecord,
     /// When the service handled it.
     pub(super) at_us: i64,
     /// What a read returned; nothing if there was no such key.
@@ -67,7 +67,7 @@ impl Call<'_> {
     }
 
     /// Its request or its reply, with the time at which the service handled it.
-    const fn handled(&self, passage: &Passage) -> MessageAt {
+    const fn handled(&self, passage: &MessageRecord) -> MessageAt {
         MessageAt { message: passage.id, time_us: self.at_us }
     }
 
@@ -129,7 +129,7 @@ impl Finding {
         self.calls.iter().take(if overwrites { 1 } else { 2 }).any(|call| ops.iter().any(|op| has(op, call)))
     }
 
-    fn new(kind: FindingKind, call: &Call<'_>, other: &Call<'_>, fact: Remark, messages: &[&Passage]) -> Self {
+    fn new(kind: FindingKind, call: &Call<'_>, other: &Call<'_>, fact: Remark, messages: &[&MessageRecord]) -> Self {
         let calls = [call, other].map(|call| (call.node.to_owned(), [call.at_us; 2])).to_vec();
         let step = fact.step().at(call.at_us).on(call.node).with(messages.iter().map(|it| it.id));
         Self { kind, key: call.key.clone(), step, calls }
@@ -145,7 +145,7 @@ fn short(value: &Json) -> String {
     cut(&value.to_string(), MAX_VALUE)
 }
 
-fn read<'a>(evidence: &Evidence<'_>, request: &'a Passage, reply: &'a Passage) -> Option<Call<'a>> {
+fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a MessageRecord) -> Option<Call<'a>> {
     let [body, answer] = [request, reply].map(|passage| serde_json::from_str::<Json>(&passage.body).ok());
     let (body, answer) = (body?, answer?);
     let member = |name: &str| body.get(name).cloned().unwrap_or_default();
@@ -171,7 +171,7 @@ fn read<'a>(evidence: &Evidence<'_>, request: &'a Passage, reply: &'a Passage) -
 
 /// The calls in the order in which the services handled them.
 pub(super) fn all<'a>(evidence: &Evidence<'a>) -> Vec<Call<'a>> {
-    let mut open: HashMap<(&str, &str, String), &Passage> = HashMap::new();
+    let mut open: HashMap<(&str, &str, String), &MessageRecord> = HashMap::new();
     let mut calls = Vec::new();
     let is_service = |name: &str| Services::NAMES.contains(&name);
     let passages = evidence.journal.passages().iter();
@@ -279,7 +279,7 @@ fn overwritten(
     only_adds: bool,
 ) -> Option<Finding> {
     let Call { node, service, key, at_us, request, action, .. } = call;
-    let finding = |kind, fault: WriteFault, proof: Option<&Passage>| {
+    let finding = |kind, fault: WriteFault, proof: Option<&MessageRecord>| {
         let fact = Remark::Overwrite {
             node: (*node).to_owned(),
             service: (*service).to_owned(),

@@ -11,7 +11,7 @@ use crate::explain::sets::subjects;
 use crate::explain::words::duration;
 use crate::explain::{Explanation, Remark, Step, Topic, TypeCount};
 use crate::history::OpKind;
-use crate::network::Passage;
+use crate::network::MessageRecord;
 use crate::workload::Data;
 
 /// The maximum number of values whose messages are counted: the slowest.
@@ -100,7 +100,7 @@ fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> Step {
 /// How often a value was sent, and how often to a node that had it already.
 fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<Step> {
     let all: usize = journeys.iter().map(|journey| journey.carriers.len()).sum();
-    let is_late = |journey: &Journey<'_>, passage: &Passage| {
+    let is_late = |journey: &Journey<'_>, passage: &MessageRecord| {
         journey.had(&passage.dest).is_some_and(|(_, first)| first.id != passage.id)
     };
     let late = journeys.iter().map(|journey| journey.carriers.iter().filter(|of| is_late(journey, of)).count());

@@ -3,12 +3,12 @@
 
 use std::collections::HashSet;
 
-use crate::cluster::last_words::{cause, kind_of_cause};
+use crate::cluster::crash_output::{cause, kind_of_cause};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::{reply_to, sending};
 use crate::explain::words::{duration, of_nodes, seconds};
 use crate::explain::{Claim, Explanation, Remark, Step, Topic};
-use crate::network::{Death, Journal, Passage};
+use crate::network::{Death, Journal, MessageRecord};
 use crate::quote::cut;
 use gossip_gloomers_runtime::time::Time;
 
@@ -61,9 +61,9 @@ impl<'a> Deaths<'a> {
         let is_recent = given.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < REACTION_US);
         let own = passages.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it));
         let asked = own.filter(|it| it.member("in_reply_to").is_none() && it.member("msg_id").is_some());
-        let is_open = |request: &&Passage| {
+        let is_open = |request: &&MessageRecord| {
             let reply = reply_to(evidence, passages, request);
-            let has_failed = |it: &Passage| !it.fates.is_empty() && !it.has_arrived();
+            let has_failed = |it: &MessageRecord| !it.fates.is_empty() && !it.has_arrived();
             let is_lost = has_failed(request) || reply.is_some_and(has_failed);
             is_lost || !is_recent && reply.is_none_or(|it| it.arrivals().all(|came| came > *at))
         };
@@ -125,7 +125,7 @@ pub(super) fn last_given(evidence: &Evidence<'_>, node: &str, end: Time, words: 
     given.sort_by_key(|(at, passage)| (*at, passage.id));
     let first = given.last().map_or(0, |(last, _)| given.partition_point(|(at, _)| at < last));
     let step = |place: usize| {
-        let (at, passage @ Passage { id, src, .. }) = given[place];
+        let (at, passage @ MessageRecord { id, src, .. }) = given[place];
         let mut earlier = given[..place].iter().filter(|(_, other)| other.src == *src);
         let again = match passage.member("in_reply_to") {
             _ if earlier.clone().any(|(_, other)| other.id == *id) => ", for the second time".to_owned(),

@@ -14,7 +14,7 @@ use crate::explain::facts::MessageAt;
 use crate::explain::faults::Faults;
 use crate::history::{History, Op, OpKind, Process};
 use crate::json;
-use crate::network::{Journal, Passage, client_number};
+use crate::network::{Journal, MessageRecord, client_number};
 use crate::workload::WorkloadKind;
 use crate::workload::roles::{ENVELOPE, Roles};
 use gossip_gloomers_runtime::time::Time;
@@ -78,8 +78,8 @@ pub(super) fn span((begin, end): Pair<'_>) -> RangeInclusive<i64> {
 /// The messages of an operation.
 #[derive(Debug, Default)]
 pub(super) struct Exchange<'a> {
-    pub(super) requests: Vec<&'a Passage>,
-    pub(super) replies: Vec<&'a Passage>,
+    pub(super) requests: Vec<&'a MessageRecord>,
+    pub(super) replies: Vec<&'a MessageRecord>,
 }
 
 impl<'a> Evidence<'a> {
@@ -142,7 +142,7 @@ impl<'a> Evidence<'a> {
     /// that nobody else can read: as a range, as a difference, packed.
     pub(super) fn has_other_mail(&self, node: &str, since: i64, known: &[Option<String>]) -> bool {
         let latest = self.latest.get_or_init(|| {
-            let has_content = |passage: &&Passage| {
+            let has_content = |passage: &&MessageRecord| {
                 json::members(&passage.body).is_ok_and(|all| all.iter().any(|(name, _)| !ENVELOPE.contains(&&**name)))
             };
             self.server_messages().filter(has_content).map(|it| ((it.dest.to_string(), it.kind()), it.sent)).collect()
@@ -173,7 +173,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// A message and the time at which it was sent.
-    pub(super) fn when(&self, passage: &Passage) -> MessageAt {
+    pub(super) fn when(&self, passage: &MessageRecord) -> MessageAt {
         MessageAt { message: passage.id, time_us: self.us(passage.sent) }
     }
 
@@ -208,12 +208,12 @@ impl<'a> Evidence<'a> {
     }
 
     /// Whether a message is from a node or a service to another.
-    pub(super) fn is_between_servers(&self, passage: &Passage) -> bool {
+    pub(super) fn is_between_servers(&self, passage: &MessageRecord) -> bool {
         !self.is_client(&passage.src) && !self.is_client(&passage.dest)
     }
 
     /// The messages between servers, in the order of sending; those of muted nodes, which nobody heard, come last.
-    pub(super) fn server_messages(&self) -> impl Iterator<Item = &'a Passage> + '_ {
+    pub(super) fn server_messages(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
         let all = self.journal.passages().iter().chain(self.journal.unheard());
         all.filter(|passage| self.is_between_servers(passage))
     }
@@ -237,7 +237,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// The requests of a scenario: those of clients without a thread since the beginning of the history.
-    fn scenario_requests(&self) -> impl Iterator<Item = &'a Passage> + '_ {
+    fn scenario_requests(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
         let threads: HashSet<usize> = self.journal.threads().iter().map(|(client, _)| *client).collect();
         self.journal.passages().iter().filter(move |passage| {
             let is_other = client_number(&passage.src).is_some_and(|client| !threads.contains(&client));
@@ -251,8 +251,8 @@ impl<'a> Evidence<'a> {
     }
 
     /// For each of the items the messages between servers that carry it, in the order of sending.
-    pub(super) fn carriers(&self, paths: &ValuePaths, items: &[Item]) -> Vec<Vec<&'a Passage>> {
-        let messages: Vec<&Passage> = self.server_messages().collect();
+    pub(super) fn carriers(&self, paths: &ValuePaths, items: &[Item]) -> Vec<Vec<&'a MessageRecord>> {
+        let messages: Vec<&MessageRecord> = self.server_messages().collect();
         let carriers = paths.carriers(messages.iter().copied(), items);
         let of = |indices: Vec<usize>| {
             let mut of: Vec<_> = indices.into_iter().map(|index| messages[index]).collect();

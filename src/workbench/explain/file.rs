@@ -18,7 +18,7 @@ use serde_json::value::RawValue;
 use crate::edn::{Growth, Ints};
 use crate::explain::evidence::Setting;
 use crate::format::{self, Version};
-use crate::network::{Array, Death, Fate, Journal, Mute, Passage, Stderr};
+use crate::network::{Array, Death, Fate, Journal, MessageRecord, Mute, Stderr};
 use gossip_gloomers_runtime::time::Time;
 
 /// The name of the file in the folder of a run.
@@ -173,7 +173,7 @@ pub fn compress(text: &[u8]) -> Vec<u8> {
 }
 
 impl<'a> StoredMessage<'a> {
-    fn of(passage: &'a Passage, lists: &mut Growth<'a>) -> io::Result<Self> {
+    fn of(passage: &'a MessageRecord, lists: &mut Growth<'a>) -> io::Result<Self> {
         let list = passage.array.as_deref().and_then(|array| {
             let (keep, new) = lists.of(&passage.src, array.list())?;
             let (at, length) = array.place();
@@ -236,7 +236,7 @@ pub fn read(from: impl Read) -> io::Result<Stored> {
         let fates: smallvec::SmallVec<_> = fates.into_iter().map(fate).collect::<io::Result<_>>()?;
         let is_ignored = fates.iter().any(|(_, fate)| *fate == Fate::Ignored);
         let (body, sent) = (body.get().into(), Time::from_nanos(sent));
-        let passage = Passage { id, src, dest, body, array, sent, fates, twice };
+        let passage = MessageRecord { id, src, dest, body, array, sent, fates, twice };
         match (is_transfer, is_ignored) {
             (true, _) => transfers.push(passage),
             (false, true) => ignored.push(passage),
@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn a_journal_is_read_as_it_was_written() {
-        let passage = |id: u64, body: &str, array: Option<Array>, fates: &[(u64, Fate)]| Passage {
+        let passage = |id: u64, body: &str, array: Option<Array>, fates: &[(u64, Fate)]| MessageRecord {
             id,
             src: "n0".into(),
             dest: "n1".into(),

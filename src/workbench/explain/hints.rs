@@ -47,7 +47,7 @@ facts! {
             seconds(*lacked_us)
         ),
         /// A node sent `copies` of the value to some nodes, and never anything but replies to those `left_out`.
-        NeighbourLeftOut {
+        NeighborLeftOut {
             node: String,
             since_us: i64,
             copies: BTreeMap<String, usize>,
@@ -396,7 +396,7 @@ impl Hint {
             Self::LateReply { .. } => "reply after the time-out",
             Self::OnlyZeroLost { .. } | Self::ZeroNeverFound => "only 0",
             Self::ValueReplaced { .. } => "had it and lost it",
-            Self::NeighbourLeftOut { .. } => "a neighbour left out",
+            Self::NeighborLeftOut { .. } => "a neighbor left out",
             Self::ReplyBeforeReplication { .. } => "reply before replication",
             Self::NotPassedOn { .. } => "not passed on",
             Self::DroppedWithAnswer { .. } => "dropped with an answer",

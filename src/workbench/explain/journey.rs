@@ -9,7 +9,7 @@ use crate::explain::requests::end_of;
 use crate::explain::words::{counted, duration, list, of_all, seconds, times};
 use crate::explain::{Claim, Explanation, Remark, Step, Topic, acknowledged};
 use crate::history::{Op, OpKind};
-use crate::network::{Fate, Passage};
+use crate::network::{Fate, MessageRecord};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// How long nothing has to get from one node to another to be worth a sentence: longer than heartbeats are apart.
@@ -23,11 +23,11 @@ const MAX_GROUPS: usize = 4;
 #[derive(Debug)]
 pub(super) struct Journey<'a> {
     /// The messages between servers that carry it, in the order of sending.
-    pub(super) carriers: Vec<&'a Passage>,
+    pub(super) carriers: Vec<&'a MessageRecord>,
     /// Since when each server has had it, and the message that brought it first.
-    pub(super) holders: BTreeMap<&'a str, (Time, &'a Passage)>,
+    pub(super) holders: BTreeMap<&'a str, (Time, &'a MessageRecord)>,
     /// Messages whose sender had not been given it by any message that shows it.
-    pub(super) unexplained: Vec<&'a Passage>,
+    pub(super) unexplained: Vec<&'a MessageRecord>,
 }
 
 /// A value, the operations that bring it to the nodes, and its journey.
@@ -51,7 +51,7 @@ impl<'a> Subject<'a> {
     ) -> Vec<Self> {
         let paths = evidence.paths(items);
         let carriers = evidence.carriers(paths, wanted);
-        let of = |(adds, mut carriers): (&Vec<(&'a Op, Option<&'a Op>)>, Vec<&'a Passage>)| {
+        let of = |(adds, mut carriers): (&Vec<(&'a Op, Option<&'a Op>)>, Vec<&'a MessageRecord>)| {
             // Whatever was sent before is something else.
             let begun = adds.iter().map(|(add, _)| add.time / 1_000).min().unwrap_or_default();
             carriers.retain(|passage| evidence.us(passage.sent) >= begun);
@@ -100,13 +100,13 @@ struct Group<'a> {
     dest: &'a str,
     fate: Option<Fate>,
     cut: Option<&'a Cut>,
-    passages: Vec<&'a Passage>,
+    passages: Vec<&'a MessageRecord>,
 }
 
 impl<'a> Journey<'a> {
     /// Follows a value from the requests of clients that brought it through the messages that carry it.
-    pub(super) fn follow(requests: &[&'a Passage], carriers: Vec<&'a Passage>) -> Self {
-        let mut holders: BTreeMap<&str, (Time, &Passage)> = BTreeMap::new();
+    pub(super) fn follow(requests: &[&'a MessageRecord], carriers: Vec<&'a MessageRecord>) -> Self {
+        let mut holders: BTreeMap<&str, (Time, &MessageRecord)> = BTreeMap::new();
         // At one instant, what arrives is there before anything is sent.
         let arrivals = requests.iter().chain(&carriers);
         let arrivals = arrivals.flat_map(|passage| passage.arrivals().map(|at| (at, false, *passage)));
@@ -125,14 +125,14 @@ impl<'a> Journey<'a> {
     }
 
     /// Since when a server has had it.
-    pub(super) fn had(&self, node: &str) -> Option<(Time, &'a Passage)> {
+    pub(super) fn had(&self, node: &str) -> Option<(Time, &'a MessageRecord)> {
         self.holders.get(node).copied()
     }
 
     /// The messages that did not bring it, in groups, to `dest` alone if it is given, else to any server without it.
     fn failures(&self, evidence: &'a Evidence<'_>, dest: Option<&str>, until: i64) -> Vec<Group<'a>> {
         let mut groups: Vec<Group<'a>> = Vec::new();
-        let is_wanted = |passage: &&&Passage| match dest {
+        let is_wanted = |passage: &&&MessageRecord| match dest {
             Some(dest) => &*passage.dest == dest,
             None => !self.holders.contains_key(&*passage.dest),
         };
@@ -174,7 +174,8 @@ impl<'a> Journey<'a> {
             .filter(|_| is_direct)
             .filter_map(|group| group.passages.last())
             .max_by_key(|passage| (passage.sent, passage.id));
-        let is_later = |passage: &&&Passage| last.is_none_or(|last| (passage.sent, passage.id) > (last.sent, last.id));
+        let is_later =
+            |passage: &&&MessageRecord| last.is_none_or(|last| (passage.sent, passage.id) > (last.sent, last.id));
         let later =
             self.carriers.iter().filter(|passage| &*passage.dest == node).find(|it| is_later(it) || it.has_arrived());
         steps.push(if let Some(later) = later {
@@ -216,7 +217,7 @@ impl<'a> Journey<'a> {
         let mut holders = self.holders.iter().filter(|(name, _)| transfers.iter().any(|sent| *sent.src == ***name));
         let (Some((holder, (since, _))), None) = (holders.next(), holders.next()) else { return unknown };
         let ways = transfers.iter().filter(|sent| &*sent.src == *holder && &*sent.dest == node);
-        let until = match ways.flat_map(Passage::arrivals).filter(|at| at >= since).min() {
+        let until = match ways.flat_map(MessageRecord::arrivals).filter(|at| at >= since).min() {
             Some(at) if at.since(*since) < SILENCE => return unknown,
             Some(at) => format!("until {}", seconds(evidence.us(at))),
             None if evidence.journal.forgets_transfers() => return unknown,
@@ -260,7 +261,7 @@ impl<'a> Journey<'a> {
     pub(super) fn hops(&self, evidence: &Evidence<'_>, begun_us: i64, what: &str) -> Vec<Step> {
         let mut hops: Vec<_> = self.holders.iter().map(|(name, (at, passage))| (*at, *name, *passage)).collect();
         hops.sort_by_key(|(at, name, _)| (*at, *name));
-        let mut groups: Vec<(i64, &Passage, Vec<&str>, Vec<u64>)> = Vec::new();
+        let mut groups: Vec<(i64, &MessageRecord, Vec<&str>, Vec<u64>)> = Vec::new();
         for (at, name, passage) in hops {
             let at = evidence.us(at);
             match groups.last_mut().filter(|(last, first, ..)| *last == at && first.src == passage.src) {
@@ -271,7 +272,7 @@ impl<'a> Journey<'a> {
                 None => groups.push((at, passage, vec![name], vec![passage.id])),
             }
         }
-        let step = |(at, passage, names, ids): (i64, &Passage, Vec<&str>, Vec<u64>)| {
+        let step = |(at, passage, names, ids): (i64, &MessageRecord, Vec<&str>, Vec<u64>)| {
             let (sent, src) = (evidence.us(passage.sent), &passage.src);
             let since = self.holders.get(&**src).map(|(since, _)| evidence.us(*since));
             let held =
@@ -339,7 +340,7 @@ impl<'a> Journey<'a> {
         };
         let (killed, alive): (Vec<_>, Vec<_>) = holders.partition(|(name, (at, _))| was_killed(name, *at));
         let names =
-            |all: Vec<(&&str, &(Time, &Passage))>| all.into_iter().map(|(name, _)| (*name).to_owned()).collect();
+            |all: Vec<(&&str, &(Time, &MessageRecord))>| all.into_iter().map(|(name, _)| (*name).to_owned()).collect();
         match (killed.is_empty(), alive.is_empty()) {
             (true, true) => None,
             (false, true) => Some(Remark::HoldersKilled { nodes: names(killed) }.step()),
@@ -349,8 +350,8 @@ impl<'a> Journey<'a> {
 }
 
 /// A message brought it, but after the time in question.
-fn too_late(evidence: &Evidence<'_>, passage: &Passage) -> Step {
-    let Passage { id, src, dest, .. } = passage;
+fn too_late(evidence: &Evidence<'_>, passage: &MessageRecord) -> Step {
+    let MessageRecord { id, src, dest, .. } = passage;
     let sent = evidence.us(passage.sent);
     let arrival = passage.arrivals().next().map(|at| format!("and it arrived only at {}", seconds(evidence.us(at))));
     let end = arrival.unwrap_or_else(|| "too late for this".to_owned());

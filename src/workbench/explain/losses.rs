@@ -14,7 +14,7 @@ use crate::explain::sets::{has, items};
 use crate::explain::{BatchValue, Claim, Explanation, Hint, MessageAt, MessageFrom, Step, Witness, stuck};
 use crate::history::{Op, OpKind};
 use crate::json;
-use crate::network::Passage;
+use crate::network::MessageRecord;
 use gossip_gloomers_runtime::time::Time;
 
 /// A sender that is silent for less than so many times its longest pause may only be backing off.
@@ -44,7 +44,7 @@ pub(super) fn only_zero(evidence: &Evidence<'_>, wrong: &[Value]) -> Option<Hint
 }
 
 /// The length of the longest list in a message.
-fn size(passage: &Passage) -> Option<usize> {
+fn size(passage: &MessageRecord) -> Option<usize> {
     let body: Map<_, _> = serde_json::from_str(&passage.start_of_body(usize::MAX).0).ok()?;
     body.values().filter_map(|member| member.as_array().map(Vec::len)).max()
 }
@@ -65,9 +65,9 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     let (shown, witness) = read.chain(sent).filter(|(us, ..)| *us < lacking.time / 1_000).max()?;
     let until = lacking.time / 1_000;
     let is_between =
-        |it: &&Passage| &*it.dest == node && it.arrivals().any(|at| (shown..=until).contains(&evidence.us(at)));
-    let is_without = |it: &&Passage| journey.carriers.iter().all(|carrier| carrier.id != it.id);
-    let holds_values = |it: &&Passage| it.kind().is_some_and(|kind| evidence.paths(items).are_in(&kind));
+        |it: &&MessageRecord| &*it.dest == node && it.arrivals().any(|at| (shown..=until).contains(&evidence.us(at)));
+    let is_without = |it: &&MessageRecord| journey.carriers.iter().all(|carrier| carrier.id != it.id);
+    let holds_values = |it: &&MessageRecord| it.kind().is_some_and(|kind| evidence.paths(items).are_in(&kind));
     let without = evidence.server_messages().filter(is_between).filter(is_without).find(holds_values)?;
     let hint = Hint::ValueReplaced {
         node: node.to_owned(),
@@ -83,8 +83,8 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     (!was_out && evidence.kept_until().is_none()).then_some(hint)
 }
 
-/// A node that had the value, and never told a neighbour anything, which never got it. Without a topology,
-/// all nodes are neighbours of the `origin`.
+/// A node that had the value, and never told a neighbor anything, which never got it. Without a topology,
+/// all nodes are neighbors of the `origin`.
 pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
     let given = evidence.journal.passages().iter().take_while(|it| evidence.us(it.sent) <= 0);
     let topology = given.filter(|it| evidence.is_client(&it.src)).find_map(|request| request.member("topology"));
@@ -94,7 +94,7 @@ pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Opt
     let mut holders: Vec<_> = journey.holders.iter().map(|(name, (since, _))| (*since, *name)).collect();
     holders.sort_unstable();
     holders.into_iter().find_map(|(since, node)| {
-        let is_neighbour = |other: &&String| match &topology {
+        let is_neighbor = |other: &&String| match &topology {
             Some(all) => all[node].as_array().is_some_and(|own| own.iter().any(|it| it == *other)),
             None => origin == Some(node),
         };
@@ -102,13 +102,13 @@ pub(super) fn untold(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Opt
             let mut sent = evidence.server_messages().filter(|it| (&*it.src, &*it.dest) == (node, other));
             sent.any(|it| it.member("in_reply_to").is_none())
         };
-        let neighbours = evidence.setting.nodes.iter().filter(is_neighbour);
-        let untold: Vec<_> = neighbours.filter(|other| journey.had(other).is_none() && !is_told(other)).collect();
+        let neighbors = evidence.setting.nodes.iter().filter(is_neighbor);
+        let untold: Vec<_> = neighbors.filter(|other| journey.had(other).is_none() && !is_told(other)).collect();
         let mut copies: BTreeMap<String, usize> = BTreeMap::new();
         for carrier in journey.carriers.iter().filter(|it| &*it.src == node) {
             *copies.entry(carrier.dest.to_string()).or_default() += 1;
         }
-        (!untold.is_empty() && stuck::is_well(evidence, node, since)).then(|| Hint::NeighbourLeftOut {
+        (!untold.is_empty() && stuck::is_well(evidence, node, since)).then(|| Hint::NeighborLeftOut {
             node: node.to_owned(),
             since_us: evidence.us(since),
             copies,
@@ -123,7 +123,8 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &Subject<'_>) -> Opt
     let end = subject.acknowledgement().filter(|_| subject.is_shown && evidence.kept_until().is_none())?;
     let (node, at) = (evidence.node_of(end), end.time / 1_000);
     let death = evidence.faults().kill_of(node, at, i64::MAX)?;
-    let is_out = |it: &&Passage| &*it.src == node && it.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us);
+    let is_out =
+        |it: &&MessageRecord| &*it.src == node && it.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us);
     (!subject.journey.carriers.iter().any(is_out)).then(|| Hint::ReplyBeforeReplication {
         node: node.to_owned(),
         replied_us: at,
@@ -134,13 +135,14 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &Subject<'_>) -> Opt
 /// A node that had the value and went on sending one that never got it messages of a type that holds values, all
 /// without it, though none that carried it failed. The `origin` comes first: others may not be meant to pass it on.
 pub(super) fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Vec<Hint> {
-    let is_without = |it: &&Passage| {
+    let is_without = |it: &&MessageRecord| {
         let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);
         has_it && journey.had(&it.dest).is_none() && it.has_arrived() && evidence.is_node(&it.dest)
     };
-    let carrying = |it: &'a Passage| Some((it, it.kind().filter(|kind| evidence.paths(items).are_in(kind))?));
+    let carrying = |it: &'a MessageRecord| Some((it, it.kind().filter(|kind| evidence.paths(items).are_in(kind))?));
     let all = evidence.server_messages().filter(is_without).filter_map(carrying);
-    let Some((passage @ Passage { src, dest, .. }, kind)) = all.min_by_key(|(it, _)| origin != Some(&*it.src)) else {
+    let Some((passage @ MessageRecord { src, dest, .. }, kind)) = all.min_by_key(|(it, _)| origin != Some(&*it.src))
+    else {
         return Vec::new();
     };
     let since = journey.had(src).map_or(passage.sent, |(since, _)| since);
@@ -150,7 +152,7 @@ pub(super) fn passed_over<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, or
         return Vec::new();
     }
     let passages = evidence.journal.passages();
-    let is_like = |it: &&Passage| (&it.src, &it.dest) == (src, dest) && it.kind().as_ref() == Some(&kind);
+    let is_like = |it: &&MessageRecord| (&it.src, &it.dest) == (src, dest) && it.kind().as_ref() == Some(&kind);
     let before = passages.iter().take_while(|it| it.sent <= since).filter(is_like).collect::<Vec<_>>();
     let open = before.into_iter().rev().take(MAX_OPEN).find_map(|before| {
         let answer = reply_to(evidence, passages, before)?;
@@ -182,8 +184,8 @@ pub(super) fn drop_chance(explanations: &mut [Explanation]) {
 }
 
 /// A message that was not sent again, though others that failed were, and who else had answered for it.
-fn taken_for_confirmed(evidence: &Evidence<'_>, carriers: &[&Passage], failed: &Passage) -> Option<Hint> {
-    let Passage { src, dest, .. } = failed;
+fn taken_for_confirmed(evidence: &Evidence<'_>, carriers: &[&MessageRecord], failed: &MessageRecord) -> Option<Hint> {
+    let MessageRecord { src, dest, .. } = failed;
     let tries = carriers.iter().filter(|it| (&it.src, &it.dest) == (src, dest)).count();
     let mut failures: HashMap<_, usize> = HashMap::new();
     let alike = evidence.server_messages().filter(|it| it.array.is_none() && it.kind() == failed.kind());
@@ -196,7 +198,7 @@ fn taken_for_confirmed(evidence: &Evidence<'_>, carriers: &[&Passage], failed: &
     })?;
     let mut to_others = carriers.iter().filter(|it| it.src == *src && it.dest != *dest);
     let answer = to_others.find_map(|it| reply_to(evidence, evidence.journal.passages(), it));
-    let from = |it: &Passage| MessageFrom { node: it.src.to_string(), message: it.id };
+    let from = |it: &MessageRecord| MessageFrom { node: it.src.to_string(), message: it.id };
     let answer = answer.filter(|it| it.has_arrived()).map(from);
     Some(Hint::RetriesEndedEarly { node: src.to_string(), to: dest.to_string(), tries, longer: from(more), answer })
 }
@@ -219,7 +221,7 @@ pub(super) fn ignored(evidence: &Evidence<'_>, journey: &Journey<'_>, read: &Op)
 pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, read: &Op) -> Option<Hint> {
     let node = evidence.node_of(read);
     let (at, passage) = journey.had(node).filter(|_| evidence.faults().outages.is_empty())?;
-    let lists = |it: &Passage| {
+    let lists = |it: &MessageRecord| {
         let members = json::value(&it.body).ok().and_then(|body| Some(body.entries()?.to_vec())).unwrap_or_default();
         members.into_iter().filter_map(|(_, member)| Some(member.items()?.map(Cow::into_owned).collect::<Vec<_>>()))
     };
@@ -237,12 +239,18 @@ pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
 
 /// What was tried in vain to bring the value to a node, if the steps say that nothing followed, and the senders could
 /// have tried again.
-pub(super) fn in_vain(evidence: &Evidence<'_>, node: &str, carriers: &[&Passage], steps: &[Step]) -> Option<Hint> {
+pub(super) fn in_vain(
+    evidence: &Evidence<'_>,
+    node: &str,
+    carriers: &[&MessageRecord],
+    steps: &[Step],
+) -> Option<Hint> {
     let none_followed = steps.iter().find(|step| step.claim == Claim::NotSent)?;
     let failed: Vec<_> = carriers.iter().filter(|passage| &*passage.dest == node).collect();
     let (count, last) = (failed.len(), evidence.us(failed.last()?.sent));
     let mut senders = HashMap::new();
-    let pause = |it: &&&Passage| Some(evidence.us(it.sent) - evidence.us(senders.insert(it.src.clone(), it.sent)?));
+    let pause =
+        |it: &&&MessageRecord| Some(evidence.us(it.sent) - evidence.us(senders.insert(it.src.clone(), it.sent)?));
     let longest = failed.iter().filter_map(pause).max();
     let could = |(src, at): (&Rc<str>, &Time)| evidence.is_node(src) && stuck::is_well(evidence, src, *at);
     if failed.iter().any(|passage| passage.fates.is_empty()) || !senders.iter().all(could) {

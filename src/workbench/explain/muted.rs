@@ -3,7 +3,7 @@
 use crate::explain::evidence::Evidence;
 use crate::explain::words::seconds;
 use crate::explain::{Explanation, Hint, Remark, Step, Topic};
-use crate::network::{Mute, Passage};
+use crate::network::{MessageRecord, Mute};
 
 /// For each node that was muted an explanation.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
@@ -34,7 +34,7 @@ fn of(evidence: &Evidence<'_>, mute: &Mute) -> Explanation {
     Explanation { hints, symptom: line.clone(), ..Explanation::new(Topic::Muted, title, steps) }
 }
 
-fn late(evidence: &Evidence<'_>, client: &str, request: &Passage, at: i64) -> Step {
+fn late(evidence: &Evidence<'_>, client: &str, request: &MessageRecord, at: i64) -> Step {
     let sent = evidence.us(request.sent);
     let kind = request.kind().unwrap_or_else(|| "request".to_owned());
     let waited = seconds(at - sent);

@@ -11,7 +11,7 @@ use crate::explain::requests::{alone, error_of, sending};
 use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{Cases, Explanation, Hint, Remark, Step, Topic};
 use crate::history::{Op, OpKind};
-use crate::network::Passage;
+use crate::network::MessageRecord;
 
 /// So many cas in a row hardly succeed by chance, of which one in five does.
 const MANY: usize = 5;
@@ -169,10 +169,10 @@ fn explain(
             // A node that took a write, or had a say in it, is no replica that lags behind.
             let (writer, during) = (evidence.node_of(begin), span((begin, end.or(Some(begin)))));
             let is_say =
-                |it: &Passage| (&*it.src, &*it.dest) == (node, writer) && during.contains(&evidence.us(it.sent));
+                |it: &MessageRecord| (&*it.src, &*it.dest) == (node, writer) && during.contains(&evidence.us(it.sent));
             is_elsewhere |= writer != node && !has_failed(end) && !evidence.server_messages().any(is_say);
             // One to which others pass their writes on is the only one that has to confirm them.
-            let is_passed_on = |it: &Passage| {
+            let is_passed_on = |it: &MessageRecord| {
                 &*it.dest == writer && it.member("msg_id").is_some() && it.kind().is_some_and(|it| it == "write")
             };
             early = alone().filter(|_| writer != node && !evidence.server_messages().any(is_passed_on)).or(early);
@@ -262,7 +262,7 @@ fn unchecked(evidence: &Evidence<'_>, culprit: Pair<'_>) -> Option<Hint> {
 fn mishap(evidence: &Evidence<'_>, (begin, end): Pair<'_>, is_denied: bool) -> Option<Step> {
     let (node, during) = (evidence.node_of(begin), span((begin, Some(end?))));
     let mut all = evidence.server_messages().filter(|it| begin.f != "read" && during.contains(&evidence.us(it.sent)));
-    let is_it = |it: &&Passage| match it.arrivals().count() {
+    let is_it = |it: &&MessageRecord| match it.arrivals().count() {
         0 => is_denied && &*it.dest == node,
         count => count > 1 && &*it.src == node && it.member("in_reply_to").is_none(),
     };

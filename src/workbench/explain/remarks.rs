@@ -95,7 +95,7 @@ facts! {
         LossNotTraceable =>
             "No message between nodes shows the values in its body (the program may send differences, or encode its \
              state).",
-        /// The entries of logs cannot be recognised in the messages between nodes.
+        /// The entries of logs cannot be recognized in the messages between nodes.
         LogsNotVisible => "No message between nodes shows the messages of logs in its body.",
         /// The nodes communicate over sockets, whose content is not recorded.
         OwnSockets => "No message shows how it goes from one node to another: they talk over sockets of their own.",

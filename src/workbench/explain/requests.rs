@@ -9,7 +9,7 @@ use crate::explain::faults::Outage;
 use crate::explain::words::{duration, seconds};
 use crate::explain::{Claim, Explanation, LocalAnswer, MAX_EXPLAINED, OutcomeCount, Remark, Step, Topic};
 use crate::history::{Op, OpKind};
-use crate::network::{Fate, Passage};
+use crate::network::{Fate, MessageRecord};
 use crate::quote::cut;
 
 /// The maximum number of a node's messages that the explanation of an operation lists.
@@ -89,7 +89,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             Step::of(Claim::Sent { to: node.to_owned(), fate: Some(Fate::Delivered) }, sentence).at(at).with([id]),
         );
         let number = request.member("msg_id");
-        let answers = |passage: &&&Passage| number.is_some() && passage.member("in_reply_to") == number;
+        let answers = |passage: &&&MessageRecord| number.is_some() && passage.member("in_reply_to") == number;
         let answer = exchange.replies.iter().find(answers);
         // What it sends with the answer belongs to the request; at a time-out, the next one may have come already.
         let answered = answer.map_or(until, |answer| evidence.us(answer.sent) + 1);
@@ -129,7 +129,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
 }
 
 /// Why a request did not reach its node.
-fn unreached(evidence: &Evidence<'_>, request: &Passage, node: &str, kind: &str, until: i64) -> Step {
+fn unreached(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, kind: &str, until: i64) -> Step {
     let sent = evidence.us(request.sent);
     let outages: Vec<_> = evidence.faults().outages_of(node, sent, until).map(Outage::in_words).collect();
     let why = if outages.is_empty() { String::new() } else { format!(": {}", outages.join("; ")) };
@@ -168,13 +168,17 @@ fn meanwhile(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Ste
 }
 
 /// `code 20, "key does not exist"`
-fn error_text(error: &Passage) -> String {
+fn error_text(error: &MessageRecord) -> String {
     let code = error.member("code").map_or_else(|| "without a code".to_owned(), |code| format!("code {code}"));
     error.member("text").map_or_else(|| code.clone(), |text| cut(&format!("{code}, {text}"), MAX_BODY))
 }
 
 /// The reply to a message of a node, if it asked for one and was given it.
-pub(super) fn reply_to<'a>(evidence: &Evidence<'_>, later: &'a [Passage], call: &Passage) -> Option<&'a Passage> {
+pub(super) fn reply_to<'a>(
+    evidence: &Evidence<'_>,
+    later: &'a [MessageRecord],
+    call: &MessageRecord,
+) -> Option<&'a MessageRecord> {
     let number = call.member("msg_id")?;
     let arrived = call.arrivals().next()?;
     let from = later.partition_point(|passage| passage.sent < arrived);
@@ -184,8 +188,8 @@ pub(super) fn reply_to<'a>(evidence: &Evidence<'_>, later: &'a [Passage], call: 
 }
 
 /// `n1 sent put to n0 at 5.98 s (message 259), which arrived at 6.03 s.`
-pub(super) fn sending(evidence: &Evidence<'_>, passage: &Passage, more: &str) -> Step {
-    let Passage { id, src, dest, .. } = passage;
+pub(super) fn sending(evidence: &Evidence<'_>, passage: &MessageRecord, more: &str) -> Step {
+    let MessageRecord { id, src, dest, .. } = passage;
     let (at, kind) = (evidence.us(passage.sent), passage.kind().unwrap_or_else(|| "?".to_owned()));
     let end = end_of(evidence, passage);
     let sentence = format!("{src} sent {kind} to {dest} at {} (message {id}), {end}{more}.", seconds(at));
@@ -193,7 +197,7 @@ pub(super) fn sending(evidence: &Evidence<'_>, passage: &Passage, more: &str) ->
 }
 
 /// `which arrived at 1.31 s`
-pub(super) fn end_of(evidence: &Evidence<'_>, passage: &Passage) -> String {
+pub(super) fn end_of(evidence: &Evidence<'_>, passage: &MessageRecord) -> String {
     if passage.has_arrived() {
         let times: Vec<_> = passage.arrivals().map(|at| seconds(evidence.us(at))).collect();
         return format!("which arrived at {}", times.join(" and again at "));
@@ -211,11 +215,11 @@ pub(super) fn end_of(evidence: &Evidence<'_>, passage: &Passage) -> String {
 }
 
 /// Where the answer to a request went that did not come in time.
-fn unanswered(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, until: i64) -> Vec<Step> {
+fn unanswered(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: i64, until: i64) -> Vec<Step> {
     let number = request.member("msg_id");
     let passages = evidence.journal.passages().iter().chain(evidence.journal.unheard());
     let own = passages.filter(|passage| &*passage.src == node && evidence.us(passage.sent) >= at);
-    let is_answer = |passage: &&Passage| number.is_some() && passage.member("in_reply_to") == number;
+    let is_answer = |passage: &&MessageRecord| number.is_some() && passage.member("in_reply_to") == number;
     let answer =
         own.filter(is_answer).find(|passage| passage.dest == request.src || !evidence.is_client(&passage.dest));
     let mute = evidence.journal.mutes().iter().find(|mute| &*mute.node == node && evidence.us(mute.at) <= until);
@@ -244,14 +248,14 @@ fn unanswered(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, u
 }
 
 /// What the node sent the client while it waited, but not as the answer to any of its requests.
-fn misdirected(evidence: &Evidence<'_>, request: &Passage, node: &str, at: i64, until: i64) -> Option<Step> {
+fn misdirected(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: i64, until: i64) -> Option<Step> {
     let passages = evidence.journal.passages();
     let asked: HashSet<String> = passages
         .iter()
         .filter(|passage| passage.src == request.src)
         .filter_map(|passage| Some(passage.member("msg_id")?.to_string()))
         .collect();
-    let number = |passage: &Passage| passage.member("in_reply_to").map(|number| number.to_string());
+    let number = |passage: &MessageRecord| passage.member("in_reply_to").map(|number| number.to_string());
     let answer = passages.iter().find(|passage| {
         let is_within = (at..=until).contains(&evidence.us(passage.sent));
         let is_for_client = &*passage.src == node && passage.dest == request.src;
@@ -313,7 +317,7 @@ pub(super) fn alone(evidence: &Evidence<'_>, (begin, end): Pair<'_>) -> Option<L
     let (request, reply) = (exchange.requests.first()?, exchange.replies.last()?);
     let (from, to) = (request.arrivals().next()?, reply.sent);
     let node = &request.dest;
-    let is_during = |passage: &Passage| {
+    let is_during = |passage: &MessageRecord| {
         passage.dest == *node && passage.sent >= from && passage.arrivals().any(|arrived| arrived <= to)
     };
     let was_told = evidence.server_messages().chain(evidence.journal.transfers()).any(is_during);

@@ -4,14 +4,14 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-use crate::cluster::last_words::{DataRace, cause, data_races, kind_of_cause, race};
+use crate::cluster::crash_output::{DataRace, cause, data_races, kind_of_cause, race};
 use crate::explain::deaths::{last_given, wrote};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::sending;
 use crate::explain::words::{counted, of_nodes, seconds};
 use crate::explain::{Explanation, Remark, Stop, Topic};
 use crate::history::{Op, OpKind};
-use crate::network::Passage;
+use crate::network::MessageRecord;
 use crate::workload::Data;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
@@ -129,7 +129,7 @@ fn unanswered(evidence: &Evidence<'_>, node: &str) -> (Vec<Time>, Option<Time>) 
     let passages = evidence.journal.passages().iter();
     let answers = passages.clone().filter(|passage| &*passage.src == node && evidence.is_client(&passage.dest));
     let last = answers.clone().map(|answer| answer.sent).max();
-    let number = |passage: &Passage, name: &str| passage.member(name).map(|number| number.to_string());
+    let number = |passage: &MessageRecord, name: &str| passage.member(name).map(|number| number.to_string());
     let answered: HashSet<_> = answers.map(|answer| (&*answer.dest, number(answer, "in_reply_to"))).collect();
     let requests = passages.filter(|passage| &*passage.dest == node && evidence.is_client(&passage.src));
     let left = requests.filter(|request| !answered.contains(&(&*request.src, number(request, "msg_id"))));
@@ -150,7 +150,7 @@ pub fn silent_nodes(evidence: &Evidence<'_>) -> Vec<String> {
 fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     let nodes = || evidence.setting.nodes.iter().map(String::as_str);
     let waiting = nodes().filter_map(|node| Some((node, last_request(evidence, node)?)));
-    let waiting: HashMap<&str, &Passage> = waiting.collect();
+    let waiting: HashMap<&str, &MessageRecord> = waiting.collect();
     let chain = |first: &str| {
         let mut chain = vec![*waiting.get(first)?];
         while let Some(call) = waiting.get(&*chain.last()?.dest)
@@ -160,7 +160,7 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
         }
         Some(chain)
     };
-    let is_open = |chain: &[&Passage]| chain.last().is_none_or(|last| last.dest != chain[0].src);
+    let is_open = |chain: &[&MessageRecord]| chain.last().is_none_or(|last| last.dest != chain[0].src);
     // Who waits for a circle has less to do with it than who is in it.
     let chain = nodes().filter_map(chain).min_by_key(|chain| (is_open(chain), Reverse(chain.len())))?;
     let since = chain.iter().map(|call| evidence.us(call.sent)).max()?;
@@ -178,13 +178,13 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
 
 /// The first request of a node that another one no longer answered, if the node sent nothing but such requests from
 /// then on, and left its clients waiting. After gossip, of which nobody expects an answer, it would have gone on.
-fn last_request<'a>(evidence: &Evidence<'a>, node: &str) -> Option<&'a Passage> {
+fn last_request<'a>(evidence: &Evidence<'a>, node: &str) -> Option<&'a MessageRecord> {
     let passages = evidence.journal.passages();
-    let is_reply = |passage: &Passage| passage.member("in_reply_to").is_some();
+    let is_reply = |passage: &MessageRecord| passage.member("in_reply_to").is_some();
     let last = passages.iter().rfind(|passage| &*passage.src == node).filter(|last| evidence.is_node(&last.dest))?;
     let answered = passages.iter().rposition(|it| it.src == last.dest && it.dest == last.src && is_reply(it));
     let own = passages[answered.unwrap_or_default()..].iter().filter(|passage| passage.src == last.src);
-    let is_alike = |it: &Passage| it.kind() == last.kind() && it.member("msg_id").is_some() && !is_reply(it);
+    let is_alike = |it: &MessageRecord| it.kind() == last.kind() && it.member("msg_id").is_some() && !is_reply(it);
     let mut own = own.skip_while(|passage| passage.dest != last.dest || !is_alike(passage));
     let first = own.next().filter(|first| lives(evidence, node, first.sent) && !has_traces(evidence, node))?;
     (own.all(is_alike) && unanswered(evidence, node).0.iter().any(|came| *came > first.sent)).then_some(first)
@@ -213,7 +213,8 @@ pub(super) fn is_well(evidence: &Evidence<'_>, node: &str, since: Time) -> bool 
 fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let passages = evidence.journal.passages();
     let last = passages.iter().rfind(|passage| &*passage.src == node)?.sent;
-    let is_left = |it: &&Passage| &*it.dest == node && evidence.is_client(&it.src) && it.arrivals().any(|at| at > last);
+    let is_left =
+        |it: &&MessageRecord| &*it.dest == node && evidence.is_client(&it.src) && it.arrivals().any(|at| at > last);
     let left: Vec<_> = passages.iter().filter(is_left).collect();
     let is_overdue = evidence.us(left.get(1)?.sent) + PATIENCE_US <= evidence.end_us();
     if !is_overdue || !lives(evidence, node, last) || has_traces(evidence, node) {
@@ -221,7 +222,8 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     }
     let (since, count) = (seconds(evidence.us(last)), left.len());
     let title = format!("{node} sent no message at all after {since}, though {count} requests reached it");
-    let next = passages.iter().filter(|it| &*it.dest == node).flat_map(Passage::arrivals).filter(|at| *at > last).min();
+    let next =
+        passages.iter().filter(|it| &*it.dest == node).flat_map(MessageRecord::arrivals).filter(|at| *at > last).min();
     // A lock that was not released stops the request after the one that took it.
     let mut steps = last_given(evidence, node, last, "Before that it was last given");
     steps.extend(last_given(evidence, node, next?, "After that it was first given"));

@@ -12,7 +12,7 @@ use crate::explain::remarks::cycle_in_words;
 use crate::explain::words::seconds;
 use crate::explain::{Cases, Claim, Explanation, Hint, QuotedOp, Remark, Step, Topic, Transaction, calls, commits};
 use crate::history::{Op, OpKind};
-use crate::network::Passage;
+use crate::network::MessageRecord;
 use crate::quote::cut;
 use crate::workload::Data;
 
@@ -177,7 +177,7 @@ fn in_part(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
 fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Option<Step> {
     let node = evidence.node_of(reader);
     let (at, passage) = subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;
-    let (us, Passage { id, src, .. }) = (evidence.us(at), passage);
+    let (us, MessageRecord { id, src, .. }) = (evidence.us(at), passage);
     let sentence = format!(
         "{node} was first given {} of key {} at {}, by {src} ({}, message {id}), {} it answered operation {}.",
         value.to_json(),

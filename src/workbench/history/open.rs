@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_recognised_when_it_arrives_in_pieces() {
+    fn a_byte_order_mark_is_recognized_when_it_arrives_in_pieces() {
         assert_eq!(piped("\u{feff}text".as_bytes()), "text");
     }
 }

@@ -3,7 +3,7 @@
 use super::Results;
 use crate::check::stats::StatsReport;
 use crate::check::{CheckReport, Verdict, Violation};
-use crate::cluster::last_words::DataRace;
+use crate::cluster::crash_output::DataRace;
 use crate::edn::Value;
 use crate::network::{Muted, Unread};
 use crate::runner::{Convergence, Difference, Extended};

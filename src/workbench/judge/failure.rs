@@ -1,4 +1,4 @@
-//! The failure of a test, and its signature, by which the shrinker and the experiments recognise it in another run.
+//! The failure of a test, and its signature, by which the shrinker and the experiments recognize it in another run.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Check, CheckOutcome};
 use crate::cluster::OutputTail;
-use crate::cluster::last_words::{cause, kind_of_cause};
+use crate::cluster::crash_output::{cause, kind_of_cause};
 use crate::edn::Value;
 use crate::quote::cut;
 use crate::runner::{Crash, TestError};

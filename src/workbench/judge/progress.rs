@@ -141,7 +141,7 @@ fn cluster_stall(
         .filter(|stall| stall.requests >= MIN_FAILURES && stall.nodes.len() == config.nodes.len())
 }
 
-/// The stall with which these requests end, if any; `is_good` recognises the results that break a stall. A request
+/// The stall with which these requests end, if any; `is_good` recognizes the results that break a stall. A request
 /// had a fair chance if it was sent at least `margin` after the last heal.
 fn stall(
     requests: &[&RequestRecord],

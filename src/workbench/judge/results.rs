@@ -6,7 +6,7 @@ use crate::check::exceptions::{self, ExceptionsReport};
 use crate::check::net::{self, NetReport};
 use crate::check::stats::{self, StatsReport};
 use crate::check::{CheckReport, Options, Verdict};
-use crate::cluster::last_words::DataRace;
+use crate::cluster::crash_output::DataRace;
 use crate::edn::Value;
 use crate::history::History;
 use crate::network::Delivery;

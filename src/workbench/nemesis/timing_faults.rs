@@ -11,7 +11,7 @@ use gossip_gloomers_runtime::time::Duration;
 const LAG_MS: std::ops::RangeInclusive<u64> = 10..=500;
 
 /// The largest deviation of a clock's rate, in either direction: far worse than any quartz.
-const MOST_PPM: i32 = 50_000;
+const MAX_PPM: i32 = 50_000;
 
 /// The longest jump of a wall clock. It never goes back: peers ignore an incarnation that is older than its
 /// predecessor.
@@ -26,7 +26,7 @@ pub(super) fn lags(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Dur
 /// A skew for each of the victims: of the rate, of the time of day, or of both.
 pub(super) fn skews(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Skew)> {
     let mut skew = || {
-        let faster_ppm = rng.random_range(-MOST_PPM..=MOST_PPM);
+        let faster_ppm = rng.random_range(-MAX_PPM..=MAX_PPM);
         let ahead = Duration::from_secs(rng.random_range(1..=FARTHEST_S));
         match rng.random_range(0..3) {
             0 => Skew { faster_ppm, ahead: Duration::ZERO },

@@ -19,10 +19,10 @@ const MOST: usize = 200_000;
 
 /// How many bytes of bodies of each kind are kept, long lists of integers not counted; from the first message that does
 /// not fit, the kind is only counted.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 
 /// How many messages of muted nodes are kept: enough to show what was not heard.
-const MOST_IGNORED: usize = 1_000;
+const MAX_IGNORED: usize = 1_000;
 
 /// What became of one copy of a message that is no longer under way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Fate {
 
 /// One message that was sent.
 #[derive(Debug, Clone)]
-pub struct Passage {
+pub struct MessageRecord {
     /// Its number among all messages.
     pub id: u64,
     /// The sender.
@@ -77,7 +77,7 @@ pub struct Passage {
     pub twice: bool,
 }
 
-impl Passage {
+impl MessageRecord {
     /// The `type` of its body, if there is one.
     pub fn kind(&self) -> Option<String> {
         let members = json::members(&self.body).ok()?;
@@ -215,9 +215,9 @@ impl End {
 pub struct Journal {
     /// The instant from which the history counts.
     pub(super) zero: Time,
-    passages: Vec<Passage>,
-    ignored: Vec<Passage>,
-    transfers: Vec<Passage>,
+    passages: Vec<MessageRecord>,
+    ignored: Vec<MessageRecord>,
+    transfers: Vec<MessageRecord>,
     mutes: Vec<Mute>,
     deaths: Vec<Death>,
     /// Of each node that wrote anything.
@@ -242,7 +242,7 @@ struct Quota {
 
 impl Quota {
     fn admits(&mut self, bytes: usize) -> bool {
-        self.full = self.full || self.messages == MOST || self.bytes + bytes > MOST_BYTES;
+        self.full = self.full || self.messages == MOST || self.bytes + bytes > MAX_BYTES;
         if !self.full {
             self.messages += 1;
             self.bytes += bytes;
@@ -253,7 +253,12 @@ impl Quota {
 
 impl Journal {
     /// Counts a message; returns its slot if it is kept. `client` if it is from or to a client.
-    pub(super) fn sent(&mut self, ends: [End; 2], client: bool, passage: impl FnOnce() -> Passage) -> Option<Slot> {
+    pub(super) fn sent(
+        &mut self,
+        ends: [End; 2],
+        client: bool,
+        passage: impl FnOnce() -> MessageRecord,
+    ) -> Option<Slot> {
         let [from, to] = ends.map(End::row);
         if self.links.len() <= from {
             self.links.resize_with(from + 1, Vec::new);
@@ -287,8 +292,8 @@ impl Journal {
     }
 
     /// A muted node printed a message.
-    pub(super) fn ignored(&mut self, passage: impl FnOnce() -> Option<Passage>) {
-        if self.ignored.len() < MOST_IGNORED {
+    pub(super) fn ignored(&mut self, passage: impl FnOnce() -> Option<MessageRecord>) {
+        if self.ignored.len() < MAX_IGNORED {
             self.ignored.extend(passage());
         }
     }
@@ -317,7 +322,7 @@ impl Journal {
         let names: Vec<Rc<str>> = nodes.iter().map(|name| name.as_str().into()).collect();
         let passage = |(index, transfer): (usize, &Transfer)| {
             let Transfer { from, to, port, bytes, sent, end } = *transfer;
-            Passage {
+            MessageRecord {
                 id: (messages + index) as u64,
                 src: Rc::clone(&names[from]),
                 dest: Rc::clone(&names[to]),
@@ -333,7 +338,7 @@ impl Journal {
 
     /// The same, as it was stored.
     #[must_use]
-    pub fn with_stored_transfers(self, transfers: Vec<Passage>) -> Self {
+    pub fn with_stored_transfers(self, transfers: Vec<MessageRecord>) -> Self {
         Self { transfers, ..self }
     }
 
@@ -347,8 +352,8 @@ impl Journal {
     #[must_use]
     pub fn stored(
         zero: Time,
-        passages: Vec<Passage>,
-        ignored: Vec<Passage>,
+        passages: Vec<MessageRecord>,
+        ignored: Vec<MessageRecord>,
         mutes: Vec<Mute>,
         threads: Vec<(usize, usize)>,
         ends: [Option<Time>; 2],
@@ -358,13 +363,13 @@ impl Journal {
 
     /// The first messages of muted nodes, which nobody heard.
     #[must_use]
-    pub fn unheard(&self) -> &[Passage] {
+    pub fn unheard(&self) -> &[MessageRecord] {
         &self.ignored
     }
 
     /// What nodes sent each other over sockets of their own: how much, but not what.
     #[must_use]
-    pub fn transfers(&self) -> &[Passage] {
+    pub fn transfers(&self) -> &[MessageRecord] {
         &self.transfers
     }
 
@@ -409,13 +414,13 @@ impl Journal {
     #[must_use]
     pub fn shows_no_partition(&self, nodes: usize) -> bool {
         let is_node = |end: End| matches!(end, End::Receiver(index) if index < nodes);
-        let is_refused = |passage: &Passage| passage.fates.iter().any(|(_, fate)| *fate == Fate::Refused);
+        let is_refused = |passage: &MessageRecord| passage.fates.iter().any(|(_, fate)| *fate == Fate::Refused);
         let has_traffic = self.links().any(|(from, to, _)| is_node(from) && is_node(to));
         has_traffic && !self.servers.full && !self.passages.iter().any(is_refused)
     }
 
     /// The remembered messages in the order of sending.
-    pub fn passages(&self) -> &[Passage] {
+    pub fn passages(&self) -> &[MessageRecord] {
         &self.passages
     }
 
@@ -452,10 +457,10 @@ impl Journal {
 mod tests {
     use super::*;
 
-    fn passage(id: u64, body: &Rc<str>) -> Passage {
+    fn passage(id: u64, body: &Rc<str>) -> MessageRecord {
         let (src, dest) = ("n0".into(), "n1".into());
         let (body, fates) = (Rc::clone(body), SmallVec::new());
-        Passage { id, src, dest, body, array: None, sent: Time::ZERO, fates, twice: false }
+        MessageRecord { id, src, dest, body, array: None, sent: Time::ZERO, fates, twice: false }
     }
 
     fn send(journal: &mut Journal, count: usize, client: bool, body: &Rc<str>) -> usize {
@@ -479,7 +484,7 @@ mod tests {
     #[test]
     fn the_bodies_that_are_remembered_have_a_bound() {
         let mut journal = Journal::default();
-        let large = "x".repeat(MOST_BYTES / 4 + 1).into();
+        let large = "x".repeat(MAX_BYTES / 4 + 1).into();
         assert_eq!(send(&mut journal, 10, false, &large), 3);
         assert_eq!(send(&mut journal, 10, false, &"{}".into()), 0, "there is no gap in what is remembered");
     }

@@ -312,7 +312,7 @@ pub fn print_report(
     closing: &str,
 ) -> io::Result<()> {
     if let Some(results) = results {
-        // The filter of a colour terminal would let the colours in a string pass.
+        // The filter of a color terminal would let the colors in a string pass.
         writeln!(page, "\n{}", Filter::default().apply(&edn::pretty(&abridged(results))))?;
     }
     print_lines(page, screen, explained)?;

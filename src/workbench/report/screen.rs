@@ -1,4 +1,4 @@
-//! Where a report for people appears: a terminal has a width, colours and links; a file has whole lines.
+//! Where a report for people appears: a terminal has a width, colors and links; a file has whole lines.
 
 use std::path::Path;
 
@@ -12,16 +12,16 @@ pub enum Screen {
     File,
     /// A terminal.
     Terminal {
-        /// Whether it is to be coloured.
-        colours: bool,
+        /// Whether it is to be colored.
+        colors: bool,
         /// How many characters a line has.
         width: usize,
     },
 }
 
-/// What a colour means.
+/// What a color means.
 #[derive(Debug, Clone, Copy)]
-pub enum Colour {
+pub enum Color {
     /// None.
     Plain,
     /// All is well.
@@ -35,17 +35,17 @@ pub enum Colour {
 }
 
 impl Screen {
-    /// The text on one line and in a colour, if there are any.
+    /// The text on one line and in a color, if there are any.
     #[must_use]
-    pub fn paint(self, colour: Colour, text: &str) -> String {
+    pub fn paint(self, color: Color, text: &str) -> String {
         let text = &*one_line(text);
-        let Self::Terminal { colours: true, .. } = self else { return text.to_owned() };
-        let code = match colour {
-            Colour::Plain => return text.to_owned(),
-            Colour::Green => "32",
-            Colour::Yellow => "1;33",
-            Colour::Red => "31",
-            Colour::Alarm => "1;97;41",
+        let Self::Terminal { colors: true, .. } = self else { return text.to_owned() };
+        let code = match color {
+            Color::Plain => return text.to_owned(),
+            Color::Green => "32",
+            Color::Yellow => "1;33",
+            Color::Red => "31",
+            Color::Alarm => "1;97;41",
         };
         format!("\x1b[{code}m{text}\x1b[0m")
     }
@@ -88,7 +88,7 @@ impl Screen {
     pub fn link(self, path: &Path) -> String {
         let text = path.to_string_lossy();
         let text = one_line(&text);
-        let Self::Terminal { colours: true, .. } = self else { return text.to_string() };
+        let Self::Terminal { colors: true, .. } = self else { return text.to_string() };
         let Ok(absolute) = std::path::absolute(path) else { return text.to_string() };
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
         let bytes = absolute.as_os_str().as_encoded_bytes().iter();
@@ -107,13 +107,13 @@ pub fn hanging(message: &str) -> String {
     if is_indented { message.to_owned() } else { message.replace('\n', "\n  ") }
 }
 
-/// How many columns a word takes, without its colours.
+/// How many columns a word takes, without its colors.
 fn visible(word: &str) -> usize {
-    let mut is_colour = false;
+    let mut is_color = false;
     let takes_place = |letter: &char| {
-        let was_colour = is_colour;
-        is_colour = *letter == '\x1b' || is_colour && *letter != 'm';
-        !was_colour && !is_colour
+        let was_color = is_color;
+        is_color = *letter == '\x1b' || is_color && *letter != 'm';
+        !was_color && !is_color
     };
     word.chars().filter(takes_place).count()
 }
@@ -122,7 +122,7 @@ fn visible(word: &str) -> usize {
 mod tests {
     use super::*;
 
-    const NARROW: Screen = Screen::Terminal { colours: true, width: 20 };
+    const NARROW: Screen = Screen::Terminal { colors: true, width: 20 };
 
     #[test]
     fn a_long_line_is_broken_between_words_and_goes_on_below_its_text() {
@@ -142,16 +142,16 @@ mod tests {
     }
 
     #[test]
-    fn colours_take_no_place() {
-        let red = NARROW.paint(Colour::Red, "sixteen letters!");
+    fn colors_take_no_place() {
+        let red = NARROW.paint(Color::Red, "sixteen letters!");
         assert_eq!(NARROW.wrap_painted(&format!("abc {red}"), 0), format!("abc {red}"));
     }
 
     #[test]
-    fn foreign_text_has_no_colours_and_no_lines_of_its_own() {
+    fn foreign_text_has_no_colors_and_no_lines_of_its_own() {
         for screen in [NARROW, Screen::File] {
             assert_eq!(screen.wrap("\x1b[32ma\nb", 0), r"\u{1b}[32ma\nb");
-            assert_eq!(screen.paint(Colour::Plain, "a\nb"), r"a\nb");
+            assert_eq!(screen.paint(Color::Plain, "a\nb"), r"a\nb");
         }
         assert_eq!(hanging("a\nb\n  c"), "a\n  b\n    c");
     }

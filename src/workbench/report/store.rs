@@ -31,7 +31,7 @@ pub const ERROR: &str = "error.txt";
 
 /// A history whose lists hold more elements in all is written compressed: as text it would take more than about 100 MB,
 /// twice.
-const MOST_LISTED: usize = 20_000_000;
+const MAX_LISTED: usize = 20_000_000;
 
 /// The extension of compressed files.
 pub const COMPRESSED: &str = ".zst";
@@ -142,7 +142,7 @@ impl RunFolder {
     /// this run. Returns a note for the summary if they are compressed.
     pub fn write_history(&mut self, history: &History) -> Option<String> {
         let listed = history.listed();
-        let is_long = listed > MOST_LISTED;
+        let is_long = listed > MAX_LISTED;
         for (name, format) in [("history.edn", Format::Edn), ("history.txt", Format::Txt)] {
             if is_long {
                 self.write(&format!("{name}{COMPRESSED}"), |file| history.write_compressed(format, file));

@@ -12,7 +12,7 @@ use crate::network::Muted;
 use crate::quote::one_line;
 use crate::report::challenges::Challenge;
 use crate::report::metrics::Metrics;
-use crate::report::screen::{Colour, Screen};
+use crate::report::screen::{Color, Screen};
 use crate::runner::{Convergence, TestError, Throughput};
 
 /// What the summary shows beside the results.
@@ -106,7 +106,7 @@ pub fn summary(assessment: &Assessment, facts: &Facts, screen: Screen) -> String
         summary.line("results", &facts.folder.display().to_string());
     }
     for why in &facts.missing {
-        summary.painted("missing", &screen.paint(Colour::Red, why));
+        summary.painted("missing", &screen.paint(Color::Red, why));
     }
     let mut look_at: Vec<&str> = Vec::new();
     for file in failed.into_iter().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
@@ -130,7 +130,7 @@ pub fn warnings(assessment: &Assessment) -> Vec<String> {
 pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
     let mut lines = SummaryText { text: String::new(), screen };
     for warning in warnings(assessment) {
-        lines.painted("warning", &screen.paint(Colour::Yellow, &warning));
+        lines.painted("warning", &screen.paint(Color::Yellow, &warning));
     }
     lines.text
 }
@@ -168,7 +168,7 @@ impl SummaryText {
         self.painted(label, &one_line(value));
     }
 
-    /// A line with colours. Foreign text in it must have passed [`Screen::paint`] or [`one_line`].
+    /// A line with colors. Foreign text in it must have passed [`Screen::paint`] or [`one_line`].
     fn painted(&mut self, label: &str, value: &str) {
         let line = self.screen.wrap_painted(&format!("{label:<LABEL_WIDTH$}{value}"), LABEL_WIDTH);
         writeln!(self.text, "{line}").expect("a string takes everything");
@@ -176,7 +176,7 @@ impl SummaryText {
 
     /// A paragraph that begins with a warning.
     fn alarm(&mut self, warning: &str, lines: &[&str]) {
-        let first = self.screen.paint(Colour::Alarm, warning);
+        let first = self.screen.paint(Color::Alarm, warning);
         for (place, line) in lines.iter().enumerate() {
             let line = one_line(line);
             let line = if place == 0 { format!("{first}: {line}") } else { line.into_owned() };
@@ -193,10 +193,10 @@ impl SummaryText {
 
     /// The verdict, and why each check failed that counts for it.
     fn verdict(&mut self, assessment: &Assessment) {
-        let colour = match (assessment.verdict, assessment.caveat()) {
-            (Verdict::True, None) => Colour::Green,
-            (Verdict::True | Verdict::Unknown, _) => Colour::Yellow,
-            (Verdict::False, _) => Colour::Red,
+        let color = match (assessment.verdict, assessment.caveat()) {
+            (Verdict::True, None) => Color::Green,
+            (Verdict::True | Verdict::Unknown, _) => Color::Yellow,
+            (Verdict::False, _) => Color::Red,
         };
         let counted = assessment.not_passed().filter(|outcome| !outcome.check.is_strict());
         let names: Vec<_> = counted.map(|outcome| outcome.check.name()).collect();
@@ -207,7 +207,7 @@ impl SummaryText {
             ([], _) => format!(" with --strict; Maelstrom's verdict is {maelstrom}"),
             (names, _) => format!(", because of {}", names.join(", ")),
         };
-        self.painted("verdict", &format!("{}{because}", self.screen.paint(colour, assessment.word())));
+        self.painted("verdict", &format!("{}{because}", self.screen.paint(color, assessment.word())));
         for outcome in assessment.not_passed().filter(|outcome| !outcome.why.is_empty()) {
             let name = if outcome.check.is_strict() { "--strict" } else { outcome.check.name() };
             self.line("", &format!("{name}: {}", outcome.brief()));
@@ -217,7 +217,7 @@ impl SummaryText {
     fn main_phase(&mut self, throughput: &Throughput) {
         let mut text = throughput.in_words();
         if let Some(why) = throughput.shortfall() {
-            let alarm = self.screen.paint(Colour::Alarm, "!!! SHORTER THAN ASKED FOR");
+            let alarm = self.screen.paint(Color::Alarm, "!!! SHORTER THAN ASKED FOR");
             text = format!("{text} {alarm}: {why}");
         }
         self.painted("main phase", &text);
@@ -229,7 +229,7 @@ impl SummaryText {
             None => return,
             Some(Convergence::Equal) => "equal when asked once more, after the test".to_owned(),
             Some(Convergence::Different(first)) => {
-                format!("{}, first: {}", self.screen.paint(Colour::Red, "different"), one_line(&first.to_string()))
+                format!("{}, first: {}", self.screen.paint(Color::Red, "different"), one_line(&first.to_string()))
             }
         };
         self.painted("replicas", &text);
@@ -238,13 +238,13 @@ impl SummaryText {
     fn challenge(&mut self, challenge: &Challenge, metrics: &Metrics) {
         let parts = metrics.against(&challenge.limits).map(|(measured, limit, unit)| match measured {
             Some(measured) if measured < limit => format!("{measured} < {limit}{unit}"),
-            Some(measured) => self.screen.paint(Colour::Red, &format!("{measured} ≥ {limit}{unit}")),
-            None => self.screen.paint(Colour::Red, &format!("? < {limit}{unit}")),
+            Some(measured) => self.screen.paint(Color::Red, &format!("{measured} ≥ {limit}{unit}")),
+            None => self.screen.paint(Color::Red, &format!("? < {limit}{unit}")),
         });
         let parts: Vec<_> = parts.collect();
         let met = metrics.meet(&challenge.limits);
         let outcome =
-            if met { self.screen.paint(Colour::Green, "met") } else { self.screen.paint(Colour::Red, "not met") };
+            if met { self.screen.paint(Color::Green, "met") } else { self.screen.paint(Color::Red, "not met") };
         self.painted(&format!("challenge {}", challenge.name), &format!("{outcome}: {}", parts.join(", ")));
     }
 }
@@ -352,9 +352,9 @@ results         store/here
     }
 
     #[test]
-    fn colours_appear_only_if_asked() {
+    fn colors_appear_only_if_asked() {
         assert!(!summarized(results(FixedReport::default()), &facts()).contains('\x1b'));
-        let terminal = Screen::Terminal { colours: true, width: 80 };
+        let terminal = Screen::Terminal { colors: true, width: 80 };
         assert!(
             summary(&Assessment::of(results(FixedReport::default()), false), &facts(), terminal)
                 .contains("\x1b[32mvalid\x1b[0m")

@@ -11,7 +11,7 @@ use crate::check::net::{NetReport, Traffic};
 use crate::check::stats::{OutcomeCounts, StatsReport};
 use crate::check::{self, Availability, CheckReport, Quantiles, Verdict, Violation};
 use crate::cli::options::Options;
-use crate::cluster::last_words::data_races;
+use crate::cluster::crash_output::data_races;
 use crate::edn::Value;
 use crate::judge::{Check, CheckOutcome, judge_history};
 use crate::network::{BadLine, Conditions, Counts, Delivery, Latency, Muted, Network, Shape, Stderr, Unread};

@@ -63,7 +63,7 @@ pub struct TestConfig {
     pub loss: f64,
     /// The probability that a message between servers arrives twice.
     pub duplication: f64,
-    /// The neighbours that broadcast's nodes are sent.
+    /// The neighbors that broadcast's nodes are sent.
     pub topology: Topology,
     /// What goes wrong.
     pub nemesis: Vec<Fault>,

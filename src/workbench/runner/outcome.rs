@@ -1,7 +1,7 @@
 //! The outcome of running a test, before it is judged.
 
 use super::{Convergence, Lateness, OperationErrors, Remark, RequestLog, StaleReader, Throughput};
-use crate::cluster::last_words::DataRace;
+use crate::cluster::crash_output::DataRace;
 use crate::cluster::{Halt, OutputTail};
 use crate::edn::Value;
 use crate::history::History;

@@ -65,7 +65,7 @@ pub enum RequestResult {
 }
 
 impl RequestResult {
-    /// The result of a request that did not succeed; `is_regular` recognises the codes of regular results.
+    /// The result of a request that did not succeed; `is_regular` recognizes the codes of regular results.
     pub(super) fn of_failure(reason: &Reason, is_regular: impl Fn(i64) -> bool) -> Self {
         match reason {
             Reason::TimeoutHints(_) => Self::Timeout,

@@ -315,7 +315,7 @@ fn silence_garbage_or_an_error_instead_of_init_ok_ends_the_test() {
             Box::new(move |message| if body.is_null() { vec![] } else { vec![reply(message, body.clone())] })
         };
         let mut cluster = Scripted::new(2, script);
-        let failure = test(&config(2), WorkloadKind::Echo, &mut cluster).expect_err("not initialised");
+        let failure = test(&config(2), WorkloadKind::Echo, &mut cluster).expect_err("not initialized");
         assert!(matches!(failure, TestError::Unready { node, .. } if node == "n0"));
     }
 }

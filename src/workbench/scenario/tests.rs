@@ -54,11 +54,11 @@ fn every_fault_can_be_begun_and_ended() {
 #[test]
 fn a_single_message_is_lost_repeated_or_delayed_by_its_number_or_as_the_next_one() {
     for (line, ends, number, mishap) in [
-        ("lose n0 > n1 59", [0, 1], Some(59), Mishap::Lost),
-        ("repeat n3>n2", [3, 2], None, Mishap::Repeated),
-        ("lose lin-kv > n2 1", [4, 2], Some(1), Mishap::Lost),
-        ("delay n0 > n1 7 by 200ms", [0, 1], Some(7), Mishap::Takes(Duration::from_millis(200))),
-        ("delay n0 > n1 by 0s", [0, 1], None, Mishap::Takes(Duration::ZERO)),
+        ("lose n0 > n1 59", [0, 1], Some(59), MessageFault::Lost),
+        ("repeat n3>n2", [3, 2], None, MessageFault::Repeated),
+        ("lose lin-kv > n2 1", [4, 2], Some(1), MessageFault::Lost),
+        ("delay n0 > n1 7 by 200ms", [0, 1], Some(7), MessageFault::Takes(Duration::from_millis(200))),
+        ("delay n0 > n1 by 0s", [0, 1], None, MessageFault::Takes(Duration::ZERO)),
     ] {
         assert_eq!(Action::parse(line, &nodes()), Ok(Action::Message { ends, number, mishap }), "{line}");
     }

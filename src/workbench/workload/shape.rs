@@ -47,7 +47,7 @@ pub enum WrongWorkload {
 /// # Errors
 /// If it has no operations, operations of another workload, or fields that cannot be honoured.
 pub fn prepared(workload: WorkloadKind, history: History) -> Result<History, WrongWorkload> {
-    let history = completed(workload, fields::normalised(workload.descriptor().data, history)?);
+    let history = completed(workload, fields::normalized(workload.descriptor().data, history)?);
     admit(workload, &history)?;
     Ok(history)
 }

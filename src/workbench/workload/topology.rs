@@ -25,9 +25,9 @@ impl Topology {
         ("total", Self::Total),
     ];
 
-    /// The neighbours of node `x` of `count`, by index, in Maelstrom's order.
+    /// The neighbors of node `x` of `count`, by index, in Maelstrom's order.
     #[must_use]
-    pub(crate) fn neighbours(self, x: usize, count: usize) -> Vec<usize> {
+    pub(crate) fn neighbors(self, x: usize, count: usize) -> Vec<usize> {
         match self {
             Self::Grid => {
                 let side = (0..=count).find(|side| side * side >= count).unwrap_or(count).max(1);
@@ -61,8 +61,8 @@ impl Topology {
         }
         let entries: Vec<String> = (0..nodes.len())
             .map(|x| {
-                let neighbours = self.neighbours(x, nodes.len());
-                let names: Vec<String> = neighbours.into_iter().map(|node| quote(&nodes[node])).collect();
+                let neighbors = self.neighbors(x, nodes.len());
+                let names: Vec<String> = neighbors.into_iter().map(|node| quote(&nodes[node])).collect();
                 format!("{}:[{}]", quote(&nodes[x]), names.join(","))
             })
             .collect();
@@ -76,17 +76,17 @@ mod tests {
 
     #[test]
     fn a_grid_lists_below_above_right_left() {
-        assert_eq!(Topology::Grid.neighbours(4, 9), [7, 1, 5, 3]);
-        assert!(Topology::Grid.neighbours(0, 1).is_empty());
-        assert_eq!(Topology::Grid.neighbours(2, 5), [1], "the row below is not full");
-        assert_eq!(Topology::Grid.neighbours(4, 5), [1, 3]);
+        assert_eq!(Topology::Grid.neighbors(4, 9), [7, 1, 5, 3]);
+        assert!(Topology::Grid.neighbors(0, 1).is_empty());
+        assert_eq!(Topology::Grid.neighbors(2, 5), [1], "the row below is not full");
+        assert_eq!(Topology::Grid.neighbors(4, 5), [1, 3]);
     }
 
     #[test]
     fn a_tree_lists_the_parent_before_the_children() {
-        assert_eq!(Topology::Tree(2).neighbours(1, 5), [0, 3, 4]);
-        assert_eq!(Topology::Tree(4).neighbours(0, 25), [1, 2, 3, 4]);
-        assert_eq!(Topology::Tree(4).neighbours(5, 25), [1, 21, 22, 23, 24]);
+        assert_eq!(Topology::Tree(2).neighbors(1, 5), [0, 3, 4]);
+        assert_eq!(Topology::Tree(4).neighbors(0, 25), [1, 2, 3, 4]);
+        assert_eq!(Topology::Tree(4).neighbors(5, 25), [1, 21, 22, 23, 24]);
     }
 
     #[test]
@@ -98,12 +98,12 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_are_mutual_in_every_topology() {
+    fn neighbors_are_mutual_in_every_topology() {
         for (name, topology) in Topology::ALL {
             for count in 1..30 {
                 for x in 0..count {
-                    for y in topology.neighbours(x, count) {
-                        assert!(topology.neighbours(y, count).contains(&x), "{name} {x} {y} of {count}");
+                    for y in topology.neighbors(x, count) {
+                        assert!(topology.neighbors(y, count).contains(&x), "{name} {x} {y} of {count}");
                     }
                 }
             }

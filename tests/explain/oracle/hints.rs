@@ -14,7 +14,7 @@ impl Oracle {
             "late-reply" => self.was_late(fact),
             "only-zero-lost" => self.lost_only_zero(fact),
             "value-replaced" => self.was_replaced(fact, context),
-            "neighbour-left-out" => self.told_nothing(fact, context),
+            "neighbor-left-out" => self.told_nothing(fact, context),
             "reply-before-replication" => self.was_acknowledged_early(fact, context),
             "not-passed-on" => self.was_passed_over(fact, context),
             "dropped-with-answer" => self.came_between(fact, context),

@@ -1,4 +1,4 @@
-//! How help looks: cargo's colours, also in what follows the options.
+//! How help looks: cargo's colors, also in what follows the options.
 
 use clap::builder::StyledStr;
 use clap::builder::styling::{AnsiColor, Style, Styles};
@@ -11,7 +11,7 @@ pub(super) const MAX_WIDTH: usize = 100;
 const HEADING: Style = AnsiColor::BrightGreen.on_default().bold();
 const LITERAL: Style = AnsiColor::BrightCyan.on_default().bold();
 
-/// Cargo's colours.
+/// Cargo's colors.
 pub(super) const STYLES: Styles = Styles::styled()
     .header(HEADING)
     .usage(HEADING)

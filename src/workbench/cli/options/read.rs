@@ -7,7 +7,7 @@ use super::arguments::{JudgementArguments, TestArguments};
 use super::{Options, Rejection, did_you_mean};
 use crate::check::{Availability, txn};
 use crate::cluster::can_trace;
-use crate::experiments::MOST_RUNS;
+use crate::experiments::MAX_RUNS;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Delivery, Shape};
@@ -273,7 +273,7 @@ fn read_machine<'a>(arguments: &'a TestArguments, config: &mut TestConfig, reade
 
 /// How often a failed test may be run again.
 fn experiments<'a>(arguments: &'a TestArguments, reader: &mut Reader<'a>) -> usize {
-    let mut experiments = MOST_RUNS;
+    let mut experiments = MAX_RUNS;
     reader.set(&mut experiments, "experiments", arguments.time.experiments.as_ref(), |text| {
         text.parse().map_err(|_| "Must be an integer from 0".to_owned())
     });

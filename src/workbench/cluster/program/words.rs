@@ -1,7 +1,7 @@
 //! What a node has written to stderr since the test began: its first lines with the time of each, and all traces.
 
 use super::output::{Recent, printable};
-use crate::cluster::last_words::{Traces, cause};
+use crate::cluster::crash_output::{Traces, cause};
 use crate::network::Stderr;
 use crate::terminal;
 use gossip_gloomers_runtime::time::Time;

@@ -4,8 +4,8 @@ use super::*;
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Time;
 
-fn passages(bodies: &[(u64, &str)]) -> Vec<Passage> {
-    let passage = |(id, (ms, body)): (u64, &(u64, &str))| Passage {
+fn passages(bodies: &[(u64, &str)]) -> Vec<MessageRecord> {
+    let passage = |(id, (ms, body)): (u64, &(u64, &str))| MessageRecord {
         id,
         src: "n0".into(),
         dest: "n1".into(),

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::*;
 use crate::cli::options::Options;
 use crate::cluster::OutputTail;
-use crate::cluster::last_words::excerpt;
+use crate::cluster::crash_output::excerpt;
 use crate::network::{BadLine, Death, Journal, Muted};
 use crate::runner::{Crash, Extended};
 use gossip_gloomers_runtime::time::Time;

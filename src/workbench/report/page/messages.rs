@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::MAX_VALUE_CHARS;
 use super::pieces::Pieces;
 use crate::edn::{Growth, Ints};
-use crate::network::{Fate, Passage};
+use crate::network::{Fate, MessageRecord};
 use crate::quote::cut;
 use crate::runner::Outcome;
 
@@ -62,7 +62,7 @@ impl<'a> Messages<'a> {
     /// The messages, and their bodies.
     pub(super) fn of(outcome: &'a Outcome) -> (Self, Bodies) {
         let journal = &outcome.journal;
-        let mut passages: Vec<&Passage> =
+        let mut passages: Vec<&MessageRecord> =
             journal.passages().iter().chain(journal.unheard()).chain(journal.transfers()).collect();
         passages.sort_by_key(|passage| passage.sent);
         let mut messages = Self {
@@ -99,7 +99,7 @@ impl<'a> Messages<'a> {
 }
 
 impl Bodies {
-    fn of(passages: &[&Passage]) -> Self {
+    fn of(passages: &[&MessageRecord]) -> Self {
         let (mut as_sent, mut sorted) = (Growth::up_to(MAX_ELEMENTS), Growth::up_to(MAX_ELEMENTS));
         let (mut texts, mut lists, mut pieces) = (String::new(), Vec::new(), Pieces::default());
         for (message, passage) in passages.iter().enumerate() {

@@ -62,12 +62,12 @@ fn bad(op: &Op, problem: FieldProblem) -> BadField {
 
 /// The history in which the invocation and the completion of each operation agree on all fields, and in which the keys
 /// of registers are part of the values.
-pub(super) fn normalised(data: Data, history: History) -> Result<History, BadField> {
+pub(super) fn normalized(data: Data, history: History) -> Result<History, BadField> {
     let (has_value, partners): (Vec<_>, Vec<_>) =
         (0..history.ops().len()).map(|position| (history.has_value(position), history.partner(position))).unzip();
     let mut ops = history.into_ops();
     for op in ops.iter_mut().filter(|op| op.is_client()) {
-        normalise_marks(op)?;
+        normalize_marks(op)?;
     }
     for position in 0..ops.len() {
         let (before, rest) = ops.split_at_mut(position);
@@ -100,7 +100,7 @@ fn no_value(op: &Op) -> BadField {
 }
 
 /// Renames `final`, as JSON spells it, and removes a `:key` or `:final?` of nil.
-fn normalise_marks(op: &mut Op) -> Result<(), BadField> {
+fn normalize_marks(op: &mut Op) -> Result<(), BadField> {
     for (name, _) in op.extra.iter_mut().filter(|(name, _)| name.as_keyword() == Some("final")) {
         *name = Value::keyword("final?");
     }
