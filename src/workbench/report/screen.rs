@@ -1,41 +1,44 @@
-//! Where a report for people appears: a terminal has a width, colors and links; a file has whole lines.
+//! Formats text for its destination: line wrapping everywhere, and colors and hyperlinks on a terminal.
 
 use std::path::Path;
 
 use crate::quote::one_line;
 
-/// What a report is printed on.
+/// The column at which text wraps in a file, in a pipe and on a wider terminal.
+const MAX_WIDTH: usize = 120;
+
+/// The destination of a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Screen {
-    /// A file or a pipe: every line stays whole, for those who search in it.
+    /// A file or a pipe, which gets no colors or hyperlinks.
     #[default]
     File,
     /// A terminal.
     Terminal {
-        /// Whether it is to be colored.
+        /// Whether to use colors and hyperlinks.
         colors: bool,
-        /// How many characters a line has.
+        /// The width in columns.
         width: usize,
     },
 }
 
-/// What a color means.
+/// The color of a span of text.
 #[derive(Debug, Clone, Copy)]
 pub enum Color {
-    /// None.
+    /// The terminal's default color.
     Plain,
-    /// All is well.
+    /// Marks a success.
     Green,
-    /// Worth a look.
+    /// Marks a warning.
     Yellow,
-    /// Something failed.
+    /// Marks a failure.
     Red,
-    /// Something that changes what everything else means.
+    /// White on red. Marks a problem that casts doubt on the rest of the report.
     Alarm,
 }
 
 impl Screen {
-    /// The text on one line and in a color, if there are any.
+    /// Escapes the control characters in `text`, and colors it if colors are enabled.
     #[must_use]
     pub fn paint(self, color: Color, text: &str) -> String {
         let text = &*one_line(text);
@@ -50,29 +53,31 @@ impl Screen {
         format!("\x1b[{code}m{text}\x1b[0m")
     }
 
-    /// A line, broken between words where the screen ends; what follows begins `indent` columns from the left. Line
-    /// ends and other control characters in it are escaped.
+    /// Wraps `line` between words at 120 columns, or at the terminal's width if that is less. Continuation lines are
+    /// indented by `indent` columns. Newlines and other control characters in `line` are escaped.
+    ///
+    /// Text between backticks is never broken, so that a command can be copied.
     #[must_use]
     pub fn wrap(self, line: &str, indent: usize) -> String {
         self.wrap_painted(&one_line(line), indent)
     }
 
-    /// As [`Screen::wrap`], for a line that consists of our own words and results of [`Screen::paint`].
+    /// Like [`Screen::wrap`], but keeps colors. Untrusted text in `line` must already be escaped, for example by
+    /// [`Screen::paint`].
     #[must_use]
     pub fn wrap_painted(self, line: &str, indent: usize) -> String {
-        let Self::Terminal { width, .. } = self else { return line.to_owned() };
-        let (mut wrapped, mut column) = (String::with_capacity(line.len()), 0);
-        let begins = line.len() - line.trim_start().len();
-        for (place, word) in line[begins..].split(' ').enumerate() {
-            let length = visible(word);
-            let fits = column + 1 + length <= width;
-            if place == 0 {
-                wrapped.push_str(&line[..begins]);
-                column = begins;
-            } else if fits || column <= indent {
+        let width = match self {
+            Self::File => MAX_WIDTH,
+            Self::Terminal { width, .. } => width.min(MAX_WIDTH),
+        };
+        let (margin, text) = line.split_at(line.len() - line.trim_start().len());
+        let (mut wrapped, mut column) = (margin.to_owned(), margin.len());
+        for (index, word) in unbreakable_words(text).enumerate() {
+            let length = visible_width(word);
+            if index > 0 && (column + 1 + length <= width || column <= indent) {
                 wrapped.push(' ');
                 column += 1;
-            } else {
+            } else if index > 0 {
                 wrapped.push('\n');
                 wrapped.extend(std::iter::repeat_n(' ', indent));
                 column = indent;
@@ -83,39 +88,52 @@ impl Screen {
         wrapped
     }
 
-    /// The path of a file, which a terminal opens on a click.
+    /// Formats a path as a clickable hyperlink on a color terminal, and as plain text elsewhere.
     #[must_use]
     pub fn link(self, path: &Path) -> String {
         let text = path.to_string_lossy();
         let text = one_line(&text);
         let Self::Terminal { colors: true, .. } = self else { return text.to_string() };
         let Ok(absolute) = std::path::absolute(path) else { return text.to_string() };
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
+        let is_url_safe = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
         let bytes = absolute.as_os_str().as_encoded_bytes().iter();
         let url: String = bytes
-            .map(|&byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+            .map(|&byte| if is_url_safe(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
             .collect();
         format!("\x1b]8;;file://{url}\x1b\\{text}\x1b]8;;\x1b\\")
     }
 }
 
-/// A message that may have several lines. All but the first are indented, so none can pass for a line of a report.
+/// Indents all lines of `message` except the first, so that none can be mistaken for a line of the report.
 #[must_use]
 pub fn hanging(message: &str) -> String {
-    // Messages that indent their own lines keep their layout.
+    // A message that already indents its lines keeps its layout.
     let is_indented = message.split('\n').skip(1).all(|line| line.starts_with("  "));
     if is_indented { message.to_owned() } else { message.replace('\n', "\n  ") }
 }
 
-/// How many columns a word takes, without its colors.
-fn visible(word: &str) -> usize {
-    let mut is_color = false;
-    let takes_place = |letter: &char| {
-        let was_color = is_color;
-        is_color = *letter == '\x1b' || is_color && *letter != 'm';
-        !was_color && !is_color
+/// Splits `text` at each space that is not between a pair of backticks.
+fn unbreakable_words(text: &str) -> impl Iterator<Item = &str> {
+    let (mut backticks_left, mut is_quoted) = (text.matches('`').count(), false);
+    text.split(move |c| {
+        if c == '`' {
+            backticks_left -= 1;
+            // A backtick without a partner, as in a node's output, quotes nothing.
+            is_quoted = !is_quoted && backticks_left > 0;
+        }
+        c == ' ' && !is_quoted
+    })
+}
+
+/// Returns the number of characters in `word`, not counting color escape sequences.
+fn visible_width(word: &str) -> usize {
+    let mut in_escape = false;
+    let is_visible = |c: &char| {
+        let was_in_escape = in_escape;
+        in_escape = *c == '\x1b' || in_escape && *c != 'm';
+        !was_in_escape && !in_escape
     };
-    word.chars().filter(takes_place).count()
+    word.chars().filter(is_visible).count()
 }
 
 #[cfg(test)]
@@ -125,7 +143,7 @@ mod tests {
     const NARROW: Screen = Screen::Terminal { colors: true, width: 20 };
 
     #[test]
-    fn a_long_line_is_broken_between_words_and_goes_on_below_its_text() {
+    fn a_long_line_wraps_between_words_with_a_hanging_indent() {
         let line = "   1.23 s  Value 4 was acknowledged by n0";
         assert_eq!(
             NARROW.wrap(line, 11),
@@ -136,19 +154,39 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_fits_nowhere_stays_whole() {
+    fn files_and_wide_terminals_wrap_at_120_columns() {
+        let full = format!("{} end", "x".repeat(116));
+        for screen in [Screen::File, Screen::Terminal { colors: false, width: 200 }] {
+            assert_eq!(screen.wrap(&full, 2), full);
+            assert_eq!(screen.wrap(&format!("{full}s"), 2), format!("{}\n  ends", "x".repeat(116)));
+        }
+    }
+
+    #[test]
+    fn a_command_in_backticks_is_never_broken() {
+        let wrapped = NARROW.wrap("Run `gloomers explain store/latest`, or `a b` instead.", 2);
+        assert_eq!(wrapped, "Run\n  `gloomers explain store/latest`,\n  or `a b` instead.");
+    }
+
+    #[test]
+    fn an_unpaired_backtick_does_not_prevent_wrapping() {
+        assert_eq!(NARROW.wrap("`a b` and `one two three four", 0), "`a b` and `one two\nthree four");
+    }
+
+    #[test]
+    fn a_word_longer_than_the_line_is_not_broken() {
         let path = "store/broadcast/20261224T120000";
         assert_eq!(NARROW.wrap(&format!("see {path} now"), 4), format!("see {path}\n    now"));
     }
 
     #[test]
-    fn colors_take_no_place() {
+    fn colors_do_not_count_toward_the_width() {
         let red = NARROW.paint(Color::Red, "sixteen letters!");
         assert_eq!(NARROW.wrap_painted(&format!("abc {red}"), 0), format!("abc {red}"));
     }
 
     #[test]
-    fn foreign_text_has_no_colors_and_no_lines_of_its_own() {
+    fn untrusted_text_cannot_inject_colors_or_lines() {
         for screen in [NARROW, Screen::File] {
             assert_eq!(screen.wrap("\x1b[32ma\nb", 0), r"\u{1b}[32ma\nb");
             assert_eq!(screen.paint(Color::Plain, "a\nb"), r"a\nb");
@@ -157,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_a_link_on_a_terminal_only() {
+    fn a_path_is_a_hyperlink_only_on_a_terminal() {
         let path = Path::new("/my runs/report.html");
         assert_eq!(Screen::File.link(path), "/my runs/report.html");
         let link = "\x1b]8;;file:///my%20runs/report.html\x1b\\/my runs/report.html\x1b]8;;\x1b\\";
