@@ -1,8 +1,8 @@
 //! EDN, the format of Maelstrom's histories and results.
 //!
-//! Maps keep the order of their entries, since people read the results; the available EDN crates sort them. Characters,
-//! and numbers in notations that no checker needs (ratios, decimals, hexadecimal), are kept as symbols, so that they
-//! print as they were read.
+//! Maps keep the order of their entries because people read the results, whereas the available EDN crates sort them.
+//! Characters, and number formats that no checker needs (ratios, decimals, hexadecimal), are kept as symbols so that
+//! they print as they were read.
 
 mod growth;
 mod ints;
@@ -21,8 +21,8 @@ pub use order::{Identity, Incomparable};
 pub use read::{ReadError, Reader, read};
 pub use write::pretty;
 
-/// One EDN value; also what a JSON value becomes in a history (protocol §1.4: only the top-level keys of
-/// a body turn into keywords).
+/// An EDN value. JSON values are converted to this type for the history; only the top-level keys of a message body
+/// become keywords (protocol §1.4).
 #[derive(Debug, Clone, PartialEq, Default)]
 pub enum Value {
     /// `nil`
@@ -32,7 +32,7 @@ pub enum Value {
     Bool(bool),
     /// `42`
     Int(i64),
-    /// An integer that an `i64` cannot hold, by its digits.
+    /// The decimal digits of an integer that does not fit in an `i64`.
     Big(Box<str>),
     /// `0.5`
     Float(f64),
@@ -46,7 +46,8 @@ pub enum Value {
     List(Vec<Value>),
     /// `[1 2]`
     Vector(Vec<Value>),
-    /// `[1 2]` with integers only: for the long reads of broadcast, which share common prefixes.
+    /// A vector that contains only integers. The long reads of the broadcast workload use it to share their common
+    /// prefixes.
     Ints(Ints),
     /// `{:a 1}`, in the order written
     Map(Vec<(Value, Value)>),
@@ -57,57 +58,57 @@ pub enum Value {
 }
 
 impl Value {
-    /// The keyword of that name, given without its colon.
+    /// Creates a keyword from its name without the colon.
     #[must_use]
     pub const fn keyword(name: &'static str) -> Self {
         Self::Keyword(Cow::Borrowed(name))
     }
 
-    /// A string.
+    /// Creates a string.
     pub fn str(text: impl Into<Box<str>>) -> Self {
         Self::Str(text.into())
     }
 
-    /// A vector of integers.
+    /// Creates a vector of integers.
     pub fn ints(elements: impl Into<Ints>) -> Self {
         Self::Ints(elements.into())
     }
 
-    /// A vector of strings.
+    /// Creates a vector of strings.
     pub fn lines(lines: Vec<String>) -> Self {
         Self::Vector(lines.into_iter().map(Self::str).collect())
     }
 
-    /// A count as an integer.
+    /// Creates an integer from a count.
     #[must_use]
     pub fn count(n: usize) -> Self {
         Self::Int(i64::try_from(n).unwrap_or(i64::MAX))
     }
 
-    /// A 32-bit float as Clojure prints it: the shortest decimal that identifies it.
+    /// Converts a 32-bit float so that it prints as in Clojure, with the shortest decimal that identifies it.
     #[must_use]
     pub fn single(number: f32) -> Self {
         Self::Float(number.to_string().parse().unwrap_or_else(|_| f64::from(number)))
     }
 
-    /// A map with keywords for keys, in the order given.
+    /// Creates a map with keyword keys, in the given order.
     pub fn record(entries: impl IntoIterator<Item = (&'static str, Self)>) -> Self {
         Self::Map(entries.into_iter().map(|(key, value)| (Self::keyword(key), value)).collect())
     }
 
-    /// The value of a keyword in a map.
+    /// Looks up a keyword in a map.
     #[must_use]
     pub fn get(&self, keyword: &str) -> Option<&Self> {
         self.entries()?.iter().find_map(|(key, value)| (key.as_keyword() == Some(keyword)).then_some(value))
     }
 
-    /// The value of any key in a map.
+    /// Looks up a key of any type in a map.
     #[must_use]
     pub fn entry(&self, wanted: &Self) -> Option<&Self> {
         self.entries()?.iter().find_map(|(key, value)| key.same(wanted).then_some(value))
     }
 
-    /// The entries of a map, also of a tagged one.
+    /// Returns the entries of a map, which may be tagged.
     #[must_use]
     pub fn entries(&self) -> Option<&[(Self, Self)]> {
         if let Self::Tagged(_, inner) = self {
@@ -116,7 +117,7 @@ impl Value {
         if let Self::Map(entries) = self { Some(entries) } else { None }
     }
 
-    /// The elements of a list, a vector or a set.
+    /// Iterates over the elements of a list, a vector or a set.
     #[must_use]
     pub fn items(&self) -> Option<Items<'_>> {
         if let Self::Ints(ints) = self {
@@ -126,26 +127,26 @@ impl Value {
         Some(Items::Values(values.iter()))
     }
 
-    /// The name of a keyword.
+    /// Returns the name if the value is a keyword.
     #[must_use]
     pub fn as_keyword(&self) -> Option<&str> {
         if let Self::Keyword(name) = self { Some(name) } else { None }
     }
 
-    /// The text of a string.
+    /// Returns the text if the value is a string.
     #[must_use]
     pub fn as_str(&self) -> Option<&str> {
         if let Self::Str(text) = self { Some(text) } else { None }
     }
 
-    /// An integer.
+    /// Returns the number if the value is an integer that fits in an `i64`.
     #[must_use]
     pub const fn as_int(&self) -> Option<i64> {
         if let Self::Int(number) = self { Some(*number) } else { None }
     }
 
-    /// A number, rounded to a float.
-    #[expect(clippy::cast_precision_loss, reason = "for statistics shown to people")]
+    /// Returns a float or an `i64` as a float, rounding if necessary.
+    #[expect(clippy::cast_precision_loss, reason = "only used for displayed statistics")]
     #[must_use]
     pub const fn as_float(&self) -> Option<f64> {
         if let Self::Float(number) = self {
@@ -154,7 +155,7 @@ impl Value {
         if let Self::Int(number) = self { Some(*number as f64) } else { None }
     }
 
-    /// Whether it is `nil`.
+    /// Returns whether the value is `nil`.
     #[must_use]
     pub const fn is_nil(&self) -> bool {
         matches!(self, Self::Nil)
@@ -179,7 +180,7 @@ impl From<&str> for Value {
     }
 }
 
-/// A vector: [`Value::Ints`] if all values are integers.
+/// Collects values into a vector. The result is a [`Value::Ints`] if all values are integers.
 impl FromIterator<Value> for Value {
     fn from_iter<I: IntoIterator<Item = Self>>(values: I) -> Self {
         let mut values = values.into_iter();
@@ -199,9 +200,9 @@ impl FromIterator<Value> for Value {
 /// The elements of a collection; see [`Value::items`].
 #[derive(Debug, Clone)]
 pub enum Items<'a> {
-    /// Of [`Value::Ints`].
+    /// The elements of a [`Value::Ints`].
     Ints(ints::Iter<'a>),
-    /// Of any other.
+    /// The elements of any other collection.
     Values(std::slice::Iter<'a, Value>),
 }
 

@@ -1,10 +1,10 @@
-//! Long lists as what each adds to the one before.
+//! Delta encoding for long integer lists.
 
 use std::collections::HashMap;
 
 use super::Ints;
 
-/// Long lists as what each adds to the last one of its sender: lists of one sender often grow.
+/// Encodes each list as a delta against the sender's previous list, which is often a prefix of it.
 #[derive(Debug)]
 pub struct Growth<'a> {
     last: HashMap<&'a str, Ints>,
@@ -12,13 +12,14 @@ pub struct Growth<'a> {
 }
 
 impl<'a> Growth<'a> {
-    /// For at most so many elements that are added in all.
+    /// Creates an encoder whose deltas may contain at most `elements` elements in total.
     #[must_use]
     pub fn up_to(elements: usize) -> Self {
         Self { last: HashMap::new(), elements_left: elements }
     }
 
-    /// How many elements to keep of the sender's last list, and those that follow; `None` if they are too many.
+    /// Returns the length of the prefix that `list` shares with the sender's previous list, and the remaining elements.
+    /// Returns `None` if those would exceed the limit.
     pub fn of(&mut self, sender: &'a str, list: &Ints) -> Option<(usize, Vec<i64>)> {
         let keep = self.last.get(sender).map_or(0, |before| list.common_start(before));
         self.elements_left = self.elements_left.checked_sub(list.len() - keep)?;

@@ -1,22 +1,23 @@
 //! Lists of integers that share common prefixes.
 //!
-//! Repeated reads of a growing replica share the blocks of elements with which they begin, so that the memory of a
-//! history grows with the changes and not with the lengths of the reads.
+//! Successive reads of a growing replica share their leading blocks of elements. A history's memory use therefore grows
+//! with the number of changes rather than with the total length of the reads.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// Elements of a full block. Larger blocks cost more copying while they fill, smaller ones more pointers.
+/// The number of elements in a full block. Larger blocks need more copying while they fill, and smaller blocks need
+/// more pointers.
 const BLOCK: usize = 256;
 
 type Block = Arc<[i64]>;
 
-/// A list of integers; cheap to clone, and to extend by a few elements.
+/// A list of integers that is cheap to clone and to extend by a few elements.
 #[derive(Clone, Default)]
 pub struct Ints {
     /// Blocks of exactly [`BLOCK`] elements.
     full: Option<Arc<Vec<Block>>>,
-    /// Fewer than [`BLOCK`] elements.
+    /// The last, partial block, which has fewer than [`BLOCK`] elements.
     rest: Block,
 }
 
@@ -25,12 +26,12 @@ impl Ints {
         self.full.as_ref().map_or(&[], |blocks| blocks.as_slice())
     }
 
-    /// The number of elements.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         self.full().len() * BLOCK + self.rest.len()
     }
 
-    /// Whether it is empty.
+    /// Returns whether the list is empty.
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty() && self.full().is_empty()
     }
@@ -39,7 +40,7 @@ impl Ints {
         self.full().iter().chain(std::iter::once(&self.rest))
     }
 
-    /// The elements from index `start` on.
+    /// Iterates over the elements from index `start` on.
     pub fn iter_from(&self, start: usize) -> Iter<'_> {
         let start = start.min(self.len());
         let (block, within) = (start / BLOCK, start % BLOCK);
@@ -50,12 +51,12 @@ impl Ints {
         Iter { current, full, rest, left: self.len() - start }
     }
 
-    /// All elements.
+    /// Iterates over all elements.
     pub fn iter(&self) -> Iter<'_> {
         self.iter_from(0)
     }
 
-    /// The list of the first `keep` elements of this one, followed by `more`.
+    /// Returns a list that consists of the first `keep` elements of this list, followed by `more`.
     pub fn with(&self, keep: usize, more: &[i64]) -> Self {
         let keep = keep.min(self.len());
         if keep == self.len() && more.is_empty() {
@@ -76,7 +77,7 @@ impl Ints {
         Self { full, rest: rest[rest.len() - rest.len() % BLOCK..].into() }
     }
 
-    /// Whether this list begins with `start`. Shared blocks are not compared.
+    /// Returns whether this list begins with `start`. Shared blocks are skipped without comparing their elements.
     pub fn starts_with(&self, start: &Self) -> bool {
         if start.len() > self.len() {
             return false;
@@ -91,7 +92,8 @@ impl Ints {
             && (Arc::ptr_eq(begun, &start.rest) || begun.starts_with(&start.rest))
     }
 
-    /// How many elements from the first on are those of another list, too. Shared blocks are not compared.
+    /// Returns the length of the common prefix of two lists. Shared blocks are skipped without comparing their
+    /// elements.
     pub fn common_start(&self, other: &Self) -> usize {
         let pairs = self.blocks().zip(other.blocks());
         let blocks: usize = pairs.take_while(|(ours, theirs)| same(ours, theirs)).map(|(ours, _)| ours.len()).sum();
@@ -99,7 +101,7 @@ impl Ints {
         blocks + more.take_while(|(ours, theirs)| ours == theirs).count()
     }
 
-    /// Adds the addresses and lengths of its blocks to `count`.
+    /// Adds the address and length of each block to `count`.
     #[cfg(test)]
     pub(crate) fn count_blocks(&self, count: &mut std::collections::BTreeMap<*const i64, usize>) {
         for block in self.blocks() {
@@ -150,7 +152,7 @@ impl<'a> IntoIterator for &'a Ints {
     }
 }
 
-/// The elements of [`Ints`].
+/// An iterator over the elements of [`Ints`].
 #[derive(Debug, Clone)]
 pub struct Iter<'a> {
     current: std::slice::Iter<'a, i64>,
@@ -207,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_made_of_the_beginning_of_another_and_more() {
+    fn with_keeps_a_prefix_and_appends_elements() {
         let list = counted(0..700);
         for keep in [0, 1, 255, 256, 257, 511, 512, 699, 700] {
             for more in [0, 1, 200, 300, 600] {
@@ -232,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_reads_of_a_growing_list_take_grows_with_the_reads() {
+    fn memory_for_reads_of_a_growing_list_is_linear_in_the_number_of_reads() {
         let mut list = Ints::default();
         let mut blocks = std::collections::BTreeMap::new();
         let mut reads = Vec::new();

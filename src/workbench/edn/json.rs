@@ -1,5 +1,5 @@
-//! Values to JSON: keywords and symbols become strings, keys lose the `?` of `:valid?`, and tags are dropped, so that
-//! scripts can read a result. The inverse is [`json`](crate::json).
+//! Converts EDN values to JSON, so that scripts can read results. Keywords and symbols become strings, keys such as
+//! `:valid?` lose their `?`, and tags are dropped. [`json`](crate::json) converts in the other direction.
 
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::value::RawValue;
@@ -7,16 +7,16 @@ use serde_json::value::RawValue;
 use super::Value;
 
 impl Value {
-    /// The value as JSON on one line.
+    /// Formats the value as one line of JSON.
     ///
     /// # Panics
-    /// Never: every value has a JSON form.
+    /// Does not panic, because every value has a JSON form.
     #[must_use]
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("every value has a form in JSON")
     }
 
-    /// The key of this value in a JSON object.
+    /// Formats the value as the key of a JSON object.
     fn json_key(&self) -> String {
         if let Self::Keyword(name) = self {
             return name.strip_suffix('?').unwrap_or(name).to_owned();
@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn text_survives_both_ways(text in any::<String>()) {
+        fn strings_round_trip_through_json(text in any::<String>()) {
             let value = Value::str(text);
             prop_assert_eq!(from_json(&value.to_json()), value);
         }

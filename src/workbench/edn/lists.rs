@@ -2,16 +2,16 @@
 
 use super::Ints;
 
-/// Shorter texts are not worth sharing.
-const SHORTEST: usize = 256;
+/// The minimum length of a cached list's text, in bytes. Shorter lists are not worth sharing.
+const MIN_TEXT: usize = 256;
 
-/// The maximum number of lists that are cached: one for each replica of a large cluster.
-const MOST: usize = 128;
+/// The maximum number of cached lists, enough for one per replica in a large cluster.
+const MAX_LISTS: usize = 128;
 
-/// An integer of this many digits fits into an `i64`.
+/// Every integer with at most this many digits fits in an `i64`.
 const MAX_DIGITS: usize = 18;
 
-/// The separator of elements.
+/// The separator between the elements of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Separator {
     /// `[1,2]` or `[1, 2]`, as in JSON.
@@ -20,29 +20,30 @@ pub enum Separator {
     Space,
 }
 
-/// A cache of lists that were read, the latest first.
+/// A cache of recently parsed lists, newest first.
 #[derive(Debug, Default)]
-pub struct Lists(Vec<Known>);
+pub struct Lists(Vec<CachedList>);
 
 #[derive(Debug)]
-struct Known {
-    /// From the opening bracket to the last element.
+struct CachedList {
+    /// The list's text, from the opening bracket to the end of the last element.
     text: Vec<u8>,
     list: Ints,
 }
 
 impl Lists {
-    /// The list with which `text` begins, and its length in bytes; `None` if it is short or has other elements than
-    /// plain integers. A prefix in common with a cached list costs only a comparison of bytes.
+    /// Parses the list at the start of `text` and returns it with its length in bytes. Returns `None` if the list is
+    /// short or contains anything but plain integers. A prefix that matches a cached list is only compared, not parsed
+    /// again.
     pub fn read(&mut self, text: &str, separator: Separator) -> Option<(Ints, usize)> {
         let text = text.as_bytes();
-        if text.first() != Some(&b'[') || memchr::memchr(b']', text.get(..SHORTEST)?).is_some() {
+        if text.first() != Some(&b'[') || memchr::memchr(b']', text.get(..MIN_TEXT)?).is_some() {
             return None;
         }
         let best = self.0.iter().enumerate().map(|(at, known)| (at, common(&known.text, text)));
         let (best, shared) = best.max_by_key(|(at, shared)| (*shared, usize::MAX - at)).unwrap_or_default();
         let known = self.0.get(best);
-        // An element ends here in both.
+        // The common prefix is reusable as a whole only if it ends at the end of an element in both texts.
         let is_end = |of: &[u8]| of.get(shared).is_none_or(|byte| !byte.is_ascii_digit());
         let is_whole = shared > 1 && text[shared - 1].is_ascii_digit() && is_end(text);
         let known = known.filter(|_| shared > 1);
@@ -52,7 +53,7 @@ impl Lists {
             (shared, known.list.len())
         } else {
             let between = if separator == Separator::Comma { b',' } else { b' ' };
-            // The last common element may continue differently.
+            // Otherwise drop the last common element, because it may have more digits in one of the texts.
             let cut = if is_whole { Some(shared) } else { memchr::memrchr(between, &text[..shared]) };
             cut.map_or((1, 0), |cut| (cut, memchr::memchr_iter(between, &text[..cut]).count() + 1))
         };
@@ -71,14 +72,14 @@ impl Lists {
             known.list = list.clone();
             self.0.insert(0, known);
         } else if !more.is_empty() {
-            self.0.truncate(MOST - 1);
-            self.0.insert(0, Known { text: text[..at].to_vec(), list: list.clone() });
+            self.0.truncate(MAX_LISTS - 1);
+            self.0.insert(0, CachedList { text: text[..at].to_vec(), list: list.clone() });
         }
         Some((list, at + 1))
     }
 }
 
-/// The element at `at` after its separator, and its end.
+/// Parses the separator and the element at `at`. Returns the element and the position after it.
 fn element(text: &[u8], mut at: usize, separator: Separator, is_first: bool) -> Option<(i64, usize)> {
     if !is_first {
         if *text.get(at)? != (if separator == Separator::Comma { b',' } else { b' ' }) {
@@ -98,7 +99,7 @@ fn element(text: &[u8], mut at: usize, separator: Separator, is_first: bool) -> 
     Some((if is_negative { -number } else { number }, start + digits))
 }
 
-/// The length of the common prefix of two texts.
+/// Returns the length of the common prefix of two texts.
 fn common(ours: &[u8], theirs: &[u8]) -> usize {
     const STEP: usize = 4096;
     let length = ours.len().min(theirs.len());
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_is_too_long_is_no_element() {
+    fn a_number_with_too_many_digits_is_rejected() {
         assert_eq!(read(&mut Lists::default(), "[1,9224000000000000000]"), None);
     }
 
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_but_a_long_list_of_plain_integers_is_left_to_others() {
+    fn only_long_lists_of_plain_integers_are_parsed() {
         let mut lists = Lists::default();
         let long: Vec<i64> = (0..200).collect();
         let good = text(&long, ",");
@@ -181,7 +182,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_list_is_read_alike_whatever_was_read_before(
+        fn the_result_does_not_depend_on_the_cache(
             steps in prop::collection::vec((0_usize..400, prop::collection::vec(-2000_i64..2000, 0..150)), 1..12),
             spaced in any::<bool>(),
         ) {
@@ -194,7 +195,7 @@ mod tests {
                 if let Some(found) = read(&mut lists, &text) {
                     prop_assert_eq!(found, (elements.clone(), text.len()));
                 } else {
-                    prop_assert!(text.len() <= SHORTEST);
+                    prop_assert!(text.len() <= MIN_TEXT);
                 }
             }
         }

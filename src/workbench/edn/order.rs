@@ -13,7 +13,8 @@ use super::Value;
 #[error("{0} and {1} cannot be compared")]
 pub struct Incomparable(Box<str>, Box<str>);
 
-/// A value as a key of maps: equal for values that are the [`same`](Value::same), in an arbitrary order.
+/// A value in a form that can be a map key. Two identities are equal if their values are the [`same`](Value::same).
+/// Their order is arbitrary.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity(Box<str>);
 
@@ -24,8 +25,8 @@ impl Display for Identity {
 }
 
 impl Value {
-    /// Equality: lists and vectors with the same elements are equal, and so are maps or sets with the same
-    /// entries in any order; an integer never equals a float.
+    /// Compares two values for equality as Clojure does. Lists and vectors with the same elements are equal, and so are
+    /// maps or sets with the same entries in any order. An integer never equals a float.
     #[must_use]
     pub fn same(&self, other: &Self) -> bool {
         if let (Self::Ints(ours), Self::Ints(theirs)) = (self, other) {
@@ -37,7 +38,7 @@ impl Value {
         self.identity() == other.identity()
     }
 
-    /// The value as a key of maps.
+    /// Returns the value in a form that can be a map key.
     #[must_use]
     pub fn identity(&self) -> Identity {
         let mut text = String::new();
@@ -67,14 +68,14 @@ impl Value {
             out.push(' ');
             value.write_identity(out);
         } else if let Self::Float(0.0) = self {
-            out.push_str("0.0"); // -0.0 is equal
+            out.push_str("0.0"); // -0.0 equals 0.0
         } else {
             self.write(out);
         }
     }
 
-    /// Clojure's `compare`: nil before everything, numbers by value, texts by UTF-16 code units, false
-    /// before true, shorter vectors before longer.
+    /// Orders values like Clojure's `compare`: nil before everything else, numbers by value, strings by UTF-16 code
+    /// units, false before true, and shorter vectors before longer ones.
     pub(crate) fn compare(&self, other: &Self) -> Result<Ordering, Incomparable> {
         if self.is_nil() || other.is_nil() {
             return Ok(other.is_nil().cmp(&self.is_nil()));
@@ -121,7 +122,7 @@ impl Value {
         if let Self::Str(text) | Self::Symbol(text) = self { Some(text) } else { None }
     }
 
-    /// An integer of any size as text.
+    /// Returns the decimal digits of an integer of any size.
     fn digits(&self) -> Option<Cow<'_, str>> {
         if let Self::Big(digits) = self {
             Some(digits.as_ref().into())
@@ -134,8 +135,8 @@ impl Value {
         if let Self::Big(digits) = self { digits.parse().ok() } else { self.as_float() }
     }
 
-    /// The values in the order of [`compare`](Self::compare), by a stable sort. Those of the standard library cannot
-    /// return an error from a comparison.
+    /// Sorts values by [`compare`](Self::compare) with a stable merge sort. The standard library's sorts cannot return
+    /// an error from a comparison.
     pub(crate) fn sorted(mut values: Vec<Self>) -> Result<Vec<Self>, Incomparable> {
         if values.len() < 2 {
             return Ok(values);
@@ -153,7 +154,7 @@ impl Value {
     }
 }
 
-/// The order of two integers by their digits.
+/// Compares two integers that are given as decimal digits.
 fn compare_digits(ours: &str, theirs: &str) -> Ordering {
     match (ours.strip_prefix('-'), theirs.strip_prefix('-')) {
         (Some(ours), Some(theirs)) => compare_digits(theirs, ours),
@@ -219,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_different_kinds_have_none() {
+    fn values_of_different_types_are_incomparable() {
         for (a, b) in [("1", "\"1\""), ("{}", "{:a 1}"), ("[1]", "1"), ("\"a\"", ":a"), ("[1 2]", "[1 \"a\"]")] {
             assert!(value(a).compare(&value(b)).is_err(), "{a} {b}");
         }

@@ -1,29 +1,29 @@
-//! Reads EDN text into values, and JSON, which is nearly a part of it: only `null` and the colon after a key differ.
+//! Parses EDN and JSON into values. JSON is nearly a subset of EDN: only `null` and the colon after a key differ.
 //!
-//! One pass over the bytes without backing up; a vector is taken for [`Value::Ints`] until an element
-//! proves otherwise, so the long reads of broadcast never become one value an element.
+//! The parser makes one pass without backtracking. It stores a vector as [`Value::Ints`] until it meets an element that
+//! is not an integer, so the long reads of the broadcast workload never need one `Value` per element.
 
 use thiserror::Error;
 
 use super::{Lists, Separator, Value};
 
-/// How deep collections, tags and discarded forms may nest: far above what Jepsen writes (exceptions reach
-/// about ten), far below what would exhaust the stack.
+/// The maximum nesting depth of collections, tags and discarded forms. Jepsen's exceptions reach a depth of about ten,
+/// and this limit is far too low to exhaust the stack.
 pub const MAX_DEPTH: usize = 128;
 
-/// Where and why a text is not EDN.
+/// A syntax error and its position.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("line {line}, column {column}: {problem}")]
 pub struct ReadError {
-    /// The line, from 1.
+    /// The line, counted from 1.
     pub line: usize,
-    /// The character within the line, from 1.
+    /// The character within the line, counted from 1.
     pub column: usize,
-    /// What is wrong there.
+    /// A description of the error.
     pub problem: Box<str>,
 }
 
-/// Reads the one value that a text consists of.
+/// Parses a text that consists of exactly one value.
 pub fn read(text: &str) -> Result<Value, ReadError> {
     let mut reader = Reader::new(text);
     let value = reader.next_value()?.ok_or_else(|| reader.error(reader.at, "expected a value, found nothing"))?;
@@ -43,28 +43,28 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the beginning of `text`.
+    /// Creates a reader at the start of `text`.
     pub fn new(text: &'a str) -> Self {
         Self::from(text, 0, Lists::default())
     }
 
-    /// A reader at a byte of `text`, whose lists share common prefixes with those of `lists`.
+    /// Creates a reader at byte `at` of `text`. Integer lists share their prefixes with the cached `lists`.
     pub const fn from(text: &'a str, at: usize, lists: Lists) -> Self {
         Self { text, at, lists }
     }
 
-    /// The lists that it has read.
+    /// Returns the cache of integer lists, for use by another reader.
     pub fn into_lists(self) -> Lists {
         self.lists
     }
 
-    /// The next value, or `None` at the end of the text.
+    /// Parses the next value. Returns `None` at the end of the text.
     pub fn next_value(&mut self) -> Result<Option<Value>, ReadError> {
         self.skip_blank(0)?;
         if self.peek().is_none() { Ok(None) } else { self.value(0).map(Some) }
     }
 
-    /// The byte with which the next value begins, or a bracket that ends a collection; `None` at the end of the text.
+    /// Peeks at the first byte of the next value, or at a closing bracket. Returns `None` at the end of the text.
     pub fn next_byte(&mut self) -> Result<Option<u8>, ReadError> {
         self.skip_blank(0)?;
         Ok(self.peek())
@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
         self.at += 1;
     }
 
-    /// What is left of the line, which is skipped.
+    /// Consumes and returns the rest of the line.
     pub fn rest_of_line(&mut self) -> &'a str {
         let rest = &self.text[self.at..];
         let line = &rest[..rest.find('\n').unwrap_or(rest.len())];
@@ -83,12 +83,12 @@ impl<'a> Reader<'a> {
         line
     }
 
-    /// The byte that comes next.
+    /// Returns the offset of the next byte.
     pub const fn at(&self) -> usize {
         self.at
     }
 
-    /// The line, from 1, of a byte.
+    /// Returns the line of the byte at this offset, counted from 1.
     pub fn line_of(&self, at: usize) -> usize {
         self.error(at, "").line
     }
@@ -114,7 +114,7 @@ impl<'a> Reader<'a> {
         found
     }
 
-    /// Skips white space, commas, comments and discarded forms.
+    /// Skips whitespace, commas, comments and discarded forms.
     fn skip_blank(&mut self, depth: usize) -> Result<(), ReadError> {
         loop {
             match self.peek() {
@@ -132,7 +132,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The value that must follow blanks, one level deeper.
+    /// Skips whitespace and parses a required value, one nesting level deeper.
     fn nested(&mut self, depth: usize) -> Result<Value, ReadError> {
         if depth >= MAX_DEPTH {
             return Err(self.error(self.at, format!("nested deeper than {MAX_DEPTH} levels")));
@@ -144,14 +144,14 @@ impl<'a> Reader<'a> {
     fn value(&mut self, depth: usize) -> Result<Value, ReadError> {
         let start = self.at;
         match self.peek() {
-            None => Err(self.error(start, "expected a value, found the end")),
+            None => Err(self.error(start, "expected a value, found the end of the input")),
             Some(b'"') => self.string().map(Value::Str),
             Some(b'(') => self.sequence(depth, b')').map(Value::List),
             Some(b'[') => self.vector(depth),
             Some(b'{') => self.map(depth),
             Some(b'#') => self.dispatch(depth),
             Some(b'\\') => self.character(),
-            Some(b')' | b']' | b'}') => Err(self.error(start, "a bracket closes what was not opened")),
+            Some(b')' | b']' | b'}') => Err(self.error(start, "unmatched closing bracket")),
             Some(_) => {
                 let token = self.token();
                 if token.is_empty() {
@@ -163,7 +163,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The characters up to the next delimiter.
+    /// Consumes the characters up to the next delimiter.
     fn token(&mut self) -> &'a str {
         let rest = &self.text[self.at..];
         let end = rest.find(is_delimiter).unwrap_or(rest.len());
@@ -198,7 +198,7 @@ impl<'a> Reader<'a> {
         loop {
             let rest = &self.text[self.at..];
             let Some(plain) = rest.find(['"', '\\']) else {
-                return Err(self.error(start, "a string that never ends"));
+                return Err(self.error(start, "unterminated string"));
             };
             text.push_str(&rest[..plain]);
             self.at += plain + 1;
@@ -209,7 +209,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The character that an escape stands for; the backslash is already read.
+    /// Parses an escape sequence whose backslash has already been consumed.
     fn escape(&mut self) -> Result<char, ReadError> {
         let start = self.at - 1;
         let letter = self.peek();
@@ -232,9 +232,9 @@ impl<'a> Reader<'a> {
                 let pair = u16::try_from(unit).ok().zip(u16::try_from(low).ok());
                 pair.and_then(|(high, low)| char::decode_utf16([high, low]).next())
                     .and_then(Result::ok)
-                    .ok_or_else(|| self.error(start, "half of a surrogate pair"))?
+                    .ok_or_else(|| self.error(start, "unpaired surrogate"))?
             }
-            _ => return Err(self.error(start, "an escape that EDN does not know")),
+            _ => return Err(self.error(start, "unknown escape sequence")),
         })
     }
 
@@ -258,7 +258,7 @@ impl<'a> Reader<'a> {
         Ok(Value::Symbol(self.text[start..self.at].into()))
     }
 
-    /// What begins with `#`, except a discarded form.
+    /// Parses a form that starts with `#`, other than a discarded form.
     fn dispatch(&mut self, depth: usize) -> Result<Value, ReadError> {
         let start = self.at;
         self.at += 1;
@@ -274,7 +274,7 @@ impl<'a> Reader<'a> {
                     "Inf" => Ok(Value::Float(f64::INFINITY)),
                     "-Inf" => Ok(Value::Float(f64::NEG_INFINITY)),
                     "NaN" => Ok(Value::Float(f64::NAN)),
-                    _ => Err(self.error(start, "after ## come Inf, -Inf or NaN")),
+                    _ => Err(self.error(start, "expected Inf, -Inf or NaN after ##")),
                 }
             }
             Some(b'\'') => {
@@ -291,11 +291,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether the collection that began at `start` ends here.
+    /// Consumes the closing bracket and returns true if the collection that began at `start` ends here.
     fn closed(&mut self, depth: usize, start: usize, close: u8) -> Result<bool, ReadError> {
         self.skip_blank(depth + 1)?;
         if self.peek().is_none() {
-            return Err(self.error(start, "a collection that never ends"));
+            return Err(self.error(start, "unterminated collection"));
         }
         Ok(self.eat(close))
     }
@@ -338,10 +338,10 @@ impl<'a> Reader<'a> {
         Ok(Value::Vector(values))
     }
 
-    /// An integer of a few digits amid a vector: nearly all that the history of a broadcast consists of, so it
-    /// goes without a token.
+    /// Parses a short integer inside a vector without creating a token. A broadcast history consists almost entirely of
+    /// such integers.
     fn plain_int(&mut self) -> Option<i64> {
-        const MAX_DIGITS: usize = 18; // what surely fits
+        const MAX_DIGITS: usize = 18; // always fits in an i64
         let rest = self.text.as_bytes().get(self.at..)?;
         let rest = rest.strip_prefix(b" ").unwrap_or(rest);
         let digits = rest.iter().take(MAX_DIGITS).take_while(|byte| byte.is_ascii_digit()).count();
@@ -368,7 +368,7 @@ impl<'a> Reader<'a> {
         Ok(Value::Map(entries))
     }
 
-    /// Skips the colon of `"key":value` or `"key" : value`; that of `"key" :value` begins a keyword.
+    /// Skips JSON's colon in `"key":value` or `"key" : value`. In `"key" :value`, the colon starts a keyword instead.
     fn skip_colon(&mut self, key: &Value) {
         let rest = &self.text[self.at..];
         let after = rest.trim_start().strip_prefix(':').filter(|_| matches!(key, Value::Str(_)));
@@ -378,7 +378,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// What ends a symbol, a keyword or a number.
+/// Returns whether a character ends a symbol, a keyword or a number.
 const fn is_delimiter(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\r' | '\u{c}' | ',' | ';' | '"' | '(' | ')' | '[' | ']' | '{' | '}' | '\\')
 }

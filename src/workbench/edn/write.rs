@@ -1,20 +1,20 @@
-//! Prints values: on one line as Clojure's `pr` does, or over many as in `results.edn`.
+//! Prints values either on one line, like Clojure's `pr`, or on several lines, as in `results.edn`.
 //!
-//! The layout of many lines is Oppen's: a collection stays on one line if it fits into what is left of
-//! [`RIGHT_MARGIN`], else each of its elements begins a line, aligned with the first.
+//! The multi-line layout follows Oppen's algorithm. A collection stays on one line if it fits before [`RIGHT_MARGIN`].
+//! Otherwise each element starts a new line, aligned with the first element.
 
 use std::fmt::{self, Write};
 
 use super::Value;
 
-/// The last column of a pretty line. Closing brackets and commas of outer collections may overhang it, as
-/// they do in the files of Jepsen.
+/// The last column of a pretty-printed line. Closing brackets and commas of outer collections may extend beyond it, as
+/// they do in Jepsen's files.
 const RIGHT_MARGIN: usize = 70;
 
 impl Value {
-    /// Appends the value on one line.
+    /// Appends the value to `out` on one line.
     pub(crate) fn write(&self, out: &mut String) {
-        self.write_to(out).expect("a string takes everything");
+        self.write_to(out).expect("writing to a String cannot fail");
     }
 
     fn write_to(&self, out: &mut impl Write) -> fmt::Result {
@@ -58,7 +58,7 @@ impl Value {
         }
     }
 
-    /// The brackets around a collection that is not a map.
+    /// Returns the opening and closing brackets of a collection other than a map.
     fn brackets(&self) -> Option<(&'static str, &'static str)> {
         if let Self::List(_) = self {
             return Some(("(", ")"));
@@ -70,20 +70,20 @@ impl Value {
     }
 }
 
-/// One line, as Clojure's `pr` prints it.
+/// Prints the value on one line, like Clojure's `pr`.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write_to(f)
     }
 }
 
-/// A tag, with a space unless the bracket of the value after it delimits it.
+/// Formats a tag. A space follows it unless the tagged value starts with a bracket.
 fn head(tag: &str, value: &Value) -> String {
     let is_bracketed = matches!(value, Value::List(_) | Value::Vector(_) | Value::Ints(_) | Value::Map(_));
     format!("#{tag}{}", if is_bracketed { "" } else { " " })
 }
 
-/// As Java prints a double: plain between a thousandth and ten million, else `d.dEn`.
+/// Writes a float as Java does: in plain notation from 0.001 to below ten million, and as `d.dEn` otherwise.
 fn write_float(number: f64, out: &mut impl Write) -> fmt::Result {
     if number.is_nan() {
         out.write_str("##NaN")
@@ -116,7 +116,7 @@ fn write_string(text: &str, out: &mut impl Write) -> fmt::Result {
     out.write_char('"')
 }
 
-/// The value over as many lines as it needs, without a newline at the end.
+/// Pretty-prints a value on as many lines as it needs, without a trailing newline.
 #[must_use]
 pub fn pretty(value: &Value) -> String {
     let mut printer = PrettyPrinter::default();
@@ -124,7 +124,7 @@ pub fn pretty(value: &Value) -> String {
     printer.text
 }
 
-/// Text so far, and how wide its last line is.
+/// The output so far, and the width of its last line.
 #[derive(Default)]
 struct PrettyPrinter {
     text: String,
@@ -178,12 +178,12 @@ impl PrettyPrinter {
     }
 }
 
-/// Whether a value takes at most `width` columns on one line; gives up as soon as it does not.
+/// Returns whether a value fits in `width` columns on one line. Stops as soon as the width is exceeded.
 fn fits(value: &Value, width: usize) -> bool {
     value.write_to(&mut ColumnsLeft(width)).is_ok()
 }
 
-/// The columns that are left; writing more is an error.
+/// A writer that counts down the remaining columns, and fails when there are none left.
 struct ColumnsLeft(usize);
 
 impl Write for ColumnsLeft {
@@ -226,7 +226,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(value in any_value()) {
+        fn values_round_trip(value in any_value()) {
             prop_assert_eq!(read(&value.to_string()), Ok(value.clone()));
             prop_assert_eq!(read(&pretty(&value)), Ok(value));
         }
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn floats_look_like_those_of_java() {
+    fn floats_print_as_in_java() {
         for (number, text) in [
             (0.0, "0.0"),
             (-1.0, "-1.0"),
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_map_that_does_not_fit_has_one_entry_a_line() {
+    fn a_map_that_does_not_fit_has_one_entry_per_line() {
         let text = "{:stable-latencies {0 0, 0.5 232, 0.95 429, 0.99 447, 1 459},\n :lost ()}";
         assert_eq!(pretty(&read(text).expect("valid")), text);
     }

@@ -1,4 +1,4 @@
-//! The reader on everything a history or a result may hold, and on what is broken.
+//! Tests of the reader on all forms that occur in histories and results, and on invalid input.
 
 use proptest::prelude::*;
 
@@ -13,7 +13,7 @@ fn problem(text: &str) -> String {
 }
 
 #[test]
-fn scalars_are_what_clojure_takes_them_for() {
+fn scalars_parse_as_in_clojure() {
     for (text, value) in [
         ("nil", Value::Nil),
         ("true", Value::Bool(true)),
@@ -48,7 +48,7 @@ fn a_vector_is_compact_exactly_if_all_its_elements_are_integers() {
 }
 
 #[test]
-fn escapes_in_strings_are_undone() {
+fn escapes_in_strings_are_decoded() {
     assert_eq!(good(r#""a\n\t\"\\é😀""#), Value::str("a\n\t\"\\é😀"));
     assert_eq!(good(r#""\u00e9\uD83D\uDE00""#), Value::str("é😀"));
 }
@@ -63,7 +63,7 @@ fn an_operation_of_a_history_is_a_tagged_map_in_the_order_written() {
 }
 
 #[test]
-fn comments_commas_and_discarded_forms_are_blank() {
+fn comments_commas_and_discarded_forms_are_skipped() {
     assert_eq!(good("[1, ; one\n #_ {:a 1} 2 #_#_ 3 4]"), Value::ints(vec![1, 2]));
     assert_eq!(good("#object[java.lang.Object 0x1 \"x\"]").to_string(), "#object[java.lang.Object 0x1 \"x\"]");
 }
@@ -71,13 +71,13 @@ fn comments_commas_and_discarded_forms_are_blank() {
 #[test]
 fn errors_name_line_and_column() {
     assert_eq!(problem("{:a 1\n :é }"), "line 2, column 5: a key without a value");
-    assert_eq!(problem("[1\n(2"), "line 2, column 1: a collection that never ends");
+    assert_eq!(problem("[1\n(2"), "line 2, column 1: unterminated collection");
     assert_eq!(problem("1 2"), "line 1, column 3: expected one value, found more");
     assert_eq!(problem("  "), "line 1, column 3: expected a value, found nothing");
-    assert_eq!(problem("[1)"), "line 1, column 3: a bracket closes what was not opened");
-    assert_eq!(problem("\"\\q\""), "line 1, column 2: an escape that EDN does not know");
-    assert_eq!(problem("\"\\uD83D\""), "line 1, column 2: half of a surrogate pair");
-    assert_eq!(problem("#_"), "line 1, column 3: expected a value, found the end");
+    assert_eq!(problem("[1)"), "line 1, column 3: unmatched closing bracket");
+    assert_eq!(problem("\"\\q\""), "line 1, column 2: unknown escape sequence");
+    assert_eq!(problem("\"\\uD83D\""), "line 1, column 2: unpaired surrogate");
+    assert_eq!(problem("#_"), "line 1, column 3: expected a value, found the end of the input");
 }
 
 #[test]
