@@ -1,8 +1,8 @@
-//! Histories: the invocations and completions of clients and nemesis, in order.
+//! A history is the ordered list of the invocations and completions of the clients and the nemesis.
 
 #[cfg(feature = "command")]
 mod compressed;
-mod described;
+mod entry;
 #[cfg(feature = "command")]
 mod open;
 mod processes;
@@ -20,96 +20,97 @@ pub use write::Format;
 
 use crate::edn::Value;
 
-/// The type of a line in a history.
+/// The `:type` of a history entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpKind {
-    /// The operation begins.
+    /// The operation was invoked.
     Invoke,
     /// The operation took effect.
     Ok,
     /// The operation did not take effect, and never will.
     Fail,
-    /// Indeterminate: it may have taken effect, or may still do so; also every operation of the nemesis.
+    /// The outcome is unknown: the operation may have taken effect, or may still do so. All nemesis operations also
+    /// have this type.
     Info,
 }
 
-/// Who performs an operation.
+/// The process that performs an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Process {
-    /// A client process: thread number, plus the concurrency for each crash so far.
+    /// A client process. Its ID is the thread index plus the concurrency times the thread's number of crashes.
     Client(u64),
     /// The nemesis.
     Nemesis,
 }
 
-/// One line of a history.
+/// One entry of a history: an invocation or a completion.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Op {
-    /// Position in the history, from 0.
+    /// The position in the history, counted from 0.
     pub index: u64,
-    /// Nanoseconds since every node answered `init` (protocol §5, step 5).
+    /// Nanoseconds since the last node replied to `init` (protocol §5, step 5).
     pub time: i64,
-    /// Invocation or type of completion.
+    /// Whether this is an invocation or a completion, and with which outcome.
     pub kind: OpKind,
-    /// The process that performs it.
+    /// The process that performs the operation.
     pub process: Process,
-    /// The function: `broadcast`, `read`, `start-partition`, ... without the colon.
+    /// The function's name without the colon, such as `broadcast`, `read` or `start-partition`.
     pub f: Cow<'static, str>,
     /// The operation's value; its meaning depends on `f`.
     pub value: Value,
-    /// Why it failed or is indeterminate: `:net-timeout`, `[:crash "…"]`, ...
+    /// The reason for a failed or unknown outcome, such as `:net-timeout` or `[:crash "…"]`.
     pub error: Option<Value>,
-    /// Further keys, e.g. `:final? true` and `:exception`.
+    /// Any other fields, such as `:final? true` and `:exception`.
     pub extra: Vec<(Value, Value)>,
 }
 
 impl Op {
-    /// Whether a client performed it.
+    /// Returns whether the operation belongs to a client rather than the nemesis.
     #[must_use]
     pub const fn is_client(&self) -> bool {
         matches!(self.process, Process::Client(_))
     }
 
-    /// Whether it is the invocation of a client.
+    /// Returns whether this is a client's invocation.
     #[must_use]
     pub fn is_invocation(&self) -> bool {
         self.is_client() && self.kind == OpKind::Invoke
     }
 
-    /// Whether it carries `:final? true`: part of the reads after the last fault is healed.
+    /// Returns whether the operation has `:final? true`, which marks the reads after the last fault is healed.
     #[must_use]
     pub fn is_final(&self) -> bool {
         self.extra("final?").is_some_and(|value| *value == Value::Bool(true))
     }
 
-    /// The value of a further key.
+    /// Looks up one of the extra fields.
     #[must_use]
     pub fn extra(&self, keyword: &str) -> Option<&Value> {
         self.extra.iter().find_map(|(key, value)| (key.as_keyword() == Some(keyword)).then_some(value))
     }
 }
 
-/// An invocation or completion without its counterpart: not possible in a run, and an error for every checker.
+/// An invocation or completion without its counterpart. A run cannot produce one, and every checker rejects it.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Unpaired {
     /// A completion without an invocation.
-    #[error("the :{kind} at index {index} ends nothing: process {process} has no operation under way")]
-    NothingUnderWay {
+    #[error("the :{kind} at index {index} has no invocation: process {process} has no pending operation")]
+    NoInvocation {
         /// The index of the completion.
         index: u64,
         /// `ok`, `fail` or `info`.
         kind: &'static str,
-        /// Its process.
+        /// The completion's process.
         process: u64,
     },
     /// An invocation by a process whose previous operation has not completed.
-    #[error("process {process} begins an operation at index {index}, but the one from index {running} is not over")]
+    #[error("process {process} invokes an operation at index {index} while its operation {running} is still pending")]
     Busy {
         /// The index of the second invocation.
         index: u64,
-        /// The index of the first.
+        /// The index of the first invocation.
         running: u64,
-        /// Their process.
+        /// The process of both invocations.
         process: u64,
     },
 }
@@ -121,20 +122,20 @@ pub struct History {
     partners: Vec<Option<usize>>,
     open: HashMap<u64, usize>,
     unpaired: Option<Unpaired>,
-    /// The positions of the operations that have no `:value` in their file, in ascending order.
+    /// The positions of the entries that had no `:value` in their file, in ascending order.
     without_value: Vec<usize>,
 }
 
 impl History {
-    /// Appends an operation and gives it its index.
+    /// Appends an operation and sets its index.
     pub fn push(&mut self, op: Op) -> &Op {
         let position = self.ops.len();
         self.append(Op { index: position as u64, ..op });
         &self.ops[position]
     }
 
-    /// Appends an operation that already has its index. A process has one open invocation at a time: its
-    /// next operation that is not an invocation completes it.
+    /// Appends an operation that already has an index. A process has at most one pending invocation, which is paired
+    /// with the process's next completion.
     fn append(&mut self, op: Op) {
         let position = self.ops.len();
         let mut partner = None;
@@ -149,7 +150,7 @@ impl History {
                 partner = self.open.remove(&process);
                 if partner.is_none() {
                     let kind = op.kind.name();
-                    self.unpaired.get_or_insert(Unpaired::NothingUnderWay { index, kind, process });
+                    self.unpaired.get_or_insert(Unpaired::NoInvocation { index, kind, process });
                 }
             }
         }
@@ -160,7 +161,7 @@ impl History {
         self.ops.push(op);
     }
 
-    /// All operations.
+    /// Returns all entries.
     #[must_use]
     pub fn ops(&self) -> &[Op] {
         &self.ops
@@ -172,42 +173,42 @@ impl History {
         self.ops
     }
 
-    /// Whether the operation at a position had a `:value` in its file; one without has the value nil.
+    /// Returns whether the entry at this position had a `:value` in its file. A missing value is stored as nil.
     #[must_use]
     pub(crate) fn has_value(&self, position: usize) -> bool {
         self.without_value.binary_search(&position).is_err()
     }
 
-    /// The position of the completion of an invocation, or of the invocation of a completion.
+    /// Returns the position of an invocation's completion, or of a completion's invocation.
     #[must_use]
     pub fn partner(&self, position: usize) -> Option<usize> {
         self.partners.get(position).copied().flatten()
     }
 
-    /// The first invocation or completion without its counterpart.
+    /// Returns the first invocation or completion that lacks its counterpart.
     #[must_use]
     pub const fn unpaired(&self) -> Option<&Unpaired> {
         self.unpaired.as_ref()
     }
 
-    /// The sum of the lengths of all lists of integers.
+    /// Returns the total length of all values that are integer lists.
     #[must_use]
     pub fn listed(&self) -> usize {
         self.ops.iter().map(|op| if let Value::Ints(list) = &op.value { list.len() } else { 0 }).sum()
     }
 
-    /// The lines of clients, each with its position.
+    /// Iterates over the clients' entries and their positions.
     pub fn client_ops(&self) -> impl Iterator<Item = (usize, &Op)> {
         self.ops.iter().enumerate().filter(|(_, op)| op.is_client())
     }
 
-    /// The invocations of clients, each with its completion, if any.
+    /// Iterates over the clients' invocations, each with its completion if it has one.
     pub fn pairs(&self) -> impl Iterator<Item = (&Op, Option<&Op>)> {
         let invocations = self.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke);
         invocations.map(|(position, op)| (op, self.partner(position).map(|completion| &self.ops[completion])))
     }
 
-    /// The number of invocations by clients.
+    /// Returns the number of client invocations.
     #[must_use]
     pub fn invocation_count(&self) -> usize {
         self.ops.iter().filter(|op| op.is_invocation()).count()

@@ -1,32 +1,34 @@
-//! Writes long histories as Zstandard, in time proportional to their operations instead of their text.
+//! Writes long histories in Zstandard format, in time proportional to the number of operations rather than the length
+//! of the text.
 //!
-//! A read of a growing set repeats an earlier read, whose place in the text is known, so that it is written as a copy
-//! of the earlier one and the new elements. A general compressor would search gigabytes of text for it. Any `zstd`
-//! decompresses the file; the format is RFC 8878, of which this uses raw blocks and blocks of a single copy.
+//! A read of a growing set starts with the elements of an earlier read, whose position in the text is known. It is
+//! therefore encoded as a copy of the earlier read followed by the new elements. A general compressor would have to
+//! search gigabytes of text for that match. Any `zstd` can decompress the file. The format is RFC 8878; this module
+//! uses only raw blocks and blocks that contain a single match.
 
 use std::io::{self, Write};
 
 use super::{Format, History};
 use crate::edn::{Ints, Value};
 
-/// The maximum distance of a copy, which is the memory that a decompressor needs. By default `zstd` accepts up to
-/// 128 MiB, and [`ruzstd`] up to 100 MB.
+/// The maximum distance of a copy, which is also the amount of memory that a decompressor needs. By default `zstd`
+/// accepts up to 128 MiB, and [`ruzstd`] up to 100 MB.
 const WINDOW: u64 = 1 << WINDOW_LOG;
 const WINDOW_LOG: u8 = 26;
 
-/// The maximum number of bytes of text in a block.
+/// The maximum uncompressed size of a block, in bytes.
 const BLOCK: u64 = 128 << 10;
 
-/// The minimum length of a copy: a shorter one has another encoding, and saves little.
-const SHORTEST_COPY: u64 = 256;
+/// The minimum length of a copy. Shorter copies need a different encoding and save little.
+const MIN_COPY: u64 = 256;
 
-/// The maximum number of lists that are cached: one for each replica of a large cluster.
+/// The maximum number of cached lists, enough for one per replica in a large cluster.
 const MAX_LISTS: usize = 128;
 
 impl History {
-    /// Writes what [`History::write`] does, compressed.
+    /// Writes the same text as [`History::write`], compressed.
     pub(crate) fn write_compressed(&self, format: Format, to: impl Write) -> io::Result<()> {
-        let mut frame = Frame::begin(to)?;
+        let mut frame = ZstdFrame::begin(to)?;
         let mut lists = WrittenLists::default();
         let (mut before, mut after) = (String::new(), String::new());
         for op in self.ops() {
@@ -46,15 +48,15 @@ impl History {
     }
 }
 
-/// A cache of lists that were written, the latest first: each with the offset and the length of its elements' text.
+/// A cache of recently written lists, newest first. Each entry has the offset and the length of the list's text.
 #[derive(Default)]
 struct WrittenLists(Vec<(Ints, u64, u64)>);
 
 impl WrittenLists {
-    fn write(&mut self, list: &Ints, frame: &mut Frame<impl Write>) -> io::Result<()> {
+    fn write(&mut self, list: &Ints, frame: &mut ZstdFrame<impl Write>) -> io::Result<()> {
         frame.text("[")?;
         let at = frame.length;
-        let usable = |length: u64, from: u64| length >= SHORTEST_COPY && at - from <= WINDOW;
+        let usable = |length: u64, from: u64| length >= MIN_COPY && at - from <= WINDOW;
         let before = self.0.iter().enumerate();
         let before = before.filter(|(_, (known, from, length))| usable(*length, *from) && list.starts_with(known));
         let before = before.max_by_key(|(place, (known, ..))| (known.len(), usize::MAX - place));
@@ -79,15 +81,15 @@ impl WrittenLists {
 }
 
 /// Writes a Zstandard frame.
-struct Frame<W: Write> {
+struct ZstdFrame<W: Write> {
     to: W,
-    /// Text that is not written yet.
+    /// Text that has not been written yet.
     pending: Vec<u8>,
-    /// The length of the text so far.
+    /// The uncompressed length of the frame so far.
     length: u64,
 }
 
-impl<W: Write> Frame<W> {
+impl<W: Write> ZstdFrame<W> {
     fn begin(mut to: W) -> io::Result<Self> {
         const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
         // No content size, checksum or dictionary; the window size is a power of two.
@@ -97,8 +99,8 @@ impl<W: Write> Frame<W> {
     }
 
     fn text(&mut self, text: &str) -> io::Result<()> {
-        for piece in text.as_bytes().chunks(1 << 16) {
-            self.pending.extend_from_slice(piece);
+        for chunk in text.as_bytes().chunks(1 << 16) {
+            self.pending.extend_from_slice(chunk);
             if self.pending.len() >= 1 << 16 {
                 self.flush()?;
             }
@@ -107,13 +109,13 @@ impl<W: Write> Frame<W> {
         Ok(())
     }
 
-    /// The header of a block: whether it is the last, its type, and its size.
+    /// Writes a block header.
     fn head(&mut self, is_last: bool, kind: u32, size: usize) -> io::Result<()> {
         let size = u32::try_from(size).map_err(io::Error::other)?;
         self.to.write_all(&(u32::from(is_last) | kind << 1 | size << 3).to_le_bytes()[..3])
     }
 
-    /// Writes what is pending as a raw block.
+    /// Writes the pending text as a raw block.
     fn flush(&mut self) -> io::Result<()> {
         if !self.pending.is_empty() {
             self.head(false, 0, self.pending.len())?;
@@ -123,27 +125,27 @@ impl<W: Write> Frame<W> {
         Ok(())
     }
 
-    /// Repeats `length` bytes of the text from `distance` before its end.
+    /// Appends a copy of `length` bytes that start `distance` bytes before the end of the text.
     fn copy(&mut self, distance: u64, length: u64) -> io::Result<()> {
         self.flush()?;
         self.length += length;
         let mut left = length;
         while left > 0 {
-            // The rest must not be too short for a copy.
-            let piece = if left > BLOCK && left < BLOCK + SHORTEST_COPY { BLOCK / 2 } else { left.min(BLOCK) };
-            self.copy_piece(distance, piece)?;
-            left -= piece;
+            // Do not leave a remainder that is shorter than the minimum copy.
+            let chunk = if left > BLOCK && left < BLOCK + MIN_COPY { BLOCK / 2 } else { left.min(BLOCK) };
+            self.copy_block(distance, chunk)?;
+            left -= chunk;
         }
         Ok(())
     }
 
-    /// A block with no literals and one sequence. Its three codes are in RLE mode and so take no bits; only their extra
-    /// bits follow.
-    fn copy_piece(&mut self, distance: u64, length: u64) -> io::Result<()> {
-        // Offset values 1 to 3 stand for repeated offsets, so that others are shifted by 3; the minimum match is 3.
+    /// Writes a block with no literals and one sequence. The sequence's three codes use RLE mode and take no bits, so
+    /// the bitstream holds only their extra bits.
+    fn copy_block(&mut self, distance: u64, length: u64) -> io::Result<()> {
+        // Offset values 1 to 3 mean repeated offsets, so real offsets are shifted by 3. The minimum match length is 3.
         let (offset, matched) = (distance + 3, length - 3);
         let (offset_bits, match_bits) = (offset.ilog2(), matched.ilog2());
-        // Match length code 43 has seven extra bits, each further code one more.
+        // Match length code 43 has seven extra bits, and each following code has one more.
         let [offset_code, match_code] = [offset_bits, match_bits + 43 - 7].map(|code| code.to_le_bytes()[0]);
         let extra = (matched - (1 << match_bits)) | ((offset - (1 << offset_bits)) << match_bits);
         let bits = match_bits + offset_bits;
@@ -176,7 +178,7 @@ mod tests {
         Op { index: 0, time: 0, kind: OpKind::Ok, process, f, value, error: None, extra: vec![] }
     }
 
-    fn unpacked(bytes: &[u8]) -> String {
+    fn decompressed(bytes: &[u8]) -> String {
         let mut text = String::new();
         let mut decoder = ruzstd::decoding::StreamingDecoder::new(bytes).expect("a frame");
         decoder.read_to_string(&mut text).expect("blocks");
@@ -184,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_is_what_would_be_written_plain() {
+    fn a_compressed_history_decompresses_to_the_plain_text() {
         let mut history = History::default();
         let mut lists = [Ints::default(), Ints::default(), (5..30_000).collect()];
         for n in 0..3000 {
@@ -198,34 +200,34 @@ mod tests {
             }
         }
         let written = |format| {
-            let (mut plain, mut packed) = (Vec::new(), Vec::new());
-            history.write(format, &mut plain).expect("memory");
-            history.write_compressed(format, &mut packed).expect("memory");
-            assert!(unpacked(&packed).as_bytes() == plain);
-            (plain, packed)
+            let (mut plain, mut compressed) = (Vec::new(), Vec::new());
+            history.write(format, &mut plain).expect("writing to a Vec cannot fail");
+            history.write_compressed(format, &mut compressed).expect("writing to a Vec cannot fail");
+            assert!(decompressed(&compressed).as_bytes() == plain);
+            (plain, compressed)
         };
         written(Format::Txt);
-        let (plain, packed) = written(Format::Edn);
-        assert!(packed.len() < plain.len() / 20, "{} of {}", packed.len(), plain.len());
+        let (plain, compressed) = written(Format::Edn);
+        assert!(compressed.len() < plain.len() / 20, "{} of {}", compressed.len(), plain.len());
     }
 
     #[test]
-    fn copies_of_every_length_are_unpacked() {
+    fn copies_of_every_length_decompress() {
         let start: String =
             (0_u64..60_000).map(|n| char::from(b'a' + u8::try_from(n * n % 23).expect("small"))).collect();
-        for length in (SHORTEST_COPY..2000).step_by(7).chain([65_000, BLOCK - 1, BLOCK, BLOCK + 1, 3 * BLOCK + 5]) {
-            let mut packed = Vec::new();
-            let mut frame = Frame::begin(&mut packed).expect("memory");
-            frame.text(&start).expect("memory");
-            frame.copy(40_000, length).expect("memory");
-            frame.text("end").expect("memory");
-            frame.end().expect("memory");
+        for length in (MIN_COPY..2000).step_by(7).chain([65_000, BLOCK - 1, BLOCK, BLOCK + 1, 3 * BLOCK + 5]) {
+            let mut compressed = Vec::new();
+            let mut frame = ZstdFrame::begin(&mut compressed).expect("writing to a Vec cannot fail");
+            frame.text(&start).expect("writing to a Vec cannot fail");
+            frame.copy(40_000, length).expect("writing to a Vec cannot fail");
+            frame.text("end").expect("writing to a Vec cannot fail");
+            frame.end().expect("writing to a Vec cannot fail");
             let mut expected = start.clone().into_bytes();
             for _ in 0..length {
                 expected.push(expected[expected.len() - 40_000]);
             }
             expected.extend(b"end");
-            assert!(unpacked(&packed).as_bytes() == expected, "{length}");
+            assert!(decompressed(&compressed).as_bytes() == expected, "{length}");
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Opens files of text, whatever they are packed with and however their characters are encoded: both show in the first
-//! bytes.
+//! Opens text files, and detects their compression and character encoding from their first bytes.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -9,26 +8,26 @@ use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
 use crate::text_file::Encoding;
 
-/// The size of a buffer, as large as the lines of a long history.
+/// The size of the read buffer, which is large enough for the lines of a long history.
 const BUFFER: usize = 1 << 20;
 
-/// The number of bytes that tell the kind of a file: the header of a tar archive.
+/// The number of bytes needed to detect the file type. The tar header is the longest signature.
 const START: u64 = 512;
 
-/// Kinds of files that have to be converted, by the bytes at an offset.
-const FOREIGN: [(usize, &[u8], &str); 6] = [
-    (0, b"PK\x03\x04", "a ZIP archive; unpack it first"),
-    (257, b"ustar", "a tar archive; unpack it first"),
-    (0, b"BZh", "packed by bzip2; unpack it first"),
-    (0, b"\xfd7zXZ", "packed by xz; unpack it first"),
-    (0, b"\x04\x22\x4d\x18", "packed by lz4; unpack it first"),
-    (0, b"JEPSEN", "in Jepsen's binary format; history.edn has the history as text"),
+/// The file types that the user must convert first: the offset and bytes of their signature, and a description.
+const UNSUPPORTED: [(usize, &[u8], &str); 6] = [
+    (0, b"PK\x03\x04", "a ZIP archive; extract it first"),
+    (257, b"ustar", "a tar archive; extract it first"),
+    (0, b"BZh", "compressed with bzip2; decompress it first"),
+    (0, b"\xfd7zXZ", "compressed with xz; decompress it first"),
+    (0, b"\x04\x22\x4d\x18", "compressed with lz4; decompress it first"),
+    (0, b"JEPSEN", "in Jepsen's binary format; use history.edn instead"),
 ];
 
-/// Opens a file, packed by gzip or Zstandard or not, in UTF-8 or UTF-16.
+/// Opens a UTF-8 or UTF-16 file that may be compressed with gzip or Zstandard.
 ///
 /// # Errors
-/// If it cannot be read, or is of another known kind.
+/// Fails if the file cannot be read or has a known but unsupported type.
 pub fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
     decoded(File::open(path)?)
 }
@@ -36,7 +35,7 @@ pub fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
 /// Decodes a stream, such as stdin, as [`open`] decodes a file.
 ///
 /// # Errors
-/// If it cannot be read, or is of another known kind.
+/// Fails if the stream cannot be read or has a known but unsupported type.
 pub fn decoded(source: impl Read + 'static) -> io::Result<Box<dyn BufRead>> {
     let mut source = with_start(source);
     match source.fill_buf()? {
@@ -46,11 +45,11 @@ pub fn decoded(source: impl Read + 'static) -> io::Result<Box<dyn BufRead>> {
     }
 }
 
-/// A buffered reader whose first buffer has enough bytes to tell the kind of file, even if a pipe delivers fewer at
-/// once.
+/// Returns a buffered reader whose first buffer has enough bytes to detect the file type, even if a pipe delivers them
+/// in smaller chunks.
 fn with_start(mut source: impl Read) -> impl BufRead {
     let mut start = Vec::new();
-    // An error is kept until the reader gets there, so that its message can name the line.
+    // Defer an error until the reader reaches it, so that the message can name the line.
     let error = source.by_ref().take(START).read_to_end(&mut start).err();
     BufReader::with_capacity(BUFFER, Cursor::new(start).chain(Rest { error, source }))
 }
@@ -67,7 +66,7 @@ impl<R: Read> Read for Rest<R> {
     }
 }
 
-/// All frames of a Zstandard stream; the decoder alone stops after the first.
+/// Reads all frames of a Zstandard stream. The decoder by itself stops after the first frame.
 struct Frames<R: BufRead>(Option<StreamingDecoder<R, FrameDecoder>>);
 
 fn frame<R: BufRead>(source: R) -> io::Result<StreamingDecoder<R, FrameDecoder>> {
@@ -90,11 +89,11 @@ impl<R: BufRead> Read for Frames<R> {
     }
 }
 
-/// Text as UTF-8, without a byte order mark.
+/// Converts text to UTF-8 and removes its byte order mark.
 fn text(mut from: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
     let start = from.fill_buf()?;
     let has = |offset: usize, magic: &[u8]| start.get(offset..).is_some_and(|from| from.starts_with(magic));
-    if let Some((.., kind)) = FOREIGN.iter().find(|(offset, magic, _)| has(*offset, magic)) {
+    if let Some((.., kind)) = UNSUPPORTED.iter().find(|(offset, magic, _)| has(*offset, magic)) {
         return Err(io::Error::other(format!("it is {kind}")));
     }
     let encoding = Encoding::of(start);
@@ -129,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_recognized_when_it_arrives_in_pieces() {
+    fn a_byte_order_mark_is_recognized_when_it_arrives_in_chunks() {
         assert_eq!(piped("\u{feff}text".as_bytes()), "text");
     }
 }

@@ -1,34 +1,34 @@
-//! The processes of operations, which files number, name, or leave out.
+//! Assigns process IDs to history entries. A file may identify processes by number, by name, or not at all.
 
 use std::collections::HashMap;
 
-use super::described::{name, natural};
+use super::entry::{name, natural};
 use super::{Op, OpKind, Process};
 use crate::edn::{Identity, Value};
 
-/// How a file tells processes apart, as its first operation of a client shows.
+/// The way in which a file identifies processes. Its first client operation decides this.
 #[derive(Default)]
-pub(super) enum Processes {
-    /// There is none yet.
+pub(super) enum ProcessIds {
+    /// No client operation has been read yet.
     #[default]
     Unknown,
-    /// By numbers.
+    /// Processes have numeric IDs.
     Numbered,
-    /// By names, which get numbers in the order of their appearance.
+    /// Processes have names, which get IDs in the order of their first appearance.
     Named(HashMap<Identity, u64>),
-    /// Not at all.
-    Absent(Threads),
+    /// The entries have no `:process` field.
+    Absent(AnonymousProcesses),
 }
 
-impl Processes {
-    /// The process of an operation, given what the file says of it.
+impl ProcessIds {
+    /// Returns the process of an entry, given its `:process` field.
     pub(super) fn of(&mut self, process: Option<Value>, op: &Op) -> Result<Process, &'static str> {
         if process.as_ref().and_then(name) == Some("nemesis") {
             return Ok(Process::Nemesis);
         }
         if let Self::Unknown = self {
             *self = match &process {
-                None => Self::Absent(Threads::default()),
+                None => Self::Absent(AnonymousProcesses::default()),
                 Some(process) if natural(process).is_some() => Self::Numbered,
                 Some(_) => Self::Named(HashMap::new()),
             };
@@ -40,27 +40,27 @@ impl Processes {
                 let next = numbers.len() as u64;
                 *numbers.entry(process.identity()).or_insert(next)
             }
-            (_, Some(process)) => natural(&process).ok_or("has a :process without a number, which others have")?,
+            (_, Some(process)) => natural(&process).ok_or("has a non-numeric :process, unlike earlier operations")?,
         };
         Ok(Process::Client(number))
     }
 }
 
-/// Threads that might have performed operations without a process: as few as possible.
+/// Assigns entries without a `:process` to as few processes as possible.
 #[derive(Default)]
-pub(super) struct Threads {
-    /// Those with an operation under way, by its function.
+pub(super) struct AnonymousProcesses {
+    /// The processes with a pending operation, by the operation's function.
     busy: HashMap<String, Vec<u64>>,
     free: Vec<u64>,
     count: u64,
 }
 
-impl Threads {
+impl AnonymousProcesses {
     fn of(&mut self, op: &Op) -> Result<u64, &'static str> {
         let busy = self.busy.entry(op.f.to_string()).or_default();
         if op.kind != OpKind::Invoke {
             if busy.len() > 1 {
-                return Err("has no :process, and there are several that it may end");
+                return Err("has no :process and matches several pending invocations");
             }
             if let Some(thread) = busy.pop() {
                 self.free.push(thread);

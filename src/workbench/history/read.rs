@@ -1,8 +1,8 @@
-//! Reads histories, of `gloomers`, Jepsen or others: operations as maps of EDN or JSON, one after the other or in one
-//! list, or as lines of `history.txt`.
+//! Reads histories from `gloomers`, Jepsen and other tools. The entries are EDN maps or JSON objects, optionally inside
+//! one list, or lines of `history.txt`.
 //!
-//! Text is read line by line, so that a long one is never in memory as a whole; only if a value goes on in the next
-//! line, all that follows is.
+//! The text is read line by line, so that a long file is not held in memory. Only if a value spans several lines is the
+//! rest of the file read at once.
 
 use std::io::{self, BufRead};
 use std::str::FromStr;
@@ -10,38 +10,38 @@ use std::str::FromStr;
 use thiserror::Error;
 
 use super::History;
-use super::described::{self, Described};
-use super::processes::Processes;
+use super::entry::{self, ParsedEntry};
+use super::processes::ProcessIds;
 use crate::edn::{Lists, ReadError, Reader, Value};
 
-/// Why there is no line after the last one of a file that was cut short.
-const UNFINISHED: &str = "the file ends before the list of operations does";
+/// The error for a file that ends inside the list of operations.
+const UNFINISHED: &str = "the file ends before the list of operations is closed";
 
-/// Why a text is not a history.
+/// The reason why a text is not a history.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum HistoryError {
-    /// It is neither EDN nor JSON.
+    /// The text is neither EDN nor JSON.
     #[error("the history is neither EDN nor JSON: {0}")]
     Edn(#[from] ReadError),
-    /// Its bytes are not text, or cannot be read or unpacked.
+    /// The file cannot be read, decompressed or decoded as text.
     #[error("line {line} of the history cannot be read: {problem}")]
     Unreadable {
-        /// The first line that cannot be read, from 1.
+        /// The first unreadable line, counted from 1.
         line: usize,
         /// The reason.
         problem: String,
     },
-    /// A value in it is not an operation.
+    /// A value in the file is not a valid operation.
     #[error("the operation on line {line} of the history {problem}")]
     Op {
-        /// The line on which it begins, from 1.
+        /// The line on which the value starts, counted from 1.
         line: usize,
-        /// What is wrong with the operation.
+        /// A description of the problem.
         problem: &'static str,
     },
     /// The completion of an operation has a different `:f` from its invocation.
-    #[error("the :{ended} at index {index} of the history ends an operation that began as :{begun}")]
-    Turned {
+    #[error("the :{ended} at index {index} of the history completes an operation that was invoked as :{begun}")]
+    FunctionMismatch {
         /// The index of the completion.
         index: u64,
         /// The `:f` of the invocation.
@@ -52,7 +52,7 @@ pub enum HistoryError {
 }
 
 impl HistoryError {
-    /// The same error with line numbers increased by the lines before the text.
+    /// Shifts the error's line number by the number of preceding lines.
     const fn below(mut self, lines: usize) -> Self {
         if let Self::Op { line, .. } | Self::Edn(ReadError { line, .. }) = &mut self {
             *line += lines;
@@ -70,19 +70,19 @@ impl FromStr for History {
 }
 
 impl History {
-    /// Reads a text in any of the known forms.
+    /// Reads a history in any of the supported formats.
     pub(crate) fn read(mut from: impl BufRead) -> Result<Self, HistoryError> {
-        let (mut taken, mut text, mut lines) = (Taken::default(), String::new(), 0);
+        let (mut taken, mut text, mut lines) = (HistoryParser::default(), String::new(), 0);
         loop {
             text.clear();
             let unreadable = |problem| HistoryError::Unreadable { line: lines + 1, problem };
             let broken = |error: io::Error| {
                 let is_cut = error.kind() == io::ErrorKind::UnexpectedEof;
-                unreadable(if is_cut { "the packed file is cut short".to_owned() } else { error.to_string() })
+                unreadable(if is_cut { "the compressed file is truncated".to_owned() } else { error.to_string() })
             };
             if from.read_line(&mut text).map_err(broken)? == 0 {
                 let is_whole = taken.list.is_none();
-                return if is_whole { taken.history.in_pairs() } else { Err(unreadable(UNFINISHED.to_owned())) };
+                return if is_whole { taken.history.check_functions() } else { Err(unreadable(UNFINISHED.to_owned())) };
             }
             let mut at = 0;
             unify_line_ends(&mut text);
@@ -97,37 +97,38 @@ impl History {
         }
     }
 
-    /// The history, unless a completion has a different `:f` from its invocation.
-    fn in_pairs(self) -> Result<Self, HistoryError> {
+    /// Checks that each completion has the same `:f` as its invocation.
+    fn check_functions(self) -> Result<Self, HistoryError> {
         for (begun, ended) in self.pairs() {
             if let Some(ended) = ended.filter(|ended| ended.f != begun.f) {
                 let (index, begun, ended) = (ended.index, begun.f.to_string(), ended.f.to_string());
-                return Err(HistoryError::Turned { index, begun, ended });
+                return Err(HistoryError::FunctionMismatch { index, begun, ended });
             }
         }
         Ok(self)
     }
 }
 
-/// Replaces CRLF and CR by LF. A comment and a line of `history.txt` end only at LF, and would swallow the rest.
+/// Replaces CRLF and CR with LF. Comments and `history.txt` lines end only at LF, so they would otherwise swallow the
+/// following lines.
 fn unify_line_ends(text: &mut String) {
     if text.contains('\r') {
         *text = text.replace("\r\n", "\n").replace('\r', "\n");
     }
 }
 
-/// What has been read so far.
+/// The state of reading a history.
 #[derive(Default)]
-struct Taken {
+struct HistoryParser {
     history: History,
-    processes: Processes,
+    processes: ProcessIds,
     lists: Lists,
-    /// The bracket that ends the list around the operations.
+    /// The bracket that closes the list around the operations, while that list is open.
     list: Option<u8>,
 }
 
-impl Taken {
-    /// Takes all operations of `text` from a byte on, which moves to the first that cannot be taken.
+impl HistoryParser {
+    /// Parses the entries in `text` from byte `at` on. After an error, `at` is the start of the entry that failed.
     fn take_all(&mut self, text: &str, at: &mut usize) -> Result<(), HistoryError> {
         let mut reader = Reader::from(text, *at, std::mem::take(&mut self.lists));
         while let Some(next) = reader.next_byte()? {
@@ -142,7 +143,7 @@ impl Taken {
             let op = if is_edn {
                 Ok(reader.next_value()?.unwrap_or_default())
             } else {
-                described::by_words(reader.rest_of_line())
+                entry::from_txt_line(reader.rest_of_line())
             };
             let taken = op.and_then(|op| self.take(op));
             taken.map_err(|problem| HistoryError::Op { line: reader.line_of(*at), problem })?;
@@ -152,14 +153,15 @@ impl Taken {
         Ok(())
     }
 
-    /// Appends the operation that a value describes. Indices rise; where the first operation has none, each is numbered
-    /// by its position. Times may step back: workers of Jepsen read the clock some time before they append.
+    /// Appends the entry that `value` describes. Indices must increase, and an entry without an index gets its
+    /// position. Times may decrease, because Jepsen's workers read the clock some time before they append to the
+    /// history.
     fn take(&mut self, value: Value) -> Result<(), &'static str> {
-        let Described { index, process, has_value, mut op } = Described::new(value)?;
+        let ParsedEntry { index, process, has_value, mut op } = ParsedEntry::new(value)?;
         op.process = self.processes.of(process, &op)?;
         op.index = index.unwrap_or(self.history.ops.len() as u64);
         if self.history.ops.last().is_some_and(|last| op.index <= last.index) {
-            return Err("has an :index that is not above the one before");
+            return Err("has an :index that is not greater than the previous one");
         }
         if !has_value {
             self.history.without_value.push(self.history.ops.len());
@@ -242,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_operation_is_refused_with_its_line() {
+    fn an_invalid_entry_is_rejected_with_its_line() {
         for (text, expected) in [
             ("\n7", "the operation on line 2 of the history is neither a map, such as"),
             ("[\n{:type :ok, :process 0, :f :a}\n {:type :ok}]", "the operation on line 3 of the history has no :f"),
@@ -250,15 +252,15 @@ mod tests {
                 "{:type :ok, :f :a, :process 0}\n{:type :ok, :f :a}",
                 "the operation on line 2 of the history has no :process",
             ),
-            ("{:type :ok", "the history is neither EDN nor JSON: line 1, column 1: a collection that never ends"),
+            ("{:type :ok", "the history is neither EDN nor JSON: line 1, column 1: unterminated collection"),
             ("{}\n{:type\n:ok", "the operation on line 1 of the history has no :type"),
             ("\n[{:type :ok, :f :a}", "line 3 of the history cannot be read: the file ends before the list"),
             ("{:type :maybe}", "the operation on line 1 of the history has a :type other than"),
-            ("{:index -1}", "the operation on line 1 of the history has an :index that is not a position"),
-            ("{:type :ok, :f 1}", "the operation on line 1 of the history has an :f that is not a name"),
-            ("{:type :ok, :f :a, :type :ok}", "the operation on line 1 of the history has a key twice"),
-            ("{:key 1, \"key\" 2}", "the operation on line 1 of the history has a key twice"),
-            ("#inst{:type :ok}", "the operation on line 1 of the history is a tagged value"),
+            ("{:index -1}", "the operation on line 1 of the history has a negative or non-integer :index"),
+            ("{:type :ok, :f 1}", "the operation on line 1 of the history has an :f that is neither a keyword"),
+            ("{:type :ok, :f :a, :type :ok}", "the operation on line 1 of the history has a duplicate key"),
+            ("{:key 1, \"key\" 2}", "the operation on line 1 of the history has a duplicate key"),
+            ("#inst{:type :ok}", "the operation on line 1 of the history has a tag other than"),
         ] {
             assert!(problem(text).starts_with(expected), "{text}: {}", problem(text));
         }
@@ -269,22 +271,27 @@ mod tests {
     }
 
     #[test]
-    fn where_there_are_no_indices_positions_are_and_time_may_step_back() {
+    fn missing_indices_default_to_positions_and_time_may_decrease() {
         let indices = |text: &str| read(text).ops().iter().map(|op| op.index).collect::<Vec<_>>();
         assert_eq!(indices(&[op(":f :read, :time 5"), op(":f :read, :time 4")].concat()), [0, 1]);
         assert_eq!(indices(&[op(":f :read, :index 3"), op(":f :read, :index 7")].concat()), [3, 7]);
     }
 
     #[test]
-    fn indices_rise_and_an_operation_ends_as_what_it_began() {
+    fn indices_must_increase_and_a_completion_must_match_its_invocation() {
         let again = [op(":f :read, :index 3"), op(":f :read, :index 3")].concat();
-        assert!(problem(&again).ends_with("line 2 of the history has an :index that is not above the one before"));
+        assert!(
+            problem(&again).ends_with("line 2 of the history has an :index that is not greater than the previous one")
+        );
         let turned = op(":f :read") + "{:type :ok, :process 0, :f :write}";
-        assert_eq!(problem(&turned), "the :write at index 1 of the history ends an operation that began as :read");
+        assert_eq!(
+            problem(&turned),
+            "the :write at index 1 of the history completes an operation that was invoked as :read"
+        );
     }
 
     #[test]
-    fn processes_are_numbered_by_name_and_without_names_by_what_is_under_way() {
+    fn process_ids_come_from_names_or_from_pending_operations() {
         let op = |kind: &str, f: &str, process: &str| format!("{{:type :{kind}, :f :{f}{process}}}\n");
         let numbers = |ops: &[String]| {
             let history = read(&ops.concat());
@@ -299,9 +306,12 @@ mod tests {
         assert_eq!(numbers(&absent), [zero, one, zero, one]);
         let unclear = [op("invoke", "a", ""), op("invoke", "a", ""), op("ok", "a", "")].concat();
         assert!(
-            problem(&unclear).ends_with("line 3 of the history has no :process, and there are several that it may end")
+            problem(&unclear)
+                .ends_with("line 3 of the history has no :process and matches several pending invocations")
         );
         let mixed = [op("invoke", "a", ", :process 0"), op("invoke", "a", ann)].concat();
-        assert!(problem(&mixed).ends_with("line 2 of the history has a :process without a number, which others have"));
+        assert!(
+            problem(&mixed).ends_with("line 2 of the history has a non-numeric :process, unlike earlier operations")
+        );
     }
 }

@@ -1,21 +1,21 @@
-//! Prints operations as lines of `history.edn` and of `history.txt`.
+//! Writes histories in the formats of `history.edn` and `history.txt`.
 
 use std::io::{self, Write};
 
 use super::{History, Op, OpKind, Process};
 use crate::edn::Value;
 
-/// A file of a run's operations.
+/// The format of a history file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
     /// `history.edn`
     Edn,
-    /// `history.txt`: process, type, f, value and, if there is one, error, with tabs between.
+    /// `history.txt`: the process, type, function, value and optional error, separated by tabs.
     Txt,
 }
 
 impl OpKind {
-    /// The name of the kind, as in `:invoke`.
+    /// Returns the type's name without the colon, such as `invoke`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -28,7 +28,7 @@ impl OpKind {
 }
 
 impl Process {
-    /// The process as a value: its number, or `:nemesis`.
+    /// Returns the process as an EDN value: its ID, or `:nemesis`.
     #[must_use]
     pub fn to_value(self) -> Value {
         match self {
@@ -39,7 +39,7 @@ impl Process {
 }
 
 impl Op {
-    /// The entries before the value.
+    /// Returns the fields that precede the value.
     fn head(&self) -> [(&'static str, Value); 5] {
         [
             ("index", Value::Int(i64::try_from(self.index).unwrap_or(i64::MAX))),
@@ -50,7 +50,7 @@ impl Op {
         ]
     }
 
-    /// The operation as it appears in results: `#jepsen.history.Op{...}`.
+    /// Returns the operation as it appears in results: `#jepsen.history.Op{...}`.
     #[must_use]
     pub fn to_value(&self) -> Value {
         let mut entries: Vec<_> = self.head().into_iter().map(|(key, value)| (Value::keyword(key), value)).collect();
@@ -60,7 +60,7 @@ impl Op {
         Value::Tagged("jepsen.history.Op".into(), Box::new(Value::Map(entries)))
     }
 
-    /// Appends the line of a file before and after the value.
+    /// Appends the part of the line before the value to `out`, and the part after the value to `after`.
     pub(super) fn write_around_value(&self, format: Format, out: &mut String, after: &mut String) {
         match format {
             Format::Edn => self.edn_around_value(out, after),
@@ -106,15 +106,15 @@ impl Op {
 }
 
 impl History {
-    /// Writes a line of EDN for each operation, as `history.edn` has them.
+    /// Writes one line of EDN per entry, as in `history.edn`.
     ///
     /// # Errors
-    /// Those of the writer.
+    /// Fails if the writer fails.
     pub fn write_edn(&self, to: impl Write) -> io::Result<()> {
         self.write(Format::Edn, to)
     }
 
-    /// Writes a line for each operation.
+    /// Writes one line per entry.
     pub(crate) fn write(&self, format: Format, mut to: impl Write) -> io::Result<()> {
         let (mut line, mut after) = (String::new(), String::new());
         for op in self.ops() {
@@ -142,11 +142,11 @@ mod tests {
 ";
 
     #[test]
-    fn a_history_is_written_as_it_was_read_and_for_people_with_tabs() {
+    fn a_history_round_trips_as_edn_and_prints_as_text() {
         let written = |format| {
             let history: History = LINES.parse().expect("a history");
             let mut bytes = Vec::new();
-            history.write(format, &mut bytes).expect("memory takes everything");
+            history.write(format, &mut bytes).expect("writing to a Vec cannot fail");
             String::from_utf8(bytes).expect("text")
         };
         assert_eq!(written(Format::Edn), LINES);

@@ -1,31 +1,31 @@
-//! Operations as files describe them: maps with keywords, or with strings as in JSON, and lines of `history.txt`.
+//! Parses one history entry from an EDN map, a JSON object or a line of `history.txt`.
 
 use super::{Op, OpKind, Process};
 use crate::edn::{self, Reader, Value};
 
-/// The time of an operation without one, as in Jepsen.
+/// The time of an entry that has no `:time`, as in Jepsen.
 const NO_TIME: i64 = -1;
 
-const TWICE: &str = "has a key twice";
+const DUPLICATE_KEY: &str = "has a duplicate key";
 
-/// An operation, with what only the operations before it may determine.
-pub(super) struct Described {
-    /// Its index, if it has one.
+/// A parsed entry. Its index and process are kept separately, because resolving them needs the earlier entries.
+pub(super) struct ParsedEntry {
+    /// The `:index` field, if present.
     pub(super) index: Option<u64>,
-    /// Its process, if it has one.
+    /// The `:process` field, if present.
     pub(super) process: Option<Value>,
-    /// Whether it has a `:value`.
+    /// Whether the entry has a `:value` field.
     pub(super) has_value: bool,
-    /// All else.
+    /// The remaining fields.
     pub(super) op: Op,
 }
 
-impl Described {
-    /// The operation that a map describes.
+impl ParsedEntry {
+    /// Parses an entry from a map.
     pub(super) fn new(value: Value) -> Result<Self, &'static str> {
         let value = if let Value::Tagged(tag, inner) = value {
             if &*tag != "jepsen.history.Op" {
-                return Err("is a tagged value, but no #jepsen.history.Op");
+                return Err("has a tag other than #jepsen.history.Op");
             }
             *inner
         } else {
@@ -36,7 +36,7 @@ impl Described {
         let (mut error, mut extra) = (None, Vec::new());
         for (key, value) in entries {
             let known = match name(&key) {
-                Some("index") => put(&mut index, natural(&value).ok_or("has an :index that is not a position")?),
+                Some("index") => put(&mut index, natural(&value).ok_or("has a negative or non-integer :index")?),
                 Some("time") => put(&mut time, value.as_int().unwrap_or(NO_TIME)),
                 Some("type") => {
                     put(&mut kind, kind_of(&value).ok_or("has a :type other than :invoke, :ok, :fail and :info")?)
@@ -49,7 +49,7 @@ impl Described {
                     let key = with_keyword(key);
                     let is_new = extra.iter().all(|(known, _)| *known != key);
                     extra.push((key, value));
-                    if is_new { Ok(()) } else { Err(TWICE) }
+                    if is_new { Ok(()) } else { Err(DUPLICATE_KEY) }
                 }
             };
             known?;
@@ -57,8 +57,8 @@ impl Described {
         let kind = kind.ok_or("has no :type")?;
         let (has_value, value) = (result.is_some(), result.unwrap_or_default());
         let f = match f.as_ref().filter(|f| !f.is_nil()) {
-            Some(f) => name(f).ok_or("has an :f that is not a name")?,
-            // Transactions are known by their steps, so that histories for Elle often name no function.
+            Some(f) => name(f).ok_or("has an :f that is neither a keyword nor a string")?,
+            // Histories for Elle often omit `:f`, because a transaction is recognizable by its micro-operations.
             None if value.items().is_some_and(|mut steps| steps.all(|step| step.items().is_some())) => "txn",
             None => return Err("has no :f"),
         };
@@ -69,9 +69,9 @@ impl Described {
     }
 }
 
-/// The operation on a line of `history.txt` as a map: process, type, function, value and perhaps an error. In a log,
-/// more comes before them.
-pub(super) fn by_words(line: &str) -> Result<Value, &'static str> {
+/// Converts a line of `history.txt` to a map. The line has a process, a type, a function, a value and an optional
+/// error. A log prefix before the process is skipped.
+pub(super) fn from_txt_line(line: &str) -> Result<Value, &'static str> {
     const PROBLEM: &str = "is neither a map, such as {:type :invoke, :f :read}, nor a line of history.txt";
     if line.starts_with('\u{feff}') {
         return Err(
@@ -86,7 +86,7 @@ pub(super) fn by_words(line: &str) -> Result<Value, &'static str> {
     }
     let (f, value) = (next()?, next()?);
     let rest = words.rest_of_line().trim();
-    // The rest may be further operations, after a line end that is missing or not known as one.
+    // If a newline is missing or was not recognized, the rest of the line may hold more operations.
     let error = match kind_of(&kind) {
         _ if rest.is_empty() || rest.starts_with(';') => None,
         Some(OpKind::Invoke) => return Err("is an invocation with more text after its value"),
@@ -101,19 +101,19 @@ pub(super) fn by_words(line: &str) -> Result<Value, &'static str> {
     Ok(Value::record(entries.into_iter().chain(error)))
 }
 
-/// Whether a text contains the start of a line of `history.txt`: a process number, a type and a function.
+/// Returns whether the text contains the start of a `history.txt` line: a process ID, a type and a function.
 fn has_operation(text: &str) -> bool {
     let words: Vec<_> = text.split_whitespace().collect();
     let is_kind = |word: &str| matches!(word, ":invoke" | ":ok" | ":fail" | ":info");
     words.windows(3).any(|three| three[0].parse::<u64>().is_ok() && is_kind(three[1]) && three[2].starts_with(':'))
 }
 
-/// Sets the value of a key, which may occur only once.
+/// Stores the value of a key, and fails if the key has occurred before.
 fn put<T>(place: &mut Option<T>, value: T) -> Result<(), &'static str> {
-    if place.replace(value).is_some() { Err(TWICE) } else { Ok(()) }
+    if place.replace(value).is_some() { Err(DUPLICATE_KEY) } else { Ok(()) }
 }
 
-/// What a keyword or a string says.
+/// Returns the text of a keyword or a string.
 pub(super) fn name(value: &Value) -> Option<&str> {
     value.as_keyword().or_else(|| value.as_str())
 }
@@ -126,13 +126,13 @@ fn kind_of(value: &Value) -> Option<OpKind> {
     [OpKind::Invoke, OpKind::Ok, OpKind::Fail, OpKind::Info].into_iter().find(|kind| name(value) == Some(kind.name()))
 }
 
-/// A string as the keyword that JSON made it of.
+/// Converts a string to a keyword. JSON has no keywords, so they are written as strings.
 fn with_keyword(value: Value) -> Value {
     if let Value::Str(text) = value { Value::Keyword(text.into_string().into()) } else { value }
 }
 
-/// The value of an operation with keywords where Jepsen has them: the steps of a transaction begin with one, and so do
-/// the entries of the message that answers an echo.
+/// Restores the keywords that Jepsen uses within values: the names of micro-operations, and the field names in an echo
+/// reply.
 fn with_verbs(f: &str, value: Value) -> Value {
     match (f, value) {
         ("echo", Value::Map(body)) => {
