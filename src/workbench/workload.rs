@@ -1,4 +1,5 @@
-//! Workloads: the operations of clients, and what they send for them, a module each (protocol §2.4, §2.6, §10).
+//! Workloads define the clients' operations and the requests that perform them. Each workload has its own module
+//! (protocol §2.4, §2.6, §10).
 
 mod add_and_read;
 mod broadcast;
@@ -32,11 +33,11 @@ pub use descriptor::{Agreement, Data, Descriptor, LossOnKill, SwarmRules, Worklo
 /// An operation for a client thread to perform.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Invocation {
-    /// Its name: `broadcast`, `read`, ...
+    /// The operation's name, such as `broadcast` or `read`.
     pub f: &'static str,
-    /// Its value as the history records it.
+    /// The operation's value, as it is recorded in the history.
     pub value: Value,
-    /// Further entries of its lines in the history, such as `:final? true`.
+    /// Extra fields for the operation's entries in the history, such as `:final? true`.
     pub marks: Vec<(Value, Value)>,
 }
 
@@ -54,20 +55,20 @@ impl Invocation {
 /// The next action of a client that performs an operation.
 #[derive(Debug, Clone)]
 pub enum ClientAction {
-    /// It sends a request to its node.
+    /// Send a request to the client's node.
     Send(Request),
-    /// The operation has succeeded with this value.
+    /// Complete the operation successfully with this value.
     Complete(Value),
-    /// The client crashes; its thread gets a new one.
+    /// Crash the client. Its thread continues with a new client.
     Crash,
 }
 
 /// The next step of the final phase.
 #[derive(Debug, Clone, PartialEq)]
 pub enum FinalStep {
-    /// A free thread begins an operation.
+    /// Invoke an operation on this free thread.
     Begin(usize, Invocation),
-    /// Wait until this long after the beginning of the phase, or until an operation completes.
+    /// Wait until the phase has lasted this long or an operation completes.
     Wait(Option<Duration>),
     /// The phase is over.
     Over,
@@ -75,72 +76,70 @@ pub enum FinalStep {
 
 /// A workload: its operations, their requests, and the meaning of replies.
 pub trait Workload {
-    /// The next operation of the main phase and the free thread that performs it; `None` while no free thread may
-    /// perform any. The caller begins it at once.
+    /// Returns the next operation of the main phase and the free thread that performs it, or `None` if no free thread
+    /// can perform one. The caller must invoke the operation immediately.
     fn next(&mut self, threads: &Threads, now: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)>;
 
-    /// The first action of a thread's client for an operation.
+    /// Returns the client's first action for an operation.
     fn begin(&mut self, thread: usize, invocation: &Invocation) -> ClientAction;
 
-    /// The action after a reply that satisfies its schema; `reply` has its members.
+    /// Returns the client's next action after a reply that matches its schema. `reply` holds the fields of the body.
     fn on_reply(&mut self, thread: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction;
 
-    /// Further entries for the completion of a thread's operation, which is about to be recorded.
+    /// Returns extra fields for the completion that is about to be recorded for this thread.
     fn completion_marks(&mut self, _thread: usize) -> Vec<(Value, Value)> {
         Vec::new()
     }
 
-    /// How its clients treat errors.
+    /// Returns the rules by which the clients map errors to outcomes.
     fn error_policy(&self) -> ErrorPolicy;
 
-    /// Whether an error with this code is a regular result of the operation `f`, and so shows that the node works.
+    /// Returns whether this error code is a normal result of the operation `f`, and therefore shows that the node
+    /// works.
     fn is_regular_error(&self, _f: &str, _code: i64) -> bool {
         false
     }
 
-    /// Called first, with the numbers of nodes and of client threads.
-    ///
-    /// # Errors
-    /// The workload cannot run with these numbers; the text says why.
+    /// Sets the numbers of nodes and client threads, or rejects them. Called before any other method.
     fn fits(&mut self, _nodes: usize, _threads: usize) -> Result<(), String> {
         Ok(())
     }
 
-    /// A request to every node before the first operation, which all must answer.
+    /// Returns the request, if any, that every node must reply to before the first operation.
     fn set_up(&self, _nodes: &[String]) -> Option<Request> {
         None
     }
 
-    /// A thread has a new client, without the state of the old one.
+    /// Called when a thread gets a new client, which must not inherit the old client's state.
     fn on_client(&mut self, _thread: usize) {}
 
-    /// A thread's operation has completed; `op` is its completion in the history.
+    /// Called when a thread's operation completes. `op` is the completion in the history.
     fn on_completion(&mut self, _thread: usize, _op: &Op) {}
 
-    /// Whether there is a final phase, 10 s after all faults are healed.
+    /// Returns whether the workload has a final phase, which starts 10 s after all faults are healed.
     fn has_final_phase(&self) -> bool {
         false
     }
 
-    /// Requests to every node after the test, to which all replicas must give equal answers.
+    /// Returns the requests that are sent to every node after the test. All replicas must give the same replies.
     fn convergence_probes(&self, _history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
         Vec::new()
     }
 
-    /// The next step when the final phase has lasted for `elapsed`.
+    /// Returns the next step of the final phase, which started `elapsed` ago.
     fn next_final(&mut self, _threads: &Threads, _elapsed: Duration, _rng: &mut ChaCha8Rng) -> FinalStep {
         FinalStep::Over
     }
 }
 
-/// The options that matter to workloads.
+/// The test options that affect workloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WorkloadOptions {
-    /// The neighbors that broadcast suggests to its nodes.
+    /// The topology that the broadcast workload suggests to the nodes.
     pub topology: Topology,
     /// The mean latency between servers.
     pub latency: Duration,
-    /// The number of active keys of transactions and logs.
+    /// The number of active keys in the transaction and kafka workloads.
     pub key_count: u64,
     /// The maximum number of operations in a transaction.
     pub max_txn_length: u64,
@@ -148,7 +147,7 @@ pub struct WorkloadOptions {
     pub max_writes_per_key: u64,
 }
 
-/// The value of a field of a reply that satisfies its schema; nil stands for `null`.
+/// Extracts a field from a validated reply. JSON's `null` becomes nil.
 fn field(reply: Vec<(Box<str>, Value)>, name: &str) -> Value {
     reply.into_iter().find(|(key, _)| &**key == name).map_or(Value::Nil, |(_, value)| value)
 }

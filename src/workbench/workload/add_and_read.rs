@@ -1,6 +1,6 @@
-//! Clients that add integers and read all there is: the workloads of sets and counters.
+//! The clients of the set and counter workloads, which add integers and read the whole state.
 //!
-//! Half of the operations read, and in the end every client reads once more.
+//! Each operation is a read or an add with equal probability. Every client performs one final read.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -16,32 +16,33 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 const READ: &str = "{\"type\":\"read\"}";
 
-/// The requests of a workload, and what is added.
+/// The request types and fields of a workload, and the generator of the values to add.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AddRequests {
-    /// The operation that adds, which is also the type of its request.
+    /// The name of the add operation, which is also the type of its request.
     pub(super) add: &'static str,
-    /// The field of that request with the value.
+    /// The request field that holds the value to add.
     pub(super) operand: &'static str,
-    /// The type of its reply.
+    /// The type of the reply to an add.
     pub(super) added: &'static str,
-    /// The field of the reply to a read.
+    /// The field that holds the result in the reply to a read.
     pub(super) contents: &'static [Field; 1],
-    /// The value to add after this many others; `None` to draw the operation again.
-    pub(super) draw: fn(i64, &mut ChaCha8Rng) -> Option<i64>,
-    /// How clients treat errors.
+    /// Generates the value to add, given the number of earlier adds. `None` makes the caller pick between read and add
+    /// again.
+    pub(super) generate: fn(i64, &mut ChaCha8Rng) -> Option<i64>,
+    /// The rules by which the clients map errors to outcomes.
     pub(super) error_policy: ErrorPolicy,
-    /// Whether the reads of the end are marked.
+    /// Whether final reads are marked with `:final? true`.
     pub(super) marks_final: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct AddAndRead {
     additions: AddRequests,
-    /// The topology that the nodes are sent first.
+    /// The topology to send to the nodes before the first operation.
     topology: Option<Topology>,
     added: i64,
-    /// The threads whose read of the end is to come, in the reverse order.
+    /// The threads that have not yet performed their final read. The last one reads next.
     to_read: Option<Vec<usize>>,
 }
 
@@ -55,7 +56,7 @@ impl Workload for AddAndRead {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.round_robin()?;
         while !rng.random::<bool>() {
-            if let Some(value) = (self.additions.draw)(self.added, rng) {
+            if let Some(value) = (self.additions.generate)(self.added, rng) {
                 self.added += 1;
                 return Some((thread, Invocation::new(self.additions.add, Value::Int(value))));
             }
@@ -106,7 +107,7 @@ impl Workload for AddAndRead {
     }
 }
 
-/// What a replica is asked when all is over: the elements of its set, or the one value of its counter.
+/// Reads a replica's set or counter after the test.
 #[derive(Debug)]
 struct Contents(&'static [Field; 1]);
 
@@ -137,7 +138,7 @@ mod tests {
     use crate::runner::TestConfig;
     use crate::workload::WorkloadKind;
 
-    /// Values that 30,000 operations add.
+    /// Returns the values that are added within 30,000 operations.
     fn added(workload: WorkloadKind) -> Vec<i64> {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let (mut workload, threads) = (workload.begin(&TestConfig::default().workload_options()), Threads::new(1));
@@ -145,7 +146,7 @@ mod tests {
         ops.filter_map(|(_, invocation)| invocation.value.as_int()).collect()
     }
 
-    /// The mean number of times that each value of a range is added.
+    /// Asserts that each value in `range` was added approximately `about` times.
     fn assert_uniform(added: &[i64], range: std::ops::Range<i64>, about: usize) {
         for value in range {
             let count = added.iter().filter(|other| **other == value).count();
@@ -167,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn a_third_of_a_g_counters_operations_add_from_0_to_4() {
+    fn a_third_of_g_counter_operations_add_a_delta_from_0_to_4() {
         let added = added(WorkloadKind::GCounter);
         assert!((9_600..10_400).contains(&added.len()), "{}", added.len());
         assert_uniform(&added, 0..5, 2_000);
     }
 
     #[test]
-    fn every_thread_reads_once_in_the_end() {
+    fn every_thread_performs_one_final_read() {
         let mut counter = WorkloadKind::PnCounter.begin(&TestConfig::default().workload_options());
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut next = || counter.next_final(&Threads::new(3), Duration::ZERO, &mut rng);

@@ -1,4 +1,4 @@
-//! Broadcast: a value sent to one node must reach all.
+//! The broadcast workload: a value that is sent to one node must reach all nodes.
 
 use super::add_and_read::{AddAndRead, AddRequests};
 use super::roles::Role;
@@ -10,7 +10,7 @@ use gossip_gloomers_runtime::nodes::program;
 
 pub(super) const BROADCAST: Descriptor = Descriptor {
     name: "broadcast",
-    about: "challenge 3: values that every node comes to know",
+    about: "challenge 3: spread each value to all nodes",
     begin: |options| Box::new(AddAndRead::new(MESSAGES, Some(options.topology))),
     operations: ":broadcast with a value and :read of a list",
     owns: |op| op.f == "broadcast" || is_read(op, is_list_or_nil),
@@ -35,7 +35,7 @@ const MESSAGES: AddRequests = AddRequests {
     operand: "message",
     added: "broadcast_ok",
     contents: &[("messages", is_list)],
-    draw: |added, _| Some(added),
+    generate: |added, _| Some(added),
     error_policy: ErrorPolicy { maps_errors: true, idempotent: &["read"], reusable: false },
     marks_final: true,
 };

@@ -1,4 +1,4 @@
-//! A client: one request at a time, and the meaning of its reply for the history (protocol §2).
+//! A client sends one request at a time and maps each reply to an outcome in the history (protocol §2).
 
 mod reason;
 
@@ -15,27 +15,27 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 pub use reason::{Mismatch, Reason, StrayMessage, TimeoutHints, Unfinished};
 
-/// The time-out for `init_ok`, unless `--init-timeout` is given.
+/// The timeout for `init_ok`, unless `--init-timeout` is given.
 pub const INIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time-out for all other replies, unless the workload has its own.
+/// The timeout for all other replies, unless the workload sets its own.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A field of a reply, and the predicate that its value must satisfy.
 pub type Field = (&'static str, fn(&Value) -> bool);
 
-/// The shape of a reply: exactly these fields, besides `type`, `in_reply_to` and an optional `msg_id`.
+/// The schema of a reply. A reply must have exactly these fields, plus `type`, `in_reply_to` and an optional `msg_id`.
 #[derive(Debug, Clone, Copy)]
 pub struct Schema {
     /// The reply's `type`.
     pub kind: &'static str,
-    /// Its fields.
+    /// The required fields.
     pub fields: &'static [Field],
 }
 
 /// A request for a client to send.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// The text of a JSON object with at least one key, but without `msg_id`.
+    /// A JSON object with at least one key. The client adds `msg_id`.
     pub body: String,
     /// The schema of a valid reply.
     pub reply: Schema,
@@ -44,7 +44,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// A request with the usual time-out, and the type and the fields of its reply.
+    /// Creates a request with the default timeout. `kind` and `fields` describe the expected reply.
     pub fn new(body: impl Into<String>, kind: &'static str, fields: &'static [Field]) -> Self {
         Self { body: body.into(), reply: Schema { kind, fields }, timeout: TIMEOUT }
     }
@@ -53,32 +53,32 @@ impl Request {
 /// The result of a request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClientReply {
-    /// A body that is not an error: its members, in the order written.
+    /// A reply that is not an error, with its fields in their original order.
     Reply(Vec<(Box<str>, Value)>),
-    /// A body of type `error`.
+    /// A reply of type `error`.
     Error {
-        /// Its code, if that is an integer.
+        /// The error code, if it is an integer.
         code: Option<i64>,
-        /// Its text.
+        /// The error's `text` field.
         text: Value,
     },
-    /// A reply to the request whose body cannot be read.
+    /// A reply whose body cannot be parsed.
     Unreadable {
-        /// Why.
+        /// The parser's error message.
         why: String,
         /// The body, shortened and escaped.
         body: String,
     },
-    /// No reply in time.
+    /// No reply arrived before the timeout.
     TimedOut(TimeoutHints),
 }
 
 /// How a workload's clients treat errors (the two tables of protocol §2.4).
 #[derive(Debug, Clone, Copy)]
 pub struct ErrorPolicy {
-    /// Whether errors and time-outs are mapped to outcomes; if not, each is an exception.
+    /// Whether errors and timeouts are mapped to `:fail` or `:info`. Otherwise each is recorded as an exception.
     pub maps_errors: bool,
-    /// Operations without effect, so that any error means failure.
+    /// The operations that have no side effects, so that any error is a definite failure.
     pub idempotent: &'static [&'static str],
     /// Whether a client is kept after an operation of unknown outcome, rather than replaced.
     pub reusable: bool,
@@ -89,11 +89,11 @@ pub struct ErrorPolicy {
 pub struct OperationFailure {
     /// [`OpKind::Fail`] or [`OpKind::Info`].
     pub kind: OpKind,
-    /// The `:error`.
+    /// The value of the `:error` field.
     pub error: Value,
-    /// The `:exception`, where there is one.
+    /// The value of the `:exception` field, if there is one.
     pub exception: Option<Value>,
-    /// The same for people, with all details.
+    /// The detailed reason, for reports.
     pub reason: Box<Reason>,
 }
 
@@ -112,17 +112,17 @@ const CODES: [(i64, &str, bool); 11] = [
     (30, "txn-conflict", true),
 ];
 
-/// The entry of a code in [`CODES`].
+/// Looks up an error code in [`CODES`].
 fn named(code: i64) -> Option<(i64, &'static str, bool)> {
     CODES.into_iter().find(|(number, ..)| *number == code)
 }
 
 impl ErrorPolicy {
-    /// Validates the reply to operation `f`; returns its fields.
+    /// Validates the reply to operation `f` and returns its fields.
     ///
     /// # Errors
     ///
-    /// The operation did not succeed; the error has what the history records.
+    /// If the operation did not succeed, returns the failure to record in the history.
     pub fn judge(
         &self,
         f: &str,
@@ -158,11 +158,11 @@ impl ErrorPolicy {
 }
 
 impl ClientReply {
-    /// The members of a reply in which `fault` finds nothing wrong.
+    /// Returns the fields of the reply, unless `fault` reports a problem with them.
     ///
     /// # Errors
     ///
-    /// There is no valid reply, for this reason.
+    /// Returns the reason why there is no valid reply.
     pub fn in_shape(
         self,
         fault: impl FnOnce(&[(Box<str>, Value)]) -> Option<String>,
@@ -175,14 +175,14 @@ impl ClientReply {
             Self::Unreadable { why, body } => {
                 Err(Reason::Malformed { fault: format!("the reply cannot be read ({why})"), body })
             }
-            Self::TimedOut(silence) => Err(Reason::TimeoutHints(silence)),
+            Self::TimedOut(timeout_hints) => Err(Reason::TimeoutHints(timeout_hints)),
             Self::Error { code, text } => Err(Reason::Error { code, text }),
         }
     }
 }
 
 impl ClientReply {
-    /// The body of the reply, or why there is none.
+    /// Formats the reply's body, or the reason why there is no valid reply.
     pub fn in_words(self) -> String {
         match self.in_shape(|_| None) {
             Ok(members) => object(members),
@@ -191,13 +191,13 @@ impl ClientReply {
     }
 }
 
-/// The text of a JSON object with these members.
+/// Formats these fields as a JSON object.
 fn object(members: Vec<(Box<str>, Value)>) -> String {
     Value::Map(members.into_iter().map(|(key, value)| (Value::Str(key), value)).collect()).to_json()
 }
 
 impl Schema {
-    /// What is wrong with a reply, if anything, in a sentence.
+    /// Describes the first way in which a reply violates the schema. The text is recorded in histories.
     #[must_use]
     pub fn fault(&self, members: &[(Box<str>, Value)]) -> Option<String> {
         if let Some(fault) = self.wrong_type(members) {
@@ -224,7 +224,7 @@ impl Schema {
         missing.first().map(|name| format!("the reply lacks the key `{name}`"))
     }
 
-    /// What is wrong with a reply's `type`, if anything, in a sentence.
+    /// Describes the problem if a reply's `type` is missing or wrong.
     #[must_use]
     pub fn wrong_type(&self, members: &[(Box<str>, Value)]) -> Option<String> {
         let kind = members.iter().find(|(key, _)| &**key == "type").map(|(_, kind)| kind);
@@ -243,13 +243,13 @@ pub fn is_anything(_: &Value) -> bool {
     true
 }
 
-/// `5`, but not `5.0`.
+/// Accepts integers, such as `5` but not `5.0`.
 #[must_use]
 pub fn is_integer(value: &Value) -> bool {
     matches!(value, Value::Int(_) | Value::Big(_))
 }
 
-/// An array, or `null` (protocol §2.6).
+/// Accepts an array or `null` (protocol §2.6).
 #[must_use]
 pub fn is_list(value: &Value) -> bool {
     matches!(value, Value::Ints(_) | Value::Vector(_) | Value::Nil)
@@ -259,7 +259,7 @@ fn keyword(name: &'static str) -> Value {
     Value::Keyword(name.into())
 }
 
-/// An unhandled exception, in the form in which Clojure prints one.
+/// Builds the failure for an unhandled exception, in the form in which Clojure prints exceptions.
 fn exception(message: &str, data: Option<Value>, reason: Reason) -> OperationFailure {
     let text = Value::Str(message.into());
     let via = Value::Map(vec![
@@ -275,16 +275,16 @@ fn exception(message: &str, data: Option<Value>, reason: Reason) -> OperationFai
     }
 }
 
-/// One client: numbers its requests from 1 and waits for one answer at a time.
+/// A client, which numbers its requests from 1 and waits for one reply at a time.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// The index of the node or of the worker thread that it acts for.
+    /// The index of the worker thread that owns the client, or of the node that the client sets up.
     pub owner: usize,
-    /// The node it talks to, by index.
+    /// The index of the node that receives the client's requests.
     pub node: usize,
     name: Rc<str>,
     sent: u64,
-    /// The last request that was answered.
+    /// The `msg_id` of the last request that got a reply.
     answered: u64,
     waiting: Option<Waiting>,
 }
@@ -294,13 +294,13 @@ pub struct Client {
 struct Waiting {
     deadline: Time,
     timeout: Duration,
-    /// The most informative message that was not the reply.
+    /// The message that best explains a missing reply, among those that arrived while the client waited.
     stray: Option<Box<StrayMessage>>,
 }
 
 impl Waiting {
-    /// Keeps the first message that may have been meant as the reply. A late reply to an earlier request yields to
-    /// others.
+    /// Remembers the first message that may have been meant as the reply. A late reply to an earlier request is less
+    /// informative, so any other message replaces it.
     fn note_stray(&mut self, stray: StrayMessage) {
         if self.stray.as_ref().is_none_or(|known| known.mismatch.is_late() && !stray.mismatch.is_late()) {
             self.stray = Some(Box::new(stray));
@@ -309,34 +309,34 @@ impl Waiting {
 }
 
 impl Client {
-    /// A client that has sent nothing yet.
+    /// Creates a client that has not sent any request.
     #[must_use]
     pub fn new(owner: usize, node: usize, name: &str) -> Self {
         Self { owner, node, name: name.into(), sent: 0, answered: 0, waiting: None }
     }
 
-    /// Starts a request at `now`; returns the body to send.
+    /// Starts a request at `now` and returns the body to send.
     pub fn ask(&mut self, request: &Request, now: Time) -> String {
         self.sent += 1;
         self.waiting = Some(Waiting { deadline: now + request.timeout, timeout: request.timeout, stray: None });
-        let open = request.body.strip_suffix('}').unwrap_or(&request.body);
+        let open = request.body.strip_suffix('}').expect("a request body is a JSON object");
         format!("{open},\"msg_id\":{}}}", self.sent)
     }
 
-    /// The time-out of the outstanding request, if there is one.
+    /// Returns the time at which the outstanding request times out.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         self.waiting.as_ref().map(|waiting| waiting.deadline)
     }
 
-    /// What it has received so far instead of a reply.
+    /// Returns the message, if any, that the client has received instead of the reply.
     #[must_use]
     pub fn stray(&self) -> Option<&StrayMessage> {
         self.waiting.as_ref()?.stray.as_deref()
     }
 
-    /// Reads a message from `src`, with the long list in it if there is one; `None` if it does not answer the
-    /// outstanding request.
+    /// Handles a message from `src`. `array` is the long integer list in the body, if the network has already parsed
+    /// one. Returns `None` if the message is not the reply to the outstanding request.
     pub fn receive(&mut self, src: &Rc<str>, body: &str, array: Option<&Array>) -> Option<ClientReply> {
         let waiting = self.waiting.as_mut()?;
         let short = array.map(|array| array.leave_out(body));
@@ -368,18 +368,18 @@ impl Client {
         })
     }
 
-    /// Whether it has made a request of this number, to which this is not a second answer in a row.
+    /// Returns whether the client has sent a request with this `msg_id`, other than the one that was replied to last.
     #[must_use]
     pub fn expects(&self, in_reply_to: u64) -> bool {
         (1..=self.sent).contains(&in_reply_to) && in_reply_to != self.answered
     }
 
-    /// Gives up the outstanding request, if there is one.
+    /// Abandons the outstanding request, if there is one.
     pub fn close(&mut self) {
         self.waiting = None;
     }
 
-    /// Notes a message of its node to another destination, which may have been meant as the reply.
+    /// Remembers a message that the client's node sent to another destination, if it may have been meant as the reply.
     pub fn note_misdirected(&mut self, src: &Rc<str>, dest: &Rc<str>, body: &str, array: Option<&Array>) {
         let Some(waiting) = &mut self.waiting else { return };
         let short = array.map(|array| array.leave_out(body));
@@ -394,14 +394,14 @@ impl Client {
         waiting.note_stray(StrayMessage { src, dest, client, kind, body: quote(body), mismatch: Mismatch::Elsewhere });
     }
 
-    /// Times out if the deadline has passed; `unfinished` is what its node has written without a line end.
+    /// Times the request out if its deadline has passed. `unfinished` returns the node's output after its last newline.
     pub fn expire(&mut self, now: Time, unfinished: impl FnOnce() -> Option<Unfinished>) -> Option<ClientReply> {
         let Waiting { timeout, stray, .. } = self.waiting.take_if(|waiting| waiting.deadline <= now)?;
         Some(ClientReply::TimedOut(TimeoutHints { timeout, stray, unfinished: unfinished() }))
     }
 }
 
-/// Why a message with this `in_reply_to` does not answer request `wanted`, if it does not.
+/// Returns the reason why a message with this `in_reply_to` is not the reply to request `wanted`, or `None` if it is.
 fn mismatch(in_reply_to: Option<&str>, wanted: u64) -> Option<Mismatch> {
     match in_reply_to {
         None => Some(Mismatch::Missing),

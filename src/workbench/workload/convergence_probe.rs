@@ -1,6 +1,7 @@
-//! What a replica is asked when all is over, to be compared with the others. Each workload has probes of its own.
+//! Probes read each replica's state after the test, so that the replicas can be compared. Each workload defines its own
+//! probes.
 //!
-//! An answer is a list of values: the elements of a set in a fixed order, the one value of a register.
+//! The result of a probe is a list of values, such as the sorted elements of a set or the single value of a register.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -10,31 +11,31 @@ use crate::edn::Value;
 use crate::history::Op;
 use crate::workload::client::Request;
 
-/// One thing to ask every replica.
+/// Reads one part of a replica's state, with one or more requests.
 pub trait ConvergenceProbe: Debug {
-    /// The key that it is about; nil if there are none.
+    /// Returns the key that the probe reads, or nil if the workload has no keys.
     fn key(&self) -> Value {
         Value::Nil
     }
 
-    /// The request that goes on from what was received.
+    /// Returns the next request, given the values received so far.
     fn request(&self, received: &[Value]) -> Request;
 
-    /// Adds what a reply in shape says to what was received; returns whether there may be more.
+    /// Appends the values of a valid reply to `received`. Returns whether another request is needed.
     fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool;
 }
 
-/// The elements of a list.
+/// Returns the elements of a list, or nothing if the value is not a list.
 pub(super) fn items(value: &Value) -> Vec<Value> {
     value.items().into_iter().flatten().map(Cow::into_owned).collect()
 }
 
-/// The keys that clients wrote, or tried to.
+/// Returns the keys that clients tried to write, whether or not they succeeded.
 pub(super) fn written(history: &[Op]) -> BTreeSet<String> {
     history.iter().filter(|op| op.is_invocation()).flat_map(keys_of).collect()
 }
 
-/// The keys that an operation writes: `[[:w 5 1]]`, `[[:send "5" 1]]`.
+/// Returns the keys that an operation such as `[[:w 5 1]]` or `[[:send "5" 1]]` writes.
 fn keys_of(op: &Op) -> Vec<String> {
     let steps = if let Value::Vector(steps) = &op.value { steps.as_slice() } else { &[] };
     let key = |step: &Value| {
@@ -54,7 +55,7 @@ mod tests {
     use crate::history::History;
 
     #[test]
-    fn every_key_that_was_written_is_asked_for_once() {
+    fn every_written_key_is_probed_once() {
         for (value, keys) in [
             ("[[:w 7 1] [:r 9 nil] [:w 5 2] [:w 7 2]]", &["5", "7"][..]),
             ("[[:send \"5\" 1]]", &["5"]),

@@ -1,4 +1,4 @@
-//! Counters: an addition at one node counts at all; a g-counter has no negative ones.
+//! The counter workloads: an add on one node must be counted on all nodes. A g-counter has no negative deltas.
 
 use rand::RngExt as _;
 
@@ -16,7 +16,7 @@ pub(super) const G_COUNTER: Descriptor = Descriptor {
     name: "g-counter",
     about: "challenge 4: a counter that only grows",
     begin: |_| Box::new(AddAndRead::new(INCREMENTS, None)),
-    operations: ":add with an integer not below 0 and :read of an integer",
+    operations: ":add with a non-negative integer and :read of an integer",
     owns: |op| {
         let is_increment = is_integer(&op.value) && op.value.as_int().is_none_or(|delta| delta >= 0);
         op.f == "add" && is_increment || is_read(op, is_integer)
@@ -30,7 +30,7 @@ pub(super) const G_COUNTER: Descriptor = Descriptor {
 
 pub(super) const PN_COUNTER: Descriptor = Descriptor {
     name: "pn-counter",
-    about: "a counter that grows and shrinks",
+    about: "a counter that can increase and decrease",
     begin: |_| Box::new(AddAndRead::new(DELTAS, None)),
     operations: ":add with an integer and :read of an integer",
     owns: |op| op.f == "add" && is_integer(&op.value) || is_read(op, is_integer),
@@ -53,11 +53,11 @@ const DELTAS: AddRequests = AddRequests {
     operand: "delta",
     added: "add_ok",
     contents: &[("value", is_integer)],
-    draw: |_, rng| Some(rng.random_range(-5..5)),
+    generate: |_, rng| Some(rng.random_range(-5..5)),
     error_policy: ErrorPolicy { maps_errors: false, idempotent: &[], reusable: false },
     marks_final: true,
 };
 
-/// Without the negative ones, for which others are drawn, so that a third of the operations add.
+/// A negative delta is discarded and the operation is generated again, so a third of the operations are adds.
 const INCREMENTS: AddRequests =
-    AddRequests { draw: |_, rng| Some(rng.random_range(-5..5)).filter(|delta| *delta >= 0), ..DELTAS };
+    AddRequests { generate: |_, rng| Some(rng.random_range(-5..5)).filter(|delta| *delta >= 0), ..DELTAS };

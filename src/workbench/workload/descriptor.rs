@@ -1,6 +1,6 @@
-//! What a workload says of itself, and the list of all workloads.
+//! The list of all workloads, and the [`Descriptor`] that defines each of them.
 //!
-//! Nothing else in the workbench distinguishes workloads: it uses the [`Descriptor`] of the one that is tested.
+//! No other code in the workbench distinguishes between workloads. It uses the descriptor of the workload under test.
 
 use super::roles::Body;
 use super::{Workload, WorkloadOptions, broadcast, counter, echo, g_set, kafka, lin_kv, txn, unique_ids};
@@ -9,96 +9,97 @@ use crate::history::{History, Op};
 use crate::nemesis::Fault;
 use gossip_gloomers_runtime::nodes::program::Program;
 
-/// The report of a checker, or why it cannot decide.
+/// A checker's report, or the reason why the checker could not decide.
 pub type Checked = Result<Box<dyn CheckReport>, CheckError>;
 
-/// A workload, as the rest of the workbench sees it.
+/// Everything that the rest of the workbench needs to know about a workload.
 #[derive(Debug)]
 pub struct Descriptor {
     /// The name on the command line.
     pub name: &'static str,
-    /// What its nodes do, in a few words.
+    /// A short description for the help text.
     pub about: &'static str,
-    /// Its clients.
+    /// Creates the workload's clients.
     pub begin: fn(&WorkloadOptions) -> Box<dyn Workload>,
-    /// The operations of its histories, in words.
+    /// A description of the operations in the workload's histories, for error messages.
     pub operations: &'static str,
-    /// Whether an operation of a client is one of them.
+    /// Returns whether a client operation belongs to this workload.
     pub owns: fn(&Op) -> bool,
-    /// Its checker.
+    /// Checks a history.
     pub check: fn(&History, &Options) -> Checked,
-    /// What its clients write and read.
+    /// The kind of data that the clients write and read.
     pub data: Data,
-    /// What stands where in its requests and replies.
+    /// The roles of the fields in the workload's requests and replies.
     pub bodies: &'static [Body],
-    /// The node that is tested without `--bin`.
+    /// The built-in node, which is tested if `--bin` is not given.
     pub node: &'static Program,
-    /// How a swarm tests that node.
+    /// The rules for swarms of this workload.
     pub swarm: SwarmRules,
 }
 
-/// What the clients of a workload write and read.
+/// The kind of data that a workload's clients write and read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Data {
-    /// Nothing that the nodes keep.
+    /// The nodes keep no state.
     Nothing,
-    /// Ids that the nodes generate.
+    /// IDs that the nodes generate.
     Ids,
     /// The elements of one set.
     Set,
-    /// The sum of what was added.
+    /// The sum of all deltas.
     Counter,
-    /// Messages at the offsets of logs.
+    /// Logs that store messages at offsets.
     Logs,
     /// The current values of registers.
     Registers,
-    /// Lists, in transactions.
+    /// Lists that transactions append to.
     Lists,
-    /// Values of registers of which each is written once, in transactions.
+    /// Registers that transactions write to. Each value is written only once per key.
     Versions,
 }
 
 impl Data {
-    /// Whether the checker looks for faults that only concurrent operations show, such as a lost update.
+    /// Returns whether the checker looks for anomalies that need concurrent operations, such as a lost update.
     pub const fn needs_overlap(self) -> bool {
         !matches!(self, Self::Nothing | Self::Set)
     }
 
-    /// Whether a correct cluster may serve clients on a leader alone, while the other nodes refuse every request.
+    /// Returns whether a correct cluster may serve clients only on a leader, while the other nodes refuse every
+    /// request.
     pub const fn may_have_leader(self) -> bool {
         matches!(self, Self::Logs | Self::Registers | Self::Lists | Self::Versions)
     }
 
-    /// Whether a test ends with final reads or a comparison of the replicas. The other workloads either keep no shared
-    /// state or check it with every read.
+    /// Returns whether a test ends with final reads or a comparison of the replicas. The other workloads either keep no
+    /// shared state or check it with every read.
     pub const fn has_final_state(self) -> bool {
         matches!(self, Self::Set | Self::Counter | Self::Logs | Self::Versions)
     }
 }
 
-/// What a swarm may draw for a workload, and what it expects of this crate's node.
+/// The configurations that a swarm may generate for a workload, and the guarantees that it expects from the nodes.
 #[derive(Debug)]
 pub struct SwarmRules {
-    /// The maximum number of nodes of most clusters.
+    /// The maximum number of nodes in a regular cluster.
     pub max_nodes: usize,
-    /// Whether some clusters are larger than that.
+    /// Whether the swarm occasionally generates clusters with more than `max_nodes` nodes.
     pub large_clusters: bool,
     /// Client threads per node.
     pub threads: usize,
-    /// The possible faults.
+    /// The faults that the swarm may inject.
     pub faults: &'static [Fault],
     /// Whether messages may be duplicated. A service executes a duplicated request twice, which no node can prevent.
     pub duplication: bool,
     /// The consistency model to check, if not the default.
     pub model: Option<&'static str>,
-    /// What a killed node can lose.
+    /// The data that a killed node may lose.
     pub loss: LossOnKill,
-    /// What the final reads have in common.
+    /// The agreement that is required between the final reads.
     pub final_reads: Agreement,
 }
 
 impl SwarmRules {
-    /// Everything may happen, and nothing may be lost.
+    /// Allows every fault and no data loss.
     pub const DEFAULT: Self = Self {
         max_nodes: 10,
         large_clusters: false,
@@ -111,47 +112,47 @@ impl SwarmRules {
     };
 }
 
-/// What a killed node can lose that the checks require.
+/// The data that a killed node may lose although the checks require it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LossOnKill {
-    /// Nothing.
+    /// The node may not lose anything.
     Nothing,
-    /// The order of values, which only the extended checks require.
+    /// The node may lose the order of values, which only the extended checks require.
     Order,
-    /// Values, which Maelstrom's checks require, too.
+    /// The node may lose values, which Maelstrom's checks also require.
     Values,
-    /// Nothing, unless no node is left that remembers anything.
+    /// The cluster may lose data only if every node that stored it has lost its state.
     Everything,
 }
 
-/// What the reads have in common with which all clients end, ten seconds after the heal.
+/// The agreement that is required between the final reads, which happen ten seconds after all faults are healed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Agreement {
-    /// Nothing, or there are none.
+    /// No agreement is required, or the workload has no final reads.
     None,
-    /// They are equal.
+    /// All final reads must be equal.
     Equal,
-    /// They are equal, and have every acknowledged value.
+    /// All final reads must be equal and contain every acknowledged value.
     Complete,
 }
 
-/// The names of the workloads.
+/// Identifies a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WorkloadKind {
-    /// Challenge 1.
+    /// Challenge 1: echo.
     Echo,
-    /// Challenge 2.
+    /// Challenge 2: unique ID generation.
     UniqueIds,
-    /// Challenge 3.
+    /// Challenge 3: broadcast.
     Broadcast,
     /// A set that only grows.
     GSet,
     /// Challenge 4: a counter that only grows.
     GCounter,
-    /// A counter.
+    /// A counter that can increase and decrease.
     PnCounter,
-    /// Challenge 5: logs.
+    /// Challenge 5: Kafka-style logs.
     Kafka,
     /// Registers with compare-and-set.
     LinKv,
@@ -162,7 +163,7 @@ pub enum WorkloadKind {
 }
 
 impl WorkloadKind {
-    /// All of them.
+    /// All workloads, sorted by name.
     pub const ALL: [Self; 10] = [
         Self::Broadcast,
         Self::Echo,
@@ -176,7 +177,7 @@ impl WorkloadKind {
         Self::UniqueIds,
     ];
 
-    /// What it says of itself.
+    /// Returns the workload's descriptor.
     pub(crate) const fn descriptor(self) -> &'static Descriptor {
         match self {
             Self::Echo => &echo::ECHO,
@@ -192,10 +193,7 @@ impl WorkloadKind {
         }
     }
 
-    /// The workload of this name.
-    ///
-    /// # Errors
-    /// There is none; the text, in Maelstrom's words, names those that exist.
+    /// Looks up a workload by its name on the command line.
     pub(crate) fn named(name: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
             let known = Self::ALL.map(Self::name).join(", ");
@@ -203,23 +201,23 @@ impl WorkloadKind {
         })
     }
 
-    /// The name on the command line.
+    /// Returns the workload's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.descriptor().name
     }
 
-    /// The node that is tested without `--bin`.
+    /// Returns the built-in node, which is tested if `--bin` is not given.
     pub(crate) fn node(self) -> &'static Program {
         self.descriptor().node
     }
 
-    /// A new workload of this kind.
+    /// Creates the workload's clients.
     pub(crate) fn begin(self, options: &WorkloadOptions) -> Box<dyn Workload> {
         (self.descriptor().begin)(options)
     }
 
-    /// The caveat for consistency models that the user has requested, if the workload does not use them.
+    /// Returns a caveat if the user has requested consistency models that this workload does not check.
     pub(crate) fn unused_models(self, models: &[String]) -> Option<Caveat> {
         match self.descriptor().data {
             Data::Lists | Data::Versions => None,
@@ -230,10 +228,10 @@ impl WorkloadKind {
         }
     }
 
-    /// Runs its checker.
+    /// Runs the workload's checker.
     ///
     /// # Errors
-    /// The checker cannot decide.
+    /// Fails if the checker cannot decide.
     pub(crate) fn check(self, history: &History, options: &Options) -> Checked {
         match history.unpaired() {
             Some(unpaired) => Err(unpaired.clone().into()),

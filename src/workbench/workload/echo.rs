@@ -1,4 +1,4 @@
-//! Echo: a node returns what it is sent.
+//! The echo workload: a node must reply with the payload of the request.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -15,7 +15,7 @@ use gossip_gloomers_runtime::time::Time;
 
 pub(super) const ECHO: Descriptor = Descriptor {
     name: "echo",
-    about: "challenge 1: repeats what it is sent",
+    about: "challenge 1: reply with the request's payload",
     begin: |_| Box::new(Echo),
     operations: ":echo",
     owns: |op| op.f == "echo",
@@ -31,7 +31,7 @@ pub(super) const ECHO: Descriptor = Descriptor {
 struct Echo;
 
 impl Workload for Echo {
-    /// Each thread has a generator of its own, so a free one is drawn uniformly.
+    /// In Maelstrom each thread has its own generator, so the thread is picked uniformly at random.
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.uniform(rng)?;
         let payload = format!("Please echo {}", rng.random_range(0..128));
@@ -39,12 +39,12 @@ impl Workload for Echo {
     }
 
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
-        let payload = if let Value::Str(payload) = &invocation.value { payload } else { "" };
+        let payload = invocation.value.as_str().expect("`next` generates only string payloads");
         let body = format!("{{\"type\":\"echo\",\"echo\":\"{payload}\"}}");
         ClientAction::Send(Request::new(body, "echo_ok", &[("echo", is_anything)]))
     }
 
-    /// The whole body of the reply.
+    /// The operation's value is the whole reply body.
     fn on_reply(&mut self, _: usize, _: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
         ClientAction::Complete(Value::Map(
             reply.into_iter().map(|(key, value)| (Value::Keyword(key.into_string().into()), value)).collect(),

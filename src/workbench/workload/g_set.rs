@@ -1,4 +1,4 @@
-//! G-set: a set that only grows.
+//! The g-set workload: a grow-only set.
 
 use super::add_and_read::{AddAndRead, AddRequests};
 use super::roles::Role;
@@ -31,7 +31,7 @@ const ELEMENTS: AddRequests = AddRequests {
     operand: "element",
     added: "add_ok",
     contents: &[("value", is_list)],
-    draw: |added, _| Some(added),
+    generate: |added, _| Some(added),
     error_policy: ErrorPolicy { maps_errors: false, idempotent: &[], reusable: false },
     marks_final: false,
 };

@@ -1,7 +1,8 @@
-//! Kafka: logs to which clients send, and which they poll from where they left off (protocol §10.2).
+//! The kafka workload: clients append to logs and poll them from where they left off (protocol §10.2).
 //!
-//! A client requests the committed offsets of newly assigned keys but starts at 0: Maelstrom's client looks for them in
-//! the wrong place in the reply. The history records them, and the commits, for [`commits`].
+//! A client requests the committed offsets of newly assigned keys but still starts at offset 0, because Maelstrom's
+//! client looks for them in the wrong place in the reply. The history records the listed offsets and the commits, so
+//! that [`commits`] can check them.
 
 mod catch_up;
 mod offsets;
@@ -27,11 +28,11 @@ use catch_up::CatchUp;
 use gossip_gloomers_runtime::nodes::program;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use offsets::{Offsets, Unseen, highest_polled, highest_sent, merge_max};
-use probes::{Committed, Log};
+use probes::{CommittedProbe, LogProbe};
 
 pub(super) const KAFKA: Descriptor = Descriptor {
     name: "kafka",
-    about: "challenge 5: logs that are appended to and polled",
+    about: "challenge 5: append to logs and poll them",
     begin: |options| Box::new(Kafka::new(options)),
     operations: ":send, :poll and :txn with lists of [:send key message] and [:poll messages], :assign and :crash",
     owns: |op| match &*op.f {
@@ -55,20 +56,20 @@ pub(super) const KAFKA: Descriptor = Descriptor {
 
 const OFFSETS: Role = Role::ByKey(&Role::Other);
 
-/// One in this many operations is an assignment of its key instead, ...
+/// One in this many operations is postponed, and the client is assigned the operation's key instead.
 const ASSIGN_ONE_IN: u32 = 64;
-/// ... and one in this many assignments includes all keys with messages that nobody has polled.
+/// One in this many assignments also includes all keys with messages that no client has polled.
 const WIDEN_ONE_IN: u32 = 3;
 /// The mean time between crashes of one client.
 const CRASH_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Positions by key, in the order of their first assignment or poll.
+/// The next offset to read for each key, in the order in which the keys were first assigned or polled.
 type Positions = Vec<(Box<str>, i64)>;
 
 /// The state of a thread's client.
 #[derive(Debug, Default)]
 struct Consumer {
-    /// Its assigned keys, and the next offset to read of each.
+    /// The assigned keys, each with the next offset to read.
     positions: Positions,
     /// The result of the poll whose offsets are being committed.
     polled: Option<Value>,
@@ -78,14 +79,14 @@ struct Consumer {
 
 #[derive(Debug)]
 struct Kafka {
-    /// The number of nodes, among which the threads are dealt in turn.
+    /// The number of nodes. Threads are assigned to nodes round-robin.
     nodes: usize,
     micro_ops: MicroOps,
-    /// An operation that was drawn and then postponed for an assignment.
+    /// An operation that was generated and then postponed for an assignment.
     pending: Option<MicroOp>,
     crashes: Option<Stagger>,
     unseen: Unseen,
-    /// The highest offset known of each key.
+    /// The highest known offset of each key.
     known: Offsets,
     consumers: Vec<Consumer>,
     catch_up: Option<CatchUp>,
@@ -121,7 +122,7 @@ impl Kafka {
         Invocation::new("assign", keys(sent.into_iter().chain(more))).marked("unseen", self.unseen.to_value())
     }
 
-    /// Handles the result of a poll: the position advances at once, even if the commit fails later.
+    /// Handles the result of a poll. The position advances immediately, even if the commit fails later.
     fn polled(&mut self, thread: usize, msgs: Value) -> ClientAction {
         let consumer = self.consumer(thread);
         let mut commits = Vec::new();
@@ -153,12 +154,12 @@ impl Workload for Kafka {
             crashes.dispatched(now, rng);
             return Some((thread, Invocation::new("crash", Value::Nil)));
         }
-        let drawn = self.pending.take().unwrap_or_else(|| self.micro_ops.draw(rng));
+        let micro_op = self.pending.take().unwrap_or_else(|| self.micro_ops.generate(rng));
         let invocation = if rng.random_ratio(1, ASSIGN_ONE_IN) {
-            self.pending = Some(drawn);
-            self.assign(drawn.key, rng)
-        } else if let Some(message) = drawn.value {
-            let send = vec![Value::keyword("send"), Value::str(drawn.key.to_string()), Value::Int(message)];
+            self.pending = Some(micro_op);
+            self.assign(micro_op.key, rng)
+        } else if let Some(message) = micro_op.value {
+            let send = vec![Value::keyword("send"), Value::str(micro_op.key.to_string()), Value::Int(message)];
             Invocation::new("send", Value::Vector(vec![Value::Vector(send)]))
         } else {
             poll()
@@ -256,7 +257,7 @@ impl Workload for Kafka {
 
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
         let both = |key: String| -> [Box<dyn ConvergenceProbe>; 2] {
-            [Box::new(Log(key.as_str().into())), Box::new(Committed(key.into()))]
+            [Box::new(LogProbe(key.as_str().into())), Box::new(CommittedProbe(key.into()))]
         };
         written(history).into_iter().flat_map(both).collect()
     }
@@ -279,13 +280,13 @@ fn keys(keys: impl IntoIterator<Item = i64>) -> Value {
     Value::Vector(keys.into_iter().map(|key| Value::str(key.to_string())).collect())
 }
 
-/// The strings of a vector.
+/// Iterates over the strings in a vector.
 fn texts(value: &Value) -> impl Iterator<Item = &str> {
     let values = if let Value::Vector(values) = value { values.as_slice() } else { &[] };
     values.iter().filter_map(Value::as_str)
 }
 
-/// The key and the message of a `send` invocation.
+/// Returns the key and the message of a `send` invocation.
 fn sent(value: &Value) -> (&str, i64) {
     if let Value::Vector(ops) = value
         && let Some(Value::Vector(parts)) = ops.first()
@@ -293,10 +294,10 @@ fn sent(value: &Value) -> (&str, i64) {
     {
         return (key, *message);
     }
-    ("", 0)
+    unreachable!("`next` generates sends only as [[:send key message]], not {value}")
 }
 
-/// For each key in the result of a poll, the highest offset, if any.
+/// Returns the highest offset, if any, for each key in the result of a poll.
 fn highest_offsets(msgs: &Value) -> Vec<(Box<str>, Option<i64>)> {
     let highest = |pairs: &Value| {
         let offsets = pairs.items().into_iter().flatten();
@@ -312,8 +313,8 @@ fn offsets_json(offsets: &[(Box<str>, i64)]) -> String {
     format!("{{{}}}", entries.join(","))
 }
 
-/// Whether a step in a history is `[:send key message]`, `[:poll]`, or `[:poll messages]` with pairs of an offset and a
-/// message for each key.
+/// Returns whether a micro-operation is `[:send key message]`, `[:poll]` or `[:poll messages]`, where `messages` maps
+/// each key to a list of `[offset message]` pairs.
 fn is_step(step: &Value) -> bool {
     let is_list = |pairs: &Value| pairs.is_nil() || each(pairs, |pair| pair.is_nil() || count(pair) == Some(2));
     let is_polled = |msgs: &Value| msgs.is_nil() || msgs.entries().is_some_and(|of| of.iter().all(|it| is_list(&it.1)));
@@ -324,12 +325,12 @@ fn is_step(step: &Value) -> bool {
     }
 }
 
-/// A map from keys to offsets.
+/// Accepts a map from keys to offsets.
 fn is_offsets(value: &Value) -> bool {
     value.entries().is_some_and(|entries| entries.iter().all(|(_, offset)| is_integer(offset)))
 }
 
-/// A map from keys to lists of an offset and a message each.
+/// Accepts a map from keys to lists of `[offset, message]` pairs.
 fn is_log(value: &Value) -> bool {
     let is_pair = |pair: &Value| {
         pair.items().is_some_and(|mut items| items.len() == 2 && items.next().is_some_and(|offset| is_integer(&offset)))

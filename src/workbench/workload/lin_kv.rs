@@ -1,8 +1,8 @@
-//! Lin-kv: registers that are read, written and compared-and-set (protocol §10.3).
+//! The lin-kv workload: reads, writes and compare-and-sets on registers (protocol §10.3).
 //!
-//! Threads form groups of 2n for n nodes, each with a key of its own. Only threads with a number below n read, so that
-//! only the first group has readers: a quirk of Maelstrom. A key is retired when more than 20 processes have used it,
-//! which bounds the work of the checker.
+//! With n nodes, the threads form groups of 2n, and each group works on its own key. As in Maelstrom, only the first n
+//! threads read, so only the first group has readers. A key is retired once more than 20 processes have used it, which
+//! bounds the checker's work.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -19,14 +19,14 @@ use crate::workload::client::{ErrorPolicy, Request, Schema, is_anything};
 use gossip_gloomers_runtime::nodes::program;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// Values are below this.
+/// The number of distinct values. Clients write values from 0 to 4.
 const VALUES: i64 = 5;
-/// How many processes may use a key.
+/// The maximum number of processes that may use a key.
 const MAX_PROCESSES: usize = 20;
-/// The shortest time-out, ...
+/// The minimum client timeout.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// ... or this many times the mean latency, if that is longer.
-const LATENCIES: u32 = 10;
+/// The client timeout is at least this multiple of the mean latency.
+const LATENCY_FACTOR: u32 = 10;
 
 pub(super) const LIN_KV: Descriptor = Descriptor {
     name: "lin-kv",
@@ -51,7 +51,7 @@ pub(super) const LIN_KV: Descriptor = Descriptor {
 };
 
 #[derive(Debug, Clone, Copy)]
-struct Group {
+struct KeyGroup {
     key: i64,
     processes: usize,
 }
@@ -60,18 +60,18 @@ struct Group {
 struct LinKv {
     timeout: Duration,
     nodes: usize,
-    groups: Vec<Group>,
+    groups: Vec<KeyGroup>,
     next_key: i64,
 }
 
 impl LinKv {
     fn new(options: &WorkloadOptions) -> Self {
-        Self { timeout: TIMEOUT.max(options.latency * LATENCIES), nodes: 1, groups: Vec::new(), next_key: 0 }
+        Self { timeout: TIMEOUT.max(options.latency * LATENCY_FACTOR), nodes: 1, groups: Vec::new(), next_key: 0 }
     }
 
-    fn fresh(&mut self) -> Group {
+    fn fresh(&mut self) -> KeyGroup {
         self.next_key += 1;
-        Group { key: self.next_key - 1, processes: 2 * self.nodes }
+        KeyGroup { key: self.next_key - 1, processes: 2 * self.nodes }
     }
 }
 
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_first_groups_operations_read_a_sixth_writes_and_a_third_compares() {
+    fn the_first_group_does_half_reads_a_sixth_writes_and_a_third_cas() {
         let ops = generated(3, &Threads::new(6), 30_000);
         assert!((490..510).contains(&share(&ops, |(_, op)| op.f == "read")));
         assert!((157..177).contains(&share(&ops, |(_, op)| op.f == "write")));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_half_that_is_busy_is_not_waited_for() {
+    fn writers_continue_while_all_readers_are_busy() {
         let mut threads = Threads::new(4);
         threads.begin(0);
         threads.begin(1);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_retired_when_more_than_20_processes_have_had_to_do_with_it() {
+    fn a_key_is_retired_after_more_than_20_processes_used_it() {
         let mut lin_kv = on(5, 20);
         let (kind, process) = (OpKind::Info, Process::Client(0));
         let (value, error, extra) = (Value::Nil, None, Vec::new());
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn it_takes_twice_as_many_threads_as_nodes_or_a_multiple_and_ten_nodes_at_most() {
+    fn lin_kv_needs_a_multiple_of_2n_threads_and_at_most_ten_nodes() {
         for (nodes, threads) in [(3, 3), (3, 7), (11, 22)] {
             assert!(
                 LinKv::new(&TestConfig::default().workload_options()).fits(nodes, threads).is_err(),
@@ -261,14 +261,16 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_time_outs_are_those_of_maelstrom() {
+    fn requests_and_timeouts_match_maelstrom() {
         let mut lin_kv = LinKv::new(&WorkloadOptions {
             latency: Duration::from_millis(300),
             ..TestConfig::default().workload_options()
         });
         let mut asked = |f, text: &str| {
             let value = crate::edn::read(text).expect("EDN");
-            let ClientAction::Send(request) = lin_kv.begin(0, &Invocation::new(f, value)) else { panic!("it asks") };
+            let ClientAction::Send(request) = lin_kv.begin(0, &Invocation::new(f, value)) else {
+                panic!("expected a request")
+            };
             assert_eq!(request.timeout, Duration::from_secs(3));
             request.body
         };
@@ -278,7 +280,7 @@ mod tests {
         assert_eq!(LinKv::new(&TestConfig::default().workload_options()).timeout, Duration::from_secs(1));
         let read = Invocation::new("read", Value::Vector(vec![Value::Int(2), Value::Nil]));
         let ClientAction::Complete(value) = lin_kv.on_reply(0, &read, vec![("value".into(), Value::Int(3))]) else {
-            panic!("done")
+            panic!("expected a completion")
         };
         assert_eq!(value, Value::ints(vec![2, 3]));
     }

@@ -1,4 +1,4 @@
-//! The reads and writes in transactions, and their keys (protocol §10.4).
+//! Generates the reads and writes within transactions, and picks their keys (protocol §10.4).
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use rand::RngExt as _;
 
 use super::WorkloadOptions;
 
-/// A read, or a write of a value that no other write of the key has.
+/// A read, or a write of a value that is unique for its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MicroOp {
     pub(super) key: i64,
@@ -15,14 +15,14 @@ pub(super) struct MicroOp {
     pub(super) value: Option<i64>,
 }
 
-/// Draws micro-operations. Of the active keys, each is drawn twice as often as the one before; a key that has had its
-/// share of writes is replaced in its place by a new one.
+/// Generates micro-operations. Each active key is picked twice as often as the one before it. A key that has reached
+/// its write limit is replaced by a new key at the same position.
 #[derive(Debug)]
 pub(super) struct MicroOps {
-    alive: Vec<i64>,
+    active: Vec<i64>,
     /// The value of the next write to each active key that has been written.
     next: BTreeMap<i64, i64>,
-    fresh: i64,
+    next_key: i64,
     writes: i64,
 }
 
@@ -30,13 +30,13 @@ impl MicroOps {
     pub(super) fn new(options: &WorkloadOptions) -> Self {
         let count = i64::try_from(options.key_count).unwrap_or(i64::MAX);
         let writes = i64::try_from(options.max_writes_per_key).unwrap_or(i64::MAX);
-        Self { alive: (0..count).collect(), next: BTreeMap::new(), fresh: count, writes }
+        Self { active: (0..count).collect(), next: BTreeMap::new(), next_key: count, writes }
     }
 
-    pub(super) fn draw(&mut self, rng: &mut ChaCha8Rng) -> MicroOp {
+    pub(super) fn generate(&mut self, rng: &mut ChaCha8Rng) -> MicroOp {
         loop {
             let place = self.place(rng);
-            let key = self.alive[place];
+            let key = self.active[place];
             if rng.random() {
                 return MicroOp { key, value: None };
             }
@@ -46,16 +46,16 @@ impl MicroOps {
                 return MicroOp { key, value: Some(*next - 1) };
             }
             self.next.remove(&key);
-            self.alive[place] = self.fresh;
-            self.fresh += 1;
+            self.active[place] = self.next_key;
+            self.next_key += 1;
         }
     }
 
-    /// The last place in half of the cases, the one before in a quarter, ...
+    /// Picks the position of an active key: the last with probability 1/2, the one before with 1/4, and so on.
     fn place(&self, rng: &mut ChaCha8Rng) -> usize {
         loop {
             let tails = rng.random::<u64>().leading_zeros() as usize;
-            if let Some(place) = self.alive.len().checked_sub(tails + 1) {
+            if let Some(place) = self.active.len().checked_sub(tails + 1) {
                 return place;
             }
         }
@@ -69,16 +69,16 @@ mod tests {
     use super::*;
     use crate::runner::TestConfig;
 
-    fn draw(options: &WorkloadOptions, count: usize) -> Vec<MicroOp> {
+    fn generate(options: &WorkloadOptions, count: usize) -> Vec<MicroOp> {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut micro_ops = MicroOps::new(options);
-        (0..count).map(|_| micro_ops.draw(&mut rng)).collect()
+        (0..count).map(|_| micro_ops.generate(&mut rng)).collect()
     }
 
     #[test]
-    #[expect(clippy::cast_precision_loss, reason = "shares of a few thousand")]
-    fn each_key_is_drawn_twice_as_often_as_the_one_before_and_half_of_the_draws_write() {
-        let ops = draw(
+    #[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^53")]
+    fn each_key_is_twice_as_likely_as_the_previous_and_half_of_the_operations_write() {
+        let ops = generate(
             &WorkloadOptions { max_writes_per_key: 1_000_000, ..TestConfig::default().workload_options() },
             100_000,
         );
@@ -93,8 +93,8 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_written_1_to_16_and_then_replaced_in_its_place() {
-        let ops = draw(&TestConfig::default().workload_options(), 20_000);
+    fn a_key_gets_the_values_1_to_16_and_is_then_replaced() {
+        let ops = generate(&TestConfig::default().workload_options(), 20_000);
         let last = ops.iter().map(|op| op.key).max().expect("there are some");
         let written = |key| ops.iter().filter(move |op| op.key == key).filter_map(|op| op.value).collect::<Vec<_>>();
         let retired = (0..=last).map(written).filter(|values| values.len() == 16).count();
@@ -107,13 +107,13 @@ mod tests {
 
     #[test]
     fn the_number_of_keys_and_of_writes_can_be_chosen() {
-        let ops = draw(
+        let ops = generate(
             &WorkloadOptions { key_count: 1, max_writes_per_key: 2, ..TestConfig::default().workload_options() },
             100,
         );
         let written: Vec<_> = ops.iter().filter_map(|op| Some((op.key, op.value?))).collect();
         assert_eq!(written[..5], [(0, 1), (0, 2), (1, 1), (1, 2), (2, 1)]);
-        let many = draw(&WorkloadOptions { key_count: 5_000, ..TestConfig::default().workload_options() }, 1_000);
+        let many = generate(&WorkloadOptions { key_count: 5_000, ..TestConfig::default().workload_options() }, 1_000);
         assert!(many.iter().all(|op| op.key > 4_900));
     }
 }

@@ -1,6 +1,6 @@
-//! What stands where in the bodies of messages that a protocol defines: those of a workload's requests and replies
-//! (protocol §2.6) and those of the services (§8). All other bodies are the program's own, and nothing is known of
-//! them.
+//! Describes which message fields hold keys and which hold values. This is known only for the messages that the
+//! protocol defines: a workload's requests and replies (protocol §2.6) and the messages of services (§8). The contents
+//! of all other messages are up to the program.
 
 use std::collections::BTreeMap;
 
@@ -8,29 +8,29 @@ use serde::Serialize;
 
 use super::WorkloadKind;
 
-/// Members that every body may have, and that never hold a value.
+/// The fields that any body may have. They never hold a client's value.
 pub const ENVELOPE: [&str; 3] = ["type", "msg_id", "in_reply_to"];
 
-/// What a place in a body holds.
+/// The kind of data that a field holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Role {
-    /// Neither a key nor a value: an offset, a time, the code of an error.
+    /// Neither a key nor a value, for example an offset, a timestamp or an error code.
     Other,
     /// A key, such as the name of a log.
     Key,
-    /// Values, perhaps in lists and objects.
+    /// Values, possibly nested in lists and objects.
     Values,
-    /// An object whose names are keys.
+    /// An object whose field names are keys and whose field values have this role.
     ByKey(&'static Self),
-    /// A list whose elements are alike.
+    /// A list whose elements all have this role.
     Each(&'static Self),
-    /// A list whose elements differ.
+    /// A list with one role for each position.
     Tuple(&'static [Self]),
 }
 
 impl Role {
-    /// The role of the names of an object that has this role itself; `None` if nothing is known of them.
+    /// Returns the role of the field names in an object with this role, or `None` if it is unknown.
     #[must_use]
     pub const fn of_names(self) -> Option<Self> {
         match self {
@@ -40,7 +40,7 @@ impl Role {
         }
     }
 
-    /// The role of the members of such an object.
+    /// Returns the role of the field values in an object with this role.
     #[must_use]
     pub const fn of_members(self) -> Option<Self> {
         match self {
@@ -50,7 +50,7 @@ impl Role {
         }
     }
 
-    /// The role of an element of a list that has this role itself.
+    /// Returns the role of the element at `index` in a list with this role.
     #[must_use]
     pub fn of_element(self, index: usize) -> Option<Self> {
         match self {
@@ -62,17 +62,17 @@ impl Role {
     }
 }
 
-/// A type of message with the roles of its members.
+/// A message type and the roles of its fields.
 pub type Body = (&'static str, &'static [(&'static str, Role)]);
 
-/// The bodies that the protocol itself defines.
+/// The messages that all workloads share.
 const COMMON: [Body; 2] = [
     ("init", &[("node_id", Role::Other), ("node_ids", Role::Other)]),
     ("error", &[("code", Role::Other), ("text", Role::Other)]),
 ];
 
-/// The requests to services and their replies. What a node stores there is its own, so nothing is known of `value`,
-/// `from` and `to`.
+/// The requests to services and their replies. A node may store anything in a service, so the roles of `value`, `from`
+/// and `to` are unknown.
 const SERVICES: [Body; 4] = [
     ("read", &[("key", Role::Key)]),
     ("write", &[("key", Role::Key)]),
@@ -80,17 +80,17 @@ const SERVICES: [Body; 4] = [
     ("ts_ok", &[("ts", Role::Other)]),
 ];
 
-/// The roles in the messages of one workload, by type and name of the member.
+/// The roles in one workload's messages, by message type and field name.
 #[derive(Debug, Clone, Serialize)]
 pub struct Roles {
-    /// In messages of clients, and of nodes that use the same types among each other.
+    /// The roles in client messages, and in messages between nodes that use the same types.
     nodes: BTreeMap<&'static str, BTreeMap<&'static str, Role>>,
-    /// In messages from and to services.
+    /// The roles in messages to and from services.
     services: BTreeMap<&'static str, BTreeMap<&'static str, Role>>,
 }
 
 impl Roles {
-    /// Those of a workload.
+    /// Returns the roles for a workload.
     #[must_use]
     pub fn of(workload: WorkloadKind) -> Self {
         let table = |bodies: &[Body]| {
@@ -100,7 +100,7 @@ impl Roles {
         Self { nodes: table(workload.descriptor().bodies), services: table(&SERVICES) }
     }
 
-    /// The role of a member of the body of a message of this type; `None` if it is the program's own.
+    /// Returns the role of a field in a message of type `kind`, or `None` if the protocol does not define the field.
     #[must_use]
     pub fn get(&self, is_of_service: bool, kind: &str, member: &str) -> Option<Role> {
         if ENVELOPE.contains(&member) {

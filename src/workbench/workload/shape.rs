@@ -1,5 +1,5 @@
-//! Checks that a history is one of a workload: a checker ignores unknown operations, so that the history of another
-//! workload, or an empty one, would be valid.
+//! Verifies that a stored history belongs to the requested workload. Checkers ignore unknown operations, so an empty
+//! history or one from another workload would otherwise be valid.
 
 mod fields;
 
@@ -15,19 +15,19 @@ use crate::history::{History, Op, OpKind};
 use crate::quote::{cut, quote};
 
 /// The maximum length of a quoted value, in characters.
-const QUOTED: usize = 60;
+const MAX_QUOTED: usize = 60;
 
-/// Why a history is not one of a workload.
+/// The reason why a history cannot be checked as this workload.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum WrongWorkload {
-    /// It has no operation of a client.
-    #[error("it holds no operation of a client, so there is nothing to judge")]
+    /// The history has no client operations.
+    #[error("it contains no client operations, so there is nothing to check")]
     Empty,
-    /// It has a field that cannot be honoured.
+    /// An operation has a missing, contradictory or unsupported field.
     #[error(transparent)]
     Field(#[from] BadField),
-    /// It has an operation that the workload does not have.
-    #[error("{op} at index {index} is not an operation of {workload}, which knows {known}{others}")]
+    /// An operation does not belong to the workload.
+    #[error("{op} at index {index} does not belong to the {workload} workload, which expects {known}{others}")]
     Operation {
         /// The index of the operation.
         index: u64,
@@ -35,9 +35,9 @@ pub enum WrongWorkload {
         op: String,
         /// The workload.
         workload: &'static str,
-        /// The operations of the workload.
+        /// A description of the operations that the workload expects.
         known: &'static str,
-        /// The workloads whose history it may be, as the end of a sentence.
+        /// A clause that suggests the workloads which the history does match. It may be empty.
         others: String,
     },
 }
@@ -45,14 +45,14 @@ pub enum WrongWorkload {
 /// Prepares a stored history for the checker of its workload.
 ///
 /// # Errors
-/// If it has no operations, operations of another workload, or fields that cannot be honoured.
+/// Fails if the history has no operations, operations of another workload, or fields that cannot be used.
 pub fn prepared(workload: WorkloadKind, history: History) -> Result<History, WrongWorkload> {
     let history = completed(workload, fields::normalized(workload.descriptor().data, history)?);
     admit(workload, &history)?;
     Ok(history)
 }
 
-/// Checks that all operations of a history are those of a workload.
+/// Checks that all operations in a history belong to the workload.
 fn admit(workload: WorkloadKind, history: &History) -> Result<(), WrongWorkload> {
     let foreign = |kind: WorkloadKind| history.client_ops().map(|(_, op)| op).find(|op| !(kind.descriptor().owns)(op));
     if history.client_ops().next().is_none() {
@@ -61,13 +61,13 @@ fn admit(workload: WorkloadKind, history: &History) -> Result<(), WrongWorkload>
     let Some(op) = foreign(workload) else { return Ok(()) };
     let others: Vec<_> =
         WorkloadKind::ALL.into_iter().filter(|kind| foreign(*kind).is_none()).map(WorkloadKind::name).collect();
-    let others = if others.is_empty() { String::new() } else { format!("; it may be one of {}", others.join(", ")) };
+    let others = if others.is_empty() { String::new() } else { format!("; try -w {}", others.join(" or -w ")) };
     let &Descriptor { name: workload, operations: known, .. } = workload.descriptor();
-    let text = format!(":{} :{} {}", op.kind.name(), quote(&op.f), cut(&quote(&op.value.to_string()), QUOTED));
+    let text = format!(":{} :{} {}", op.kind.name(), quote(&op.f), cut(&quote(&op.value.to_string()), MAX_QUOTED));
     Err(WrongWorkload::Operation { index: op.index, op: text, workload, known, others })
 }
 
-/// A history as its workload's checker needs it, if others may leave out some of that.
+/// Adds the keys or invocations that the workload's checker needs and that other tools may omit.
 fn completed(workload: WorkloadKind, history: History) -> History {
     let adapted = match workload.descriptor().data {
         Data::Registers => with_key(&history),
@@ -77,8 +77,8 @@ fn completed(workload: WorkloadKind, history: History) -> History {
     adapted.unwrap_or(history)
 }
 
-/// The same history with the key `register`, if it is one of a single register, whose operations have a value and no
-/// key.
+/// If the history is for a single register, so that its operations have no keys, returns a copy in which every
+/// operation has the key `register`.
 fn with_key(history: &History) -> Option<History> {
     let is_one = |value: &Value| value.items().is_none() && value.entries().is_none();
     let is_single = |op: &Op| match &*op.f {
@@ -93,8 +93,8 @@ fn with_key(history: &History) -> Option<History> {
     history.client_ops().all(|(_, op)| is_single(op)).then(|| history.ops().iter().map(keyed).collect())
 }
 
-/// The same history with invocations, if it has none: each as early as its process allows, so that no order in time
-/// follows that the history does not have.
+/// If the history has no invocations, returns a copy with invocations. Each is placed as early as its process allows,
+/// so that the copy implies no real-time order that the original lacks.
 fn with_invocations(history: &History) -> Option<History> {
     if history.invocation_count() > 0 {
         return None;
@@ -109,12 +109,13 @@ fn with_invocations(history: &History) -> Option<History> {
     Some(ops.flat_map(|(at, op)| invocations.remove(&at).into_iter().flatten().chain([op.clone()])).collect())
 }
 
-/// Whether an operation is a read, with a result that passes if it has one.
+/// Returns whether an operation is a read whose result, if it has one, satisfies `passes`.
 pub(super) fn is_read(op: &Op, passes: fn(&Value) -> bool) -> bool {
     op.f == "read" && (op.kind != OpKind::Ok || passes(&op.value))
 }
 
-/// Whether an operation is a transaction of reads, whose results pass, and of writes of this name.
+/// Returns whether an operation is a transaction that consists of writes called `write` and of reads whose results
+/// satisfy `passes`.
 pub(super) fn is_txn(op: &Op, write: &str, passes: fn(&Value) -> bool) -> bool {
     let is_step = |step: &Value| {
         let of_read = || verb(step) == Some("r") && item(step, 2).is_some_and(|value| passes(&value));
@@ -127,7 +128,7 @@ pub(super) fn is_list_or_nil(value: &Value) -> bool {
     value.is_nil() || value.items().is_some()
 }
 
-/// Whether a value is a list, and each element passes.
+/// Returns whether a value is a list whose elements all satisfy `passes`.
 pub(super) fn each(value: &Value, passes: impl Fn(&Value) -> bool) -> bool {
     value.items().is_some_and(|mut items| items.all(|item| passes(&item)))
 }
@@ -136,12 +137,12 @@ pub(super) fn count(value: &Value) -> Option<usize> {
     value.items().map(|items| items.len())
 }
 
-/// The element of a list at a place.
+/// Returns the element at an index of a list.
 pub fn item(value: &Value, place: usize) -> Option<std::borrow::Cow<'_, Value>> {
     value.items()?.nth(place)
 }
 
-/// The keyword with which a step begins.
+/// Returns the keyword that starts a micro-operation, such as `r` or `append`.
 pub fn verb(step: &Value) -> Option<&str> {
     if let Value::Vector(parts) | Value::List(parts) = step { parts.first()?.as_keyword() } else { None }
 }
@@ -155,7 +156,7 @@ mod tests {
         admit(workload, &history(lines)).expect_err("foreign").to_string()
     }
 
-    /// Operations of each workload, which no other has unless noted.
+    /// A sample history for each workload.
     const SAMPLES: [(WorkloadKind, &[&str]); 10] = [
         (WorkloadKind::Echo, &["0 invoke echo 1", "0 ok echo {:echo 1}"]),
         (WorkloadKind::UniqueIds, &["0 invoke generate nil", "0 ok generate 1"]),
@@ -176,10 +177,10 @@ mod tests {
     ];
 
     #[test]
-    fn a_history_is_admitted_to_its_own_workload_alone() {
+    fn only_its_own_workload_accepts_a_history() {
         for (own, lines) in SAMPLES {
             for (other, _) in SAMPLES {
-                // A history of a growing counter is also one of a counter that may shrink.
+                // A g-counter history is also a valid pn-counter history.
                 let both = own == WorkloadKind::GCounter && other == WorkloadKind::PnCounter;
                 assert_eq!(admit(other, &history(lines)).is_ok(), own == other || both, "{own:?} as {other:?}");
             }
@@ -189,15 +190,15 @@ mod tests {
     #[test]
     fn the_error_names_the_operation_and_the_workloads_that_have_it() {
         let error = refused(WorkloadKind::LinKv, SAMPLES[2].1);
-        let wanted = ":invoke :broadcast 1 at index 0 is not an operation of lin-kv, which knows :read [key value], \
-                      :write [key value] and :cas [key [from to]]; it may be one of broadcast";
+        let wanted = ":invoke :broadcast 1 at index 0 does not belong to the lin-kv workload, which expects \
+                      :read [key value], :write [key value] and :cas [key [from to]]; try -w broadcast";
         assert_eq!(error, wanted);
         let long = format!("0 invoke dance {:?}", "x".repeat(1_000));
-        assert!(refused(WorkloadKind::Echo, &[&long]).len() < 200, "a quote is short");
+        assert!(refused(WorkloadKind::Echo, &[&long]).len() < 200, "the quoted value is shortened");
     }
 
     #[test]
-    fn without_an_operation_of_a_client_there_is_nothing_to_judge() {
+    fn a_history_without_client_operations_is_rejected() {
         assert_eq!(admit(WorkloadKind::Echo, &history(&[])), Err(WrongWorkload::Empty));
         let nemesis = history(&[":nemesis info start-partition :one"]);
         assert_eq!(admit(WorkloadKind::Broadcast, &nemesis), Err(WrongWorkload::Empty));

@@ -1,20 +1,20 @@
-//! The topologies that broadcast suggests to its nodes (protocol §10.5).
+//! The topologies that the broadcast workload suggests to the nodes (protocol §10.5).
 
-/// A shape of network.
+/// A network topology.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Topology {
-    /// A square, filled by rows.
+    /// A square grid, filled row by row.
     Grid,
-    /// A line: each node with its predecessor and its successor.
+    /// A line in which each node is connected to its predecessor and its successor.
     Line,
-    /// A tree, numbered as a heap, with this many children for each node.
+    /// A tree with this many children per node. The nodes are numbered as in a heap.
     Tree(usize),
-    /// Each node with all others.
+    /// Each node is connected to all others.
     Total,
 }
 
 impl Topology {
-    /// All of them, by their names on the command line.
+    /// All topologies with their names on the command line.
     pub const ALL: [(&'static str, Self); 7] = [
         ("line", Self::Line),
         ("grid", Self::Grid),
@@ -25,7 +25,7 @@ impl Topology {
         ("total", Self::Total),
     ];
 
-    /// The neighbors of node `x` of `count`, by index, in Maelstrom's order.
+    /// Returns the indices of the neighbors of node `x` in a cluster of `count` nodes, in Maelstrom's order.
     #[must_use]
     pub(crate) fn neighbors(self, x: usize, count: usize) -> Vec<usize> {
         match self {
@@ -52,7 +52,7 @@ impl Topology {
         }
     }
 
-    /// The map that `topology` requests carry. A line of one node is the empty map.
+    /// Formats the map for a `topology` request. As in Maelstrom, the map is empty for a line of one node.
     #[must_use]
     pub(crate) fn to_json(self, nodes: &[String]) -> String {
         let quote = |name: &str| serde_json::Value::from(name).to_string();
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_two_ends_and_alone_it_is_nothing() {
+    fn a_line_has_two_ends_and_is_empty_for_one_node() {
         let nodes = |count: usize| (0..count).map(|index| format!("n{index}")).collect::<Vec<_>>();
         assert_eq!(Topology::Line.to_json(&nodes(3)), r#"{"n0":["n1"],"n1":["n0","n2"],"n2":["n1"]}"#);
         assert_eq!(Topology::Line.to_json(&nodes(1)), "{}");

@@ -1,4 +1,4 @@
-//! Transactions of reads with appends to lists, or with writes to registers (protocol §10.4).
+//! The transaction workloads, which mix reads with either list appends or register writes (protocol §10.4).
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -22,7 +22,7 @@ use gossip_gloomers_runtime::time::Time;
 pub(super) const TXN_LIST_APPEND: Descriptor = Descriptor {
     name: "txn-list-append",
     about: "transactions that append to lists and read them",
-    begin: |options| Box::new(Txn::new(Write::Append, options)),
+    begin: |options| Box::new(Txn::new(WriteKind::Append, options)),
     operations: ":txn with a list of [:r key elements] and [:append key element]",
     owns: |op| shape::is_txn(op, "append", is_list_or_nil),
     check: |history, options| Ok(Box::new(txn::check_append(history, &options.consistency_models, &options.budget)?)),
@@ -34,8 +34,8 @@ pub(super) const TXN_LIST_APPEND: Descriptor = Descriptor {
 
 pub(super) const TXN_RW_REGISTER: Descriptor = Descriptor {
     name: "txn-rw-register",
-    about: "challenge 6: transactions that write registers and read them",
-    begin: |options| Box::new(Txn::new(Write::Register, options)),
+    about: "challenge 6: transactions that read and write registers",
+    begin: |options| Box::new(Txn::new(WriteKind::Register, options)),
     operations: ":txn with a list of [:r key value] and [:w key value]",
     owns: |op| shape::is_txn(op, "w", is_anything),
     check: |history, options| Ok(Box::new(txn::check_register(history, &options.consistency_models, &options.budget)?)),
@@ -45,18 +45,18 @@ pub(super) const TXN_RW_REGISTER: Descriptor = Descriptor {
     swarm: SwarmRules { max_nodes: 5, model: Some("read-committed"), loss: LossOnKill::Order, ..SwarmRules::DEFAULT },
 };
 
-/// Name, key and value of each micro-operation.
+/// The roles of a transaction: a list of micro-operations, each with a name, a key and a value.
 const STEPS: Role = Role::Each(&Role::Tuple(&[Role::Other, Role::Key, Role::Values]));
 const BODIES: &[Body] = &[("txn", &[("txn", STEPS)]), ("txn_ok", &[("txn", STEPS)])];
 
-/// What transactions do besides reading.
+/// The kind of write that the transactions perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Write {
+enum WriteKind {
     Append,
     Register,
 }
 
-impl Write {
+impl WriteKind {
     fn name(self) -> &'static str {
         match self {
             Self::Append => "append",
@@ -74,26 +74,26 @@ impl Write {
 
 #[derive(Debug)]
 struct Txn {
-    write: Write,
+    write: WriteKind,
     micro_ops: MicroOps,
-    longest: u64,
+    max_length: u64,
 }
 
 impl Txn {
-    fn new(write: Write, options: &WorkloadOptions) -> Self {
-        Self { write, micro_ops: MicroOps::new(options), longest: options.max_txn_length }
+    fn new(write: WriteKind, options: &WorkloadOptions) -> Self {
+        Self { write, micro_ops: MicroOps::new(options), max_length: options.max_txn_length }
     }
 }
 
 impl Workload for Txn {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.round_robin()?;
-        let length = rng.random_range(1..=self.longest);
+        let length = rng.random_range(1..=self.max_length);
         let txn = (0..length).map(|_| {
-            let drawn = self.micro_ops.draw(rng);
-            let f = if drawn.value.is_some() { self.write.name() } else { "r" };
-            let value = drawn.value.map_or(Value::Nil, Value::Int);
-            Value::Vector(vec![Value::keyword(f), Value::Int(drawn.key), value])
+            let micro_op = self.micro_ops.generate(rng);
+            let f = if micro_op.value.is_some() { self.write.name() } else { "r" };
+            let value = micro_op.value.map_or(Value::Nil, Value::Int);
+            Value::Vector(vec![Value::keyword(f), Value::Int(micro_op.key), value])
         });
         Some((thread, Invocation::new("txn", Value::Vector(txn.collect()))))
     }
@@ -112,11 +112,11 @@ impl Workload for Txn {
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
         match self.write {
             // The checker compares every list that was read anyway.
-            Write::Append => Vec::new(),
-            Write::Register => {
+            WriteKind::Append => Vec::new(),
+            WriteKind::Register => {
                 let keys = written(history);
                 let keys = keys.iter().filter_map(|key| key.parse().ok());
-                keys.map(|key| -> Box<dyn ConvergenceProbe> { Box::new(Register(key)) }).collect()
+                keys.map(|key| -> Box<dyn ConvergenceProbe> { Box::new(RegisterProbe(key)) }).collect()
             }
         }
     }
@@ -126,7 +126,7 @@ impl Workload for Txn {
     }
 }
 
-/// A micro-operation as in the history, with its name as a keyword.
+/// Converts a micro-operation's name from a string to a keyword, as the history records it.
 fn named(op: Value) -> Value {
     let Value::Vector(mut parts) = op else { return op };
     if let Some(Value::Str(name)) = parts.first() {
@@ -143,18 +143,18 @@ fn is_append_txn(value: &Value) -> bool {
     })
 }
 
-/// What a replica is asked when all is over: the value of the register of a key.
+/// Reads a replica's value for a key after the test.
 #[derive(Debug)]
-struct Register(i64);
+struct RegisterProbe(i64);
 
-impl ConvergenceProbe for Register {
+impl ConvergenceProbe for RegisterProbe {
     fn key(&self) -> Value {
         Value::Int(self.0)
     }
 
     fn request(&self, _: &[Value]) -> Request {
         let body = format!("{{\"type\":\"txn\",\"txn\":[[\"r\",{},null]]}}", self.0);
-        Request::new(body, "txn_ok", Write::Register.reply())
+        Request::new(body, "txn_ok", WriteKind::Register.reply())
     }
 
     fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
@@ -167,7 +167,7 @@ fn is_register_txn(value: &Value) -> bool {
     is_txn(value, |f, _| f == "r" || f == "w")
 }
 
-/// A list of triples of a name, a key and a value.
+/// Accepts null, or a list of `[name, key, value]` triples that satisfy `is_op`.
 fn is_txn(value: &Value, is_op: impl Fn(&str, &Value) -> bool) -> bool {
     let is_triple = |op: &Value| {
         let parts = if let Value::Vector(parts) = op { parts.as_slice() } else { &[] };
@@ -185,11 +185,12 @@ mod tests {
     use crate::runner::TestConfig;
 
     #[test]
-    fn a_register_is_asked_for_its_one_value() {
+    fn the_register_probe_reads_one_value() {
         let mut received = Vec::new();
-        assert_eq!(Register(5).request(&received).body, r#"{"type":"txn","txn":[["r",5,null]]}"#);
+        assert_eq!(RegisterProbe(5).request(&received).body, r#"{"type":"txn","txn":[["r",5,null]]}"#);
         assert!(
-            !Register(5).receive(vec![("txn".into(), json::value(r#"[["r",5,8]]"#).expect("JSON"))], &mut received)
+            !RegisterProbe(5)
+                .receive(vec![("txn".into(), json::value(r#"[["r",5,8]]"#).expect("JSON"))], &mut received)
         );
         assert_eq!(received, [Value::Int(8)]);
     }
@@ -197,7 +198,7 @@ mod tests {
     #[test]
     fn lengths_are_uniform_and_so_are_reads_and_writes() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let mut txn = Txn::new(Write::Append, &TestConfig::default().workload_options());
+        let mut txn = Txn::new(WriteKind::Append, &TestConfig::default().workload_options());
         let threads = Threads::new(1);
         let (mut lengths, mut appends, mut all) = ([0; 5], 0, 0);
         for _ in 0..20_000 {
@@ -210,29 +211,29 @@ mod tests {
         assert_eq!(lengths[0], 0);
         assert!(lengths[1..].iter().all(|count| (4_800..5_200).contains(count)), "{lengths:?}");
         let share = 1_000 * appends / all;
-        // Of 33 draws 17 are writes, of which one finds its key retired and is drawn again.
+        // 17 of 33 generated operations are writes. One of those finds its key retired and is generated again.
         assert!((475..495).contains(&share), "{share}");
     }
 
     #[test]
-    fn a_transaction_is_sent_and_comes_back_as_in_maelstrom() {
+    fn transactions_are_sent_and_recorded_as_in_maelstrom() {
         let mut txn = Txn::new(
-            Write::Register,
+            WriteKind::Register,
             &WorkloadOptions { max_txn_length: 1, ..TestConfig::default().workload_options() },
         );
         let value = crate::edn::read("[[:r 5 nil] [:w 8 1]]").expect("EDN");
         let invocation = Invocation::new("txn", value);
-        let ClientAction::Send(request) = txn.begin(0, &invocation) else { panic!("it asks") };
+        let ClientAction::Send(request) = txn.begin(0, &invocation) else { panic!("expected a request") };
         assert_eq!(request.body, r#"{"type":"txn","txn":[["r",5,null],["w",8,1]]}"#);
         let reply = json::value(r#"[["r",5,[2]],["w",8,1]]"#).expect("JSON");
         let ClientAction::Complete(value) = txn.on_reply(0, &invocation, vec![("txn".into(), reply)]) else {
-            panic!("it is done")
+            panic!("expected a completion")
         };
         assert_eq!(value.to_string(), "[[:r 5 [2]] [:w 8 1]]");
     }
 
     #[test]
-    fn replies_are_lists_of_three_each_with_a_name_of_the_workload() {
+    fn a_reply_must_be_a_list_of_triples_with_known_names() {
         let json = |text: &str| json::value(text).expect("JSON");
         for good in ["[]", "null", r#"[["r",1,null],["r",1,[2,3]],["append","a",7]]"#] {
             assert!(is_append_txn(&json(good)), "{good}");

@@ -1,4 +1,4 @@
-//! Unique ids: each node generates ids that no other request ever gets.
+//! The unique-ids workload: no two requests may get the same ID.
 
 use chacha20::ChaCha8Rng;
 
@@ -13,7 +13,7 @@ use gossip_gloomers_runtime::time::Time;
 
 pub(super) const UNIQUE_IDS: Descriptor = Descriptor {
     name: "unique-ids",
-    about: "challenge 2: generates ids that never repeat",
+    about: "challenge 2: generate globally unique IDs",
     begin: |_| Box::new(UniqueIds),
     operations: ":generate",
     owns: |op| op.f == "generate",

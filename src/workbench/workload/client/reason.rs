@@ -1,4 +1,4 @@
-//! Why an operation did not succeed, in words: what a client received instead of a valid reply.
+//! Describes why an operation did not succeed, including what the client received instead of a valid reply.
 
 use std::fmt::{self, Display, Write as _};
 use std::rc::Rc;
@@ -8,97 +8,97 @@ use crate::edn::Value;
 use crate::quote::quote;
 use gossip_gloomers_runtime::time::Duration;
 
-/// Why an operation did not succeed.
+/// The reason why an operation did not succeed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reason {
-    /// No reply in time.
+    /// No reply arrived before the timeout.
     TimeoutHints(TimeoutHints),
     /// The reply violates its schema.
     Malformed {
-        /// What is wrong with it, in a sentence.
+        /// A description of the violation.
         fault: String,
-        /// Its body, shortened and escaped.
+        /// The reply's body, shortened and escaped.
         body: String,
     },
-    /// The node answered with an error.
+    /// The node replied with an error.
     Error {
-        /// Its code, if that is an integer.
+        /// The error code, if it is an integer.
         code: Option<i64>,
-        /// Its text.
+        /// The error's `text` field.
         text: Value,
     },
 }
 
-/// A time-out, and hints at its cause.
+/// A timeout, with hints about its cause.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct TimeoutHints {
     /// How long the client waited.
     pub timeout: Duration,
     /// A message that may have been meant as the reply.
     pub stray: Option<Box<StrayMessage>>,
-    /// What the node had written after its last line end.
+    /// The node's output after its last newline.
     pub unfinished: Option<Unfinished>,
 }
 
-/// Output without a line end, which is not read.
+/// Output that does not end in a newline, and is therefore not yet a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unfinished {
-    /// How much of it was read.
+    /// The number of bytes that have been read.
     pub bytes: usize,
-    /// Whether that is all of it.
+    /// Whether `bytes` covers all of the output.
     pub is_whole: bool,
-    /// Its beginning, fit to be quoted.
+    /// The start of the output, shortened and escaped.
     pub text: String,
 }
 
-/// A message that arrived while a client waited and did not answer its request.
+/// A message that arrived while a client was waiting, but was not the reply to its request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StrayMessage {
-    /// The sender, as the message names it.
+    /// The message's `src` field.
     pub src: Rc<str>,
-    /// Its destination.
+    /// The message's `dest` field.
     pub dest: Rc<str>,
-    /// The client that waited.
+    /// The waiting client.
     pub client: Rc<str>,
-    /// Its type, shortened and escaped.
+    /// The message's type, shortened and escaped.
     pub kind: Option<String>,
-    /// Its body, shortened and escaped.
+    /// The message's body, shortened and escaped.
     pub body: String,
-    /// Why it is not the reply.
+    /// The reason why the message is not the reply.
     pub mismatch: Mismatch,
 }
 
-/// Why a message does not answer a request.
+/// The reason why a message is not the reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Mismatch {
-    /// It has no `in_reply_to`.
+    /// The message has no `in_reply_to`.
     Missing,
-    /// Its `in_reply_to` is not an integer.
+    /// The message's `in_reply_to` is not an integer.
     NotAnInteger {
-        /// What it is, as the message has it.
+        /// The JSON text of `in_reply_to`.
         given: String,
         /// The `msg_id` of the request.
         wanted: u64,
     },
-    /// Its `in_reply_to` is another integer.
+    /// The message's `in_reply_to` refers to another request.
     Other {
-        /// What it is, as the message has it.
+        /// The JSON text of `in_reply_to`.
         given: String,
         /// The `msg_id` of the request.
         wanted: u64,
     },
-    /// It has the right `in_reply_to`, but another destination.
+    /// The message has the right `in_reply_to` but the wrong destination.
     Elsewhere,
 }
 
 impl Mismatch {
-    /// Whether the message answers an earlier request of the same client, which timed out.
+    /// Returns whether the message is a reply to an earlier request of the same client.
     pub(super) fn is_late(&self) -> bool {
         let Self::Other { given, wanted } = self else { return false };
         given.parse::<u64>().is_ok_and(|given| (1..*wanted).contains(&given))
     }
 
-    /// A name that is the same for all mismatches of one kind.
+    /// Returns a label for grouping mismatches of the same kind.
     const fn name(&self) -> &'static str {
         match self {
             Self::Missing => "in_reply_to missing",
@@ -108,7 +108,7 @@ impl Mismatch {
         }
     }
 
-    /// The actual and the expected `in_reply_to`.
+    /// Describes the actual and the expected `in_reply_to`.
     fn in_reply_to(&self) -> String {
         match self {
             Self::Missing => "missing".to_owned(),
@@ -122,7 +122,7 @@ impl Mismatch {
     }
 }
 
-/// The JSON type of a text.
+/// Returns the type of a JSON value that is not an integer.
 fn type_name(json: &str) -> &'static str {
     match json.as_bytes().first() {
         Some(b'"') => "a string",
@@ -140,12 +140,12 @@ impl Display for StrayMessage {
         let kind = kind.as_deref().unwrap_or("a message without a type");
         match mismatch {
             Mismatch::Elsewhere if src == client => {
-                write!(f, "{dest} had sent {kind} with src {src} and dest {dest} (swapped?): {body}")
+                write!(f, "{dest} sent {kind} with src {src} and dest {dest} (swapped?): {body}")
             }
-            Mismatch::Elsewhere => write!(f, "{src} had sent {kind} to {dest} instead of {client}: {body}"),
+            Mismatch::Elsewhere => write!(f, "{src} sent {kind} to {dest} instead of {client}: {body}"),
             Mismatch::Missing | Mismatch::NotAnInteger { .. } | Mismatch::Other { .. } => {
                 let in_reply_to = mismatch.in_reply_to();
-                write!(f, "{src} had sent {kind} to {dest} with in_reply_to {in_reply_to}: {body}")
+                write!(f, "{src} sent {kind} to {dest} with in_reply_to {in_reply_to}: {body}")
             }
         }
     }
@@ -155,7 +155,7 @@ impl Display for Unfinished {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { bytes, is_whole, text } = self;
         let more = if *is_whole { "" } else { "more than " };
-        write!(f, "it had written {more}{bytes} bytes without a line end; is stdout flushed? {text}")
+        write!(f, "it wrote {more}{bytes} bytes without a newline; is stdout flushed? {text}")
     }
 }
 
@@ -175,10 +175,10 @@ impl Display for TimeoutHints {
 impl Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TimeoutHints(silence) => silence.fmt(f),
+            Self::TimeoutHints(timeout_hints) => timeout_hints.fmt(f),
             Self::Malformed { fault, body } => write!(f, "{fault}: {body}"),
             Self::Error { code, text } => {
-                f.write_str(&code_in_words(*code))?;
+                f.write_str(&describe_code(*code))?;
                 match text.as_str() {
                     Some(text) => write!(f, ": {}", quote(text)),
                     None if text.is_nil() => Ok(()),
@@ -190,7 +190,7 @@ impl Display for Reason {
 }
 
 impl Reason {
-    /// A key that is the same for all reasons of one kind.
+    /// Returns a label for grouping reasons of the same kind.
     #[must_use]
     pub fn kind(&self) -> String {
         match self {
@@ -200,30 +200,31 @@ impl Reason {
             Self::TimeoutHints(TimeoutHints { unfinished: Some(_), .. }) => "no reply, no line end".to_owned(),
             Self::TimeoutHints(_) => "no reply".to_owned(),
             Self::Malformed { fault, .. } => fault.clone(),
-            Self::Error { code, .. } => code_in_words(*code),
+            Self::Error { code, .. } => describe_code(*code),
         }
     }
 
-    /// Whether a correct node may answer like this: a compare-and-set with another value, a missing key, a transaction
-    /// that conflicts with another.
+    /// Returns whether a correct node may return this error, such as a failed compare-and-set, a missing key or a
+    /// transaction conflict.
     #[must_use]
     pub fn is_ordinary(&self) -> bool {
         matches!(self, Self::Error { code: Some(20 | 21 | 22 | 30), .. })
     }
 
-    /// Whether the node replied that the operation has not taken effect and never will.
+    /// Returns whether the node replied that the operation has not taken effect and never will.
     #[must_use]
     pub fn is_definite(&self) -> bool {
         let Self::Error { code: Some(code), .. } = self else { return false };
         named(*code).is_some_and(|(_, _, is_definite)| is_definite)
     }
 
-    /// Describes the failure of a request that every node must answer, as a predicate that follows the node's name.
+    /// Describes the failure of a request that every node must reply to, such as `init`. The caller puts the node's
+    /// name in front of the text.
     #[must_use]
     pub fn of_request(&self, asked: &str) -> String {
         match self {
             Self::TimeoutHints(TimeoutHints { timeout, stray, unfinished }) => {
-                let mut words = format!("did not answer {asked} within {} s", timeout.as_secs_f64());
+                let mut words = format!("did not reply to {asked} within {} s", timeout.as_secs_f64());
                 if let Some(StrayMessage { src, dest, client, body, mismatch, .. }) = stray.as_deref() {
                     let why = match mismatch {
                         Mismatch::Elsewhere => {
@@ -233,24 +234,24 @@ impl Reason {
                             format!("in_reply_to is {}", mismatch.in_reply_to())
                         }
                     };
-                    write!(words, "; it sent {body} instead: {why}").expect("a string takes everything");
+                    write!(words, "; it sent {body} instead: {why}").expect("writing to a String cannot fail");
                 }
                 if let Some(unfinished) = unfinished {
-                    write!(words, "; {unfinished}").expect("a string takes everything");
+                    write!(words, "; {unfinished}").expect("writing to a String cannot fail");
                 }
                 words
             }
-            Self::Malformed { .. } => format!("answered {asked}, but {self}"),
-            Self::Error { .. } => format!("answered {asked} with {self}"),
+            Self::Malformed { .. } => format!("replied to {asked}, but {self}"),
+            Self::Error { .. } => format!("replied to {asked} with {self}"),
         }
     }
 }
 
-/// `error 13 (crash)`
-fn code_in_words(code: Option<i64>) -> String {
+/// Formats an error code, for example `error 13 (crash)`.
+fn describe_code(code: Option<i64>) -> String {
     match (code, code.and_then(named)) {
         (Some(code), Some((_, name, _))) => format!("error {code} ({name})"),
-        (Some(code), None) => format!("error {code}, a code of its own"),
+        (Some(code), None) => format!("error {code} (a custom code)"),
         (None, _) => "an error whose code is not an integer".to_owned(),
     }
 }
@@ -290,37 +291,39 @@ mod tests {
             let reason = stray(mismatch);
             assert_eq!(
                 reason.to_string(),
-                format!("no reply within 5 s; n0 had sent echo_ok to c2 with in_reply_to {words}: {{}}")
+                format!("no reply within 5 s; n0 sent echo_ok to c2 with in_reply_to {words}: {{}}")
             );
-            let of_init = format!("did not answer init within 5 s; it sent {{}} instead: in_reply_to is {words}");
+            let of_init = format!("did not reply to init within 5 s; it sent {{}} instead: in_reply_to is {words}");
             assert_eq!(reason.of_request("init"), of_init);
         }
     }
 
     #[test]
-    fn errors_have_their_codes_name_and_their_text() {
+    fn an_error_is_described_with_its_name_and_text() {
         let error = |code, text| Reason::Error { code, text };
         for (reason, words) in [
             (error(Some(13), "no disk".into()), "error 13 (crash): no disk"),
-            (error(Some(1000), Value::Nil), "error 1000, a code of its own"),
+            (error(Some(1000), Value::Nil), "error 1000 (a custom code)"),
             (error(None, Value::ints(vec![1])), "an error whose code is not an integer: [1]"),
         ] {
             assert_eq!(reason.to_string(), words);
-            assert_eq!(reason.of_request("topology"), format!("answered topology with {words}"));
+            assert_eq!(reason.of_request("topology"), format!("replied to topology with {words}"));
         }
     }
 
     #[test]
-    fn a_node_that_swaps_src_and_dest_or_never_ends_its_line_is_told_so() {
-        let Reason::TimeoutHints(silence) = stray(Mismatch::Elsewhere) else { panic!("a silence") };
-        let stray =
-            silence.stray.clone().map(|stray| Box::new(StrayMessage { src: "c2".into(), dest: "n0".into(), ..*stray }));
-        let swapped = Reason::TimeoutHints(TimeoutHints { stray, ..silence.clone() });
-        assert!(swapped.to_string().contains("n0 had sent echo_ok with src c2 and dest n0 (swapped?): {}"));
+    fn swapped_addresses_and_a_missing_newline_are_reported() {
+        let Reason::TimeoutHints(timeout_hints) = stray(Mismatch::Elsewhere) else { panic!("expected a timeout") };
+        let stray = timeout_hints
+            .stray
+            .clone()
+            .map(|stray| Box::new(StrayMessage { src: "c2".into(), dest: "n0".into(), ..*stray }));
+        let swapped = Reason::TimeoutHints(TimeoutHints { stray, ..timeout_hints.clone() });
+        assert!(swapped.to_string().contains("n0 sent echo_ok with src c2 and dest n0 (swapped?): {}"));
         let unfinished = Some(Unfinished { bytes: 75, is_whole: true, text: "{\"src\"".into() });
-        let open = Reason::TimeoutHints(TimeoutHints { stray: None, unfinished, ..silence });
+        let open = Reason::TimeoutHints(TimeoutHints { stray: None, unfinished, ..timeout_hints });
         let words =
-            "did not answer init within 5 s; it had written 75 bytes without a line end; is stdout flushed? {\"src\"";
+            "did not reply to init within 5 s; it wrote 75 bytes without a newline; is stdout flushed? {\"src\"";
         assert_eq!(open.of_request("init"), words);
     }
 }

@@ -1,4 +1,4 @@
-//! The tables of protocol §2.4 and §2.6, row by row.
+//! Tests each row of the tables in protocol §2.4 and §2.6.
 
 use super::*;
 
@@ -17,13 +17,13 @@ fn receive(body: &str) -> Option<ClientReply> {
     client.receive(&"n0".into(), body, None)
 }
 
-/// A time-out of which nothing more is known.
+/// Returns a timeout without hints.
 fn timed_out() -> ClientReply {
     ClientReply::TimedOut(TimeoutHints { timeout: TIMEOUT, ..TimeoutHints::default() })
 }
 
-/// Why a request that heard only these bodies came to nothing.
-fn silence(asked: usize, bodies: &[&str]) -> String {
+/// Sends `asked` requests, delivers these bodies, and returns the description of the resulting timeout.
+fn timeout_hints(asked: usize, bodies: &[&str]) -> String {
     let mut client = Client::new(0, 0, "c2");
     for _ in 0..asked {
         client.ask(&request(), Time::ZERO);
@@ -31,13 +31,13 @@ fn silence(asked: usize, bodies: &[&str]) -> String {
     for body in bodies {
         assert_eq!(client.receive(&"n0".into(), body, None), None);
     }
-    let answer = client.expire(Time::ZERO + TIMEOUT, || None).expect("it gives up");
-    MAPPED.judge("read", answer, &READ_OK).expect_err("no answer").reason.to_string()
+    let answer = client.expire(Time::ZERO + TIMEOUT, || None).expect("the request times out");
+    MAPPED.judge("read", answer, &READ_OK).expect_err("there is no reply").reason.to_string()
 }
 
 fn failure(policy: &ErrorPolicy, f: &str, body: &str) -> (OpKind, Value, bool) {
-    let answer = receive(body).expect("it answers the request");
-    let failure = policy.judge(f, answer, &READ_OK).expect_err("it is no good");
+    let answer = receive(body).expect("the body is a reply");
+    let failure = policy.judge(f, answer, &READ_OK).expect_err("the operation fails");
     (failure.kind, failure.error, failure.exception.is_some())
 }
 
@@ -46,7 +46,7 @@ fn named(name: &'static str, text: Value) -> Value {
 }
 
 #[test]
-fn requests_are_numbered_from_one_and_the_number_comes_last() {
+fn msg_id_starts_at_one_and_is_the_last_field() {
     let mut client = Client::new(0, 0, "c2");
     assert_eq!(client.ask(&request(), Time::ZERO), r#"{"type":"read","msg_id":1}"#);
     assert_eq!(client.expire(Time::ZERO + TIMEOUT, || None), Some(timed_out()));
@@ -54,7 +54,7 @@ fn requests_are_numbered_from_one_and_the_number_comes_last() {
 }
 
 #[test]
-fn only_the_answer_to_the_outstanding_request_is_heard() {
+fn only_the_reply_to_the_outstanding_request_is_accepted() {
     for ignored in [
         r#"{"type":"read_ok","messages":[],"in_reply_to":2}"#,
         r#"{"type":"read_ok","messages":[],"in_reply_to":"1"}"#,
@@ -66,45 +66,46 @@ fn only_the_answer_to_the_outstanding_request_is_heard() {
     }
     let mut client = Client::new(0, 0, "c2");
     let body = r#"{"type":"read_ok","messages":[],"in_reply_to":0}"#;
-    assert_eq!(client.receive(&"n0".into(), body, None), None, "nothing was asked");
+    assert_eq!(client.receive(&"n0".into(), body, None), None, "no request was sent");
 }
 
 #[test]
-fn a_time_out_tells_what_was_heard_instead_of_an_answer() {
-    assert_eq!(silence(1, &[]), "no reply within 5 s");
+fn a_timeout_reports_the_message_received_instead_of_a_reply() {
+    assert_eq!(timeout_hints(1, &[]), "no reply within 5 s");
     let body = r#"{"type":"read_ok"}"#;
-    let message = format!("no reply within 5 s; n0 had sent read_ok to c2 with in_reply_to missing: {body}");
-    assert_eq!(silence(1, &[body]), message);
+    let message = format!("no reply within 5 s; n0 sent read_ok to c2 with in_reply_to missing: {body}");
+    assert_eq!(timeout_hints(1, &[body]), message);
     let late = r#"{"type":"read_ok","in_reply_to":1}"#;
     assert!(
-        silence(2, &[late]).contains("with in_reply_to 1, the msg_id of an earlier request (is it late?), not 2: ")
+        timeout_hints(2, &[late])
+            .contains("with in_reply_to 1, the msg_id of an earlier request (is it late?), not 2: ")
     );
-    assert_eq!(silence(2, &[late, body, late]), message, "the most telling is kept");
+    assert_eq!(timeout_hints(2, &[late, body, late]), message, "the most informative message is kept");
     let mut client = Client::new(0, 0, "c2");
     client.ask(&request(), Time::ZERO);
     client.receive(&"n0".into(), body, None);
     client.ask(&request(), Time::ZERO);
-    assert_eq!(client.expire(Time::ZERO + TIMEOUT, || None), Some(timed_out()), "of the former request");
+    assert_eq!(client.expire(Time::ZERO + TIMEOUT, || None), Some(timed_out()), "a new request clears the hints");
 }
 
 #[test]
-fn an_answer_that_goes_to_somebody_else_is_overheard() {
+fn a_timeout_reports_a_reply_sent_to_the_wrong_destination() {
     for (src, dest, message) in [
-        ("n0", "c7", "n0 had sent read_ok to c7 instead of c2"),
-        ("c2", "n0", "n0 had sent read_ok with src c2 and dest n0 (swapped?)"),
+        ("n0", "c7", "n0 sent read_ok to c7 instead of c2"),
+        ("c2", "n0", "n0 sent read_ok with src c2 and dest n0 (swapped?)"),
     ] {
         let mut client = Client::new(0, 0, "c2");
         client.ask(&request(), Time::ZERO);
         client.note_misdirected(&"n0".into(), &"c7".into(), r#"{"type":"other","in_reply_to":9}"#, None);
         client.note_misdirected(&src.into(), &dest.into(), r#"{"type":"read_ok","in_reply_to":1}"#, None);
-        let answer = client.expire(Time::ZERO + TIMEOUT, || None).expect("it gives up");
-        let reason = MAPPED.judge("read", answer, &READ_OK).expect_err("no answer").reason.to_string();
+        let answer = client.expire(Time::ZERO + TIMEOUT, || None).expect("the request times out");
+        let reason = MAPPED.judge("read", answer, &READ_OK).expect_err("there is no reply").reason.to_string();
         assert!(reason.contains(message), "{reason}");
     }
 }
 
 #[test]
-fn what_is_wrong_with_a_reply_is_one_sentence_and_makes_even_a_read_indeterminate() {
+fn a_malformed_reply_is_described_and_makes_even_a_read_indeterminate() {
     for (body, message) in [
         (r#"{"type":"read","in_reply_to":1}"#, "the reply has the type `read`, not `read_ok`"),
         (r#"{"type":7,"in_reply_to":1}"#, "the reply has the type 7, not `read_ok`"),
@@ -124,7 +125,9 @@ fn what_is_wrong_with_a_reply_is_one_sentence_and_makes_even_a_read_indeterminat
             "the value of the reply's `msg_id` has the wrong type",
         ),
     ] {
-        let failure = MAPPED.judge("read", receive(body).expect("answers"), &READ_OK).expect_err("out of shape");
+        let failure = MAPPED
+            .judge("read", receive(body).expect("the body is a reply"), &READ_OK)
+            .expect_err("the reply is malformed");
         assert_eq!(failure.reason.to_string(), format!("{message}: {body}"));
         assert_eq!(failure.reason.kind(), message);
         let error = format!("indeterminate: Malformed RPC response. It cannot be used: {message}.");
@@ -135,26 +138,27 @@ fn what_is_wrong_with_a_reply_is_one_sentence_and_makes_even_a_read_indeterminat
 }
 
 #[test]
-fn of_a_key_given_twice_the_last_value_counts() {
+fn the_last_value_of_a_duplicate_key_wins() {
     let body = r#"{"type":"x","messages":5,"in_reply_to":7,"messages":[],"in_reply_to":1,"type":"read_ok"}"#;
-    assert!(MAPPED.judge("read", receive(body).expect("answers"), &READ_OK).is_ok());
+    assert!(MAPPED.judge("read", receive(body).expect("the body is a reply"), &READ_OK).is_ok());
     let body = r#"{"type":"read_ok","type":"\u0065rror","code":1,"code":11,"in_reply_to":1}"#;
     assert_eq!(receive(body), Some(ClientReply::Error { code: Some(11), text: Value::Nil }));
 }
 
 #[test]
-fn a_reply_in_shape_passes_with_its_fields() {
-    let answer = receive(r#"{"msg_id":9,"messages":[3,1],"type":"read_ok","in_reply_to":1}"#).expect("answers");
-    let members = MAPPED.judge("read", answer, &READ_OK).expect("in shape");
+fn a_valid_reply_yields_its_fields() {
+    let answer =
+        receive(r#"{"msg_id":9,"messages":[3,1],"type":"read_ok","in_reply_to":1}"#).expect("the body is a reply");
+    let members = MAPPED.judge("read", answer, &READ_OK).expect("the reply is valid");
     assert!(members.contains(&("messages".into(), Value::ints(vec![3, 1]))));
-    let null = receive(r#"{"type":"read_ok","messages":null,"in_reply_to":1}"#).expect("answers");
-    assert!(MAPPED.judge("read", null, &READ_OK).is_ok(), "null passes for a list");
-    let answer = receive(r#"{"type":"generate_ok","id":{"a":1},"in_reply_to":1}"#).expect("answers");
+    let null = receive(r#"{"type":"read_ok","messages":null,"in_reply_to":1}"#).expect("the body is a reply");
+    assert!(MAPPED.judge("read", null, &READ_OK).is_ok(), "null counts as a list");
+    let answer = receive(r#"{"type":"generate_ok","id":{"a":1},"in_reply_to":1}"#).expect("the body is a reply");
     assert!(MAPPED.judge("generate", answer, &GENERATE_OK).is_ok());
 }
 
 #[test]
-fn a_time_out_is_a_failure_only_where_nothing_can_have_happened() {
+fn a_timeout_is_a_definite_failure_only_without_side_effects() {
     for (f, kind) in [("broadcast", OpKind::Info), ("read", OpKind::Fail)] {
         let failure = MAPPED.judge(f, timed_out(), &READ_OK).expect_err("timed out");
         assert_eq!((failure.kind, failure.error), (kind, Value::Keyword("net-timeout".into())));
@@ -162,7 +166,7 @@ fn a_time_out_is_a_failure_only_where_nothing_can_have_happened() {
 }
 
 #[test]
-fn the_code_decides_whether_an_operation_has_failed_and_a_read_always_has() {
+fn the_error_code_decides_between_fail_and_info_except_for_reads() {
     let known = CODES.map(|(code, name, definite)| (code.to_string(), name, definite));
     for (code, name, definite) in
         known.into_iter().chain([("1000".into(), "unknown", false), ("\"x\"".into(), "unknown", false)])
@@ -179,7 +183,7 @@ fn the_code_decides_whether_an_operation_has_failed_and_a_read_always_has() {
 }
 
 #[test]
-fn without_mapping_every_trouble_is_an_exception() {
+fn without_error_mapping_every_error_is_an_exception() {
     let timed_out = RAISED.judge("read", timed_out(), &READ_OK).expect_err("timed out");
     assert_eq!((timed_out.kind, timed_out.exception.is_some()), (OpKind::Info, true));
     let (kind, error, raised) = failure(&RAISED, "add", r#"{"type":"error","code":22,"in_reply_to":1}"#);

@@ -1,5 +1,5 @@
-//! The final phase: each thread gets a new client, assigns all keys from offset 0, and polls until it has seen the
-//! highest known offset of each key, for at most 10 s.
+//! The final phase of the kafka workload. Each thread gets a new client, assigns all keys from offset 0, and polls for
+//! up to 10 s until it has seen the highest known offset of each key.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -23,23 +23,23 @@ enum Stage {
 }
 
 #[derive(Debug, Clone)]
-struct Reader {
+struct FinalReader {
     stage: Stage,
     due: Duration,
-    /// The offsets that it has not reached yet.
+    /// The target offsets that this thread has not reached yet.
     missing: Offsets,
 }
 
 #[derive(Debug)]
 pub(super) struct CatchUp {
     keys: Value,
-    readers: Vec<Reader>,
+    readers: Vec<FinalReader>,
 }
 
 impl CatchUp {
-    /// Each of the `threads` is to read up to these offsets.
+    /// Starts a final phase in which every thread must read up to the `known` offsets.
     pub(super) fn new(known: &Offsets, threads: usize) -> Self {
-        let reader = Reader { stage: Stage::Crash, due: Duration::ZERO, missing: known.clone() };
+        let reader = FinalReader { stage: Stage::Crash, due: Duration::ZERO, missing: known.clone() };
         Self { keys: keys(known.keys().copied()), readers: vec![reader; threads] }
     }
 

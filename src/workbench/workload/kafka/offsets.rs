@@ -1,4 +1,4 @@
-//! What the generator learns from completed operations: how far each log extends, and how far it has been polled.
+//! Tracks the highest sent offset and the highest polled offset of each log, based on completed operations.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use super::highest_offsets;
 use crate::edn::Value;
 use crate::history::Op;
 
-/// The highest offset of each key, by the key's number; -1 for none.
+/// Maps each key to its highest offset, or to -1 if the log is empty.
 pub(super) type Offsets = BTreeMap<i64, i64>;
 
-/// Merges by maximum.
+/// Raises each entry of `offsets` to the corresponding entry of `to`.
 pub(super) fn merge_max(offsets: &mut Offsets, to: &Offsets) {
     for (key, offset) in to {
         let highest = offsets.entry(*key).or_insert(*offset);
@@ -17,7 +17,7 @@ pub(super) fn merge_max(offsets: &mut Offsets, to: &Offsets) {
     }
 }
 
-/// The micro-operations of this name in an operation, without the name.
+/// Iterates over the arguments of the micro-operations called `name`.
 fn parts<'a>(op: &'a Op, name: &'static str) -> impl Iterator<Item = &'a [Value]> {
     let ops = if let Value::Vector(ops) = &op.value { ops.as_slice() } else { &[] };
     ops.iter().filter_map(move |part| {
@@ -26,7 +26,7 @@ fn parts<'a>(op: &'a Op, name: &'static str) -> impl Iterator<Item = &'a [Value]
     })
 }
 
-/// The offset of a completed `send`.
+/// Returns the offset of a completed `send`.
 pub(super) fn highest_sent(op: &Op) -> Offsets {
     let sends = parts(op, "send").filter_map(|part| {
         let [key, pair] = part else { return None };
@@ -35,13 +35,13 @@ pub(super) fn highest_sent(op: &Op) -> Offsets {
     sends.collect()
 }
 
-/// The highest offsets of a completed `poll`; -1 for a key without messages.
+/// Returns the highest offsets of a completed `poll`, with -1 for a key without messages.
 pub(super) fn highest_polled(op: &Op) -> Offsets {
     let polls = parts(op, "poll").filter_map(<[Value]>::first).flat_map(highest_offsets);
     polls.filter_map(|(key, offset)| Some((key.parse().ok()?, offset.unwrap_or(-1)))).collect()
 }
 
-/// Keys with messages that have been sent and not polled.
+/// The keys with messages that have been sent but not yet polled.
 #[derive(Debug, Default)]
 pub(super) struct Unseen {
     sent: Offsets,
@@ -65,7 +65,7 @@ impl Unseen {
         self.sent.keys().copied().collect()
     }
 
-    /// For the history: the highest offset sent to each log, and the highest polled.
+    /// Returns the highest sent and polled offsets of each log, as they are recorded in the history.
     pub(super) fn to_value(&self) -> Value {
         let entries = self.sent.iter().map(|(key, sent)| {
             let polled = self.polled.get(key).copied().unwrap_or(-1);

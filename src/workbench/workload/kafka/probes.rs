@@ -1,4 +1,4 @@
-//! What a replica is asked of its logs when all is over.
+//! Probes that read a replica's logs and committed offsets after the test.
 
 use super::{is_log, is_offsets};
 use crate::edn::Value;
@@ -6,15 +6,15 @@ use crate::workload::client::Request;
 use crate::workload::convergence_probe::{ConvergenceProbe, items};
 use crate::workload::field;
 
-/// All messages of the log of a key, with their offsets: page by page, until one is empty.
+/// Reads all messages and offsets in the log of a key, by polling until a poll returns nothing.
 #[derive(Debug)]
-pub(super) struct Log(pub(super) Box<str>);
+pub(super) struct LogProbe(pub(super) Box<str>);
 
-/// How far the log of a key has been read.
+/// Reads the committed offset of a key.
 #[derive(Debug)]
-pub(super) struct Committed(pub(super) Box<str>);
+pub(super) struct CommittedProbe(pub(super) Box<str>);
 
-impl ConvergenceProbe for Log {
+impl ConvergenceProbe for LogProbe {
     fn key(&self) -> Value {
         Value::Str(self.0.clone())
     }
@@ -34,7 +34,7 @@ impl ConvergenceProbe for Log {
     }
 }
 
-impl ConvergenceProbe for Committed {
+impl ConvergenceProbe for CommittedProbe {
     fn key(&self) -> Value {
         Value::Str(self.0.clone())
     }
@@ -54,7 +54,7 @@ fn quoted(key: &str) -> String {
     serde_json::Value::from(key).to_string()
 }
 
-/// What a map has under a key, or nil.
+/// Looks up a string key in a map. Returns nil if the key is missing.
 fn under(map: &Value, key: &str) -> Value {
     let entries = map.entries().unwrap_or_default().iter();
     entries.filter(|(name, _)| name.as_str() == Some(key)).map(|(_, value)| value.clone()).next().unwrap_or_default()
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_log_is_read_to_its_end() {
-        let log = Log("5".into());
+        let log = LogProbe("5".into());
         let mut received = Vec::new();
         assert_eq!(log.request(&received).body, r#"{"type":"poll","offsets":{"5":0}}"#);
         assert!(log.receive(reply("msgs", r#"{"5":[[0,7],[3,8]]}"#), &mut received));
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn an_offset_is_a_single_value() {
         let mut received = Vec::new();
-        assert!(!Committed("5".into()).receive(reply("offsets", r#"{"5":8}"#), &mut received));
+        assert!(!CommittedProbe("5".into()).receive(reply("offsets", r#"{"5":8}"#), &mut received));
         assert_eq!(received, [Value::Int(8)]);
     }
 }

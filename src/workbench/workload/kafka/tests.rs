@@ -1,4 +1,4 @@
-//! What is generated, how often, and what a client makes of it.
+//! Tests of the mix of generated operations and of the requests that the clients send for them.
 
 use rand::SeedableRng as _;
 
@@ -16,12 +16,12 @@ fn reply(name: &str, json: &str) -> Vec<(Box<str>, Value)> {
 }
 
 fn asked(act: ClientAction) -> String {
-    let ClientAction::Send(request) = act else { panic!("{act:?} asks nobody") };
+    let ClientAction::Send(request) = act else { panic!("{act:?} sends no request") };
     request.body
 }
 
 fn done(act: ClientAction) -> String {
-    let ClientAction::Complete(value) = act else { panic!("{act:?} is not done") };
+    let ClientAction::Complete(value) = act else { panic!("{act:?} does not complete the operation") };
     value.to_string()
 }
 
@@ -30,7 +30,7 @@ fn op(f: &'static str, text: &str) -> Op {
     Op { index: 0, time: 0, kind, process, f: f.into(), value: value(text), error: None, extra: Vec::new() }
 }
 
-/// Operations, a millisecond apart, on four threads.
+/// Generates operations one millisecond apart for four threads.
 fn generated(count: u64, mut learn: impl FnMut(&mut Kafka, &Invocation)) -> Vec<Invocation> {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let mut kafka = Kafka::new(&TestConfig::default().workload_options());
@@ -50,17 +50,17 @@ fn count(ops: &[Invocation], f: &str) -> usize {
 #[test]
 fn nearly_half_of_the_operations_send_one_in_64_assigns_and_each_client_crashes_every_30_s() {
     let ops = generated(600_000, |_, _| {});
-    assert!(count(&ops[..3], "crash") > 0, "the first is due at once");
+    assert!(count(&ops[..3], "crash") > 0, "the first one is due immediately");
     // Four clients for 600 s.
     assert!((60..100).contains(&count(&ops, "crash")), "{}", count(&ops, "crash"));
     assert!((9_000..9_750).contains(&count(&ops, "assign")), "{}", count(&ops, "assign"));
     let (sends, polls) = (count(&ops, "send"), count(&ops, "poll"));
-    // Of 33 draws 17 are writes, of which one finds its key retired and is drawn again.
+    // 17 of 33 generated operations are writes. One of those finds its key retired and is generated again.
     assert!((484..486).contains(&(1_000 * sends / (sends + polls))), "{sends} {polls}");
 }
 
 #[test]
-fn an_assignment_is_widened_by_what_is_unseen_in_a_third_of_the_cases() {
+fn a_third_of_assignments_include_the_keys_with_unpolled_messages() {
     let learn = |kafka: &mut Kafka, _: &Invocation| {
         kafka.on_completion(0, &op("send", "[[:send \"77\" [4 1]]]"));
     };
@@ -79,7 +79,7 @@ fn an_assignment_is_widened_by_what_is_unseen_in_a_third_of_the_cases() {
 }
 
 #[test]
-fn a_key_that_is_assigned_is_the_one_of_the_operation_put_off() {
+fn an_assignment_uses_the_key_of_the_postponed_operation() {
     let ops = generated(20_000, |_, _| {});
     let pairs = ops.windows(2).filter(|pair| pair[0].f == "assign" && pair[1].f == "send");
     for pair in pairs {
@@ -112,7 +112,7 @@ fn a_client_polls_from_where_it_left_off_and_commits_the_highest_offset() {
 }
 
 #[test]
-fn a_send_is_completed_with_its_offset_and_a_crash_asks_nobody() {
+fn a_send_completes_with_its_offset_and_a_crash_sends_no_request() {
     let mut kafka = Kafka::new(&TestConfig::default().workload_options());
     let send = Invocation::new("send", value("[[:send \"9\" 3]]"));
     assert_eq!(asked(kafka.begin(0, &send)), r#"{"type":"send","key":"9","msg":3}"#);
@@ -135,7 +135,7 @@ fn replies_have_maelstroms_schemas() {
 }
 
 #[test]
-fn in_the_end_every_thread_crashes_reads_from_the_beginning_and_polls_until_it_has_seen_everything() {
+fn in_the_final_phase_every_thread_polls_from_offset_0_until_it_catches_up() {
     let mut kafka = Kafka::new(&TestConfig::default().workload_options());
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let threads = Threads::new(2);
@@ -146,7 +146,7 @@ fn in_the_end_every_thread_crashes_reads_from_the_beginning_and_polls_until_it_h
         match kafka.next_final(&threads, elapsed, &mut rng) {
             FinalStep::Begin(thread, invocation) => begun[thread].push((elapsed, invocation)),
             FinalStep::Wait(until) => elapsed = until.expect("all threads are free"),
-            FinalStep::Over => panic!("nobody has seen anything"),
+            FinalStep::Over => panic!("no thread has caught up yet"),
         }
     }
     for begun in &begun {
@@ -159,12 +159,12 @@ fn in_the_end_every_thread_crashes_reads_from_the_beginning_and_polls_until_it_h
     kafka.on_completion(0, &op("poll", "[[:poll {\"2\" [[0 1]], \"10\" [[0 4] [1 5]]}]]"));
     kafka.on_completion(1, &op("poll", "[[:poll {\"2\" [[0 1]], \"10\" [[0 4]]}]]"));
     let next = kafka.next_final(&threads, Duration::from_millis(9_900), &mut rng);
-    assert!(!matches!(next, FinalStep::Begin(0, _) | FinalStep::Over), "the first has seen everything: {next:?}");
+    assert!(!matches!(next, FinalStep::Begin(0, _) | FinalStep::Over), "thread 0 has caught up: {next:?}");
     assert_eq!(kafka.next_final(&threads, Duration::from_secs(10), &mut rng), FinalStep::Over);
 }
 
 #[test]
-fn where_nothing_is_known_the_final_phase_is_empty() {
+fn without_known_offsets_the_final_phase_is_empty() {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let next =
         Kafka::new(&TestConfig::default().workload_options()).next_final(&Threads::new(2), Duration::ZERO, &mut rng);

@@ -1,7 +1,7 @@
-//! Brings the fields of a stored history into the form that the checkers read, or refuses them with the reason.
+//! Normalizes the fields of a stored history to the form that the checkers read, or rejects them with a reason.
 //!
-//! Other programs put a field only on the invocation or only on the completion, leave values out, or name the key in a
-//! field of its own. A checker would silently ignore all of these.
+//! Other tools put a field only on the invocation or only on the completion, omit values, or put the key in a separate
+//! field. A checker would silently ignore all of these.
 
 use thiserror::Error;
 
@@ -16,28 +16,28 @@ const WITH_ARGUMENT: [&str; 4] = ["write", "cas", "add", "broadcast"];
 /// Functions whose successful completion has a result as its value.
 const WITH_RESULT: [&str; 6] = ["read", "generate", "echo", "txn", "send", "poll"];
 
-/// An operation with a field that cannot be honoured.
+/// An operation with a missing, contradictory or unsupported field.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("the :{kind} of :{f} at index {index} {problem}")]
+#[error("the :{f} operation (:{kind}) at index {index} {problem}")]
 pub struct BadField {
     index: u64,
     kind: &'static str,
     f: String,
-    /// The problem with its fields.
+    /// The problem with the operation's fields.
     pub problem: FieldProblem,
 }
 
-/// Why a field cannot be honoured.
+/// The reason why a field cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FieldProblem {
-    /// The value is missing. The text lists the other fields, in one of which it may be.
+    /// The value is missing. The text lists the other fields, because one of them may hold the value.
     #[error("has no :value{0}")]
     NoValue(String),
     /// The invocation and the completion disagree on this field.
-    #[error("has a different :{0} from its invocation")]
+    #[error("has a different :{0} than its invocation")]
     Contradiction(&'static str),
     /// The values of a read's invocation and completion begin with different keys.
-    #[error("has a different key in its :value from its invocation")]
+    #[error("has a different key in its :value than its invocation")]
     OtherKey,
     /// `:final?` is not a boolean.
     #[error("has a :final? that is neither true nor false")]
@@ -46,7 +46,7 @@ pub enum FieldProblem {
     #[error("has no :key, although other operations have one")]
     NoKey,
     /// The workload cannot be split by `:key`.
-    #[error("has a :key, but only registers of lin-kv, sets and counters can be checked separately for each :key")]
+    #[error("has a :key, but only lin-kv, set and counter histories can be split by :key")]
     UnusableKey,
     /// The operation has a `:key` and another key in its value.
     #[error("has a :key, and another key in its :value")]
@@ -60,8 +60,8 @@ fn bad(op: &Op, problem: FieldProblem) -> BadField {
     BadField { index: op.index, kind: op.kind.name(), f: crate::quote::quote(&op.f), problem }
 }
 
-/// The history in which the invocation and the completion of each operation agree on all fields, and in which the keys
-/// of registers are part of the values.
+/// Returns a history in which each invocation and its completion agree on all fields, and in which the keys of
+/// registers are part of the values.
 pub(super) fn normalized(data: Data, history: History) -> Result<History, BadField> {
     let (has_value, partners): (Vec<_>, Vec<_>) =
         (0..history.ops().len()).map(|position| (history.has_value(position), history.partner(position))).unzip();
@@ -89,7 +89,7 @@ pub(super) fn normalized(data: Data, history: History) -> Result<History, BadFie
             return Err(no_value(op));
         }
     }
-    honour_keys(data, &mut ops)?;
+    normalize_keys(data, &mut ops)?;
     Ok(ops.into_iter().collect())
 }
 
@@ -99,7 +99,7 @@ fn no_value(op: &Op) -> BadField {
     bad(op, FieldProblem::NoValue(others))
 }
 
-/// Renames `final`, as JSON spells it, and removes a `:key` or `:final?` of nil.
+/// Renames JSON's `final` to `final?`, and removes a `:key` or `:final?` that is nil.
 fn normalize_marks(op: &mut Op) -> Result<(), BadField> {
     for (name, _) in op.extra.iter_mut().filter(|(name, _)| name.as_keyword() == Some("final")) {
         *name = Value::keyword("final?");
@@ -111,7 +111,7 @@ fn normalize_marks(op: &mut Op) -> Result<(), BadField> {
     Ok(())
 }
 
-/// Copies each field that only one end of an operation has to the other end.
+/// Copies each field that only the invocation or only the completion has to the other one.
 fn reconcile(begin: &mut Op, end: &mut Op) -> Result<(), BadField> {
     for name in ["key", "final?"] {
         match (begin.extra(name).cloned(), end.extra(name).cloned()) {
@@ -137,16 +137,16 @@ fn reconcile(begin: &mut Op, end: &mut Op) -> Result<(), BadField> {
     Ok(())
 }
 
-/// Whether a read asks for `[key nil]` and returns the value of another key.
+/// Returns whether a read asked for `[key nil]` and returned the value of another key.
 fn reads_other_key(data: Data, begin: &Op, end: &Op) -> bool {
     let key = |op: &Op| item(&op.value, 0).filter(|_| count(&op.value) == Some(2)).map(std::borrow::Cow::into_owned);
-    // A pair of two elements may be a whole set.
+    // In a set workload, a two-element list may be the whole set rather than a key and a value.
     let has_key = data == Data::Registers || data == Data::Set && item(&begin.value, 1).is_some_and(|it| it.is_nil());
     end.f == "read" && has_key && key(begin).zip(key(end)).is_some_and(|(asked, found)| !asked.same(&found))
 }
 
 /// Checks that all operations have a `:key` or none has, and moves the keys of registers into their values.
-fn honour_keys(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
+fn normalize_keys(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
     let clients = || ops.iter().filter(|op| op.is_client());
     let Some(keyed) = clients().find(|op| op.extra("key").is_some()) else { return Ok(()) };
     if !matches!(data, Data::Registers | Data::Set | Data::Counter) {
@@ -174,18 +174,19 @@ fn honour_keys(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
     Ok(())
 }
 
-/// Whether the value of an operation is a pair that begins with its `:key`.
+/// Returns whether an operation's value is a pair whose first element is the operation's `:key`.
 fn repeats_key(op: &Op) -> bool {
     let is_pair = |value: &Value| count(value) == Some(2);
     let begins_with_key = item(&op.value, 0).zip(op.extra("key")).is_some_and(|(first, key)| first.same(key));
     is_pair(&op.value) && begins_with_key && (op.f != "cas" || item(&op.value, 1).is_some_and(|it| is_pair(&it)))
 }
 
-/// Transactions on registers that begin with `initial`, rewritten to read nil in its place, as their checker expects.
+/// Rewrites transactions on registers whose initial value is `initial`, so that reads of that value return nil. The
+/// checker assumes that registers start as nil.
 ///
 /// # Errors
-/// If a transaction writes `initial` or reads nil, since the rewritten history would confuse either with the initial
-/// state.
+/// Fails if a transaction writes `initial` or reads nil, because the rewritten history would confuse either with the
+/// initial state.
 pub fn with_initial_as_nil(history: History, initial: &Value) -> Result<History, BadField> {
     let mut ops = history.into_ops();
     for op in ops.iter_mut().filter(|op| op.is_client()) {
