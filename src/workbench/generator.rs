@@ -1,4 +1,4 @@
-//! Scheduling: when operations begin, and on which thread (protocol §9).
+//! Decides when operations are invoked, and on which client thread (protocol §9).
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -6,8 +6,8 @@ use rand::seq::IteratorRandom as _;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// A stream of operations with random gaps, uniform from zero to twice the mean, counted from when the previous one
-/// actually began: lost time is never caught up.
+/// Schedules a stream of operations with random gaps, uniformly distributed between zero and twice the mean. Each gap
+/// starts when the previous operation was actually invoked, so a delayed stream does not catch up.
 #[derive(Debug, Clone)]
 pub struct Stagger {
     mean: Duration,
@@ -15,61 +15,61 @@ pub struct Stagger {
 }
 
 impl Stagger {
-    /// A stream whose first operation is due at once.
+    /// Creates a stream whose first operation is due immediately.
     pub fn new(mean: Duration) -> Self {
         Self { mean, due: Time::ZERO }
     }
 
-    /// When the next operation is due.
+    /// Returns the time at which the next operation is due.
     pub fn due(&self) -> Time {
         self.due
     }
 
-    /// An operation began at `now`.
+    /// Records that an operation was invoked at `now`, and schedules the next one.
     pub fn dispatched(&mut self, now: Time, rng: &mut ChaCha8Rng) {
         self.due = now + self.mean.mul_f64(rng.random_range(0.0..2.0));
     }
 }
 
-/// What to do next.
+/// The next step of the main phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Begin an operation of a client.
+    /// Invoke a client operation.
     Client,
-    /// Begin an operation of this nemesis stream.
+    /// Invoke the next operation of the nemesis stream with this index.
     Nemesis(usize),
-    /// Ask again at this time, or after the next completion.
+    /// Wait until this time or until an operation completes, whichever comes first.
     Wait(Option<Time>),
     /// The phase is over.
     Over,
 }
 
-/// The main phase: operations of clients and nemesis until the time limit.
+/// Schedules the operations of the clients and the nemesis until the time limit.
 #[derive(Debug)]
 pub struct MainPhase {
     clients: Option<Stagger>,
     nemesis: Vec<Stagger>,
     limit: Duration,
-    /// When the first operation began, from which the limit counts.
+    /// The time of the first operation. The time limit is counted from here.
     began: Option<Time>,
 }
 
 impl MainPhase {
-    /// A phase that begins at `now`. `rate` is in operations a second; with 0, clients are idle until the limit.
-    /// `nemesis` is the number of its streams and their mean interval.
+    /// Creates a phase that starts at `now`. `rate` is in operations per second; with a rate of 0, the clients stay
+    /// idle until the time limit. `nemesis` holds the number of nemesis streams and their mean interval.
     pub fn new(rate: f64, nemesis: (usize, Duration), limit: Duration, now: Time) -> Self {
-        // The smallest rate that a duration can express; below it, only the first operation happens.
-        const SLOWEST: f64 = 1e-9;
-        let clients = (rate > 0.0).then(|| Stagger::new(Duration::from_secs_f64(1.0 / rate.max(SLOWEST))));
+        // A lower rate could overflow a duration. At this rate, only the first operation is ever invoked.
+        const MIN_RATE: f64 = 1e-9;
+        let clients = (rate > 0.0).then(|| Stagger::new(Duration::from_secs_f64(1.0 / rate.max(MIN_RATE))));
         let began = clients.is_none().then_some(now);
         Self { clients, nemesis: vec![Stagger::new(nemesis.1); nemesis.0], limit, began }
     }
 
-    /// What to do at `now`, given the free client threads and whether the nemesis is free. `rng` is the nemesis' own:
-    /// clients do the same with and without it.
+    /// Returns the next step at `now`. `rng` must be the nemesis's own generator, so that the clients' random choices
+    /// do not depend on whether there is a nemesis.
     ///
-    /// The phase is over when the earliest operation that could begin is due at the deadline or later, and nothing is
-    /// outstanding: a busy thread may be free again, with an operation due, before the deadline.
+    /// The phase ends when no operation is due before the deadline and none is outstanding. Outstanding operations
+    /// matter because a busy thread may become free before the deadline and invoke another operation.
     pub fn next(&self, now: Time, threads: &Threads, nemesis_free: bool, rng: &mut ChaCha8Rng) -> Step {
         let client = self.client_due().filter(|_| threads.any_free()).map(|due| due.max(now));
         let nemesis = if nemesis_free { self.first_of_nemesis(now, rng) } else { None };
@@ -91,17 +91,17 @@ impl MainPhase {
         }
     }
 
-    /// When the first operation began.
+    /// Returns the time of the first operation.
     pub fn began(&self) -> Option<Time> {
         self.began
     }
 
-    /// When the next operation of a client is due, whether or not a thread is free for it.
+    /// Returns the time at which the next client operation is due, even if no thread is free for it.
     pub fn client_due(&self) -> Option<Time> {
         self.clients.as_ref().map(Stagger::due)
     }
 
-    /// When the next operation of the nemesis is due, and of which stream; ties are broken at random.
+    /// Returns the due time and the stream of the next nemesis operation. Ties are broken at random.
     fn first_of_nemesis(&self, now: Time, rng: &mut ChaCha8Rng) -> Option<(Time, usize)> {
         let due = |stream: usize| self.nemesis[stream].due().max(now);
         let streams = 0..self.nemesis.len();
@@ -124,52 +124,50 @@ impl MainPhase {
     }
 }
 
-/// Which client threads are free, and whose turn it is.
+/// Tracks which client threads are free, and picks the next one.
 #[derive(Debug)]
 pub struct Threads {
     free: Vec<bool>,
-    /// Advances with each operation of a client, modulo one more than their number, since the nemesis has a turn.
+    /// The round-robin position. It advances with each client operation, modulo the thread count plus one, because
+    /// Jepsen also gives the nemesis a turn.
     pointer: usize,
 }
 
 impl Threads {
-    /// `count` free threads.
+    /// Creates `count` threads, all of them free.
     pub fn new(count: usize) -> Self {
         Self { free: vec![true; count], pointer: 0 }
     }
 
-    /// How many threads there are.
+    /// Returns the number of threads.
     pub fn count(&self) -> usize {
         self.free.len()
     }
 
-    /// Whether any thread is free.
     pub fn any_free(&self) -> bool {
         self.free.contains(&true)
     }
 
-    /// Whether all threads are free.
     pub fn all_free(&self) -> bool {
         !self.free.contains(&false)
     }
 
-    /// Whether a thread is free.
     pub fn is_free(&self, thread: usize) -> bool {
         self.free.get(thread).is_some_and(|free| *free)
     }
 
-    /// The first free thread at or after the pointer: the usual choice.
+    /// Returns the first free thread at or after the round-robin position. Most workloads pick threads this way.
     pub fn round_robin(&self) -> Option<usize> {
         self.round_robin_of(|_| true)
     }
 
-    /// The first free thread at or after the pointer that satisfies `some`.
+    /// Like [`Self::round_robin`], but considers only the threads that satisfy `some`.
     pub fn round_robin_of(&self, some: impl Fn(usize) -> bool) -> Option<usize> {
         let count = self.free.len();
         (self.pointer..count).chain(0..self.pointer.min(count)).find(|&thread| self.free[thread] && some(thread))
     }
 
-    /// A free thread drawn uniformly: the choice where each thread has a generator of its own.
+    /// Picks a free thread uniformly at random, as Jepsen does when each thread has its own generator.
     pub fn uniform(&self, rng: &mut ChaCha8Rng) -> Option<usize> {
         let free = self.free.iter().filter(|free| **free).count();
         let chosen = if free == 0 { return None } else { rng.random_range(0..free) };
@@ -198,27 +196,27 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(20);
     const NO_NEMESIS: (usize, Duration) = (0, Duration::ZERO);
 
-    /// When operations began in a phase that was played to its end.
+    /// The invocation times of all operations in a phase.
     #[derive(Default)]
-    struct BeginTimes {
+    struct InvocationTimes {
         clients: Vec<Time>,
         nemesis: Vec<Time>,
         longest: Duration,
     }
 
-    /// Plays a phase on this many threads; `hold` draws how long each operation takes, `slack` how much too late
-    /// each wake-up comes.
+    /// Runs a phase to its end. `hold` generates the duration of each operation, and each wake-up is late by up to
+    /// `slack`.
     fn play(
         phase: &mut MainPhase,
         threads: usize,
         mut hold: impl FnMut(&mut ChaCha8Rng) -> Duration,
         slack: Duration,
         seed: u64,
-    ) -> BeginTimes {
+    ) -> InvocationTimes {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut threads = Threads::new(threads);
         let mut busy: Vec<(Time, usize)> = Vec::new();
-        let (mut now, mut played) = (Time::from_millis(3), BeginTimes::default());
+        let (mut now, mut played) = (Time::from_millis(3), InvocationTimes::default());
         loop {
             busy.retain(|&(until, thread)| {
                 if until <= now {
@@ -234,7 +232,11 @@ mod tests {
                 }
                 Step::Wait(until) => {
                     let completion = busy.iter().map(|(until, _)| *until).min();
-                    let next = until.into_iter().chain(completion).min().expect("something is awaited");
+                    let next = until
+                        .into_iter()
+                        .chain(completion)
+                        .min()
+                        .expect("a wait has a deadline or an outstanding operation");
                     now = next + slack.mul_f64(rng.random());
                 }
                 Step::Client => {
@@ -251,14 +253,14 @@ mod tests {
         }
     }
 
-    /// As [`play`], on one thread, with the same duration of each operation.
-    fn play_alone(phase: &mut MainPhase, hold: Duration) -> BeginTimes {
+    /// Like [`play`], with one thread and a fixed duration for all operations.
+    fn play_alone(phase: &mut MainPhase, hold: Duration) -> InvocationTimes {
         play(phase, 1, |_| hold, Duration::ZERO, 7)
     }
 
-    /// The number of operations that clients begin within the limit by the rule of protocol §9 alone, without a
-    /// scheduler: each begins a random gap after its predecessor, or when a thread is free, if that is later.
-    fn undisturbed(
+    /// Counts the client operations within the time limit by applying protocol §9 directly, without the scheduler. Each
+    /// operation starts a random gap after its predecessor, or when a thread becomes free if that is later.
+    fn expected_operations(
         rate: f64,
         threads: usize,
         mut hold: impl FnMut(&mut ChaCha8Rng) -> Duration,
@@ -279,8 +281,8 @@ mod tests {
 
     proptest! {
         #[test]
-        #[expect(clippy::cast_precision_loss, reason = "thousands of operations")]
-        fn clients_go_on_until_the_limit_whatever_the_nemesis_does(
+        #[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^53")]
+        fn clients_run_until_the_limit_regardless_of_the_nemesis(
             rate_log in -1.0..4.0_f64,
             threads in 1..30_usize,
             hold_us in prop_oneof![Just(0_u64), 1..1_000_u64, 1_000..300_000_u64, 1_000_000..5_000_000_u64],
@@ -299,14 +301,14 @@ mod tests {
             let mut phase = MainPhase::new(rate, (nemesis.0, interval), limit, Time::from_millis(3));
             let played = play(&mut phase, threads, hold, slack, seed);
             let began = played.clients[0].min(*played.nemesis.first().unwrap_or(&played.clients[0]));
-            let last = *played.clients.last().expect("the first is due at once");
+            let last = *played.clients.last().expect("the first one is due immediately");
             prop_assert!(played.clients.iter().chain(&played.nemesis).all(|at| at.since(began) < limit));
-            // The next one would have begun within this gap, and was not allowed to.
+            // Otherwise there would have been time for another operation before the limit.
             let gap = Duration::from_secs_f64(2.0 / rate).max(played.longest) + slack * 2;
             prop_assert!((last + gap).since(began) >= limit, "the last of {} at {last:?}", played.clients.len());
             if slack.is_zero() {
-                let expected = undisturbed(rate, threads, hold, limit, !seed) as f64;
-                // Standard deviation of a uniform gap; with threads busy at random, of the time that each takes.
+                let expected = expected_operations(rate, threads, hold, limit, !seed) as f64;
+                // Allow six standard deviations of the sum of uniformly distributed gaps.
                 let spread = 0.577 * expected.sqrt() * 6.0 + 3.0;
                 prop_assert!((played.clients.len() as f64 - expected).abs() <= spread,
                     "{} operations, {expected} without a nemesis", played.clients.len());
@@ -319,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::cast_precision_loss, reason = "a few thousand operations")]
+    #[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^53")]
     fn gaps_are_uniform_up_to_twice_the_mean() {
         let mut phase = MainPhase::new(1000.0, NO_NEMESIS, LIMIT, Time::ZERO);
         let times = play_alone(&mut phase, Duration::ZERO).clients;
@@ -329,8 +331,8 @@ mod tests {
         assert!((mean - 1.0).abs() < 0.02, "{mean}");
         assert!((variance.sqrt() - 0.577).abs() < 0.02, "{}", variance.sqrt());
         assert!(gaps.iter().all(|gap| *gap < 2.0));
-        assert_eq!(times[0], Time::from_millis(3), "the first is due at once");
-        assert!(times.iter().all(|time| time.since(times[0]) < LIMIT), "none after the limit");
+        assert_eq!(times[0], Time::from_millis(3), "the first one is due immediately");
+        assert!(times.iter().all(|time| time.since(times[0]) < LIMIT), "no operation starts after the limit");
     }
 
     #[test]
@@ -342,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nemesis_begins_at_once_and_keeps_its_own_pace() {
+    fn the_nemesis_starts_immediately_and_follows_its_own_interval() {
         let interval = Duration::from_secs(1);
         let mut phase = MainPhase::new(100.0, (1, interval), LIMIT, Time::ZERO);
         let times = play_alone(&mut phase, Duration::ZERO).nemesis;
@@ -351,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_nemesis_is_not_asked_and_an_idle_one_has_its_streams_in_any_order() {
+    fn a_busy_nemesis_is_skipped_and_ties_between_streams_are_random() {
         let phase = MainPhase::new(0.0, (2, LIMIT), LIMIT, Time::ZERO);
         let mut rng = ChaCha8Rng::seed_from_u64(7);
         let threads = Threads::new(1);
@@ -361,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_rate_the_limit_passes_idly() {
+    fn at_rate_zero_the_phase_idles_until_the_limit() {
         let mut phase = MainPhase::new(0.0, NO_NEMESIS, LIMIT, Time::from_millis(3));
         let mut rng = ChaCha8Rng::seed_from_u64(7);
         let (threads, end) = (Threads::new(1), Time::from_millis(20_003));
@@ -371,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_take_turns_with_a_place_for_the_nemesis() {
+    fn the_round_robin_includes_a_turn_for_the_nemesis() {
         let mut threads = Threads::new(3);
         let turns: Vec<_> = (0..10)
             .map(|_| {
@@ -385,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_thread_is_passed_over() {
+    fn a_busy_thread_is_skipped() {
         let mut threads = Threads::new(3);
         threads.begin(0);
         threads.begin(1);
