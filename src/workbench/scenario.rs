@@ -1,6 +1,6 @@
-//! Scenarios: what is done to a test at which time, as a file or as lines typed at the prompt.
+//! Scenarios: timed actions, such as faults, that come from a file or are typed at the interactive prompt.
 //!
-//! A file is TOML, a table for each step, in any order:
+//! A scenario file is TOML with one table per step. The steps may be in any order:
 //!
 //! ```toml
 //! [[step]]
@@ -25,68 +25,68 @@ use gossip_gloomers_runtime::time::Duration;
 
 pub use lines::lines;
 
-/// What can be done, a line each, for error messages and the help of the prompt.
+/// The syntax of all actions, for error messages and the prompt's help.
 pub const ACTIONS: &str = "\
-cut A B | C       nodes on different sides do not hear each other; a node that is not named hears all
-cut A > B C       messages from A to B and C are dropped, but not those back; more after a comma
-heal              the network is whole again
-kill A B          these nodes are killed
-start             all killed nodes are started again
-pause A B         these nodes are stopped
-resume            all paused nodes go on
-slow A 200ms      this node handles input and timers so much later (virtual time)
-end-slow          no node is slow
-skew A 1.05 +60s  this node's clock runs at this rate, and its time of day is ahead (virtual time)
-end-skew          all clocks run at their true rate
-lose A > B 59     the 59th message from A to B is lost; without a number, the next one
-repeat A > B 59   it arrives twice
-delay A > B 59 by 1s   it has this latency
-loss 0.1          this share of what servers send each other is lost at random; loss 0 ends that
-send A {\"type\": ...}   a client of its own sends this request, and the reply is shown";
+cut A B | C            partition the network; nodes that are not listed can still reach all nodes
+cut A > B C            drop messages from A to B and C, in that direction only; separate several with commas
+heal                   end the partition
+kill A B               kill these nodes
+start                  restart all killed nodes
+pause A B              pause these nodes
+resume                 resume all paused nodes
+slow A 200ms           delay this node's input and timers (virtual time only)
+end-slow               end all slowdowns
+skew A 1.05 +60s       run this node's clock at this rate and set its wall clock ahead (virtual time only)
+end-skew               run all clocks at their normal rate
+lose A > B 59          drop the 59th message from A to B, or the next one if the number is omitted
+repeat A > B 59        deliver that message twice
+delay A > B 59 by 1s   deliver that message with this latency
+loss 0.1               drop this fraction of the messages between servers at random; loss 0 turns it off
+send A {\"type\": ...}   send this request from an extra client and show the reply";
 
-/// The greatest deviation of a clock's rate that a scenario may ask for.
+/// The maximum deviation of a clock's rate, in parts per million. It allows rates from 0.5 to 1.5.
 const MAX_PPM: f64 = 500_000.0;
 
-/// The version of the files.
+/// The version of the scenario file format.
 const VERSION: u64 = 1;
 
-/// Something done to a test.
+/// An action that a scenario performs during a test.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
-    /// A fault begins or ends.
+    /// Starts or ends a fault.
     Fault(NemesisAction),
-    /// Something happens to a single message.
+    /// Drops, duplicates or delays a single message.
     Message {
-        /// The indices of sender and receiver; services follow the nodes.
+        /// The indices of the sender and the receiver. The indices of services follow those of the nodes.
         ends: [usize; 2],
-        /// Its number among all that go from one to the other, from 1; `None` for the next one.
+        /// The message's position among all messages on this link, counted from 1. `None` means the next message.
         number: Option<u32>,
-        /// What happens.
+        /// The fault to apply to the message.
         mishap: MessageFault,
     },
-    /// From now on this share of what servers send each other is lost at random.
+    /// Sets the probability that a message between servers is dropped from now on.
     Loss(f64),
-    /// A client sends a request that is not in the history.
+    /// Sends a request from an extra client. The request is not recorded in the history.
     Send {
-        /// The node's index.
+        /// The index of the receiving node.
         node: usize,
-        /// The text of a JSON object.
+        /// The request body, a JSON object.
         body: String,
     },
 }
 
-/// An action and when it is due.
+/// An action and the time at which it is due.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ScenarioStep {
-    /// In the time of the history.
+    /// The due time, measured like the times in the history.
     pub at: Duration,
-    /// As it was written.
+    /// The action as the user wrote it.
     pub text: String,
-    /// What it means.
+    /// The parsed action.
     pub action: Action,
 }
 
-/// The steps of a test, by time.
+/// The steps of a scenario, sorted by time.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Scenario(Vec<ScenarioStep>);
 
@@ -106,14 +106,11 @@ struct FileStep {
 }
 
 impl Scenario {
-    /// Reads the text of a file, for a test with these nodes; with it comes what to say of keys that are ignored.
-    ///
-    /// # Errors
-    /// What is wrong, with the step that is.
+    /// Parses a scenario file for a test with these nodes. Also returns a warning if the file has unknown keys.
     pub fn parse(text: &str, nodes: &[String]) -> Result<(Self, Option<String>), String> {
         let in_words = |error: toml::de::Error| error.to_string().trim_end().to_owned();
         let given: serde_json::Value = toml::from_str(text).map_err(in_words)?;
-        // Before all else, since anything may be different in a later version.
+        // Check the version first, because a later version may have a different structure.
         given.get("version").and_then(serde_json::Value::as_u64).map(Version::<VERSION>::check).transpose()?;
         let file: File = toml::from_str(text).map_err(in_words)?;
         let ignored = format::ignored(&given, &file);
@@ -127,11 +124,11 @@ impl Scenario {
         Ok((Self::of(steps), ignored))
     }
 
-    /// The text of a file that [`Scenario::parse`] reads.
+    /// Returns the scenario in the file format that [`Scenario::parse`] reads.
     pub fn to_toml(&self) -> String {
         let step = |step: &ScenarioStep| {
             let text = match step.text.as_str() {
-                // Within single quotes, nothing is escaped.
+                // TOML's literal strings need no escapes, which keeps JSON bodies readable.
                 text if text.contains('"') && text.chars().all(|letter| letter != '\'' && is_visible(letter)) => {
                     format!("'{text}'")
                 }
@@ -143,19 +140,19 @@ impl Scenario {
         self.0.iter().map(step).collect::<Vec<_>>().join("\n")
     }
 
-    /// These steps.
+    /// Creates a scenario from steps in any order.
     pub fn of(steps: impl IntoIterator<Item = ScenarioStep>) -> Self {
         let mut steps: Vec<_> = steps.into_iter().collect();
         steps.sort_by_key(|step| step.at);
         Self(steps)
     }
 
-    /// The steps, by time.
+    /// Returns the steps, sorted by time.
     pub fn steps(&self) -> &[ScenarioStep] {
         &self.0
     }
 
-    /// Adds a step after all others that are due by then.
+    /// Inserts a step after all steps that are due at the same time or earlier.
     pub fn add(&mut self, step: ScenarioStep) {
         let place = self.0.partition_point(|other| other.at <= step.at);
         self.0.insert(place, step);
@@ -163,10 +160,7 @@ impl Scenario {
 }
 
 impl Action {
-    /// Reads a line, for a test with these nodes: see [`ACTIONS`].
-    ///
-    /// # Errors
-    /// What is wrong with it, in a sentence.
+    /// Parses one action for a test with these nodes. [`ACTIONS`] lists the syntax.
     pub fn parse(line: &str, nodes: &[String]) -> Result<Self, String> {
         let line = line.trim();
         let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
@@ -230,7 +224,7 @@ impl Action {
         Ok(Self::Fault(fault))
     }
 
-    /// The fault that it begins or ends.
+    /// Returns the fault that this action starts or ends.
     pub const fn fault(&self) -> Option<Fault> {
         match self {
             Self::Fault(action) => Some(action.turn.fault()),
@@ -239,7 +233,7 @@ impl Action {
     }
 }
 
-/// The indices of nodes, each once, in ascending order.
+/// Resolves node names to indices, sorted and without duplicates.
 fn named(names: &str, nodes: &[String]) -> Result<Vec<usize>, String> {
     let index = |name: &str| {
         let place = nodes.iter().position(|node| node == name);
@@ -251,14 +245,14 @@ fn named(names: &str, nodes: &[String]) -> Result<Vec<usize>, String> {
     Ok(indices)
 }
 
-/// A node, and the text after it.
+/// Splits the arguments of the action `word` into a node and the remaining text.
 fn node_and<'a>(rest: &'a str, nodes: &[String], word: &str, example: &str) -> Result<(usize, &'a str), String> {
     let usage = || format!("{word} needs a node and what it is told, such as {word} {} {example}", nodes[0]);
     let (name, what) = rest.split_once(char::is_whitespace).ok_or_else(usage)?;
     Ok((*named(name, nodes)?.first().ok_or_else(usage)?, what.trim()))
 }
 
-/// A message by its two ends and perhaps its number: `n0 > n1 59`.
+/// Parses a reference to a message, such as `n0 > n1 59`. The number is optional.
 fn message(which: &str, nodes: &[String], mishap: MessageFault) -> Result<Action, String> {
     let usage = || "this needs a sender and a receiver, such as n0 > n1, and perhaps a number".to_owned();
     let (from, to) = which.split_once('>').ok_or_else(usage)?;
@@ -276,7 +270,7 @@ fn message(which: &str, nodes: &[String], mishap: MessageFault) -> Result<Action
     Ok(Action::Message { ends: [index(from)?, index(to)?], number, mishap })
 }
 
-/// Who refuses whom: `n0 n3 | n1`, or one-way `n0 > n1 n2, n3 > n0`.
+/// Parses a partition, such as `n0 n3 | n1`, or one-way partitions, such as `n0 > n1 n2, n3 > n0`.
 fn cut(sides: &str, nodes: &[String]) -> Result<(Fault, Grudges), String> {
     if let Some((first, others)) = sides.split_once(',') {
         let (fault, mut grudges) = cut(first, nodes)?;
@@ -312,14 +306,14 @@ fn cut(sides: &str, nodes: &[String]) -> Result<(Fault, Grudges), String> {
     Ok((fault, grudges))
 }
 
-/// The deviation of a rate in millionths.
-#[expect(clippy::cast_possible_truncation, reason = "within half a million")]
+/// Parses a clock rate and returns its deviation from 1, in parts per million.
+#[expect(clippy::cast_possible_truncation, reason = "the value is at most MAX_PPM")]
 fn deviation(rate: &str) -> Result<i32, String> {
     let ppm = rate.parse::<f64>().map_or(f64::NAN, |rate| (rate - 1.0) * 1e6);
     if ppm.abs() <= MAX_PPM { Ok(ppm.round() as i32) } else { Err(format!("{rate:?} is not a rate from 0.5 to 1.5")) }
 }
 
-/// A request as a client can send it.
+/// Validates the body of a request that a client is to send.
 fn request(body: &str) -> Result<String, String> {
     let (members, rest) =
         json::members_and_rest(body).map_err(|error| format!("{body} is not a JSON object: {error}"))?;
@@ -335,8 +329,8 @@ fn request(body: &str) -> Result<String, String> {
     Ok(body[..body.len() - rest.len()].to_owned())
 }
 
-/// Reads `1.62s`, `100ms` or `250us`. A number without a unit is refused: options of Maelstrom have seconds and
-/// milliseconds.
+/// Parses a duration such as `1.62s`, `100ms` or `250us`. The unit is required, because some of Maelstrom's options use
+/// seconds and others use milliseconds.
 pub fn duration(text: &str) -> Option<Duration> {
     let units = [("ms", 1e-3), ("us", 1e-6), ("s", 1.0)];
     let (number, unit) = units.iter().find_map(|(unit, size)| Some((text.trim().strip_suffix(unit)?, size)))?;
@@ -344,7 +338,7 @@ pub fn duration(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(number * unit).ok()
 }
 
-/// The error for a text that [`duration`] does not read.
+/// Returns the error message for text that [`duration`] rejects.
 pub fn not_a_duration(text: &str) -> String {
     match text {
         "" => "a time is missing, such as 1.62s, 100ms or 250us".to_owned(),
@@ -352,7 +346,7 @@ pub fn not_a_duration(text: &str) -> String {
     }
 }
 
-/// A time as [`duration`] reads it, to the nanosecond.
+/// Formats a duration to the nanosecond, in the syntax that [`duration`] parses.
 pub fn in_words(at: Duration) -> String {
     let digits = format!("{}.{:09}", at.as_secs(), at.subsec_nanos());
     format!("{}s", digits.trim_end_matches('0').trim_end_matches('.'))

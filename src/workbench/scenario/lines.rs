@@ -1,10 +1,10 @@
-//! What a nemesis did, as the lines of a scenario that do it again.
+//! Converts the actions of the nemesis into scenario lines that replay them.
 
 use super::in_words;
 use crate::cluster::Skew;
 use crate::nemesis::{Effect, Grudges};
 
-/// The lines for an effect on these nodes.
+/// Returns the scenario lines that have this effect on these nodes.
 pub fn lines(effect: &Effect, nodes: &[String]) -> Vec<String> {
     let names = |indices: &[usize]| indices.iter().map(|index| &*nodes[*index]).collect::<Vec<_>>().join(" ");
     match effect {
@@ -26,15 +26,16 @@ pub fn lines(effect: &Effect, nodes: &[String]) -> Vec<String> {
     }
 }
 
-/// `1.05 +3600s`
+/// Formats a clock skew, for example `1.05 +3600s`.
 fn rate(Skew { faster_ppm, ahead }: Skew) -> String {
     let rate = 1.0 + f64::from(faster_ppm) / 1e6;
     if ahead.is_zero() { format!("{rate:.6}") } else { format!("{rate:.6} +{}", in_words(ahead)) }
 }
 
-/// Sides that do not hear each other, or else who is not heard by whom; nothing if everybody hears all.
+/// Formats a partition by its sides if it is symmetric, and as one-way partitions otherwise. Returns `None` if no
+/// messages are dropped.
 fn cut(grudges: &Grudges, names: impl Fn(&[usize]) -> String) -> Option<String> {
-    // Nodes that refuse the same senders, each group with these.
+    // Group the nodes that drop messages from the same senders. Each entry is (senders, nodes).
     let mut groups: Vec<(Vec<usize>, Vec<usize>)> = Vec::new();
     for (node, refused) in grudges.iter().enumerate().filter(|(_, refused)| !refused.is_empty()) {
         let mut refused = refused.clone();
@@ -69,7 +70,7 @@ mod tests {
     use crate::scenario::Action;
 
     #[test]
-    fn the_lines_of_whatever_a_nemesis_does_do_the_same() {
+    fn scenario_lines_replay_every_nemesis_action() {
         let nodes: Vec<String> = (0..5).map(|node| format!("n{node}")).collect();
         let mut rng = ChaCha8Rng::seed_from_u64(7);
         for fault in Fault::ALL {

@@ -1,4 +1,4 @@
-//! What scenarios mean, and what is said of mistakes in them.
+//! Tests of scenario parsing and its error messages.
 
 use super::*;
 
@@ -9,12 +9,12 @@ fn nodes() -> Vec<String> {
 fn effect(line: &str) -> (Turn, Effect) {
     match Action::parse(line, &nodes()).unwrap_or_else(|why| panic!("{line}: {why}")) {
         Action::Fault(NemesisAction { turn, effect, .. }) => (turn, effect),
-        Action::Message { .. } | Action::Loss(_) | Action::Send { .. } => panic!("{line} is no fault"),
+        Action::Message { .. } | Action::Loss(_) | Action::Send { .. } => panic!("{line} is not a fault"),
     }
 }
 
 #[test]
-fn the_sides_of_a_cut_do_not_hear_each_other_and_who_is_not_named_hears_all() {
+fn a_partition_separates_its_sides_and_leaves_unlisted_nodes_connected() {
     let (turn, grudges) = effect("cut n0 n3 | n1");
     assert_eq!(turn, Turn::Begins(Fault::Partition));
     assert_eq!(grudges, Effect::Cut(vec![vec![1], vec![0, 3], vec![], vec![1]]));
@@ -22,14 +22,14 @@ fn the_sides_of_a_cut_do_not_hear_each_other_and_who_is_not_named_hears_all() {
 }
 
 #[test]
-fn a_one_way_cut_drops_what_goes_to_the_right() {
+fn a_one_way_partition_drops_messages_to_the_right_hand_side() {
     let (turn, grudges) = effect("cut n0 n1 > n2");
     assert_eq!(turn, Turn::Begins(Fault::OneWay));
     assert_eq!(grudges, Effect::Cut(vec![vec![], vec![], vec![0, 1], vec![]]));
 }
 
 #[test]
-fn every_fault_can_be_begun_and_ended() {
+fn every_fault_can_be_started_and_ended() {
     for (line, turn, expected) in [
         ("heal", Turn::Ends(Fault::Partition), Effect::Heal),
         ("kill n2 n1 n2", Turn::Begins(Fault::Kill), Effect::Kill(vec![1, 2])),
@@ -52,7 +52,7 @@ fn every_fault_can_be_begun_and_ended() {
 }
 
 #[test]
-fn a_single_message_is_lost_repeated_or_delayed_by_its_number_or_as_the_next_one() {
+fn a_single_message_can_be_dropped_duplicated_or_delayed() {
     for (line, ends, number, mishap) in [
         ("lose n0 > n1 59", [0, 1], Some(59), MessageFault::Lost),
         ("repeat n3>n2", [3, 2], None, MessageFault::Repeated),
@@ -71,7 +71,7 @@ fn a_single_message_is_lost_repeated_or_delayed_by_its_number_or_as_the_next_one
 }
 
 #[test]
-fn what_is_wrong_with_a_line_is_said() {
+fn an_invalid_action_gets_a_specific_error() {
     for (line, why) in [
         ("", "unknown command \"\""),
         ("explode n1", "unknown command \"explode\"; what can be done:"),
@@ -101,26 +101,26 @@ fn what_is_wrong_with_a_line_is_said() {
 }
 
 #[test]
-fn steps_are_sorted_by_time_and_what_is_written_is_read() {
+fn steps_are_sorted_by_time_and_round_trip_through_toml() {
     let text = "[[step]]\nat = \"2s\"\ndo = \"heal\"\n\n[[step]]\nat = \"150ms\"\ndo = 'send n1 {\"type\":\"read\"}'\n";
-    let (mut scenario, ignored) = Scenario::parse(text, &nodes()).expect("right");
+    let (mut scenario, ignored) = Scenario::parse(text, &nodes()).expect("valid");
     assert_eq!(ignored, None);
     let times = |scenario: &Scenario| scenario.steps().iter().map(|step| step.text.clone()).collect::<Vec<_>>();
     assert_eq!(times(&scenario), [r#"send n1 {"type":"read"}"#, "heal"]);
     let at = Duration::from_nanos(1_234_567_891);
     let text = "cut n0 | n1".to_owned();
-    scenario.add(ScenarioStep { at, action: Action::parse(&text, &nodes()).expect("right"), text });
+    scenario.add(ScenarioStep { at, action: Action::parse(&text, &nodes()).expect("valid"), text });
     assert_eq!(times(&scenario)[1], "cut n0 | n1");
     for body in ["{\"type\":\"it's\"}", r#"{"type":"a\\b"}"#, "{\"type\":\t\"read\"}"] {
         let text = format!("send n1 {body}");
-        scenario.add(ScenarioStep { at, action: Action::parse(&text, &nodes()).expect("right"), text });
+        scenario.add(ScenarioStep { at, action: Action::parse(&text, &nodes()).expect("valid"), text });
     }
     assert!(scenario.to_toml().contains(r#"do = 'send n1 {"type":"read"}'"#), "{}", scenario.to_toml());
     assert_eq!(Scenario::parse(&scenario.to_toml(), &nodes()), Ok((scenario, None)));
 }
 
 #[test]
-fn what_is_wrong_with_a_file_is_said_with_its_place() {
+fn an_error_in_a_file_names_its_location() {
     for (text, why) in [
         ("[[step]]\nat = \"1s\"\n", "do"),
         ("[[step]]\nat = \"1s\"\ndo = \"kill n9\"\n", "step 1: there is no node \"n9\""),
@@ -134,16 +134,16 @@ fn what_is_wrong_with_a_file_is_said_with_its_place() {
 }
 
 #[test]
-fn keys_of_a_file_that_are_not_known_are_ignored_and_named() {
+fn unknown_keys_are_ignored_with_a_warning() {
     let text = "title = \"\"\n[[step]]\nat = \"1s\"\ndo = \"heal\"\nby = 1\n[[stop]]\n";
-    let (scenario, ignored) = Scenario::parse(text, &nodes()).expect("right but for these keys");
+    let (scenario, ignored) = Scenario::parse(text, &nodes()).expect("valid apart from the unknown keys");
     assert_eq!(scenario.steps().len(), 1);
     let ignored = ignored.expect("three keys are unknown");
     assert!(ignored.ends_with(": step.1.by, stop, title"), "{ignored}");
 }
 
 #[test]
-fn times_have_units() {
+fn a_duration_needs_a_unit() {
     for (text, ns) in [("1.62s", 1_620_000_000), ("100ms", 100_000_000), ("250us", 250_000)] {
         assert_eq!(duration(text), Some(Duration::from_nanos(ns)), "{text}");
     }
@@ -151,7 +151,7 @@ fn times_have_units() {
 }
 
 #[test]
-fn a_time_is_written_to_the_nanosecond_and_no_longer() {
+fn a_duration_is_formatted_to_the_nanosecond_without_trailing_zeros() {
     for (ns, text) in [(0, "0s"), (1_582_196_000, "1.582196s"), (1, "0.000000001s"), (60_000_000_000, "60s")] {
         assert_eq!(in_words(Duration::from_nanos(ns)), text);
         assert_eq!(duration(text), Some(Duration::from_nanos(ns)), "{text}");
