@@ -48,13 +48,14 @@ pub use crate::workload::topology::Topology;
 pub use report::Report;
 
 /// The former name of [`TestError`].
-#[deprecated(note = "it is called `TestError`")]
+#[deprecated(note = "renamed to `TestError`")]
 pub type Failure = TestError;
 
 /// A builder for simulated tests; [`Simulation::run`] runs one.
 ///
-/// The defaults are those of `gloomers test`: five nodes and a client for each, five operations per second for a
-/// minute, no latency and no faults; the seed is 0. A program has the jitter of a quiet machine, other nodes have none.
+/// The defaults are the same as for `gloomers test`: five nodes with one client each, five operations per second for a
+/// minute, no latency and no faults. The seed is 0. Programs run with the jitter of a quiet machine, and other nodes
+/// run without jitter.
 #[derive(Clone)]
 pub struct Simulation {
     config: TestConfig,
@@ -64,13 +65,13 @@ pub struct Simulation {
     calls: String,
 }
 
-/// The name of a type as programs import it: they know the runtime by the name of the crate that re-exports it.
+/// Rewrites a type name to the path by which programs import it. Programs use the crate that re-exports the runtime.
 fn as_imported(name: &str) -> String {
     name.replace("gossip_gloomers_runtime::", "gossip_gloomers::")
 }
 
 impl Simulation {
-    /// A cluster of nodes of this type.
+    /// Simulates a cluster of nodes of type `N`.
     #[must_use]
     pub fn of<N>() -> Self
     where
@@ -81,7 +82,8 @@ impl Simulation {
         Self::with_defaults(Subject::engines(factory::<N>), calls)
     }
 
-    /// A cluster of nodes that each [`serve`](gossip_gloomers_runtime::serve) with a copy of this handler.
+    /// Simulates a cluster in which each node runs [`serve`](gossip_gloomers_runtime::serve) with a clone of this
+    /// handler.
     ///
     /// ```
     /// use gossip_gloomers::simulation::{Simulation, Workload};
@@ -117,9 +119,10 @@ impl Simulation {
         Self::with_defaults(Subject::engines(factory), calls)
     }
 
-    /// A cluster of processes of this executable, in any language, on Linux: `gloomers test --bin PROGRAM
-    /// --virtual-time`. The program is not modified; `docs/programs-in-virtual-time.md` describes how this works and
-    /// what is not exact. Where it is not possible, [`Simulation::run`] fails with the reason.
+    /// Simulates a cluster of processes that run this executable, like `gloomers test --bin PROGRAM --virtual-time`.
+    /// The program can be written in any language and is not modified. `docs/programs-in-virtual-time.md` describes how
+    /// this works and its limits. It requires Linux; if the program cannot be traced, [`Simulation::run`] fails with
+    /// the reason.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -145,14 +148,14 @@ impl Simulation {
         Self::configured(TestConfig { jitter: config.default_jitter(), ..config }, calls)
     }
 
-    /// A simulation of this test; `calls` is the source text that makes it.
+    /// Creates a simulation from a configuration. `calls` is the Rust source that builds the same simulation.
     pub(crate) fn configured(config: TestConfig, calls: String) -> Self {
         let threads = Some(config.concurrency).filter(|threads| *threads != config.nodes.len());
         let latency = Duration::from_millis(config.latency.mean_ms);
         Self { config, threads, latency, calls }
     }
 
-    /// The workload of a simulation made from a command line.
+    /// Returns the workload of a simulation that was created from a command line.
     #[cfg(feature = "command")]
     #[must_use]
     pub const fn workload(&self) -> Workload {
@@ -164,14 +167,15 @@ impl Simulation {
         self
     }
 
-    /// The number of nodes; their ids are `n0`, `n1`, ...
+    /// Sets the number of nodes. Their IDs are `n0`, `n1` and so on.
     #[must_use]
     pub fn nodes(mut self, count: usize) -> Self {
         self.config.nodes = TestConfig::numbered(count);
         self.with_call(format_args!("nodes({count})"))
     }
 
-    /// The command line of each node, which its [`Options`](gossip_gloomers_runtime::node::Options) parse.
+    /// Sets the command-line arguments of each node, which its [`Options`](gossip_gloomers_runtime::node::Options)
+    /// parse.
     #[must_use]
     pub fn arguments<S: Into<String>>(mut self, arguments: impl IntoIterator<Item = S>) -> Self {
         self.config.arguments = arguments.into_iter().map(Into::into).collect();
@@ -179,71 +183,71 @@ impl Simulation {
         self.with_call(format_args!("arguments({arguments:?})"))
     }
 
-    /// Operations per second, of all clients together.
+    /// Sets the total number of operations per second across all clients.
     #[must_use]
     pub fn rate(mut self, per_second: f64) -> Self {
         self.config.rate = per_second;
         self.with_call(format_args!("rate({per_second:?})"))
     }
 
-    /// The duration of the main phase, before recovery and the final reads.
+    /// Sets the duration of the main phase, which precedes recovery and the final reads.
     #[must_use]
     pub fn time_limit(mut self, limit: Duration) -> Self {
         self.config.time_limit = limit;
         self.with_call(format_args!("time_limit({limit:?})"))
     }
 
-    /// The number of clients; the default is one for each node.
+    /// Sets the number of clients. The default is one per node.
     #[must_use]
     pub fn concurrency(mut self, clients: usize) -> Self {
         self.threads = Some(clients);
         self.with_call(format_args!("concurrency({clients})"))
     }
 
-    /// The mean latency between servers, in whole milliseconds.
+    /// Sets the mean latency between servers. It must be a whole number of milliseconds.
     #[must_use]
     pub fn latency(mut self, mean: Duration) -> Self {
         self.latency = mean;
         self.with_call(format_args!("latency({mean:?})"))
     }
 
-    /// The distribution of latencies; the default is constant.
+    /// Sets the latency distribution. The default is a constant latency.
     #[must_use]
     pub fn latency_shape(mut self, shape: Shape) -> Self {
         self.config.latency.shape = shape;
         self.with_call(format_args!("latency_shape(Shape::{shape:?})"))
     }
 
-    /// Whether messages of a link are delivered in order, as in Maelstrom, or each after its own latency.
+    /// Sets whether a link delivers messages in order, as in Maelstrom, or each message after its own latency.
     #[must_use]
     pub fn delivery(mut self, delivery: Delivery) -> Self {
         self.config.delivery = delivery;
         self.with_call(format_args!("delivery(Delivery::{delivery:?})"))
     }
 
-    /// Scheduling delays of messages and nodes, as on a quiet or busy machine. The default is quiet for a
-    /// program, and none for other nodes.
+    /// Adds scheduling delays to messages and nodes, as on a quiet or a busy machine. The default is quiet for
+    /// programs, and no jitter for other nodes.
     #[must_use]
     pub fn jitter(mut self, jitter: Jitter) -> Self {
         self.config.jitter = jitter;
         self.with_call(format_args!("jitter(Jitter::{jitter:?})"))
     }
 
-    /// The probability that a message between servers is lost.
+    /// Sets the probability that a message between servers is dropped.
     #[must_use]
     pub fn loss(mut self, probability: f64) -> Self {
         self.config.loss = probability;
         self.with_call(format_args!("loss({probability:?})"))
     }
 
-    /// The probability that a message between servers arrives twice.
+    /// Sets the probability that a message between servers is duplicated.
     #[must_use]
     pub fn duplication(mut self, probability: f64) -> Self {
         self.config.duplication = probability;
         self.with_call(format_args!("duplication({probability:?})"))
     }
 
-    /// The faults of the nemesis, and the mean time between its events.
+    /// Sets the faults that the nemesis injects, and the mean time between its actions.
     #[must_use]
     pub fn faults(mut self, faults: &[Fault], interval: Duration) -> Self {
         self.config.nemesis = faults.to_vec();
@@ -257,14 +261,14 @@ impl Simulation {
         self.faults(&[Fault::Partition], interval)
     }
 
-    /// The required availability.
+    /// Sets the availability that the nodes must reach.
     #[must_use]
     pub fn availability(mut self, availability: Availability) -> Self {
         self.config.availability = Some(availability);
         self.with_call(format_args!("availability(Availability::{availability:?})"))
     }
 
-    /// The consistency models that transactions must satisfy; the default is strict serializability.
+    /// Sets the consistency models that transactions must satisfy. The default is strict serializability.
     #[must_use]
     pub fn consistency_models<S: Into<String>>(mut self, names: impl IntoIterator<Item = S>) -> Self {
         self.config.consistency_models = names.into_iter().map(Into::into).collect();
@@ -272,29 +276,29 @@ impl Simulation {
         self.with_call(format_args!("consistency_models({names:?})"))
     }
 
-    /// The topology that broadcast nodes are given.
+    /// Sets the topology that is sent to broadcast nodes.
     #[must_use]
     pub fn topology(mut self, topology: Topology) -> Self {
         self.config.topology = topology;
         self.with_call(format_args!("topology(Topology::{topology:?})"))
     }
 
-    /// The number of keys in use at a time, and of writes after which a key is replaced, in transactions and kafka
-    /// logs.
+    /// Sets the number of active keys, and the number of writes after which a key is replaced. Both apply to
+    /// transactions and kafka logs.
     #[must_use]
     pub fn keys(mut self, live: u64, max_writes: u64) -> Self {
         (self.config.key_count, self.config.max_writes_per_key) = (live, max_writes);
         self.with_call(format_args!("keys({live}, {max_writes})"))
     }
 
-    /// The maximum number of micro-operations of a transaction.
+    /// Sets the maximum number of micro-operations in a transaction.
     #[must_use]
     pub fn max_txn_length(mut self, operations: u64) -> Self {
         self.config.max_txn_length = operations;
         self.with_call(format_args!("max_txn_length({operations})"))
     }
 
-    /// The seed of all random choices.
+    /// Sets the seed that determines all random choices.
     #[must_use]
     pub fn seed(mut self, seed: u64) -> Self {
         self.config.seed = seed;
@@ -304,17 +308,17 @@ impl Simulation {
     /// Runs the test, from the start of the nodes to the verdict.
     ///
     /// # Errors
-    /// The configuration is invalid ([`TestError::InvalidConfig`]), or a node failed to start.
+    /// Fails if the configuration is invalid ([`TestError::InvalidConfig`]) or a node does not start.
     pub fn run(&self, workload: Workload) -> Result<Report, TestError> {
         let config = self.config(workload)?;
         self.run_config(&config, &mut *config.cluster(&Host::default())?, &mut Unwatched)
     }
 
-    /// The cluster that [`Simulation::run`] uses for nodes of a type, for callers that wrap it before
+    /// Creates the cluster that [`Simulation::run`] would use, so that the caller can wrap it and pass it to
     /// [`Simulation::run_on`].
     ///
     /// # Errors
-    /// The nodes reject their command line, or are programs.
+    /// Fails if the nodes reject their arguments, or if they are programs rather than Rust types.
     pub fn cluster(&self) -> Result<SimulatedCluster, TestError> {
         self.config.simulated_cluster()
     }
@@ -322,7 +326,7 @@ impl Simulation {
     /// Runs the test on the given cluster, with an observer.
     ///
     /// # Errors
-    /// As [`Simulation::run`].
+    /// Fails for the same reasons as [`Simulation::run`].
     pub fn run_on<C: Cluster>(
         &self,
         cluster: &mut C,
@@ -342,14 +346,14 @@ impl Simulation {
         Ok(Report::new(format!("{self:?}.run(Workload::{:?})", config.workload), config, outcome))
     }
 
-    /// The validated configuration.
+    /// Builds and validates the configuration.
     fn config(&self, workload: Workload) -> Result<TestConfig, TestError> {
         let mut config = TestConfig { workload, ..self.config.clone() };
         config.concurrency = self.threads.unwrap_or(config.nodes.len());
         config.latency.mean_ms = u64::try_from(self.latency.as_millis()).unwrap_or(u64::MAX);
         let whole = self.latency.subsec_nanos().is_multiple_of(1_000_000);
         let mut refused: Vec<_> = config.problems().into_iter().map(describe).collect();
-        refused.extend((!whole).then(|| "latency: it must be in whole milliseconds".to_owned()));
+        refused.extend((!whole).then(|| "latency: it must be a whole number of milliseconds".to_owned()));
         if refused.is_empty() {
             refused.extend(config.misfit().into_iter().map(describe));
         }
@@ -357,7 +361,7 @@ impl Simulation {
     }
 }
 
-/// The message for an invalid configuration, which names the builder method.
+/// Describes a problem with the configuration in terms of the builder method that caused it.
 fn describe(problem: Problem) -> String {
     match problem {
         Problem::Value(option, must) => {
@@ -375,7 +379,7 @@ fn describe(problem: Problem) -> String {
     }
 }
 
-/// The builder calls that make the same simulation.
+/// Prints the builder calls that reproduce the simulation.
 impl fmt::Debug for Simulation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.seed({})", self.calls, self.config.seed)

@@ -17,7 +17,7 @@ use gossip_gloomers_runtime::time::Duration;
 pub struct Report {
     replay: String,
     assessment: Assessment,
-    /// The crash of a node, which fails the test whatever its history shows.
+    /// Set if a node crashed. A crash fails the test regardless of the history.
     crash: Option<Failure>,
     edn: Value,
     history: History,
@@ -32,45 +32,46 @@ impl Report {
         Self { replay, assessment, crash, edn, history: outcome.history, counts: outcome.counts }
     }
 
-    /// The builder calls that reproduce the simulation, as Rust source text.
+    /// Returns the builder calls that reproduce the simulation, as Rust source text.
     #[must_use]
     pub fn replay(&self) -> &str {
         &self.replay
     }
 
-    /// Maelstrom's verdict.
+    /// Returns the verdict that Maelstrom would give.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         self.assessment.results.verdict()
     }
 
-    /// Whether the test passed Maelstrom's checks and this crate's extended checks, as `--strict` demands, and
-    /// no node crashed.
+    /// Returns whether no node crashed and the test passed both Maelstrom's checks and the extended checks of
+    /// `--strict`.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         self.crash.is_none() && self.assessment.strict_verdict() == Verdict::True
     }
 
-    /// Messages between servers, including services, per client operation; 0 if there was no operation.
+    /// Returns the number of messages between servers, including services, per client operation. Returns 0 if there
+    /// were no operations.
     #[must_use]
     pub fn messages_per_op(&self) -> f64 {
         Metrics::of(&self.assessment.results).msgs_per_op.unwrap_or_default()
     }
 
-    /// A quantile (0, 0.5, 0.95, 0.99 or 1) of the stable latencies: the time until all later reads contained a value.
-    /// `None` for workloads other than broadcast and g-set.
+    /// Returns a quantile (0, 0.5, 0.95, 0.99 or 1) of the stable latency, which is the time until a value appears in
+    /// all later reads. Returns `None` for workloads other than broadcast and g-set.
     #[must_use]
     pub fn stable_latency(&self, quantile: f64) -> Option<Duration> {
         Duration::try_from_secs_f64(stable_latency_ms(&self.assessment.results, quantile)? / 1e3).ok()
     }
 
-    /// All results, as in `results.edn`.
+    /// Returns all results, as in `results.edn`.
     #[must_use]
     pub const fn results(&self) -> &Value {
         &self.edn
     }
 
-    /// A sentence for each failed check, extended checks included.
+    /// Returns one sentence for each failed check, including the extended checks.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         let failed = self.assessment.not_passed().chain(&self.assessment.warnings);
@@ -78,28 +79,28 @@ impl Report {
         self.crash.iter().map(|crash| format!("crashed: {crash}")).chain(failed).collect()
     }
 
-    /// The results of the workload's checker: `:workload` of the results.
+    /// Returns the results of the workload's checker, which are the `:workload` entry of [`Report::results`].
     ///
     /// # Panics
-    /// Never: the results always have this entry.
+    /// Does not panic, because the results always have this entry.
     #[must_use]
     pub fn workload(&self) -> &Value {
         self.edn.get("workload").expect("every workload has a checker")
     }
 
-    /// The operations of clients and nemesis.
+    /// Returns the operations of the clients and the nemesis.
     #[must_use]
     pub const fn history(&self) -> &History {
         &self.history
     }
 
-    /// Message counts of the network.
+    /// Returns the network's message counts.
     #[must_use]
     pub const fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// Nodes that printed an invalid line, after which Maelstrom ignores their output.
+    /// Returns the nodes that printed an invalid line. Maelstrom ignores all later output of such a node.
     #[must_use]
     pub fn muted(&self) -> &[Muted] {
         self.assessment.results.extended.as_ref().map_or(&[], |extended| &extended.muted)
