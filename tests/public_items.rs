@@ -255,11 +255,11 @@ fn the_public_items_match_the_list() {
     assert!(changes.is_empty(), "the interface has changed; GOLDEN=write keeps this:\n{}", changes.join("\n"));
 }
 
-/// `tests/earlier/public_items.txt` is the list of the last release, by commit 37cb4ea.
 #[test]
-fn nothing_that_the_last_release_offered_is_gone() {
+fn every_public_item_of_an_earlier_release_still_exists() {
     let list = |path: &str| read(&Path::new(ROOT).join("tests").join(path));
-    let (present, released) = (list("public_items.txt"), list("earlier/public_items.txt"));
+    let present = list("public_items.txt");
+    let released = ["37cb4ea", "dc6be48"].map(|release| list(&format!("earlier/{release}/public_items.txt"))).concat();
     let present: BTreeSet<_> = present.lines().collect();
     let gone: Vec<_> = released.lines().filter(|line| !present.contains(line)).collect();
     assert!(gone.is_empty(), "programs may use these; keep them, or leave an alias:\n{}", gone.join("\n"));

@@ -131,8 +131,8 @@ fn copy(directory: &Path) -> tempfile::TempDir {
 
 #[test]
 fn what_every_earlier_version_stored_is_opened_whole_and_continued() {
-    for version in ["version-1", "version-2"] {
-        let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier").join(version);
+    for version in ["f0842c2", "37cb4ea", "dc6be48"] {
+        let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier").join(version).join("data");
         for (name, program, question, expected) in EARLIER {
             let directory = copy(&stored.join(name));
             // The second start finds what the first has added.
@@ -146,7 +146,7 @@ fn what_every_earlier_version_stored_is_opened_whole_and_continued() {
 /// Earlier versions did not write down whose a directory is. What is in it shows on which log its node stands, if any.
 #[test]
 fn what_an_earlier_version_stored_is_refused_by_nodes_of_another_kind_and_left_as_it_is() {
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/version-2");
+    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/37cb4ea/data");
     let log = |name: &str| match name {
         "lin-kv" | "txn-list-append" => "raft",
         "unique-ids" => "none",
@@ -227,7 +227,7 @@ fn a_log_that_was_removed_is_missed() {
 /// Logs of version 1 do not say whether another one follows.
 #[test]
 fn a_log_that_was_removed_is_missed_also_after_one_of_version_1() {
-    let directory = copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/version-1/broadcast"));
+    let directory = copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/f0842c2/data/broadcast"));
     let broadcast = env!("CARGO_BIN_EXE_broadcast");
     let mut node = Process::initialized(broadcast, directory.path());
     assert!(node.ask(r#""type":"broadcast","message":70"#).contains("broadcast_ok"));

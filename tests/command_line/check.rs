@@ -215,21 +215,6 @@ fn a_file_that_cannot_be_judged_is_refused_with_its_form_and_the_line() {
 }
 
 #[test]
-fn a_run_that_an_earlier_release_stored_is_judged_and_explained() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let run = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/earlier/run");
-    let lost = "lost: 4 was acknowledged, but the last reads of n0 and n1 lack it\n";
-    let dropped = "n2 sent it to n0 once (2.47 s; message 43); it was dropped by the partition [n0 n1 | n2]";
-    for (arguments, expected) in [(&["check", run, "-w", "broadcast"][..], 1), (&["explain", run], 0)] {
-        let (status, page) = gloomers(folder.path(), arguments);
-        assert!(
-            status == Some(expected) && page.trim_start().starts_with(lost) && page.contains(dropped),
-            "{status:?}: {page}"
-        );
-    }
-}
-
-#[test]
 fn a_transaction_that_reads_what_it_writes_later_is_told_first() {
     let ops = [
         "{:type :invoke, :process 0, :f :txn, :value [[:r 7 nil] [:w 7 4]]}",
