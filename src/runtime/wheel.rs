@@ -1,12 +1,19 @@
 //! The timer wheel: a priority queue of deadlines.
 //!
-//! A hierarchical wheel (Varghese and Lauck 1987) whose tick is one nanosecond: eleven levels of 64 slots cover all of
-//! [`Time`], so there is no overflow list and nothing is rounded. An entry is at the level of the highest base-64 digit
-//! in which its deadline differs from the cursor. Since that is invariant, equal deadlines share a slot, the lowest
-//! occupied slot holds the earliest entries, and appending keeps the order of arming. Popping moves the cursor directly
-//! to the earliest deadline, however far, and distributes only that slot over the levels below. Arming costs a few
-//! instructions; an entry moves at most once per level, in practice twice. Deadlines behind the cursor, which a host
-//! with a monotonic clock never arms, are kept in a heap.
+//! This is a hierarchical wheel (Varghese and Lauck 1987) with a tick of one nanosecond. Eleven levels of 64 slots
+//! cover the whole range of [`Time`], so there is no overflow list and deadlines are never rounded.
+//!
+//! The wheel maintains these invariants:
+//!
+//! - The cursor never moves backward. Entries in `due` expire exactly at the cursor, and entries in `slots` after it.
+//! - An entry's level is the position of the highest base-64 digit in which its deadline differs from the cursor. As a
+//!   result, equal deadlines share a slot, and the lowest occupied slot holds the earliest entries.
+//! - Entries are appended to their list, so entries with equal deadlines stay in the order in which they were armed.
+//! - The `occupied` and `levels` bitmaps mark exactly the non-empty slots and levels.
+//!
+//! Popping moves the cursor straight to the earliest deadline, however far away it is, and redistributes only that slot
+//! over the lower levels. Arming costs a few instructions. An entry moves at most once per level, and about twice in
+//! practice. Deadlines before the cursor go into a separate heap; a host with a monotonic clock never arms them.
 
 #[cfg(test)]
 mod tests;
@@ -15,19 +22,19 @@ use crate::time::Time;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Bits of a deadline that one level decides.
-const DIGIT: u32 = 6;
-/// Slots of a level: one bit each in a `u64`.
-const SLOTS: usize = 1 << DIGIT;
-/// Levels that it takes to cover 64 bits.
-const LEVELS: usize = u64::BITS.div_ceil(DIGIT) as usize;
-/// No entry: the end of a list.
+/// Number of deadline bits that each level covers.
+const DIGIT_BITS: u32 = 6;
+/// Number of slots per level, chosen so that a level's bitmap fits in a `u64`.
+const SLOTS: usize = 1 << DIGIT_BITS;
+/// Number of levels needed to cover a 64-bit deadline.
+const LEVELS: usize = u64::BITS.div_ceil(DIGIT_BITS) as usize;
+/// The entry index that marks the end of a list.
 const NIL: u32 = u32::MAX;
 
-/// A queue of `T`, each with a deadline, in exact order of deadline, then of arming.
+/// A queue of values ordered by deadline. Values with equal deadlines are popped in the order they were armed.
 ///
-/// Entries cannot be cancelled; ignore one that is no longer wanted when it is popped. Memory is reused, so the wheel
-/// allocates only when it holds more entries than ever before.
+/// Entries cannot be canceled; the caller should ignore obsolete entries when it pops them. Memory is reused, so the
+/// wheel allocates only when it holds more entries than ever before.
 ///
 /// ```
 /// use gossip_gloomers::time::Time;
@@ -43,22 +50,22 @@ const NIL: u32 = u32::MAX;
 #[derive(Debug)]
 pub struct Wheel<T> {
     entries: Vec<Entry<T>>,
-    /// The head of the list of unused entries.
+    /// Head of the free list in `entries`.
     free: u32,
     len: usize,
-    /// Nothing in `due` or `slots` is earlier than this.
+    /// The wheel's current position, in nanoseconds. No deadline in `due` or `slots` is earlier.
     cursor: u64,
-    /// Entries whose deadline is the cursor.
+    /// Entries whose deadline equals the cursor.
     due: List,
     slots: Box<[[Slot; SLOTS]; LEVELS]>,
-    /// A bit for each slot that is not empty.
+    /// For each level, a bitmap of its non-empty slots.
     occupied: [u64; LEVELS],
-    /// A bit for each level that is not empty.
+    /// Bitmap of the non-empty levels.
     levels: u16,
-    /// Entries that were armed behind the cursor: deadline, order of arming, index.
+    /// Entries armed with a deadline before the cursor, as (deadline, sequence number, entry index).
     overdue: BinaryHeap<Reverse<(u64, u64, u32)>>,
-    /// The number of entries armed behind the cursor so far.
-    late: u64,
+    /// Sequence number for the next entry in `overdue`, which breaks ties between equal deadlines.
+    overdue_sequence: u64,
 }
 
 #[derive(Debug)]
@@ -77,7 +84,7 @@ struct List {
 #[derive(Debug, Clone, Copy)]
 struct Slot {
     list: List,
-    /// The earliest deadline in the list; exact, because a slot is only ever emptied as a whole.
+    /// The earliest deadline in the list. It stays exact because entries are never removed from a slot individually.
     earliest: u64,
 }
 
@@ -90,13 +97,13 @@ impl Slot {
 }
 
 impl<T: Copy> Wheel<T> {
-    /// An empty wheel.
+    /// Creates an empty wheel.
     #[must_use]
     pub fn new() -> Self {
         Self::with_capacity(0)
     }
 
-    /// An empty wheel that holds `capacity` entries before it allocates.
+    /// Creates an empty wheel that can hold `capacity` entries without allocating.
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
         Self {
@@ -109,40 +116,42 @@ impl<T: Copy> Wheel<T> {
             occupied: [0; LEVELS],
             levels: 0,
             overdue: BinaryHeap::new(),
-            late: 0,
+            overdue_sequence: 0,
         }
     }
 
-    /// How many entries are armed.
+    /// Returns the number of armed entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether nothing is armed.
+    /// Returns whether the wheel has no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Arms an entry for `at`, which may be in the past; O(1), or O(log n) if earlier than an entry already popped.
+    /// Adds an entry with the deadline `at`, which may be in the past.
+    ///
+    /// Takes O(1) time, or O(log n) if `at` is earlier than an entry that has already been popped.
     ///
     /// # Panics
     ///
-    /// Beyond four billion entries at a time.
+    /// Panics if the wheel would hold more than `u32::MAX` entries.
     pub fn arm(&mut self, at: Time, payload: T) {
         let at = at.as_nanos();
-        let index = self.take(Entry { at, next: NIL, payload });
+        let index = self.allocate(Entry { at, next: NIL, payload });
         self.len += 1;
         if at < self.cursor {
-            self.overdue.push(Reverse((at, self.late, index)));
-            self.late += 1;
+            self.overdue.push(Reverse((at, self.overdue_sequence, index)));
+            self.overdue_sequence += 1;
         } else {
             self.place(index, at);
         }
     }
 
-    /// The earliest deadline armed.
+    /// Returns the earliest deadline, or `None` if the wheel is empty.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         if let Some(&Reverse((at, ..))) = self.overdue.peek() {
@@ -151,11 +160,12 @@ impl<T: Copy> Wheel<T> {
         if self.due.head != NIL {
             return Some(Time::from_nanos(self.cursor));
         }
-        let (level, digit) = self.first()?;
+        let (level, digit) = self.first_slot()?;
         Some(Time::from_nanos(self.slots[level][digit].earliest))
     }
 
-    /// Takes the first entry whose deadline is not after `now`, with that deadline.
+    /// Removes and returns the earliest entry and its deadline, if that deadline is at or before `now`.
+    #[expect(clippy::missing_panics_doc, reason = "only a broken internal invariant can panic")]
     pub fn pop(&mut self, now: Time) -> Option<(Time, T)> {
         let now = now.as_nanos();
         let index = if let Some(&Reverse((at, _, index))) = self.overdue.peek() {
@@ -170,23 +180,30 @@ impl<T: Copy> Wheel<T> {
             } else if self.cursor > now {
                 return None;
             }
-            self.shift()
+            self.pop_due()
         };
         let entry = &mut self.entries[index as usize];
+        assert!(entry.at <= now, "a timer must not fire before its deadline");
         let popped = (Time::from_nanos(entry.at), entry.payload);
         entry.next = self.free;
         self.free = index;
         self.len -= 1;
+        if self.len == 0 {
+            let is_drained = self.levels == 0 && self.due.head == NIL && self.overdue.is_empty();
+            assert!(is_drained, "the wheel holds more entries than its length indicates");
+        }
         Some(popped)
     }
 
-    /// Moves the cursor to the earliest deadline, if that is not after `now`, and redistributes its slot.
+    /// Moves the cursor to the earliest deadline and redistributes that slot. Returns `None` if nothing is due by
+    /// `now`.
     fn advance(&mut self, now: u64) -> Option<()> {
-        let (level, digit) = self.first()?;
+        let (level, digit) = self.first_slot()?;
         let slot = &mut self.slots[level][digit];
         if slot.earliest > now {
             return None;
         }
+        assert!(slot.earliest > self.cursor, "the cursor must move forward");
         self.cursor = slot.earliest;
         let mut index = slot.list.head;
         *slot = Slot::EMPTY;
@@ -199,11 +216,16 @@ impl<T: Copy> Wheel<T> {
             self.place(index, at);
             index = next;
         }
+        debug_assert!(self.bitmaps_agree(), "`levels` must mark exactly the levels that have an occupied slot");
         Some(())
     }
 
-    /// The lowest occupied slot, where the earliest entries are, as level and digit.
-    fn first(&self) -> Option<(usize, usize)> {
+    fn bitmaps_agree(&self) -> bool {
+        self.occupied.iter().enumerate().all(|(level, slots)| (*slots != 0) == (self.levels & (1 << level) != 0))
+    }
+
+    /// Returns the level and digit of the lowest occupied slot, which holds the earliest entries.
+    fn first_slot(&self) -> Option<(usize, usize)> {
         if self.levels == 0 {
             return None;
         }
@@ -211,14 +233,15 @@ impl<T: Copy> Wheel<T> {
         Some((level, self.occupied[level].trailing_zeros() as usize))
     }
 
-    /// Appends an entry, whose deadline is not behind the cursor, to the list where it belongs.
+    /// Appends an entry to the list that its deadline belongs in.
     fn place(&mut self, index: u32, at: u64) {
+        assert!(at >= self.cursor, "an entry before the cursor belongs in the overdue heap");
         let difference = at ^ self.cursor;
         let list = if difference == 0 {
             &mut self.due
         } else {
-            let level = (difference.ilog2() / DIGIT) as usize;
-            let digit = usize::from((at >> (level * DIGIT as usize)).to_le_bytes()[0]) % SLOTS;
+            let level = (difference.ilog2() / DIGIT_BITS) as usize;
+            let digit = usize::from((at >> (level * DIGIT_BITS as usize)).to_le_bytes()[0]) % SLOTS;
             self.occupied[level] |= 1 << digit;
             self.levels |= 1 << level;
             let slot = &mut self.slots[level][digit];
@@ -234,9 +257,10 @@ impl<T: Copy> Wheel<T> {
         self.entries[index as usize].next = NIL;
     }
 
-    /// Takes the first of the entries that are due; there must be one.
-    fn shift(&mut self) -> u32 {
+    /// Unlinks the first entry of the `due` list and returns its index.
+    fn pop_due(&mut self) -> u32 {
         let index = self.due.head;
+        assert!(index != NIL, "advancing the cursor must make an entry due");
         self.due.head = self.entries[index as usize].next;
         if self.due.head == NIL {
             self.due.tail = NIL;
@@ -244,12 +268,12 @@ impl<T: Copy> Wheel<T> {
         index
     }
 
-    /// Stores an entry in unused memory.
-    fn take(&mut self, entry: Entry<T>) -> u32 {
+    /// Stores an entry, reusing a free one if possible, and returns its index.
+    fn allocate(&mut self, entry: Entry<T>) -> u32 {
         if self.free == NIL {
             let index = u32::try_from(self.entries.len()).ok().filter(|&index| index != NIL);
             self.entries.push(entry);
-            return index.expect("four billion timers are a leak");
+            return index.expect("four billion pending timers indicate a leak");
         }
         let index = self.free;
         let unused = &mut self.entries[index as usize];

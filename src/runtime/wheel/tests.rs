@@ -1,11 +1,11 @@
-//! The wheel compared with a sorted set, over millions of random steps.
+//! Checks the wheel against a sorted set over millions of random operations.
 
 use super::Wheel;
 use crate::time::{Duration, Time};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
-/// A wheel checked against a sorted set.
+/// A wheel paired with a sorted set that serves as its reference model.
 #[derive(Default)]
 struct CheckedWheel {
     wheel: Wheel<u64>,
@@ -22,17 +22,17 @@ impl CheckedWheel {
         self.check();
     }
 
-    /// Pops at most `most` entries at `now`; returns their number.
-    fn pop(&mut self, now: Time, most: usize) -> usize {
+    /// Pops up to `limit` entries that are due at `now`, and returns how many were popped.
+    fn pop(&mut self, now: Time, limit: usize) -> usize {
         self.now = now;
-        for popped in 0..most {
+        for popped in 0..limit {
             let next = self.sorted.iter().next().copied().filter(|&(at, _)| at <= now);
             assert_eq!(self.wheel.pop(now), next);
             let Some(next) = next else { return popped };
             self.sorted.remove(&next);
             self.check();
         }
-        most
+        limit
     }
 
     fn check(&self) {
@@ -42,7 +42,8 @@ impl CheckedWheel {
     }
 }
 
-/// `SplitMix64` (Steele, Lea and Flood 2014): a stream long enough for schedules too long to shrink.
+/// The `SplitMix64` generator (Steele, Lea and Flood 2014), used for schedules that are too long for proptest to
+/// shrink.
 struct Random(u64);
 
 impl Random {
@@ -57,26 +58,27 @@ impl Random {
         self.next() % bound
     }
 
-    /// A number of at most `bits` bits, of which small ones are as likely as large ones.
-    fn of_any_size(&mut self, bits: u64) -> u64 {
+    /// Returns a number of at most `bits` bits. Every bit length is equally likely.
+    fn with_random_bit_length(&mut self, bits: u64) -> u64 {
         let size = self.below(bits + 1);
         if size == 0 { 0 } else { self.next() >> (64 - size) }
     }
 }
 
-/// A schedule of `steps` steps whose delays have up to `delay_bits` bits and whose jumps have up to `jump_bits`.
-fn long_schedule(seed: u64, steps: u32, delay_bits: u64, jump_bits: u64, past_in: u64) {
+/// Runs `ops` random operations. Timer delays have up to `delay_bits` bits and clock jumps up to `jump_bits`. One in
+/// `past_one_in` deadlines is in the past.
+fn long_schedule(seed: u64, ops: u32, delay_bits: u64, jump_bits: u64, past_one_in: u64) {
     let mut random = Random(seed);
     let mut checked = CheckedWheel::default();
-    for _ in 0..steps {
+    for _ in 0..ops {
         if random.below(2) == 0 {
-            let delay = Duration::from_nanos(random.of_any_size(delay_bits));
-            let at = if random.below(past_in) == 0 { checked.now - delay } else { checked.now + delay };
+            let delay = Duration::from_nanos(random.with_random_bit_length(delay_bits));
+            let at = if random.below(past_one_in) == 0 { checked.now - delay } else { checked.now + delay };
             checked.arm(at);
         } else {
-            let jump = Duration::from_nanos(random.of_any_size(jump_bits));
-            let most = usize::try_from(random.below(4)).expect("a small number");
-            checked.pop(checked.now + jump, most);
+            let jump = Duration::from_nanos(random.with_random_bit_length(jump_bits));
+            let limit = usize::try_from(random.below(4)).expect("a small number");
+            checked.pop(checked.now + jump, limit);
         }
     }
     checked.pop(Time::from_nanos(u64::MAX), usize::MAX);
@@ -84,38 +86,41 @@ fn long_schedule(seed: u64, steps: u32, delay_bits: u64, jump_bits: u64, past_in
 }
 
 #[derive(Debug, Clone)]
-enum Step {
+enum WheelOp {
     Arm(u64),
     Pop(u64, usize),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn op() -> impl Strategy<Value = WheelOp> {
     let instant = || prop_oneof![0..70_u64, 4_000..4_200_u64, any::<u64>(), (u64::MAX - 70)..=u64::MAX];
-    prop_oneof![instant().prop_map(Step::Arm), (instant(), 0..5_usize).prop_map(|(now, most)| Step::Pop(now, most))]
+    prop_oneof![
+        instant().prop_map(WheelOp::Arm),
+        (instant(), 0..5_usize).prop_map(|(now, limit)| WheelOp::Pop(now, limit))
+    ]
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
 
     #[test]
-    fn millions_of_random_steps_leave_in_sorted_order(
-        seed: u64, delay_bits in 1..50_u64, jump_bits in 1..50_u64, past_in in 2..1000_u64,
+    fn entries_pop_in_sorted_order_over_millions_of_random_operations(
+        seed: u64, delay_bits in 1..50_u64, jump_bits in 1..50_u64, past_one_in in 2..1000_u64,
     ) {
-        long_schedule(seed, 50_000, delay_bits, jump_bits, past_in);
+        long_schedule(seed, 50_000, delay_bits, jump_bits, past_one_in);
     }
 }
 
 proptest! {
     #[test]
-    fn entries_leave_in_sorted_order_even_if_time_goes_back(
-        steps in prop::collection::vec(step(), 0..200),
+    fn entries_pop_in_sorted_order_even_if_time_goes_backward(
+        ops in prop::collection::vec(op(), 0..200),
     ) {
         let mut checked = CheckedWheel::default();
-        for step in steps {
-            match step {
-                Step::Arm(at) => checked.arm(Time::from_nanos(at)),
-                Step::Pop(now, most) => {
-                    checked.pop(Time::from_nanos(now), most);
+        for op in ops {
+            match op {
+                WheelOp::Arm(at) => checked.arm(Time::from_nanos(at)),
+                WheelOp::Pop(now, limit) => {
+                    checked.pop(Time::from_nanos(now), limit);
                 }
             }
         }
@@ -125,7 +130,7 @@ proptest! {
 }
 
 #[test]
-fn equal_deadlines_leave_in_the_order_they_were_armed_at_whatever_distance() {
+fn equal_deadlines_pop_in_arming_order_across_levels() {
     let mut checked = CheckedWheel::default();
     let at = Time::from_millis(5_000);
     for now in [0, 1, 4_000, 4_900, 4_999, 5_000] {
@@ -137,7 +142,7 @@ fn equal_deadlines_leave_in_the_order_they_were_armed_at_whatever_distance() {
 }
 
 #[test]
-fn entries_years_away_wait_and_then_leave_after_one_jump() {
+fn deadlines_years_away_pop_after_a_single_clock_jump() {
     let mut checked = CheckedWheel::default();
     let year = Duration::from_secs(365 * 24 * 3600);
     for years in [500, 3, 1, 40] {
@@ -160,4 +165,23 @@ fn memory_is_reused() {
         while wheel.pop(Time::from_millis(round * 10 + 7)).is_some() {}
     }
     assert_eq!(wheel.entries.capacity(), capacity);
+}
+
+#[test]
+#[should_panic(expected = "the cursor must move forward")]
+fn a_cursor_that_skipped_an_entry_fails_an_assertion() {
+    let mut wheel = Wheel::new();
+    wheel.arm(Time::from_millis(10), ());
+    wheel.cursor = Time::from_millis(20).as_nanos();
+    wheel.pop(Time::from_millis(30));
+}
+
+#[test]
+#[should_panic(expected = "more entries than its length indicates")]
+fn an_incorrect_length_fails_an_assertion() {
+    let mut wheel = Wheel::new();
+    wheel.arm(Time::from_millis(10), ());
+    wheel.arm(Time::from_millis(20), ());
+    wheel.len = 1;
+    wheel.pop(Time::from_millis(10));
 }
