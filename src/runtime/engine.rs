@@ -1,7 +1,8 @@
-//! The engine of a node: it turns lines into calls of the node's handlers, and their effects into lines.
+//! The engine, which dispatches input lines to a node's handlers and serializes the messages they send.
 //!
-//! It decodes messages, handles `init`, tracks calls and timers, and collects output until its host writes it in one
-//! system call. It owns no clock and no file descriptor: its input is bytes and time, its output bytes and a deadline.
+//! The engine decodes messages, handles `init`, tracks calls and timers, and buffers output so that the host can write
+//! it with one system call. It does no I/O and reads no clock: it takes bytes and the current time, and produces bytes
+//! and the next deadline.
 
 use memchr::memchr;
 
@@ -13,64 +14,66 @@ use crate::wire::{
     Decode, DecodeError, ErrorCode, ErrorText, Json, MAX_LINE, Message, PADDING, Quote, Reader, Unreadable,
 };
 
-/// Upper bound on how long lines to peers and services are held back. They are released by the first request of a
-/// client, which is sent only after all nodes have replied to `init`: a message to a participant that is not registered
-/// yet mutes its sender permanently (protocol §1.2).
+/// Maximum time for which messages to peers and services are held back after `init`.
+///
+/// If a node sends a message to a participant that is not yet registered, Maelstrom permanently stops reading its
+/// output (protocol §1.2). The first client request releases the messages early, because clients start only after all
+/// nodes have replied to `init`.
 pub const SETTLE: Duration = Duration::from_millis(500);
 
-/// Maximum number of bytes buffered of messages that arrive before `init`; more are dropped. With 25 nodes, Maelstrom
-/// delivers about twenty such messages.
+/// Maximum total size, in bytes, of the messages buffered before `init`. Further messages are dropped. With 25 nodes,
+/// Maelstrom delivers about twenty messages before `init`.
 pub const MAX_EARLY: usize = 1 << 20;
 
-/// Maximum number of nodes in a cluster: each takes memory at all others.
+/// Maximum number of nodes in a cluster. It bounds the memory that a node uses for its peers.
 pub const MAX_NODES: usize = 1 << 14;
 
-/// Maximum length of a node's id, in bytes of JSON text: it is part of every line.
+/// Maximum length of a JSON-escaped node ID, in bytes. It bounds the size of a message's envelope.
 pub const MAX_NODE_ID: usize = 1 << 10;
 
-/// The interface between a host and what it drives, usually an [`Engine`].
+/// The interface through which a host drives a node. It is usually implemented by an [`Engine`].
 pub trait StateMachine {
-    /// Handles the complete lines in `buffer[..lines]`, each with its `\n`, in place.
+    /// Handles the newline-terminated lines in `buffer[..lines]`. `lines` is a length in bytes, and is never 0.
     ///
-    /// At least [`PADDING`] bytes follow the lines. They may belong to the next line, so they must be unchanged on
-    /// return; the lines themselves may be overwritten. `lines` is not 0.
+    /// The lines may be overwritten. They are followed by at least [`PADDING`] bytes, which may belong to the next line
+    /// and must be left unchanged.
     fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time);
 
-    /// Acts on every deadline up to `now`.
+    /// Handles all deadlines at or before `now`.
     fn on_deadline(&mut self, now: Time);
 
-    /// When [`on_deadline`](Self::on_deadline) must next be called; `None` if no deadline is set.
+    /// Returns the time at which [`on_deadline`](Self::on_deadline) must next be called, if any.
     fn next_deadline(&self) -> Option<Time>;
 
-    /// The output buffer: the state machine appends complete lines, the host writes and removes them.
+    /// Returns the output buffer. The state machine appends complete lines, and the host writes and removes them.
     fn output(&mut self) -> &mut Vec<u8>;
 
-    /// What must be durable before the output may be written; `None` if it stores nothing.
+    /// Returns the data that must be durable before the output is written, or `None` if there is no storage.
     fn unsaved(&mut self) -> Option<&mut Batch> {
         None
     }
 
-    /// Called when the commit failed. The output from `start` on depends on it, and must
-    /// not leave; the process ends once the rest is written.
+    /// Called when a commit fails. The output from offset `start` onward depends on the failed commit and must not be
+    /// sent. The process exits after writing the remaining output.
     fn on_unstored(&mut self, start: usize) {
         self.output().truncate(start);
     }
 
-    /// Its state as a developer reads it.
+    /// Returns a human-readable dump of the state, for debugging.
     fn debug(&self) -> String {
         String::new()
     }
 
-    /// Handles a line of `length` bytes that was skipped because it exceeds [`MAX_LINE`]; by default, logs it.
+    /// Called when a line of `length` bytes was skipped because it exceeds [`MAX_LINE`]. Logs an error by default.
     fn on_oversize(&mut self, length: u64) {
-        log::error!("skipped a line of {length} bytes, the longest that is handled has {MAX_LINE}");
+        log::error!("skipped a line of {length} bytes: the limit is {MAX_LINE} bytes");
     }
 }
 
-/// The configuration that a host provides at the start of a node.
+/// The configuration that a host provides when it starts a node.
 #[derive(Debug)]
 pub struct EngineConfig<O> {
-    /// The wall clock at the start, in microseconds.
+    /// The wall-clock time at startup, in microseconds.
     pub incarnation: u64,
     /// A seed for the node's random choices.
     pub seed: u64,
@@ -78,9 +81,9 @@ pub struct EngineConfig<O> {
     pub options: O,
 }
 
-/// A node with its pending calls, timers and output.
+/// Runs a node and manages its pending calls, timers and output.
 ///
-/// A test can drive it by hand, line by line, and choose the time:
+/// A test can drive an engine directly, one line at a time, with a clock of its own:
 ///
 /// ```
 /// use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
@@ -103,31 +106,32 @@ pub struct EngineConfig<O> {
 pub struct Engine<N: Node> {
     node: Option<N>,
     config: EngineConfig<N::Options>,
-    /// What the node has stored in earlier incarnations; it takes this when it starts.
+    /// The data persisted by earlier incarnations. It is passed to the node when `init` arrives.
     stored: Stored,
     out: Outbox<N>,
     reader: Reader,
     /// Lines that arrived before `init`.
     early: Vec<u8>,
-    /// Whether these are being handled.
+    /// Whether the lines in `early` are being replayed.
     replaying: bool,
 }
 
 impl<N: Node> Engine<N> {
-    /// Creates an engine for a node without storage; it waits for `init`.
+    /// Creates an engine without storage. The node starts when `init` arrives.
     #[must_use]
     pub fn new(config: EngineConfig<N::Options>) -> Self {
         Self::with(config, Stored::default(), None)
     }
 
-    /// Creates an engine for a node with storage, which starts from what it has stored before; it waits for `init`.
+    /// Creates an engine with storage. The node starts from `stored` when `init` arrives.
     #[must_use]
     pub fn durable(config: EngineConfig<N::Options>, stored: Stored) -> Self {
         Self::with(config, stored, Some(Batch::default()))
     }
 
     fn with(config: EngineConfig<N::Options>, stored: Stored, unsaved: Option<Batch>) -> Self {
-        // The ids of calls must differ from those of earlier incarnations, whose responses may yet arrive.
+        // Call IDs must differ from those of earlier incarnations, whose responses may still arrive. A host may pass
+        // any incarnation, so one that is too large for a `msg_id` falls back to 0.
         let first_call = i64::try_from(config.incarnation).unwrap_or_default();
         let seed = config.seed;
         Self {
@@ -141,13 +145,13 @@ impl<N: Node> Engine<N> {
         }
     }
 
-    /// The node; `None` before `init`.
+    /// Returns the node, or `None` before `init`.
     #[must_use]
     pub const fn node(&self) -> Option<&N> {
         self.node.as_ref()
     }
 
-    /// Counts of anomalous events.
+    /// Returns the counts of unusual events.
     #[must_use]
     pub const fn counters(&self) -> Counters {
         self.out.counters()
@@ -161,23 +165,24 @@ impl<N: Node> Engine<N> {
             self.early.push(b'\n');
         }
         let Self { node, config, stored, out, reader, replaying, .. } = self;
-        // A request that arrived before this node's `init` does not show that the others have theirs.
-        let all_exist = !*replaying;
-        let on_message = |message: &Message<'_>| on_message(node, (config, stored), out, all_exist, message);
+        // A request that arrived before this node's `init` does not prove that the other nodes are initialized.
+        let implies_all_registered = !*replaying;
+        let on_message =
+            |message: &Message<'_>| on_message(node, (config, stored), out, implies_all_registered, message);
         let read = reader.read(buffer, len, |message| message.map(on_message));
         match read {
             Ok(Handled::Yes) => {}
             Ok(Handled::BeforeInit) if self.early.len() <= MAX_EARLY => return,
             Ok(Handled::BeforeInit) => {
-                self.out.count().early_dropped += 1;
-                log::warn!("dropped a message: more than {MAX_EARLY} bytes came before init");
+                self.out.counters_mut().early_dropped += 1;
+                log::warn!("dropped a message: more than {MAX_EARLY} bytes arrived before init");
             }
             Err(why) => self.unreadable(&buffer[..len], &why),
         }
         if before_init {
             self.early.truncate(kept);
             if self.node.is_some() {
-                // Hardly another line is as long as the list of all nodes.
+                // Free the parser's buffers: `init` lists all nodes, and few later lines are as long.
                 self.reader = Reader::default();
                 self.replay();
             }
@@ -207,8 +212,8 @@ impl<N: Node> Engine<N> {
 
     #[cold]
     fn unreadable(&mut self, line: &[u8], why: &Unreadable) {
-        self.out.count().unreadable += 1;
-        log::error!("skipped a line of {} bytes, {why}: {}", line.len(), Quote::of(line));
+        self.out.counters_mut().unreadable += 1;
+        log::error!("skipped a line of {} bytes ({why}): {}", line.len(), Quote::of(line));
     }
 }
 
@@ -221,7 +226,7 @@ impl<N: Node> StateMachine for Engine<N> {
     fn on_deadline(&mut self, now: Time) {
         let Self { node, out, .. } = self;
         let Some(node) = node else { return };
-        // Timers armed here without delay wait for the next wake-up, so that input is read in between.
+        // Bound the loop, so that a handler that keeps setting zero-delay timers cannot starve the input.
         for _ in 0..out.on_deadline(now) {
             match out.next_due() {
                 Some(Due::Timer(timer)) => node.on_timer(timer, out),
@@ -254,7 +259,7 @@ impl<N: Node> StateMachine for Engine<N> {
         self.out.unsaved()
     }
 
-    /// The clients that would have got a reply get an error instead.
+    /// Discards the unsafe output, and sends an error to each client whose reply was discarded.
     fn on_unstored(&mut self, start: usize) {
         let Self { node, out, reader, .. } = self;
         let lost = out.lines().split_off(start);
@@ -274,7 +279,7 @@ impl<N: Node> StateMachine for Engine<N> {
     }
 
     fn debug(&self) -> String {
-        self.node.as_ref().map_or_else(|| "waits for init".to_owned(), |node| format!("{node:#?}"))
+        self.node.as_ref().map_or_else(|| "waiting for init".to_owned(), |node| format!("{node:#?}"))
     }
 }
 
@@ -287,7 +292,7 @@ fn on_message<N: Node>(
     node: &mut Option<N>,
     start: (&EngineConfig<N::Options>, &mut Stored),
     out: &mut Outbox<N>,
-    all_exist: bool,
+    implies_all_registered: bool,
     message: &Message<'_>,
 ) -> Handled {
     let Some(running) = node else {
@@ -304,18 +309,18 @@ fn on_message<N: Node>(
         return Handled::Yes;
     }
     let Some(from) = sender(out, message) else { return Handled::Yes };
-    if all_exist && !out.is_settled() && from.peer().is_none() && message.kind != "init" {
+    if implies_all_registered && !out.is_settled() && from.peer().is_none() && message.kind != "init" {
         settle(running, out);
     }
     match N::Request::decode(message.kind, message.body) {
         Ok(request) => running.on_request(from, request, out),
-        Err(DecodeError::UnknownType) if message.kind == "init" => out.reply_regardless(from, "init_ok").end(),
+        Err(DecodeError::UnknownType) if message.kind == "init" => out.reply_even_if_late(from, "init_ok").end(),
         Err(why) => reject(out, from, message, why),
     }
     Handled::Yes
 }
 
-/// Releases the messages to peers and services, and calls [`Node::on_settled`] the first time.
+/// Releases the messages held back for peers and services, and calls [`Node::on_settled`] if it has not been called.
 #[cold]
 fn settle<N: Node>(node: &mut N, out: &mut Outbox<N>) {
     if out.settle() {
@@ -344,14 +349,14 @@ fn sender<N: Node>(out: &mut Outbox<N>, message: &Message<'_>) -> Option<ReplyTo
 
 #[cold]
 fn drop_message<N: Node>(out: &mut Outbox<N>, message: &Message<'_>) {
-    out.count().rejected += 1;
+    out.counters_mut().rejected += 1;
     let (kind, src) = (Quote::of(message.kind), Quote::of(message.src));
-    log::error!("dropped a {kind} message: its sender's id is too long: {src}");
+    log::error!("dropped a {kind} message because the sender's ID is too long: {src}");
 }
 
 #[cold]
 fn reject<N: Node>(out: &mut Outbox<N>, from: ReplyTo, message: &Message<'_>, why: DecodeError) {
-    out.count().rejected += 1;
+    out.counters_mut().rejected += 1;
     let kind = Quote::of(message.kind);
     let (code, text) = match why {
         DecodeError::UnknownType => {
@@ -360,7 +365,7 @@ fn reject<N: Node>(out: &mut Outbox<N>, from: ReplyTo, message: &Message<'_>, wh
         DecodeError::Malformed(why) => (ErrorCode::MALFORMED_REQUEST, format!("malformed {kind} request: {why}")),
     };
     log::warn!("rejected a message from {}: {}", Quote::of(message.src), ErrorText(&text));
-    // An error is never answered with an error, or two nodes could exchange errors forever.
+    // Never reply to an error with an error, or two nodes could exchange errors forever.
     if message.kind != "error" {
         out.reply_error(from, code, &text);
     }
@@ -373,11 +378,11 @@ fn on_init<N: Node>(
     message: &Message<'_>,
 ) -> Option<N> {
     if escaped(message.dest).len() > MAX_NODE_ID {
-        out.count().rejected += 1;
-        log::error!("dropped an init: a node's id may have {MAX_NODE_ID} bytes: {}", Quote::of(message.dest));
+        out.counters_mut().rejected += 1;
+        log::error!("dropped an init message: the node ID exceeds {MAX_NODE_ID} bytes: {}", Quote::of(message.dest));
         return None;
     }
-    out.set_names(Names::anonymous(message.dest));
+    out.set_names(Names::without_peers(message.dest));
     let from = sender(out, message)?;
     let ids = message.body.get("node_ids").and_then(|ids| ids.to::<Vec<Box<str>>>().ok());
     let id = message.body.get("node_id").and_then(Json::as_str);
@@ -406,10 +411,10 @@ fn on_init<N: Node>(
     let stored = std::mem::take(stored);
     let context = NodeContext { me, nodes: &ids, incarnation: *incarnation, seed: *seed, options, stored: &stored };
     let node = N::start(&context, out);
-    out.reply_regardless(from, "init_ok").end();
+    out.reply_even_if_late(from, "init_ok").end();
     Some(node)
 }
 
 /// The former name of [`EngineConfig`].
-#[deprecated(note = "it is called `EngineConfig`")]
+#[deprecated(note = "renamed to `EngineConfig`")]
 pub type Birth<O> = EngineConfig<O>;

@@ -1,8 +1,15 @@
-//! The outbox of a handler: lines to send, pending calls, and timers.
+//! The outbox, which collects a node's outgoing messages, pending calls and timers.
 //!
-//! Its output is correct by construction: a line terminates itself, its destination exists, and a reply to a client
-//! that has stopped waiting is withheld, because violating any of these would mute the node in Maelstrom (protocol
-//! §1.7).
+//! Maelstrom stops reading a node's output after an invalid message (protocol §1.7), so the outbox rules those out by
+//! construction: every line is terminated, every destination exists, and replies to clients that have timed out are
+//! withheld.
+//!
+//! The outbox also maintains these invariants:
+//!
+//! - Call IDs are never reused, and each call completes exactly once.
+//! - Every pending call has an entry in the timer wheel that will complete it if no response arrives.
+//! - Only pending calls are retransmitted.
+//! - No messages are held back once the cluster has settled.
 
 mod names;
 mod output;
@@ -21,44 +28,46 @@ pub(crate) use names::{Names, escaped};
 pub(crate) use output::Output;
 pub use retries::{Policy, Repetition};
 
-/// A client's request older than this gets no reply: clients time out 5 s after sending and may then leave the network.
-/// `init` is exempt, its client waits 10 s.
+/// Maximum age of a client request that still gets a reply. Clients time out 5 s after sending a request and may then
+/// leave the network. The limit does not apply to `init`, whose client waits for 10 s.
 pub const REPLY_WITHIN: Duration = Duration::from_secs(4);
 
-/// Upper bound on how long a node with timers waits for input. Input is assumed to have arrived right after the
-/// previous wake-up: if the process was suspended in between, the client may have timed out, and a reply would mute the
-/// node. A node without timers cannot detect a suspension.
+/// Maximum time that a node with timers waits for input before it wakes up.
+///
+/// The regular wake-ups let the node detect that its process was suspended. Input is assumed to have arrived right
+/// after the previous wake-up, because a client may have timed out during a suspension, and replying to it would make
+/// Maelstrom stop reading the node's output. A node without timers cannot detect a suspension.
 pub const MAX_WAIT: Duration = Duration::from_millis(500);
 
-/// Lines that arrive this soon after a suspension may have waited for its end: a pipe holds only some of them, and a
-/// busy machine, on which the process sleeps for up to half a second, brings the others late.
-const BACKLOG: Duration = Duration::from_millis(600);
+/// For this long after a suspension, incoming lines are assumed to have been sent during it. A pipe holds only part of
+/// the backlog, and on a busy machine the rest can arrive up to half a second later.
+const BACKLOG_WINDOW: Duration = Duration::from_millis(600);
 
-/// Maximum number of pending calls; a call beyond it is not sent and fails at once.
+/// Maximum number of pending calls. Further calls fail immediately without being sent.
 pub const MAX_CALLS: usize = 1 << 16;
 
-/// Maximum number of bytes of calls kept for retransmission; a call beyond it is not sent and fails at once.
+/// Maximum total size of the requests kept for retransmission, in bytes. Further calls fail without being sent.
 pub const MAX_CALL_BYTES: usize = 256 << 20;
 
-/// Counts of anomalous events since the start.
+/// Counts of unusual events since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counters {
-    /// Lines that were not messages.
+    /// Input lines that could not be parsed as messages.
     pub unreadable: u64,
-    /// Messages rejected with an error, or dropped because none could be sent.
+    /// Messages that were rejected with an error reply, or dropped because no reply could be sent.
     pub rejected: u64,
     /// Messages dropped because they arrived before `init` and the buffer was full.
     pub early_dropped: u64,
-    /// Replies withheld because the client had stopped waiting.
+    /// Replies withheld because the client had timed out.
     pub late_replies: u64,
     /// Responses that arrived after their call had expired.
     pub late_responses: u64,
-    /// Calls beyond [`MAX_CALLS`] or [`MAX_CALL_BYTES`], or too large for a service.
+    /// Calls that were not sent because they exceeded [`MAX_CALLS`], [`MAX_CALL_BYTES`] or the request size limit.
     pub rejected_calls: u64,
 }
 
-/// An entry of the timer wheel.
+/// An event scheduled in the timer wheel. Calls are identified by their `msg_id`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Due<T> {
     Timer(T),
@@ -68,24 +77,24 @@ pub(crate) enum Due<T> {
     Settled,
 }
 
-/// Why a call was not sent.
+/// The reason a call was not sent.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Unsent {
     /// [`MAX_CALLS`] or [`MAX_CALL_BYTES`] was reached.
     Full,
     /// The request exceeds [`REQUEST`].
     TooLarge(TooLarge),
-    /// Its line could not be written: JSON cannot represent a value, or the line exceeded
+    /// The request could not be serialized: it contains a value that JSON cannot represent, or it is longer than
     /// [`MAX_LINE`](crate::wire::MAX_LINE).
     Unwritable,
 }
 
 impl Unsent {
-    /// A definite error, since the call was never sent.
+    /// Returns the error to report to the node. The error is definite, because the call was never sent.
     const fn response(self) -> Response<'static> {
         let (code, text) = match self {
             Self::Full => (ErrorCode::TEMPORARILY_UNAVAILABLE, "too many calls are pending"),
-            Self::TooLarge(what) => (ErrorCode::MALFORMED_REQUEST, what.message()),
+            Self::TooLarge(limit) => (ErrorCode::MALFORMED_REQUEST, limit.message()),
             Self::Unwritable => {
                 (ErrorCode::MALFORMED_REQUEST, "not JSON, or too large: a request stores at most 16 MiB")
             }
@@ -94,34 +103,34 @@ impl Unsent {
     }
 }
 
-/// Who replaces what is stored by a snapshot.
+/// The component that is allowed to compact the write-ahead log by taking a snapshot.
 #[derive(Debug)]
-enum Snapshots {
-    /// The node itself.
-    OfNode,
-    /// The replicated log on which it stands. With each go all records that the node has stored itself.
-    OfLog(Vec<Vec<u8>>),
-    /// Nobody.
-    Never,
+enum SnapshotOwner {
+    /// The node takes its own snapshots.
+    Node,
+    /// The node's replicated log takes the snapshots. The node's own records are kept here and rewritten with each one.
+    ReplicatedLog(Vec<Vec<u8>>),
+    /// The write-ahead log is never compacted.
+    Disabled,
 }
 
-/// Everything that a handler can do: reply, send, call, and set timers.
+/// A handler's interface to the outside world: it sends replies, messages and calls, sets timers and persists records.
 #[derive(Debug)]
 pub struct Outbox<N: Node> {
     output: Output,
-    /// When lines last arrived; lines with the same time belong to the same batch.
+    /// The time at which input last arrived. Lines with the same arrival time form one batch.
     batch: Time,
-    /// When this process was suspended last, and until when lines may still arrive that had waited for it.
+    /// The start of the most recent suspension, and the time until which input counts as its backlog.
     suspended: Option<(Time, Time)>,
-    /// The earliest time at which a message of the batch may have arrived.
+    /// The earliest time at which a message in the current batch may have arrived.
     received: Time,
     wheel: Wheel<Due<N::Timer>>,
     calls: HashMap<i64, N::Call>,
     retries: Retries,
     next_call: i64,
-    /// What is to be stored before the lines leave; `None` where nothing is.
+    /// Data that must be durable before the output is written. `None` if the node has no storage.
     unsaved: Option<Batch>,
-    snapshots: Snapshots,
+    snapshots: SnapshotOwner,
 }
 
 impl<N: Node> Outbox<N> {
@@ -136,77 +145,82 @@ impl<N: Node> Outbox<N> {
             retries: Retries::new(seed),
             next_call: first_call,
             unsaved,
-            snapshots: Snapshots::OfNode,
+            snapshots: SnapshotOwner::Node,
         }
     }
 
-    /// What is to be stored before the lines leave.
+    /// Returns the data that must be durable before the output is written.
     pub(crate) const fn unsaved(&mut self) -> Option<&mut Batch> {
         self.unsaved.as_mut()
     }
 
-    /// From now on nothing may replace what is stored: a snapshot of the node becomes a record.
+    /// Disables compaction. From now on, the node's snapshots are stored as ordinary records.
     pub(crate) fn keep_all(&mut self) {
         if let Some(unsaved) = &mut self.unsaved {
-            unsaved.keep_earlier();
-            self.snapshots = Snapshots::Never;
+            unsaved.demote_snapshot();
+            self.snapshots = SnapshotOwner::Disabled;
         }
     }
 
-    /// From now on something in the node makes the snapshots: it stores the records of the node itself with each, those
-    /// that were `stored` before and all that follow.
+    /// Hands compaction over to the node's replicated log. The node's own records, both those in `stored` and all later
+    /// ones, are retained so that the log can write them again with each snapshot.
     pub(crate) fn keep_records(&mut self, mut stored: Vec<Vec<u8>>) {
         if let Some(unsaved) = &mut self.unsaved {
-            unsaved.keep_earlier();
+            unsaved.demote_snapshot();
             stored.extend(unsaved.records().map(<[u8]>::to_vec));
-            self.snapshots = Snapshots::OfLog(stored);
+            self.snapshots = SnapshotOwner::ReplicatedLog(stored);
         }
     }
 
-    /// As [`unsaved`](Self::unsaved), with the records of the node itself.
+    /// Like [`unsaved`](Self::unsaved), but also returns the node's own retained records.
     pub(crate) fn unsaved_and_kept(&mut self) -> Option<(&mut Batch, &[Vec<u8>])> {
-        let kept = if let Snapshots::OfLog(kept) = &self.snapshots { &kept[..] } else { &[] };
+        let kept = if let SnapshotOwner::ReplicatedLog(kept) = &self.snapshots { &kept[..] } else { &[] };
         Some((self.unsaved.as_mut()?, kept))
     }
 
-    /// Whether the node has a storage.
+    /// Returns whether the node has durable storage.
     #[must_use]
     pub const fn is_durable(&self) -> bool {
         self.unsaved.is_some()
     }
 
-    /// Stores a record before anything leaves that is sent in this wake-up, also what was sent before this call. After
-    /// a restart it is among [`Stored::records`](crate::storage::Stored::records). Does nothing without a storage.
+    /// Appends a record to the write-ahead log. Does nothing if the node has no storage.
+    ///
+    /// The record becomes durable before any message from this wake-up is written, including messages sent before this
+    /// call. After a restart, [`Stored::records`](crate::storage::Stored::records) returns it.
     ///
     /// # Panics
-    /// The record is not shorter than [`MAX_BATCH`](crate::storage::MAX_BATCH).
+    /// Panics if the record is 4 GiB or longer. The commit already fails above
+    /// [`MAX_BATCH`](crate::storage::MAX_BATCH).
     pub fn persist(&mut self, record: &[u8]) {
         if let Some(unsaved) = &mut self.unsaved {
             unsaved.push(record);
-            if let Snapshots::OfLog(kept) = &mut self.snapshots {
+            if let SnapshotOwner::ReplicatedLog(kept) = &mut self.snapshots {
                 kept.push(record.to_vec());
             }
         }
     }
 
-    /// Replaces everything that was stored by a snapshot of the node's state. Does nothing without a storage. In a node
-    /// that stands on a replicated log, it is one more record, for the log is stored, too.
+    /// Replaces all stored data with a snapshot of the node's state. Does nothing if the node has no storage.
+    ///
+    /// If the node is built on a replicated log, the snapshot is stored as an ordinary record, because the log shares
+    /// the same storage.
     pub fn persist_snapshot(&mut self, state: Vec<u8>) {
         match &mut self.snapshots {
-            Snapshots::OfNode => {
+            SnapshotOwner::Node => {
                 if let Some(unsaved) = &mut self.unsaved {
                     unsaved.replace(state);
                 }
             }
-            Snapshots::OfLog(kept) => {
+            SnapshotOwner::ReplicatedLog(kept) => {
                 kept.clear();
                 self.persist(&state);
             }
-            Snapshots::Never => self.persist(&state),
+            SnapshotOwner::Disabled => self.persist(&state),
         }
     }
 
-    /// Starts a batch of lines, or continues that of the same time.
+    /// Starts a new batch of input, unless `now` is the arrival time of the current batch.
     pub(crate) fn on_lines(&mut self, now: Time) {
         if now != self.batch {
             self.batch = now;
@@ -218,41 +232,49 @@ impl<N: Node> Outbox<N> {
         self.output.now = now;
     }
 
-    /// Notices that the process was suspended: with a timer it wakes up more often.
+    /// Advances the clock. A node with timers wakes up every [`MAX_WAIT`], so a much longer gap indicates a suspension.
     fn wake(&mut self, now: Time) {
         if !self.wheel.is_empty() && now > self.output.now + 2 * MAX_WAIT {
-            self.suspended = Some((self.output.now, now + BACKLOG));
+            self.suspended = Some((self.output.now, now + BACKLOG_WINDOW));
         }
         self.output.now = now;
     }
 
-    /// Advances the time to a deadline; returns the number of entries in the wheel.
+    /// Advances the clock to handle expired deadlines, and returns the number of entries in the wheel.
     pub(crate) fn on_deadline(&mut self, now: Time) -> usize {
+        self.assert_invariants();
         self.wake(now);
         self.wheel.len()
     }
 
-    /// Removes the next entry that is due.
+    /// Checks the invariants listed in the module documentation, in constant time.
+    fn assert_invariants(&self) {
+        assert!(self.calls.len() <= self.wheel.len(), "every pending call must have a deadline");
+        assert!(self.retries.len() <= self.calls.len(), "only pending calls may be retransmitted");
+        assert!(!self.output.settled || self.output.held.is_empty(), "no message may be held back after settling");
+    }
+
+    /// Removes and returns the next event that is due.
     pub(crate) fn next_due(&mut self) -> Option<Due<N::Timer>> {
         self.wheel.pop(self.output.now).map(|(_, due)| due)
     }
 
-    /// When the next entry is due, at most [`MAX_WAIT`] from now; `None` if the wheel is empty.
+    /// Returns the next wake-up time, which is at most [`MAX_WAIT`] from now, or `None` if the wheel is empty.
     pub(crate) fn next_deadline(&self) -> Option<Time> {
         self.wheel.deadline().map(|deadline| deadline.min(self.output.now + MAX_WAIT))
     }
 
-    /// What does not depend on the type of the node.
+    /// Returns the part of the outbox that does not depend on the node type.
     pub(crate) const fn output(&mut self) -> &mut Output {
         &mut self.output
     }
 
-    /// The lines to be written at the end of the batch.
+    /// Returns the lines that the host will write at the end of the batch.
     pub(crate) const fn lines(&mut self) -> &mut Vec<u8> {
         &mut self.output.lines
     }
 
-    /// Sets the ids of the cluster.
+    /// Sets the node IDs of the cluster.
     pub(crate) fn set_names(&mut self, names: Names) {
         self.output.names = names;
     }
@@ -266,7 +288,7 @@ impl<N: Node> Outbox<N> {
         self.output.settled
     }
 
-    /// Releases the held lines to peers and services; returns whether this was the first call.
+    /// Releases the messages held back for peers and services. Returns `false` if they had already been released.
     pub(crate) fn settle(&mut self) -> bool {
         let settles = !std::mem::replace(&mut self.output.settled, true);
         if settles {
@@ -275,7 +297,8 @@ impl<N: Node> Outbox<N> {
         settles
     }
 
-    /// The address for a reply to a message of this batch; `None` if the sender's id is longer than [`MAX_CLIENT_ID`].
+    /// Returns the reply address for a message in the current batch, or `None` if the sender's ID is longer than
+    /// [`MAX_CLIENT_ID`](crate::node::MAX_CLIENT_ID).
     #[inline]
     pub(crate) fn reply_to(&self, src: &str, msg_id: Option<i64>) -> Option<ReplyTo> {
         Some(ReplyTo { sender: self.output.names.sender(src)?, msg_id, received: self.received })
@@ -285,36 +308,37 @@ impl<N: Node> Outbox<N> {
         self.output.counters
     }
 
-    pub(crate) const fn count(&mut self) -> &mut Counters {
+    pub(crate) const fn counters_mut(&mut self) -> &mut Counters {
         &mut self.output.counters
     }
 
-    /// When the current batch arrived, or the current timer fired.
+    /// Returns the time at which the current input arrived or the current timer fired.
     #[must_use]
     pub const fn now(&self) -> Time {
         self.output.now
     }
 
-    /// Replies to a request. Nothing is sent if the request had no `msg_id`, or if a client has stopped waiting
-    /// ([`REPLY_WITHIN`]).
+    /// Replies to a request. Nothing is sent if the request had no `msg_id`, or if it came from a client that has timed
+    /// out (see [`REPLY_WITHIN`]).
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "with its kind known, a reply takes 100 instructions less")]
+    #[expect(clippy::inline_always, reason = "a constant `kind` saves 100 instructions per reply")]
     pub fn reply(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
         self.output.reply(to, kind)
     }
 
-    /// Replies to a client that may have stopped waiting.
-    pub(crate) fn reply_regardless(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
-        self.output.reply_regardless(to, kind)
+    /// Replies to a request even if it is older than [`REPLY_WITHIN`].
+    pub(crate) fn reply_even_if_late(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
+        self.output.reply_even_if_late(to, kind)
     }
 
-    /// Replies to a request with an error; `text` is truncated at [`MAX_ERROR_TEXT`](crate::wire::MAX_ERROR_TEXT).
+    /// Replies to a request with an error. `text` is truncated to [`MAX_ERROR_TEXT`](crate::wire::MAX_ERROR_TEXT)
+    /// bytes.
     #[cold]
     pub fn reply_error(&mut self, to: ReplyTo, code: ErrorCode, text: &str) {
         self.output.reply_error(to, code, text);
     }
 
-    /// Replies to a request that the disk has failed.
+    /// Replies with an indefinite error because the node's storage has failed.
     #[cold]
     pub(crate) fn reply_unstored(&mut self, to: ReplyTo) {
         self.reply_error(to, ErrorCode::CRASH, "the node cannot store anything any more, and ends");
@@ -325,26 +349,30 @@ impl<N: Node> Outbox<N> {
         self.output.send(to.into(), kind)
     }
 
-    /// Sends a request. [`Node::on_response`] gets exactly one [`Response`] for it, after `timeout` at the latest.
+    /// Sends a request. [`Node::on_response`] receives exactly one [`Response`] for it, no later than `timeout` from
+    /// now.
+    #[expect(clippy::missing_panics_doc, reason = "only a broken internal invariant can panic")]
     pub fn call(&mut self, to: impl Into<Target>, timeout: Duration, call: N::Call, kind: &str) -> Line<'_> {
         let id = self.next_call;
         self.next_call += 1;
         let full = self.calls.len() >= MAX_CALLS;
         if full {
             self.output.counters.rejected_calls += 1;
-            log::error!("{MAX_CALLS} calls are waiting: this one fails unsent");
+            log::error!("a call failed without being sent: {MAX_CALLS} calls are already pending");
             self.wheel.arm(self.output.now, Due::Unsent(id, Unsent::Full));
         } else {
             self.wheel.arm(self.output.now + timeout, Due::Call(id));
         }
-        self.calls.insert(id, call);
+        let previous = self.calls.insert(id, call);
+        assert!(previous.is_none(), "call IDs must be unique");
         self.output.send(to.into(), kind).integer(b",\"msg_id\":", id).discard_if(full)
     }
 
-    /// As [`Self::call`], but the request is retransmitted according to `policy`, with the same `msg_id`, and the first
-    /// response counts. A definite error is passed on only if no attempt can have taken effect; if one may have, the
-    /// call [expires](Response::Expired). An attempt that fails as temporarily unavailable is repeated until the
-    /// deadline. A request whose fields exceed [`REQUEST`] is not sent, and fails with
+    /// Like [`Self::call`], but retransmits the request with the same `msg_id` according to `policy`.
+    ///
+    /// The first response completes the call, except that a "temporarily unavailable" error is retried until the
+    /// deadline. A definite error is reported only if no attempt can have taken effect; otherwise the call
+    /// [expires](Response::Expired). A request whose fields exceed [`REQUEST`] is not sent, and fails with
     /// [`MALFORMED_REQUEST`](ErrorCode::MALFORMED_REQUEST).
     pub fn call_with_retry(
         &mut self,
@@ -354,21 +382,21 @@ impl<N: Node> Outbox<N> {
         kind: &str,
         fields: impl FnOnce(Line<'_>),
     ) {
-        let (id, start) = (self.next_call, self.output.for_servers().len());
+        let (id, start) = (self.next_call, self.output.server_buffer().len());
         let is_full = self.calls.len() >= MAX_CALLS;
         let line = self.call(to, policy.timeout, call, kind);
-        let fields_at = line.end_so_far();
+        let fields_at = line.end_offset();
         fields(line);
         if is_full {
             return;
         }
-        let out = self.output.for_servers();
+        let out = self.output.server_buffer();
         let unsent = match out.get(fields_at..) {
             None => Some(Unsent::Unwritable),
             Some(fields) => REQUEST.admit(fields).err().map(Unsent::TooLarge),
         };
         let line = &out[start..];
-        let unsent = unsent.or_else(|| (!self.retries.has_room(line.len())).then_some(Unsent::Full));
+        let unsent = unsent.or_else(|| (!self.retries.has_capacity(line.len())).then_some(Unsent::Full));
         if let Some(why) = unsent {
             out.truncate(start);
             self.output.counters.rejected_calls += 1;
@@ -380,7 +408,7 @@ impl<N: Node> Outbox<N> {
     }
 
     /// The former name of [`call_with_retry`](Self::call_with_retry).
-    #[deprecated(note = "it is called `call_with_retry`")]
+    #[deprecated(note = "renamed to `call_with_retry`")]
     pub fn insist(
         &mut self,
         to: impl Into<Target>,
@@ -392,7 +420,7 @@ impl<N: Node> Outbox<N> {
         self.call_with_retry(to, policy, call, kind, fields);
     }
 
-    /// Removes a call that was not sent; returns it with its response.
+    /// Completes a call that was not sent. Returns the call and its error, or `None` if it has already completed.
     pub(crate) fn unsent(&mut self, id: i64, why: Unsent) -> Option<(N::Call, Response<'static>)> {
         Some((self.calls.remove(&id)?, why.response()))
     }
@@ -400,29 +428,69 @@ impl<N: Node> Outbox<N> {
     /// Retransmits a request that is still pending.
     pub(crate) fn retry(&mut self, id: i64) {
         if let Some((line, pause)) = self.retries.retry(id) {
-            self.output.for_servers().extend_from_slice(line);
+            assert!(self.calls.contains_key(&id), "only pending calls may be retransmitted");
+            self.output.server_buffer().extend_from_slice(line);
             self.wheel.arm(self.output.now + pause, Due::Retry(id));
         }
     }
 
-    /// Handles a response; returns the call that it completes. `None` if the call is not pending, or will be retried.
+    /// Handles a response and returns the call it completes, or `None` if the call is not pending or will be retried.
     pub(crate) fn on_response<'a>(&mut self, id: i64, response: Response<'a>) -> Option<(N::Call, Response<'a>)> {
         if !self.calls.contains_key(&id) {
             self.output.counters.late_responses += 1;
             return None;
         }
         let response = self.retries.on_response(id, response)?;
-        Some((self.calls.remove(&id)?, response))
+        Some((self.calls.remove(&id).expect("the call was found above"), response))
     }
 
-    /// Handles the deadline of a call; returns the call with its response if it was pending.
+    /// Handles a call's timeout. Returns the call and its outcome, or `None` if it has already completed.
     pub(crate) fn expire(&mut self, id: i64) -> Option<(N::Call, Response<'static>)> {
         let call = self.calls.remove(&id)?;
         Some((call, self.retries.expire(id)))
     }
 
-    /// Calls [`Node::on_timer`] once, `delay` from now. Timers with equal deadlines fire in the order they were armed.
+    /// Sets a one-shot timer that calls [`Node::on_timer`] after `delay`. Timers with equal deadlines fire in the order
+    /// they were set.
     pub fn arm(&mut self, delay: Duration, timer: N::Timer) {
         self.wheel.arm(self.output.now + delay, Due::Timer(timer));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::SEQ_KV;
+    use crate::nodes::g_counter::{Call, GCounter};
+
+    fn outbox_with_pending_call() -> Outbox<GCounter> {
+        let mut out = Outbox::new(1, 7, None);
+        SEQ_KV.read("key", Call::Commit, &mut out);
+        out.assert_invariants();
+        out
+    }
+
+    #[test]
+    #[should_panic(expected = "every pending call must have a deadline")]
+    fn a_call_without_a_deadline_fails_an_assertion() {
+        let mut out = outbox_with_pending_call();
+        out.wheel = Wheel::new();
+        out.on_deadline(Time::ZERO);
+    }
+
+    #[test]
+    #[should_panic(expected = "only pending calls may be retransmitted")]
+    fn retransmitting_a_completed_call_fails_an_assertion() {
+        let mut out = outbox_with_pending_call();
+        out.calls.clear();
+        out.retry(1);
+    }
+
+    #[test]
+    #[should_panic(expected = "call IDs must be unique")]
+    fn reusing_a_call_id_fails_an_assertion() {
+        let mut out = outbox_with_pending_call();
+        out.next_call = 1;
+        SEQ_KV.read("key", Call::Commit, &mut out);
     }
 }

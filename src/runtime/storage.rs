@@ -1,12 +1,19 @@
-//! A write-ahead log: what a node must remember when it is killed.
+//! A write-ahead log for the state that must survive when a node is killed.
 //!
-//! A node hands over records while it handles messages; its host makes them durable, with one system call for all of a
-//! wake-up, before any message of that wake-up leaves ([`Storage::commit`]). At the next start the node gets its
-//! records back ([`Stored`]). From time to time it replaces them by a snapshot of its state.
+//! A node appends records while it handles messages. At the end of each wake-up, its host makes them durable with a
+//! single sync, before it writes any message from that wake-up ([`Storage::commit`]). After a restart, the node
+//! receives its records as [`Stored`]. From time to time, the node replaces the records with a snapshot of its state.
 //!
-//! The files of a directory are segments of the log, `00000000000000000042.log`, and a snapshot of all batches before
-//! its number, `00000000000000000042.snapshot`. The file `owner` says which node of which cluster has them. A batch
-//! that was being written at the end is dropped; any other damage is an error that names file and offset.
+//! A data directory contains log segments (`00000000000000000042.log`) and a snapshot
+//! (`00000000000000000042.snapshot`), which covers all batches with a lower sequence number. The `owner` file
+//! identifies the node and cluster that the directory belongs to. An incomplete batch at the end of the log is
+//! discarded. Any other corruption is reported as an error with the file name and offset.
+//!
+//! The log maintains these invariants:
+//!
+//! - Batches have consecutive sequence numbers within a segment, and each is durable before the next is written.
+//! - A batch of records is never empty, because an empty batch seals its segment. A sealed segment is never reopened.
+//! - A file is removed only after the snapshot that replaces it is durable.
 
 #[cfg(test)]
 mod crashes;
@@ -25,17 +32,17 @@ pub use format::MAX_BATCH;
 #[doc(hidden)]
 pub use memory::MemoryLog;
 
-/// What a node wants to be remembered, in one wake-up.
+/// The data that a node persists during one wake-up.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// Whose directory it must be, and whether what is in it can be theirs.
+    /// The owner to claim the directory for, and whether this kind of node could have written the existing data.
     owner: Option<(String, bool)>,
     snapshot: Option<Vec<u8>>,
     records: format::Records,
 }
 
 impl Batch {
-    /// Whether there is nothing to store.
+    /// Returns whether there is nothing to store.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.snapshot.is_none() && self.records.0.is_empty()
@@ -44,19 +51,19 @@ impl Batch {
     /// Appends a record.
     ///
     /// # Panics
-    /// It is not shorter than [`MAX_BATCH`].
+    /// Panics if the record is 4 GiB or longer. The commit already fails above [`MAX_BATCH`].
     pub fn push(&mut self, record: &[u8]) {
         self.records.push(record);
     }
 
-    /// Replaces everything so far, also of earlier batches, by this state.
+    /// Replaces all previous data, including that of earlier batches, with a snapshot.
     pub fn replace(&mut self, snapshot: Vec<u8>) {
         self.snapshot = Some(snapshot);
         self.records.0.clear();
     }
 
-    /// Makes the state of [`replace`](Self::replace) a record in front of the others, which replaces nothing.
-    pub(crate) fn keep_earlier(&mut self) {
+    /// Turns a pending snapshot into the first record of this batch, so that earlier batches are kept.
+    pub(crate) fn demote_snapshot(&mut self) {
         if let Some(state) = self.snapshot.take() {
             let later = std::mem::take(&mut self.records);
             self.records.push(&state);
@@ -64,12 +71,13 @@ impl Batch {
         }
     }
 
-    /// The directory must belong to this node, or to nobody yet; then what is in it must be of its kind.
-    pub(crate) fn claim(&mut self, owner: String, is_of_its_kind: bool) {
-        self.owner = Some((owner, is_of_its_kind));
+    /// Claims the directory for `owner` at the next commit. The commit fails if the directory has a different owner, or
+    /// if it has no owner and `is_compatible` is false.
+    pub(crate) fn claim(&mut self, owner: String, is_compatible: bool) {
+        self.owner = Some((owner, is_compatible));
     }
 
-    /// Its records so far.
+    /// Returns the records appended so far.
     pub(crate) fn records(&self) -> impl Iterator<Item = &[u8]> {
         format::records(&self.records.0)
     }
@@ -81,7 +89,7 @@ impl Batch {
     }
 }
 
-/// What a node had stored before its last end.
+/// The data that a node persisted before it last stopped.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stored {
     /// The latest snapshot.
@@ -90,46 +98,46 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// Whether nothing was ever stored.
+    /// Returns whether nothing has ever been stored.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.snapshot.is_none() && self.records.is_empty()
     }
 
-    /// The records since the snapshot, in order.
+    /// Returns the records written since the snapshot, in order.
     pub fn records(&self) -> impl Iterator<Item = &[u8]> {
         format::records(&self.records)
     }
 }
 
-/// Why a directory cannot be used.
+/// An error from opening or writing to a data directory.
 #[derive(Debug)]
 pub enum StorageError {
-    /// A file cannot be read or written. After a failed write or sync, nobody knows what is on the disk.
+    /// A file operation failed. After a failed write or sync, the contents of the disk are unknown.
     Io {
-        /// What was tried.
+        /// The operation that failed, as a verb.
         action: &'static str,
-        /// With which file or directory.
+        /// The affected file or directory.
         path: PathBuf,
-        /// Why it failed.
+        /// The underlying error.
         error: std::io::Error,
     },
-    /// Another process uses the directory.
+    /// Another process is using the directory.
     Locked(PathBuf),
-    /// A file is not as it was written.
+    /// A file is corrupt.
     Damaged {
-        /// The file.
+        /// The corrupt file.
         path: PathBuf,
-        /// Where the damage begins.
+        /// The byte offset at which the corruption starts.
         offset: usize,
-        /// What is wrong.
+        /// A description of the corruption.
         what: &'static str,
     },
     /// A segment of the log is missing.
     Gap {
-        /// The directory.
+        /// The data directory.
         directory: PathBuf,
-        /// The first missing batch.
+        /// The sequence number of the first missing batch.
         next: u64,
     },
     /// A batch exceeds [`MAX_BATCH`].
@@ -141,19 +149,19 @@ impl fmt::Display for StorageError {
         match self {
             Self::Io { action, path, error } => write!(f, "cannot {action} {}: {error}", path.display()),
             Self::Locked(path) => {
-                write!(f, "another process uses {}: each node needs a directory of its own", path.display())
+                write!(f, "another process is using {}: each node needs its own directory", path.display())
             }
             Self::Damaged { path, offset, what } => write!(
                 f,
-                "{} is damaged at byte {offset}: {what}. What the node acknowledged may be lost. If the other nodes \
-                 have everything, remove the directory; never put an older copy in its place, which lacks what came \
-                 later",
+                "{} is damaged at byte {offset}: {what}. Data that the node acknowledged may be lost. If the other \
+                 nodes have all the data, remove the directory. Never restore an older copy, because it lacks the \
+                 later writes",
                 path.display()
             ),
             Self::Gap { directory, next } => {
                 write!(f, "the log in {} has no batch {next}: a file is missing", directory.display())
             }
-            Self::TooLarge(length) => write!(f, "a wake-up stores {length} bytes, more than {MAX_BATCH}"),
+            Self::TooLarge(length) => write!(f, "cannot store a batch of {length} bytes: the limit is {MAX_BATCH}"),
         }
     }
 }

@@ -1,43 +1,43 @@
-//! The ids of the cluster's nodes.
+//! The node IDs of the cluster.
 
 use crate::node::{Addressee, MAX_CLIENT_ID, Peer};
 use crate::wire::write_str;
 
-/// The ids of the cluster's nodes, in the forms that reading and writing lines need.
+/// The cluster's node IDs, prepared for fast lookup and serialization.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
-    ids: Texts,
-    /// Their indices, sorted by id.
+    ids: StringList,
+    /// Indices into `ids`, sorted by ID for binary search.
     sorted: Vec<u32>,
-    /// Whether a node's id starts with `c`, as those of clients do.
+    /// Whether any node ID starts with `c`, like a client ID. If not, clients are recognized without a lookup.
     client_like: bool,
-    /// `{"src":"me","dest":"`
+    /// The prefix of every outgoing line: `{"src":"<own ID>","dest":"`.
     pub(super) source: Vec<u8>,
-    /// The ids as JSON text, without the quotes; `None` if that is the same.
-    escaped: Option<Texts>,
+    /// The JSON-escaped IDs, without quotes. `None` if no ID needs escaping.
+    escaped: Option<StringList>,
 }
 
-/// A list of texts in one piece, since each of a thousand nodes has the ids of all.
+/// A list of strings in one buffer. This saves memory in large clusters, where every node stores all IDs.
 #[derive(Debug, Default)]
-struct Texts {
+struct StringList {
     bytes: Vec<u8>,
-    /// Where each ends.
+    /// The end offset of each string in `bytes`.
     ends: Vec<u32>,
 }
 
-impl Texts {
+impl StringList {
     fn get(&self, index: usize) -> &[u8] {
         let start = index.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.bytes[start as usize..self.ends[index] as usize]
     }
 }
 
-impl<T: AsRef<[u8]>> FromIterator<T> for Texts {
+impl<T: AsRef<[u8]>> FromIterator<T> for StringList {
     fn from_iter<I: IntoIterator<Item = T>>(texts: I) -> Self {
         let mut all = Self::default();
         for text in texts {
             all.bytes.extend_from_slice(text.as_ref());
-            all.ends.push(u32::try_from(all.bytes.len()).expect("the number and length of ids are limited"));
+            all.ends.push(u32::try_from(all.bytes.len()).expect("`init` limits the number and length of IDs"));
         }
         all
     }
@@ -57,8 +57,8 @@ impl Names {
         }
     }
 
-    /// For a reply before `init`, when only the node's own id is known, from the message's `dest`.
-    pub(crate) fn anonymous(me: &str) -> Self {
+    /// Creates a table without peers, for replying to an invalid `init`. `me` comes from the message's `dest`.
+    pub(crate) fn without_peers(me: &str) -> Self {
         Self { source: Self::source(me), ..Self::default() }
     }
 
@@ -66,7 +66,7 @@ impl Names {
         [b"{\"src\":\"", escaped(me).as_slice(), b"\",\"dest\":\""].concat()
     }
 
-    /// The id of a node as JSON text, without the quotes.
+    /// Returns a node's JSON-escaped ID, without quotes.
     #[inline]
     pub(super) fn escaped(&self, peer: Peer) -> &[u8] {
         self.escaped.as_ref().unwrap_or(&self.ids).get(peer.index())
@@ -85,7 +85,7 @@ impl Names {
         Some(Peer::at(self.sorted[found] as usize))
     }
 
-    /// `None` if the id is longer than [`MAX_CLIENT_ID`].
+    /// Resolves a sender's ID to a peer or a client. Returns `None` if a client ID is longer than [`MAX_CLIENT_ID`].
     #[inline]
     pub(crate) fn sender(&self, id: &str) -> Option<Addressee> {
         if let Some(peer) = self.peer(id) {
@@ -100,11 +100,11 @@ impl Names {
             inline.get_mut(..text.len())?.copy_from_slice(&text);
             text.len()
         };
-        Some(Addressee::Client { len: u8::try_from(len).ok()?, id: inline })
+        Some(Addressee::Client { len: u8::try_from(len).expect("the ID is at most MAX_CLIENT_ID bytes"), id: inline })
     }
 }
 
-/// An id as JSON text, without the quotes.
+/// Escapes an ID for use in a JSON string, without adding quotes.
 pub(crate) fn escaped(id: &str) -> Vec<u8> {
     let mut text = Vec::new();
     write_str(&mut text, id);

@@ -1,4 +1,4 @@
-//! The lines that a node sends, each to a participant that exists.
+//! Buffers a node's outgoing messages and makes sure that their destinations exist.
 
 use super::names::Names;
 use super::{Counters, REPLY_WITHIN};
@@ -6,14 +6,14 @@ use crate::node::{Addressee, Peer, ReplyTo, Service, Target};
 use crate::time::Time;
 use crate::wire::{ErrorCode, ErrorText, Line, Quote};
 
-/// The part of an outbox that is the same for all nodes.
+/// The part of an outbox that does not depend on the node type.
 #[derive(Debug)]
 pub(crate) struct Output {
-    /// When the current batch arrived, or the current timer fired.
+    /// The time at which the current input arrived or the current timer fired.
     pub(super) now: Time,
     /// Lines to be written at the end of the batch.
     pub(super) lines: Vec<u8>,
-    /// Lines to peers and services, held back until these are certain to be registered.
+    /// Messages to peers and services, held back until Maelstrom is known to have registered all recipients.
     pub(super) held: Vec<u8>,
     pub(super) settled: bool,
     pub(super) names: Names,
@@ -32,25 +32,25 @@ impl Output {
         }
     }
 
-    /// The node with this id.
+    /// Returns the node with the given ID.
     pub(crate) fn peer(&self, id: &str) -> Option<Peer> {
         self.names.peer(id)
     }
 
-    /// Where lines to peers and services go.
-    pub(super) const fn for_servers(&mut self) -> &mut Vec<u8> {
+    /// Returns the buffer for messages to peers and services.
+    pub(super) const fn server_buffer(&mut self) -> &mut Vec<u8> {
         if self.settled { &mut self.lines } else { &mut self.held }
     }
 
     /// See [`Outbox::reply`](super::Outbox::reply).
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "with its kind known, a reply takes 100 instructions less")]
+    #[expect(clippy::inline_always, reason = "a constant `kind` saves 100 instructions per reply")]
     pub(crate) fn reply(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
         let late = matches!(to.sender, Addressee::Client { .. }) && self.now > to.received + REPLY_WITHIN;
         if late {
             self.withhold(kind);
         }
-        self.reply_regardless(to, kind).discard_if(late)
+        self.reply_even_if_late(to, kind).discard_if(late)
     }
 
     #[cold]
@@ -58,12 +58,12 @@ impl Output {
         self.counters.late_replies += 1;
         let so_far = self.counters.late_replies;
         let kind = Quote::of(kind);
-        log::warn!("withheld a {kind} reply: the client has stopped waiting ({so_far} so far)");
+        log::warn!("withheld a {kind} reply because the client has timed out ({so_far} withheld so far)");
     }
 
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "as `reply`")]
-    pub(super) fn reply_regardless(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
+    #[expect(clippy::inline_always, reason = "see `reply`")]
+    pub(super) fn reply_even_if_late(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
         let (out, dest) = match &to.sender {
             Addressee::Peer(peer) if self.settled => (&mut self.lines, self.names.escaped(*peer)),
             Addressee::Peer(peer) => (&mut self.held, self.names.escaped(*peer)),
@@ -79,7 +79,7 @@ impl Output {
         self.reply(to, "error").field("code", code.0).field("text", ErrorText(text).to_string()).end();
     }
 
-    /// Begins a line to a peer or a service.
+    /// Starts a message to a peer or a service.
     #[inline]
     pub(crate) fn send(&mut self, to: Target, kind: &str) -> Line<'_> {
         let out = if self.settled { &mut self.lines } else { &mut self.held };

@@ -1,4 +1,4 @@
-//! Calls that are retransmitted: the line of each, and whether it may have taken effect.
+//! Retransmission of calls. Keeps each request and tracks whether it may already have taken effect.
 
 use std::collections::HashMap;
 
@@ -9,60 +9,61 @@ use crate::node::Response;
 use crate::time::Duration;
 use crate::wire::ErrorCode;
 
-/// The deadline of a call, and when its request is retransmitted.
+/// The timeout and retry schedule of a call.
 ///
-/// The pauses between attempts double from `pause` up to `longest_pause`, with a jitter of ±50 %, so that nodes that
-/// fail together do not retry together.
+/// The delay between attempts starts at `pause` and doubles up to `longest_pause`. Each delay has ±50% jitter, so that
+/// nodes that fail together do not retry together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
-    /// When the call expires, however many attempts were made. If a client waits for the result, leave it some time:
-    /// replies later than [`REPLY_WITHIN`](super::REPLY_WITHIN) are withheld.
+    /// The timeout for the whole call, including all retries. If a client is waiting for the result, keep this well
+    /// below [`REPLY_WITHIN`](super::REPLY_WITHIN), after which replies are withheld.
     pub timeout: Duration,
-    /// The mean pause before the second attempt.
+    /// The mean delay before the first retry.
     pub pause: Duration,
-    /// The longest mean pause between two attempts.
+    /// The maximum mean delay between two attempts.
     pub longest_pause: Duration,
-    /// The effect of executing the request twice.
+    /// Whether it is safe to execute the request twice.
     pub repetition: Repetition,
 }
 
-/// The effect of executing a request twice.
+/// Describes what happens if a request is executed twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Repetition {
-    /// The request has no effect at all, like a read; its error is always definite.
+    /// The request has no side effects, like a read. A definite error can always be reported as such.
     Harmless,
-    /// The second execution fails or changes nothing, like a compare-and-set to a value that was never used before.
+    /// A second execution fails or changes nothing, like a compare-and-set to a value that has never been used before.
     Detected,
-    /// The second execution may take effect again, so a request is repeated only after an error that is definite.
+    /// A second execution may take effect again, so the request is retried only after a definite error.
     Forbidden,
 }
 
 impl Policy {
-    /// The pause after so many attempts; `random` is uniformly distributed.
+    /// Returns the delay after the given number of attempts. `random` must be uniformly distributed.
     fn pause_after(&self, attempts: u32, random: u64) -> Duration {
         let doubled = self.pause.saturating_mul(1 << (attempts - 1).min(20));
         let mean = doubled.min(self.longest_pause);
-        mean / 2 + mean.mul_f64(u32::try_from(random >> 32).map_or(0.5, f64::from) / f64::from(u32::MAX))
+        let jitter = u32::try_from(random >> 32).expect("the upper half of a u64 fits in a u32");
+        mean / 2 + mean.mul_f64(f64::from(jitter) / f64::from(u32::MAX))
     }
 }
 
 #[derive(Debug)]
 struct Retry {
-    /// Most are short, and stored inline.
+    /// The serialized request. Most requests are short enough to be stored inline.
     line: SmallVec<[u8; 256]>,
     policy: Policy,
     attempts: u32,
     /// Whether the latest attempt failed definitely.
     failed: bool,
-    /// Whether an earlier attempt had no response, and so may yet take effect.
+    /// Whether an earlier attempt received no response and may therefore still take effect.
     uncertain: bool,
 }
 
-/// The pending calls with a [`Policy`], by `msg_id`.
+/// The pending calls that have a retry [`Policy`], keyed by `msg_id`.
 #[derive(Debug)]
 pub(crate) struct Retries {
     pending: HashMap<i64, Retry>,
-    /// The total length of their lines.
+    /// Total size of the requests in `pending`, in bytes. Never exceeds [`MAX_CALL_BYTES`].
     bytes: usize,
     seed: u64,
 }
@@ -72,25 +73,32 @@ impl Retries {
         Self { pending: HashMap::new(), bytes: 0, seed }
     }
 
-    /// Whether a line of this length can be stored.
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+    /// Returns the number of calls that are being retried.
+    pub(crate) fn len(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// Returns whether a request of the given size can be stored.
+    pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
         self.bytes + bytes <= MAX_CALL_BYTES
     }
 
-    /// Stores a call after its first attempt; returns the pause before the second.
+    /// Stores a call after its first attempt, and returns the delay before the first retry.
     pub(crate) fn insert(&mut self, id: i64, line: &[u8], policy: Policy) -> Duration {
+        assert!(self.has_capacity(line.len()), "stored requests must not exceed MAX_CALL_BYTES");
         self.bytes += line.len();
         let line = SmallVec::from_slice(line);
-        self.pending.insert(id, Retry { line, policy, attempts: 1, failed: false, uncertain: false });
+        let previous = self.pending.insert(id, Retry { line, policy, attempts: 1, failed: false, uncertain: false });
+        assert!(previous.is_none(), "call IDs must be unique");
         policy.pause_after(1, self.random(id, 1))
     }
 
-    /// The line to send now, empty if the request must not be repeated yet, and the pause before the next attempt;
-    /// `None` if the call is not pending.
+    /// Returns the request to retransmit and the delay until the next attempt, or `None` if the call is not pending.
+    /// The request is empty if it is not yet safe to send it again.
     pub(crate) fn retry(&mut self, id: i64) -> Option<(&[u8], Duration)> {
         let attempts = self.pending.get(&id)?.attempts + 1;
         let random = self.random(id, attempts);
-        let retry = self.pending.get_mut(&id)?;
+        let retry = self.pending.get_mut(&id).expect("the call was found above");
         retry.attempts = attempts;
         let pause = retry.policy.pause_after(attempts, random);
         if !retry.failed && retry.policy.repetition == Repetition::Forbidden {
@@ -101,7 +109,7 @@ impl Retries {
         Some((&retry.line, pause))
     }
 
-    /// Translates a response to one attempt into the response to the call; `None` if the call will be retried.
+    /// Converts the response to one attempt into the outcome of the call. Returns `None` if the call will be retried.
     pub(crate) fn on_response<'a>(&mut self, id: i64, response: Response<'a>) -> Option<Response<'a>> {
         if self.pending.is_empty() {
             return Some(response);
@@ -116,13 +124,13 @@ impl Retries {
             return None;
         }
         let indefinite = retry.uncertain && retry.policy.repetition != Repetition::Harmless;
-        self.forget(id);
+        self.remove(id);
         Some(if indefinite && code.is_some_and(ErrorCode::is_definite) { Response::Expired } else { response })
     }
 
-    /// The response to a call whose deadline has passed.
+    /// Removes a call that has timed out, and returns its outcome.
     pub(crate) fn expire(&mut self, id: i64) -> Response<'static> {
-        match self.forget(id) {
+        match self.remove(id) {
             Some(Retry { failed: true, uncertain: false, .. }) => {
                 Response::Error { code: ErrorCode::TEMPORARILY_UNAVAILABLE, text: "" }
             }
@@ -130,13 +138,14 @@ impl Retries {
         }
     }
 
-    fn forget(&mut self, id: i64) -> Option<Retry> {
+    fn remove(&mut self, id: i64) -> Option<Retry> {
         let retry = self.pending.remove(&id)?;
         self.bytes -= retry.line.len();
+        assert!(!self.pending.is_empty() || self.bytes == 0, "the byte count must match the stored requests");
         Some(retry)
     }
 
-    /// A random number (`SplitMix64`) for each attempt of each call.
+    /// Derives a pseudorandom number from the call ID and the attempt, using `SplitMix64`.
     fn random(&self, id: i64, attempt: u32) -> u64 {
         let mut mixed = self.seed ^ id.cast_unsigned().rotate_left(8) ^ u64::from(attempt);
         mixed = mixed.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -159,14 +168,14 @@ mod tests {
     const BUSY: Response<'static> = Response::Error { code: ErrorCode::TEMPORARILY_UNAVAILABLE, text: "" };
     const DIFFERS: Response<'static> = Response::Error { code: ErrorCode::PRECONDITION_FAILED, text: "" };
 
-    fn kept(repetition: Repetition) -> Retries {
+    fn with_pending_call(repetition: Repetition) -> Retries {
         let mut retries = Retries::new(7);
         retries.insert(1, b"cas\n", Policy { repetition, ..POLICY });
         retries
     }
 
     #[test]
-    fn pauses_double_up_to_the_longest_and_vary_by_a_half() {
+    fn delays_double_up_to_the_maximum_with_50_percent_jitter() {
         for (attempts, mean) in [(1, 100), (2, 200), (3, 400), (4, 800), (5, 1000), (60, 1000)] {
             let mean = Duration::from_millis(mean);
             assert_eq!(POLICY.pause_after(attempts, 0), mean / 2);
@@ -184,22 +193,25 @@ mod tests {
     #[test]
     fn an_error_after_an_attempt_without_response_is_indefinite() {
         for (repetition, failed) in [(Repetition::Detected, false), (Repetition::Harmless, true)] {
-            let mut retries = kept(repetition);
-            assert_eq!(retries.retry(1).expect("it is pending").0, b"cas\n");
-            let answer = retries.on_response(1, DIFFERS).expect("an answer");
-            assert_eq!(matches!(answer, Response::Error { .. }), failed, "{answer:?}");
-            assert!(retries.retry(1).is_none(), "it was answered");
+            let mut retries = with_pending_call(repetition);
+            assert_eq!(retries.retry(1).expect("the call is pending").0, b"cas\n");
+            let response = retries.on_response(1, DIFFERS).expect("a response");
+            assert_eq!(matches!(response, Response::Error { .. }), failed, "{response:?}");
+            assert!(retries.retry(1).is_none(), "the call has completed");
         }
-        assert!(matches!(kept(Repetition::Detected).on_response(1, DIFFERS), Some(Response::Error { .. })));
+        assert!(matches!(
+            with_pending_call(Repetition::Detected).on_response(1, DIFFERS),
+            Some(Response::Error { .. })
+        ));
     }
 
     #[test]
     fn a_request_that_must_not_be_repeated_is_retried_only_after_a_definite_error() {
-        let mut retries = kept(Repetition::Forbidden);
-        assert_eq!(retries.retry(1).expect("it is pending").0, b"");
-        assert!(retries.on_response(1, BUSY).is_none(), "it will be tried again");
-        assert_eq!(retries.retry(1).expect("it is pending").0, b"cas\n");
-        assert_eq!(retries.retry(1).expect("it is pending").0, b"");
+        let mut retries = with_pending_call(Repetition::Forbidden);
+        assert_eq!(retries.retry(1).expect("the call is pending").0, b"");
+        assert!(retries.on_response(1, BUSY).is_none(), "the call will be retried");
+        assert_eq!(retries.retry(1).expect("the call is pending").0, b"cas\n");
+        assert_eq!(retries.retry(1).expect("the call is pending").0, b"");
         assert!(
             matches!(retries.on_response(1, DIFFERS), Some(Response::Error { .. })),
             "the failed attempt had no effect"
@@ -207,26 +219,26 @@ mod tests {
     }
 
     #[test]
-    fn a_call_fails_definitely_if_all_attempts_did_and_expires_otherwise() {
-        assert!(matches!(kept(Repetition::Detected).expire(1), Response::Expired));
-        let mut retries = kept(Repetition::Detected);
+    fn a_timeout_is_definite_only_if_every_attempt_failed() {
+        assert!(matches!(with_pending_call(Repetition::Detected).expire(1), Response::Expired));
+        let mut retries = with_pending_call(Repetition::Detected);
         retries.on_response(1, BUSY);
         assert!(matches!(retries.expire(1), Response::Error { .. }));
-        let mut retries = kept(Repetition::Detected);
+        let mut retries = with_pending_call(Repetition::Detected);
         retries.retry(1);
         retries.on_response(1, BUSY);
         assert!(matches!(retries.expire(1), Response::Expired), "the first attempt may still have an effect");
     }
 
     #[test]
-    fn lines_are_stored_up_to_a_bound_and_a_response_frees_their_room() {
-        let mut retries = kept(Repetition::Detected);
-        let most = MAX_CALL_BYTES - b"cas\n".len();
-        assert!(retries.has_room(most) && !retries.has_room(most + 1));
+    fn stored_requests_are_bounded_and_freed_on_completion() {
+        let mut retries = with_pending_call(Repetition::Detected);
+        let remaining = MAX_CALL_BYTES - b"cas\n".len();
+        assert!(retries.has_capacity(remaining) && !retries.has_capacity(remaining + 1));
         retries.on_response(1, DIFFERS);
-        assert!(retries.has_room(MAX_CALL_BYTES));
-        let mut retries = kept(Repetition::Detected);
+        assert!(retries.has_capacity(MAX_CALL_BYTES));
+        let mut retries = with_pending_call(Repetition::Detected);
         retries.expire(1);
-        assert!(retries.has_room(MAX_CALL_BYTES));
+        assert!(retries.has_capacity(MAX_CALL_BYTES));
     }
 }

@@ -1,5 +1,5 @@
-//! What a crash of the machine may leave of a log. Each system call is recorded; a crash keeps what was synced before
-//! it, and any part of the rest: writes in any order, some of them torn, and some of the names.
+//! Tests recovery after a machine crash. Every system call is recorded. A simulated crash keeps everything that was
+//! synced, plus a random subset of the unsynced writes and directory changes. Unsynced writes may also be torn.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -19,17 +19,17 @@ pub(super) enum Call {
     SetLength(PathBuf, u64),
     Write(PathBuf, u64, Vec<u8>),
     Sync(PathBuf),
-    /// The system forgets that the file had changed, but still shows the changes.
+    /// The kernel marks the dirty pages as clean without writing them, but reads still return the new data.
     FailedSync(PathBuf),
     Rename(PathBuf, PathBuf),
     Remove(PathBuf),
-    SyncNames,
+    SyncDirectory,
 }
 
 thread_local! {
-    /// The calls of this thread, if they are recorded.
+    /// The system calls made by this thread, or `None` if recording is off.
     static CALLS: RefCell<Option<Vec<Call>>> = const { RefCell::new(None) };
-    /// Whether syncs of files fail.
+    /// Whether file syncs should fail.
     static FAILS: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -37,31 +37,31 @@ pub(super) fn record(call: &Call) {
     CALLS.with_borrow_mut(|calls| calls.iter_mut().for_each(|calls| calls.push(call.clone())));
 }
 
-/// Records a sync; an error if it is to fail.
+/// Records a sync, and returns an error if syncs are set to fail.
 pub(super) fn sync(path: &Path) -> io::Result<()> {
     let fails = FAILS.get();
     record(&if fails { Call::FailedSync(path.to_owned()) } else { Call::Sync(path.to_owned()) });
-    if fails { Err(io::Error::other("the disk does not respond")) } else { Ok(()) }
+    if fails { Err(io::Error::other("the disk is not responding")) } else { Ok(()) }
 }
 
 fn recorded() -> usize {
     CALLS.with_borrow(|calls| calls.as_ref().map_or(0, Vec::len))
 }
 
-/// A file on the disk: what is durable, and what was done to it since.
+/// A simulated file: its durable contents and the changes made since the last sync.
 #[derive(Debug, Default)]
-struct Content {
+struct SimulatedFile {
     bytes: Vec<u8>,
-    since: Vec<Call>,
+    unsynced: Vec<Call>,
 }
 
-impl Content {
-    /// Does the next of the changes, or the first bytes of a write.
+impl SimulatedFile {
+    /// Applies a change. For a write, `share` maps its length to the number of bytes that reach the disk.
     fn change(&mut self, call: &Call, share: impl FnOnce(usize) -> usize) {
         match call {
-            Call::SetLength(_, length) => self.bytes.resize(usize::try_from(*length).expect("it is small"), 0),
+            Call::SetLength(_, length) => self.bytes.resize(usize::try_from(*length).expect("test files are small"), 0),
             Call::Write(_, offset, bytes) => {
-                let start = usize::try_from(*offset).expect("it is small");
+                let start = usize::try_from(*offset).expect("test files are small");
                 let written = &bytes[..share(bytes.len())];
                 let end = start + written.len();
                 self.bytes.resize(self.bytes.len().max(end), 0);
@@ -72,71 +72,73 @@ impl Content {
             | Call::FailedSync(_)
             | Call::Rename(..)
             | Call::Remove(_)
-            | Call::SyncNames => {
-                unreachable!("it changes no content")
+            | Call::SyncDirectory => {
+                unreachable!("only writes and length changes modify a file's contents")
             }
         }
     }
 }
 
-/// A change of names: these end, and this one leads to a file.
-type Naming = (Option<PathBuf>, Option<(PathBuf, usize)>);
+/// A directory change: the name to remove, and the name to add along with its file index.
+type DirectoryChange = (Option<PathBuf>, Option<(PathBuf, usize)>);
 
-/// The disk, on which names lead to files.
+/// A simulated disk with a single directory.
 #[derive(Debug, Default)]
 struct Disk {
-    files: Vec<Content>,
+    files: Vec<SimulatedFile>,
     names: BTreeMap<PathBuf, usize>,
     durable: BTreeMap<PathBuf, usize>,
-    since: Vec<Naming>,
+    unsynced: Vec<DirectoryChange>,
 }
 
-fn rename(names: &mut BTreeMap<PathBuf, usize>, (ends, begins): Naming) {
+fn rename(names: &mut BTreeMap<PathBuf, usize>, (ends, begins): DirectoryChange) {
     names.retain(|name, _| Some(name) != ends.as_ref());
     names.extend(begins);
 }
 
 impl Disk {
     fn on_call(&mut self, call: Call) {
-        let naming = match &call {
+        let change = match &call {
             Call::Create(path) => {
                 if let Some(file) = self.names.get(path) {
-                    // It is emptied.
-                    return self.files[*file].since.push(Call::SetLength(path.clone(), 0));
+                    // Creating an existing file truncates it.
+                    return self.files[*file].unsynced.push(Call::SetLength(path.clone(), 0));
                 }
-                self.files.push(Content::default());
+                self.files.push(SimulatedFile::default());
                 (None, Some((path.clone(), self.files.len() - 1)))
             }
             Call::Rename(from, to) => (Some(from.clone()), Some((to.clone(), self.names[from]))),
             Call::Remove(path) => (Some(path.clone()), None),
-            Call::SetLength(path, _) | Call::Write(path, ..) => return self.files[self.names[path]].since.push(call),
+            Call::SetLength(path, _) | Call::Write(path, ..) => {
+                return self.files[self.names[path]].unsynced.push(call);
+            }
             Call::Sync(path) => {
                 let file = &mut self.files[self.names[path]];
-                for change in std::mem::take(&mut file.since) {
+                for change in std::mem::take(&mut file.unsynced) {
                     file.change(&change, |length| length);
                 }
                 return;
             }
-            Call::FailedSync(path) => return self.files[self.names[path]].since.clear(),
-            Call::SyncNames => {
-                self.since.clear();
+            Call::FailedSync(path) => return self.files[self.names[path]].unsynced.clear(),
+            Call::SyncDirectory => {
+                self.unsynced.clear();
                 return self.durable.clone_from(&self.names);
             }
         };
-        rename(&mut self.names, naming.clone());
-        self.since.push(naming);
+        rename(&mut self.names, change.clone());
+        self.unsynced.push(change);
     }
 
-    /// Writes what a crash leaves to a folder.
+    /// Simulates a crash and writes the surviving files to `folder`.
     fn crash(mut self, random: &mut TestRng, folder: &Path) {
-        for naming in self.since {
+        for change in self.unsynced {
             if random.random() {
-                rename(&mut self.durable, naming);
+                rename(&mut self.durable, change);
             }
         }
         for (name, file) in self.durable {
             let file = &mut self.files[file];
-            for change in std::mem::take(&mut file.since) {
+            for change in std::mem::take(&mut file.unsynced) {
                 match random.random_range(0..3) {
                     0 => {}
                     1 => file.change(&change, |length| length),
@@ -148,14 +150,14 @@ impl Disk {
     }
 }
 
-/// Stores numbers, sometimes a snapshot of all so far, and lets the machine crash at any call. `is_done` tells whether
-/// a call has an effect. Returns what is wrong with what is there after it.
-fn try_crash(seed: u64, is_done: impl Fn(&Call) -> bool) -> Result<(), String> {
+/// Commits a series of numbers with occasional snapshots, crashes the machine at a random system call, and checks the
+/// recovered data. System calls for which `takes_effect` returns false are ignored.
+fn try_crash(seed: u64, takes_effect: impl Fn(&Call) -> bool) -> Result<(), String> {
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed.to_le_bytes(); 4].concat());
     let folder = tempfile::tempdir().expect("a folder");
     CALLS.set(Some(Vec::new()));
     let (mut storage, _) = Storage::open(folder.path()).expect("a new directory");
-    // After how many calls each number is durable.
+    // `ends[i]` is the number of system calls after which `numbers[i]` is durable.
     let (mut numbers, mut ends) = (Vec::new(), Vec::new());
     for number in 0..random.random_range(2..10) {
         let mut batch = Batch::default();
@@ -164,7 +166,7 @@ fn try_crash(seed: u64, is_done: impl Fn(&Call) -> bool) -> Result<(), String> {
             1 => storage.begin_segment().expect("a segment"),
             2 => {
                 drop(storage);
-                (storage, _) = Storage::open(folder.path()).expect("a good directory");
+                (storage, _) = Storage::open(folder.path()).expect("the directory is intact");
             }
             _ => {}
         }
@@ -174,22 +176,22 @@ fn try_crash(seed: u64, is_done: impl Fn(&Call) -> bool) -> Result<(), String> {
         ends.push(recorded());
     }
     drop(storage);
-    let calls = CALLS.take().expect("they were recorded");
+    let calls = CALLS.take().expect("recording is on");
     let crash = random.random_range(0..=calls.len());
     let mut disk = Disk::default();
-    calls.into_iter().take(crash).filter(is_done).for_each(|call| disk.on_call(call));
-    let left = tempfile::tempdir().expect("a folder");
-    disk.crash(&mut random, left.path());
-    let (_, stored) = Storage::open(left.path()).map_err(|error| error.to_string())?;
+    calls.into_iter().take(crash).filter(takes_effect).for_each(|call| disk.on_call(call));
+    let surviving = tempfile::tempdir().expect("a folder");
+    disk.crash(&mut random, surviving.path());
+    let (_, stored) = Storage::open(surviving.path()).map_err(|error| error.to_string())?;
     let mut found = stored.snapshot.clone().unwrap_or_default();
     found.extend(stored.records().flatten());
     let durable = ends.partition_point(|end| *end <= crash);
-    let is_right = found.starts_with(&numbers[..durable]) && numbers.starts_with(&found) && found.len() <= durable + 1;
-    if is_right { Ok(()) } else { Err(format!("{found:?}, though {durable} of {numbers:?} were stored")) }
+    let is_valid = found.starts_with(&numbers[..durable]) && numbers.starts_with(&found) && found.len() <= durable + 1;
+    if is_valid { Ok(()) } else { Err(format!("recovered {found:?}, but {durable} of {numbers:?} were committed")) }
 }
 
 #[test]
-fn what_was_stored_survives_a_crash_of_the_machine_at_any_call() {
+fn committed_data_survives_a_machine_crash_at_any_system_call() {
     let seeds = std::env::var("SEEDS").map_or(60, |count| count.parse().expect("a number"));
     for seed in 0..seeds {
         try_crash(seed, |_| true).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
@@ -197,44 +199,45 @@ fn what_was_stored_survives_a_crash_of_the_machine_at_any_call() {
 }
 
 #[test]
-fn without_any_of_the_syncs_something_is_lost() {
+fn omitting_any_kind_of_sync_loses_data() {
     let is_of = |path: &Path, kind: &str| path.extension().is_some_and(|extension| extension == kind);
     let of = |kind: &'static str| move |call: &Call| !matches!(call, Call::Sync(path) if is_of(path, kind));
-    let names = |call: &Call| !matches!(call, Call::SyncNames);
-    let is_found = |is_done: &dyn Fn(&Call) -> bool| (0..1_000).any(|seed| try_crash(seed, is_done).is_err());
-    assert!(is_found(&of("log")), "batches are synced");
-    assert!(is_found(&of("unfinished")), "a snapshot is synced before it gets its name");
-    assert!(is_found(&names), "names are synced");
-    // What was written last decides about the next sync.
+    let names = |call: &Call| !matches!(call, Call::SyncDirectory);
+    let loses_data =
+        |takes_effect: &dyn Fn(&Call) -> bool| (0..1_000).any(|seed| try_crash(seed, takes_effect).is_err());
+    assert!(loses_data(&of("log")), "batches are synced");
+    assert!(loses_data(&of("unfinished")), "a snapshot is synced before it is renamed");
+    assert!(loses_data(&names), "the directory is synced");
+    // Skip a sync if the preceding write was small.
     let written = Cell::new(0);
     let unless_small = |call: &Call| {
         if let Call::Write(_, _, bytes) = call {
             written.set(bytes.len());
         }
-        written.get() > SMALL || of("log")(call)
+        written.get() > SMALL_BATCH || of("log")(call)
     };
-    assert!(is_found(&unless_small), "small batches are synced as well");
+    assert!(loses_data(&unless_small), "small batches are synced as well");
     let was_renamed = Cell::new(false);
     let unless_renamed = |call: &Call| !was_renamed.replace(matches!(call, Call::Rename(..))) || names(call);
-    assert!(is_found(&unless_renamed), "names are synced after a rename");
+    assert!(loses_data(&unless_renamed), "the directory is synced after a rename");
 }
 
-/// The length of a batch with one record of a byte.
-const SMALL: usize = 25;
+/// Length of a batch that contains a single one-byte record.
+const SMALL_BATCH: usize = 25;
 
-/// What a crash leaves after all calls that were recorded.
+/// Simulates a crash after all recorded calls, and returns a folder with the surviving files.
 fn after_crash(seed: u8) -> tempfile::TempDir {
     let mut disk = Disk::default();
-    CALLS.take().expect("they were recorded").into_iter().for_each(|call| disk.on_call(call));
-    let left = tempfile::tempdir().expect("a folder");
-    disk.crash(&mut TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]), left.path());
-    left
+    CALLS.take().expect("recording is on").into_iter().for_each(|call| disk.on_call(call));
+    let surviving = tempfile::tempdir().expect("a folder");
+    disk.crash(&mut TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]), surviving.path());
+    surviving
 }
 
 #[test]
-fn what_a_node_finds_after_a_failed_sync_survives_a_crash_of_the_machine() {
+fn data_recovered_after_a_failed_sync_survives_a_machine_crash() {
     let stored = |folder: &Path| {
-        let (_, stored) = Storage::open(folder).expect("a good directory");
+        let (_, stored) = Storage::open(folder).expect("the directory is intact");
         stored.records().flatten().copied().collect::<Vec<_>>()
     };
     for seed in 0..50_u8 {
@@ -250,26 +253,26 @@ fn what_a_node_finds_after_a_failed_sync_survives_a_crash_of_the_machine() {
         FAILS.set(false);
         drop(storage);
         let found = stored(folder.path());
-        let left = after_crash(seed);
+        let surviving = after_crash(seed);
         assert_eq!(found, [1, 2, 3]);
-        assert_eq!(stored(left.path()), found, "seed {seed}");
+        assert_eq!(stored(surviving.path()), found, "seed {seed}");
     }
 }
 
 #[test]
-fn a_log_whose_beginning_was_not_synced_at_first_survives_a_crash_of_the_machine() {
+fn a_log_whose_header_sync_failed_survives_a_machine_crash() {
     for seed in 0..50_u8 {
         let folder = tempfile::tempdir().expect("a folder");
         CALLS.set(Some(Vec::new()));
         FAILS.set(true);
         assert!(Storage::open(folder.path()).is_err());
         FAILS.set(false);
-        let (mut storage, _) = Storage::open(folder.path()).expect("a good directory");
+        let (mut storage, _) = Storage::open(folder.path()).expect("the directory is intact");
         let mut batch = Batch::default();
         batch.push(&[7]);
         storage.commit(&mut batch).expect("stored");
-        let left = after_crash(seed);
-        let (_, stored) = Storage::open(left.path()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let surviving = after_crash(seed);
+        let (_, stored) = Storage::open(surviving.path()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert!(stored.records().eq([[7]]), "seed {seed}");
     }
 }

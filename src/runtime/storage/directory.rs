@@ -1,4 +1,4 @@
-//! The files of a log.
+//! Stores the write-ahead log as files in a directory, and recovers it after a restart.
 
 use std::collections::hash_map::RandomState;
 use std::fs::{self, File, OpenOptions};
@@ -10,28 +10,30 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use super::files::{self, Directory, LogFile, io_error};
-use super::format::{self, Contents, End, HEADER, LOG_HEADER, LOG_START, MAX_BATCH, SNAPSHOT_HEADER, VERSION_1_START};
+use super::format::{
+    self, BATCH_HEADER_LEN, Contents, LOG_HEADER, LOG_START, MAX_BATCH, SNAPSHOT_HEADER, SegmentEnd, VERSION_1_START,
+};
 use super::{Batch, StorageError, Stored};
 use crate::wire::Quote;
 
-/// A segment of the log that is longer than this is followed by another one, in bytes.
+/// The segment size, in bytes, above which the log continues in a new segment.
 pub const SEGMENT: u64 = 64 << 20;
 
-/// A segment grows in steps of as many bytes, ahead of what is written: a sync of data within a file costs two thirds
-/// of one that has to store the file's new length as well.
-const GROWTH: u64 = 1 << 20;
+/// Number of bytes by which a segment is extended ahead of its data. A sync that does not change the file's length
+/// takes only two thirds of the time.
+const PREALLOCATION: u64 = 1 << 20;
 
-/// The length of a snapshot's header: that of the file, and a checksum of the rest. The length of the state follows,
-/// the state, and the records that were stored with it: all of it or nothing.
+/// Length of a snapshot's header: the magic bytes and a checksum of the rest of the file. The header is followed by the
+/// length of the state, the state itself, and the records that were committed atomically with it.
 const SNAPSHOT_START: usize = SNAPSHOT_HEADER.len() + 4;
 
-/// The file that says whose directory it is.
+/// Name of the file that identifies the directory's owner.
 const OWNER: &str = "owner";
 
-/// A directory that a node's records are stored in.
+/// A write-ahead log in a data directory.
 ///
-/// With `--data-dir`, the [event loop](crate::event_loop) uses it for nodes that [store](crate::node::Node::STORES)
-/// something. By hand:
+/// When `--data-dir` is given, the [event loop](crate::event_loop) opens the log for nodes that [support
+/// storage](crate::node::Node::STORES). It can also be used directly:
 ///
 /// ```
 /// use gossip_gloomers::storage::{Batch, Storage};
@@ -52,12 +54,12 @@ const OWNER: &str = "owner";
 #[derive(Debug)]
 pub struct Storage {
     directory: Directory,
-    /// Keeps other processes out until this one ends.
+    /// Locks out other processes for as long as the log is open.
     _lock: File,
     segment: Segment,
-    /// The number of the next batch.
+    /// Sequence number of the next batch.
     next: u64,
-    /// The bytes of a batch, written at once.
+    /// Scratch buffer, so that a batch's header and records take a single write.
     buffer: Vec<u8>,
 }
 
@@ -66,18 +68,18 @@ pub struct Storage {
 struct Segment {
     file: LogFile,
     salt: u64,
-    /// The length of the batches.
+    /// Length of the header and the batches written so far. Never exceeds `capacity`.
     length: u64,
-    /// The length of the file, with zeros after the batches.
+    /// Length of the file, including the zeros after the last batch.
     capacity: u64,
 }
 
 impl Storage {
-    /// Opens a directory, which is created if it does not exist; returns what was stored in it.
+    /// Opens a data directory, creating it if necessary, and returns the log and the data recovered from it.
     ///
     /// # Errors
-    /// As the variants of [`StorageError`] say. A batch that was torn when the last process ended is no error: nothing
-    /// had been sent that depends on it.
+    /// See [`StorageError`]. A torn batch at the end of the log is not an error, because the node cannot have sent any
+    /// message that depends on it.
     pub fn open(path: &Path) -> Result<(Self, Stored), StorageError> {
         let directory = Directory::open(path)?;
         let lock_path = path.join("lock");
@@ -97,20 +99,20 @@ impl Storage {
         let newest = files.snapshots.last().copied();
         if let Some(number) = newest {
             stored = read_snapshot(&file_name(path, number, "snapshot"))?;
-            // It was created before the snapshot.
+            // A snapshot's segment is created before the snapshot itself, so it must exist.
             if !files.segments.contains(&number) {
                 return Err(gap(number));
             }
         }
         let first = newest.unwrap_or(1);
         let (mut next, mut tail, mut unsealed) = (first, None::<Tail>, None);
-        // Segments before the snapshot are left from a process that ended before it could remove them.
+        // Segments older than the snapshot remain if the process stopped before it could remove them.
         let mut segments = files.segments.into_iter().skip_while(|number| *number < first).peekable();
         while let Some(number) = segments.next() {
             let segment = file_name(path, number, "log");
-            let is_sealed = tail.as_ref().is_some_and(|tail| tail.end == End::Sealed);
+            let is_sealed = tail.as_ref().is_some_and(|tail| tail.end == SegmentEnd::Sealed);
             if !is_sealed && tail.is_some() && number == next + 1 && is_empty(&segment)? {
-                // The process ended before it had stored the snapshot for which it created the segment.
+                // The process created this segment for a snapshot, but stopped before the snapshot was stored.
                 files::remove(&segment)?;
                 break;
             }
@@ -122,13 +124,13 @@ impl Storage {
             (next, tail) = read_segment(segment, number, segments.peek(), is_created, &mut stored)?;
         }
         let segment = match tail {
-            Some(tail) if tail.end == End::Sealed => return Err(gap(next)),
+            Some(tail) if tail.end == SegmentEnd::Sealed => return Err(gap(next)),
             Some(tail) => Segment::reopen(tail)?,
             None => Segment::create(path, next)?,
         };
         directory.sync()?;
         if let Some((before, number)) = unsealed {
-            // The process ended before it could do that.
+            // The process stopped after creating the next segment, but before sealing this one.
             Segment::reopen(before)?.seal(number)?;
         }
         let mut storage = Self { directory, _lock: lock, segment, next, buffer: Vec::new() };
@@ -136,16 +138,18 @@ impl Storage {
         Ok((storage, stored))
     }
 
-    /// Stores a batch and empties it. On return it survives the end of the process and of the machine.
+    /// Writes a batch to the log and clears it. On success, the data survives a crash of the process or the machine.
     ///
     /// # Errors
-    /// A file cannot be written or synced. Then nobody knows what is on the disk: the process must end, without having
-    /// sent anything that depends on the batch.
+    /// Fails if the directory belongs to another node, the batch is too large, or a file cannot be written or synced.
+    /// The contents of the disk may then be unknown, so the process must exit without sending any message that depends
+    /// on the batch.
     pub fn commit(&mut self, batch: &mut Batch) -> Result<(), StorageError> {
-        if let Some((owner, is_of_its_kind)) = &batch.owner {
-            self.claim(owner, *is_of_its_kind)?;
+        if let Some((owner, is_compatible)) = &batch.owner {
+            self.claim(owner, *is_compatible)?;
         }
         let records = &batch.records.0;
+        debug_assert!(format::is_well_formed(records), "a batch must consist of complete records");
         if let Some(snapshot) = &batch.snapshot {
             self.store_snapshot(snapshot, records)?;
         } else if !records.is_empty() {
@@ -158,6 +162,11 @@ impl Storage {
             self.buffer.clear();
             self.buffer.extend_from_slice(&format::header(self.segment.salt, self.next, records));
             self.buffer.extend_from_slice(records);
+            debug_assert!(
+                format::read(&self.buffer, (self.segment.salt, 0), self.next)
+                    .is_ok_and(|contents| contents.next == self.next + 1 && contents.end == SegmentEnd::Clean),
+                "recovery must be able to read every batch that is written"
+            );
             self.segment.append(&self.buffer)?;
             self.next += 1;
         }
@@ -165,18 +174,18 @@ impl Storage {
         Ok(())
     }
 
-    /// Writes down whose directory it is; an error if it is another's.
-    fn claim(&self, owner: &str, is_of_its_kind: bool) -> Result<(), StorageError> {
+    /// Records `owner` as the directory's owner. Fails if the directory belongs to a different node.
+    fn claim(&self, owner: &str, is_compatible: bool) -> Result<(), StorageError> {
         let path = self.directory.path.join(OWNER);
-        let refuse = |whose: String| {
-            let why = format!("{whose}, and this is {}", Quote::of(owner));
+        let refuse = |conflict: String| {
+            let why = format!("{conflict}, but this node is {}", Quote::of(owner));
             Err(io_error("use", &self.directory.path)(io::Error::other(why)))
         };
         match fs::read_to_string(&path) {
             Ok(found) if found == owner => Ok(()),
             Ok(found) => refuse(format!("it belongs to {}", Quote::of(&found))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !is_of_its_kind => {
-                refuse("a node of another kind has stored something in it".to_owned())
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !is_compatible => {
+                refuse("it contains data from a different kind of node".to_owned())
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let file = LogFile::create(path.with_extension("unfinished"))?;
@@ -189,7 +198,7 @@ impl Storage {
         }
     }
 
-    /// Continues in a new segment, unless the present one is empty.
+    /// Seals the current segment and starts a new one, unless the current segment is empty.
     pub(super) fn begin_segment(&mut self) -> Result<(), StorageError> {
         if self.segment.length > LOG_START as u64 {
             let segment = Segment::create(&self.directory.path, self.next)?;
@@ -199,9 +208,9 @@ impl Storage {
         Ok(())
     }
 
-    /// Stores a snapshot of everything so far with the records after it, and removes what it replaces.
+    /// Atomically stores a snapshot and the records that follow it, then removes the files that it replaces.
     fn store_snapshot(&mut self, snapshot: &[u8], records: &[u8]) -> Result<(), StorageError> {
-        // With a number of its own, it is missed if it is not there.
+        // The snapshot uses up a sequence number, so that recovery detects a gap if its file is missing.
         self.next += 1;
         self.segment = Segment::create(&self.directory.path, self.next)?;
         self.directory.sync()?;
@@ -218,15 +227,16 @@ impl Storage {
             file.write_at(part, end)?;
             end += part.len() as u64;
         }
-        // Only a whole snapshot may get its name.
+        // The snapshot must be durable before it gets its final name.
         file.sync()?;
         files::rename(&file.path, &path)?;
         self.directory.sync()?;
         self.remove_before(self.next)
     }
 
-    /// Removes the files that a snapshot with this number replaces, and snapshots that were never finished.
+    /// Removes unfinished snapshots, and all segments and snapshots with a sequence number below `number`.
     fn remove_before(&mut self, number: u64) -> Result<(), StorageError> {
+        assert!(number <= self.next, "only batches that a snapshot covers may be removed");
         let files = Files::list(&self.directory.path)?;
         let older = |numbers: &[u64], kind| {
             let older = numbers.iter().filter(move |other| **other < number);
@@ -237,24 +247,24 @@ impl Storage {
     }
 }
 
-/// The end of a segment that batches can be appended to.
+/// The state of a recovered segment that is needed to append to it.
 #[derive(Debug)]
 struct Tail {
     path: PathBuf,
     salt: u64,
-    /// The length of the valid part.
+    /// Length of the valid prefix of the file.
     length: usize,
-    /// The last batch, as it is in the file.
+    /// The last valid batch, including its header.
     last: Vec<u8>,
-    end: End,
+    end: SegmentEnd,
 }
 
-/// The files of a directory, each list in order.
+/// The log's files in a directory. Segments and snapshots are listed by ascending sequence number.
 #[derive(Debug, Default)]
 struct Files {
     segments: Vec<u64>,
     snapshots: Vec<u64>,
-    /// Snapshots that were not finished.
+    /// Snapshots that were never completed.
     unfinished: Vec<PathBuf>,
 }
 
@@ -282,7 +292,7 @@ fn file_name(directory: &Path, number: u64, kind: &str) -> PathBuf {
 }
 
 impl Segment {
-    /// Creates a segment, whose name is not durable yet.
+    /// Creates a segment. The caller must sync the directory to make its name durable.
     fn create(directory: &Path, number: u64) -> Result<Self, StorageError> {
         let salt = RandomState::new().hash_one(number);
         let file = LogFile::create(file_name(directory, number, "log"))?;
@@ -291,9 +301,13 @@ impl Segment {
         Ok(Self { file, salt, length: LOG_START as u64, capacity: LOG_START as u64 })
     }
 
-    /// Opens the last segment to append to it, after removing a torn end. Its header and the last batch are written
-    /// again: if their sync has failed, they may be in the memory of the system only, which takes them for stored.
-    fn reopen(Tail { path, salt, length, last, .. }: Tail) -> Result<Self, StorageError> {
+    /// Opens a recovered segment for appending, and truncates a torn batch at its end.
+    ///
+    /// The header and the last batch are written again. If their sync failed, they may exist only in the page cache,
+    /// where the kernel treats them as clean.
+    fn reopen(Tail { path, salt, length, last, end }: Tail) -> Result<Self, StorageError> {
+        assert!(end != SegmentEnd::Sealed, "a sealed segment must not be reopened");
+        assert!(length >= LOG_START + last.len(), "the last batch must come after the segment header");
         let file = LogFile::open(path)?;
         let length = length as u64;
         file.set_length(length)?;
@@ -303,11 +317,13 @@ impl Segment {
         Ok(Self { file, salt, length, capacity: length })
     }
 
-    /// Appends bytes; on return they are durable.
+    /// Appends bytes and syncs them to disk.
     fn append(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
+        assert!(self.length >= LOG_START as u64, "a batch must not overwrite the segment header");
+        assert!(self.length <= self.capacity, "the end of the log must lie within the file");
         let end = self.length + bytes.len() as u64;
         if end > self.capacity {
-            self.capacity = end + GROWTH;
+            self.capacity = end + PREALLOCATION;
             self.file.set_length(self.capacity)?;
         }
         self.file.write_at(bytes, self.length)?;
@@ -316,27 +332,29 @@ impl Segment {
         Ok(())
     }
 
-    /// Says that the log continues in another segment, so that its loss is noticed.
+    /// Marks the segment as complete, so that recovery notices if the next segment is missing.
     fn seal(mut self, next: u64) -> Result<(), StorageError> {
         self.append(&format::header(self.salt, next, &[]))
     }
 }
 
-/// An error if a later version has written the file.
-fn refuse_later(path: &Path, bytes: &[u8], header: [u8; 8]) -> Result<(), StorageError> {
-    let Some(version) = format::later_version(bytes, header) else { return Ok(()) };
-    let why = format!("a later version of gossip-gloomers has written it, in format {version}");
+/// Returns an error if the file is in a newer format than this version supports.
+fn reject_newer_format(path: &Path, bytes: &[u8], header: [u8; 8]) -> Result<(), StorageError> {
+    let Some(version) = format::newer_version(bytes, header) else { return Ok(()) };
+    let why = format!("it was written by a newer version of gossip-gloomers, in format {version}");
     Err(io_error("use", path)(io::Error::new(io::ErrorKind::Unsupported, why)))
 }
 
-/// Whether a segment has no batches.
+/// Returns whether a segment contains no batches.
 fn is_empty(path: &Path) -> Result<bool, StorageError> {
     Ok(fs::metadata(path).map_err(io_error("read", path))?.len() <= LOG_START as u64)
 }
 
-/// Appends the records of a segment that begins with batch `next` to `stored`; returns the number of the batch after
-/// it, and its end; none if the process ended while it created the segment, unless that `is_created` for certain.
-/// `successor` is the number of the segment after it.
+/// Reads the segment that starts with batch `next`, and appends its records to `stored`. Returns the sequence number of
+/// the following batch, and the segment's tail if the segment is in the current format and was fully created.
+///
+/// `successor` is the sequence number of the next segment, if there is one. `is_created` means that other files prove
+/// that this segment was fully created, so an incomplete header is corruption rather than a torn write.
 fn read_segment(
     path: PathBuf,
     next: u64,
@@ -347,25 +365,29 @@ fn read_segment(
     let bytes = fs::read(&path).map_err(io_error("read", &path))?;
     let damaged = |offset, what| StorageError::Damaged { path: path.clone(), offset, what };
     let Some((salt, start)) = format::salt(&bytes) else {
-        refuse_later(&path, &bytes, LOG_HEADER)?;
+        reject_newer_format(&path, &bytes, LOG_HEADER)?;
         let is_torn = successor.is_none() && !is_created && bytes.len() <= LOG_START;
-        return if is_torn { Ok((next, None)) } else { Err(damaged(0, "it does not begin as a log of this version")) };
+        return if is_torn { Ok((next, None)) } else { Err(damaged(0, "the log header is invalid")) };
     };
     let Contents { records, next, length, end } = format::read(&bytes, (salt, start), next)
-        .map_err(|offset| damaged(offset, "a batch is not as it was written, and others follow"))?;
-    // If nothing is missing before the successor, this is the end of a segment that was being sealed.
-    if end == End::Torn && successor.is_some_and(|successor| *successor != next) {
-        return Err(damaged(length, "a batch is not as it was written, and other files follow"));
+        .map_err(|offset| damaged(offset, "a corrupt batch is followed by valid batches"))?;
+    // If no batch is missing before the next segment, the torn bytes are only an incomplete seal.
+    if end == SegmentEnd::Torn && successor.is_some_and(|successor| *successor != next) {
+        return Err(damaged(length, "a corrupt batch is followed by later segments"));
     }
-    if end == End::Torn {
-        let place = format!("{} from byte {length} on", path.display());
-        log::warn!("dropped an incomplete batch, {place}: if the disk is not damaged, nothing depended on it");
+    if end == SegmentEnd::Torn {
+        log::warn!(
+            "discarded an incomplete batch at byte {length} of {}: no acknowledged data is lost unless the disk is \
+             damaged",
+            path.display()
+        );
     }
     for range in &records {
         stored.records.extend_from_slice(&bytes[range.clone()]);
     }
     if start == VERSION_1_START {
-        // What follows is in another segment. Since one was begun, the directory has an owner.
+        // Version 1 segments are never appended to. The owner file is written only after a new segment has been
+        // created, so an owner without such a segment means that a file is missing.
         let directory = path.parent().unwrap_or(Path::new(""));
         return if successor.is_none() && directory.join(OWNER).exists() {
             Err(StorageError::Gap { directory: directory.to_owned(), next })
@@ -373,27 +395,27 @@ fn read_segment(
             Ok((next, None))
         };
     }
-    let last = records.last().map_or(&[][..], |last| &bytes[last.start - HEADER..length]);
+    let last = records.last().map_or(&[][..], |last| &bytes[last.start - BATCH_HEADER_LEN..length]);
     Ok((next, Some(Tail { path, salt, length, last: last.to_owned(), end })))
 }
 
-/// A snapshot, and the records that were stored with it.
+/// Reads a snapshot and the records that were committed with it.
 fn read_snapshot(path: &Path) -> Result<Stored, StorageError> {
     let bytes = fs::read(path).map_err(io_error("read", path))?;
     let damaged = |offset, what| Err(StorageError::Damaged { path: path.to_owned(), offset, what });
-    refuse_later(path, &bytes, SNAPSHOT_HEADER)?;
+    reject_newer_format(path, &bytes, SNAPSHOT_HEADER)?;
     if !bytes.starts_with(&SNAPSHOT_HEADER) || bytes.len() < SNAPSHOT_START {
-        return damaged(0, "it does not begin as a snapshot of this version");
+        return damaged(0, "the snapshot header is invalid");
     }
     let checksum = crc32fast::hash(&bytes[SNAPSHOT_START..]).to_le_bytes();
     if bytes[SNAPSHOT_HEADER.len()..SNAPSHOT_START] != checksum {
-        return damaged(SNAPSHOT_START, "its checksum is another one");
+        return damaged(SNAPSHOT_START, "its checksum does not match");
     }
     let parts = bytes[SNAPSHOT_START..].split_first_chunk().and_then(|(length, rest)| {
         let length = usize::try_from(u64::from_le_bytes(*length)).ok()?;
         rest.split_at_checked(length)
     });
-    let Some((snapshot, records)) = parts else { return damaged(SNAPSHOT_START, "it ends within the state") };
+    let Some((snapshot, records)) = parts else { return damaged(SNAPSHOT_START, "the snapshot is truncated") };
     Ok(Stored { snapshot: Some(snapshot.to_owned()), records: records.to_owned() })
 }
 

@@ -1,5 +1,5 @@
-//! The system calls of the log, with errors that name the file. In tests they are also recorded, so that a test can
-//! tell what a crash of the machine may leave of them.
+//! Wrappers for the log's system calls that add the file name to errors. In tests, the calls are also recorded, so that
+//! a test can simulate a machine crash at any point.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -10,12 +10,12 @@ use super::StorageError;
 #[cfg(test)]
 use super::crashes::{self, Call, record};
 
-/// Names the action and the file in an error.
+/// Returns a function that adds the action and the path to an I/O error.
 pub(super) fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StorageError {
     move |error| StorageError::Io { action, path: path.to_owned(), error }
 }
 
-/// A file that is written.
+/// A file that is open for writing.
 #[derive(Debug)]
 pub(super) struct LogFile {
     file: File,
@@ -23,7 +23,7 @@ pub(super) struct LogFile {
 }
 
 impl LogFile {
-    /// Creates an empty file, whose name is not durable yet.
+    /// Creates an empty file. The caller must sync the directory to make its name durable.
     pub(super) fn create(path: PathBuf) -> Result<Self, StorageError> {
         let file = File::create(&path).map_err(io_error("create", &path))?;
         #[cfg(test)]
@@ -37,7 +37,7 @@ impl LogFile {
         Ok(Self { file, path })
     }
 
-    /// Extends the file with zeros, or shortens it.
+    /// Truncates the file or extends it with zeros.
     pub(super) fn set_length(&self, length: u64) -> Result<(), StorageError> {
         #[cfg(test)]
         record(&Call::SetLength(self.path.clone(), length));
@@ -50,7 +50,7 @@ impl LogFile {
         self.file.write_all_at(bytes, offset).map_err(io_error("write to", &self.path))
     }
 
-    /// On return, what was written is durable, and so is a greater length.
+    /// Makes all previous writes durable, including any increase in the file's length.
     pub(super) fn sync(&self) -> Result<(), StorageError> {
         #[cfg(test)]
         crashes::sync(&self.path).map_err(io_error("sync", &self.path))?;
@@ -58,7 +58,7 @@ impl LogFile {
     }
 }
 
-/// The directory of a log.
+/// The directory that contains the log.
 #[derive(Debug)]
 pub(super) struct Directory {
     file: File,
@@ -66,12 +66,12 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// Opens a directory, which is created if it does not exist.
+    /// Opens a directory, creating it if necessary.
     pub(super) fn open(path: &Path) -> Result<Self, StorageError> {
         let is_missing = |folder: &&Path| !folder.as_os_str().is_empty() && !folder.exists();
         let created: Vec<_> = path.ancestors().take_while(is_missing).collect();
         fs::create_dir_all(path).map_err(io_error("create", path))?;
-        // Their names must be durable; what was there before belongs to somebody else.
+        // Make the new directories durable. Directories that already existed are not the log's responsibility.
         for folder in created {
             let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
             File::open(parent).and_then(|parent| parent.sync_all()).map_err(io_error("sync", parent))?;
@@ -80,10 +80,10 @@ impl Directory {
         Ok(Self { file, path: path.to_owned() })
     }
 
-    /// On return, the names of its files are durable.
+    /// Makes the directory's entries durable.
     pub(super) fn sync(&self) -> Result<(), StorageError> {
         #[cfg(test)]
-        record(&Call::SyncNames);
+        record(&Call::SyncDirectory);
         self.file.sync_all().map_err(io_error("sync", &self.path))
     }
 }

@@ -1,49 +1,48 @@
-//! The bytes of a log: batches, each with a checksum of its own, so that it is there as a whole or not at all.
+//! The on-disk format of the log. Each batch has its own checksum, so it is recovered either completely or not at all.
 //!
-//! A batch is a header, which is its mark, the length of its records, its sequence number and a checksum, and then its
-//! records, each with its length before it. Numbers are little-endian. The checksum covers the file's salt as well, a
-//! random number at its beginning: so no record can contain what looks like a batch of that file. A file that is
-//! followed by another ends with a batch without records, its seal.
+//! A batch consists of a header and length-prefixed records. The header contains a marker, the total length of the
+//! records, a sequence number and a checksum. All numbers are little-endian. The checksum also covers the file's salt,
+//! a random number in the file header, so the contents of a record cannot be mistaken for a batch. Every segment except
+//! the last ends with an empty batch, called the seal.
 
 use std::ops::Range;
 
 use memchr::memmem;
 
-/// How every file begins: its kind and the version of the format.
+/// The magic bytes at the start of each file, which identify the file type and the format version.
 pub(super) const LOG_HEADER: [u8; 8] = *b"GGlog\0\0\x02";
 pub(super) const SNAPSHOT_HEADER: [u8; 8] = *b"GGsnap\0\x02";
 
-/// How logs of version 1 began: the salt followed without a checksum. Nothing is appended to them, and they have no
-/// seal.
+/// The magic bytes of a version 1 log, in which the salt has no checksum. Such logs are read-only and have no seal.
 const VERSION_1: [u8; 8] = *b"GGlog\0\0\x01";
 pub(super) const VERSION_1_START: usize = VERSION_1.len() + 8;
 
-/// The length of a log's header: [`LOG_HEADER`], its salt, and a checksum of both.
+/// Length of a log's header: [`LOG_HEADER`], the salt, and a checksum of both.
 pub(super) const LOG_START: usize = LOG_HEADER.len() + 8 + 4;
 
-/// How every batch begins.
-const MARK: [u8; 4] = [0xd7, b'G', b'G', 0xb5];
+/// The marker at the start of every batch.
+const BATCH_MARKER: [u8; 4] = [0xd7, b'G', b'G', 0xb5];
 
-/// The length of a batch's header.
-pub(super) const HEADER: usize = 20;
+/// Length of a batch header, in bytes.
+pub(super) const BATCH_HEADER_LEN: usize = 20;
 
-/// Maximum length of a batch's records in bytes.
+/// Maximum total size of the records in one batch, in bytes.
 pub const MAX_BATCH: usize = 1 << 30;
 
-/// The records of a batch, encoded.
+/// The records of a batch, each prefixed with its length.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Records(pub(super) Vec<u8>);
 
 impl Records {
     /// Appends a record.
     pub(super) fn push(&mut self, record: &[u8]) {
-        let length = u32::try_from(record.len()).expect("a record is shorter than MAX_BATCH");
+        let length = u32::try_from(record.len()).expect("a record must be shorter than 4 GiB");
         self.0.extend_from_slice(&length.to_le_bytes());
         self.0.extend_from_slice(record);
     }
 }
 
-/// The records in encoded bytes, in order.
+/// Iterates over length-prefixed records.
 pub(super) fn records(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = bytes.split_first_chunk()?;
@@ -53,11 +52,16 @@ pub(super) fn records(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// The header of a batch with these records, in a file with this salt.
-pub(super) fn header(salt: u64, sequence: u64, records: &[u8]) -> [u8; HEADER] {
-    let length = u32::try_from(records.len()).expect("MAX_BATCH fits");
-    let mut header = [0; HEADER];
-    header[..4].copy_from_slice(&MARK);
+/// Returns whether `bytes` consists entirely of complete length-prefixed records.
+pub(super) fn is_well_formed(bytes: &[u8]) -> bool {
+    records(bytes).map(|record| size_of::<u32>() + record.len()).sum::<usize>() == bytes.len()
+}
+
+/// Builds the header for a batch of `records` in a file with the given salt.
+pub(super) fn header(salt: u64, sequence: u64, records: &[u8]) -> [u8; BATCH_HEADER_LEN] {
+    let length = u32::try_from(records.len()).expect("a batch is at most MAX_BATCH bytes");
+    let mut header = [0; BATCH_HEADER_LEN];
+    header[..4].copy_from_slice(&BATCH_MARKER);
     header[4..8].copy_from_slice(&length.to_le_bytes());
     header[8..16].copy_from_slice(&sequence.to_le_bytes());
     let checksum = checksum(salt, &header[4..16], records);
@@ -73,49 +77,50 @@ fn checksum(salt: u64, header: &[u8], records: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// A batch that was read.
+/// A batch with a valid checksum.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Found {
+struct ValidBatch {
     sequence: u64,
-    /// Where its records are.
+    /// The position of the batch's records in the file.
     records: Range<usize>,
 }
 
-/// The batch at an offset, if its checksum is right.
-fn batch_at(bytes: &[u8], salt: u64, offset: usize) -> Option<Found> {
-    let header = bytes.get(offset..offset.checked_add(HEADER)?)?;
+/// Parses the batch at `offset`. Returns `None` if it is incomplete or its checksum does not match.
+fn batch_at(bytes: &[u8], salt: u64, offset: usize) -> Option<ValidBatch> {
+    let header = bytes.get(offset..offset.checked_add(BATCH_HEADER_LEN)?)?;
     let number = |range: Range<usize>| u32::from_le_bytes(header[range].try_into().expect("four bytes"));
-    let start = offset + HEADER;
+    let start = offset + BATCH_HEADER_LEN;
     let records = start..start.checked_add(number(4..8) as usize)?;
-    let is_right = header[..4] == MARK && checksum(salt, &header[4..16], bytes.get(records.clone())?) == number(16..20);
+    let is_valid =
+        header[..4] == BATCH_MARKER && checksum(salt, &header[4..16], bytes.get(records.clone())?) == number(16..20);
     let sequence = u64::from_le_bytes(header[8..16].try_into().expect("eight bytes"));
-    is_right.then_some(Found { sequence, records })
+    is_valid.then_some(ValidBatch { sequence, records })
 }
 
-/// How a log ends.
+/// The state of the end of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
-    /// Nothing but zeros follows the last batch: room for more.
-    Whole,
-    /// A batch without records follows the last one: the log continues in another file.
+pub(super) enum SegmentEnd {
+    /// The last batch is followed only by preallocated zeros.
+    Clean,
+    /// The segment ends with a seal, so the log continues in another file.
     Sealed,
-    /// The last batch was being written when the process or the machine ended; nothing depended on it yet.
+    /// The process or the machine crashed while writing the last batch. No sent message depends on that batch.
     Torn,
 }
 
-/// What is in a log.
+/// The result of reading a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Contents {
-    /// The encoded records of all batches, in order.
+    /// The position of each batch's records in the file, in order.
     pub(super) records: Vec<Range<usize>>,
     /// The sequence number of the next batch.
     pub(super) next: u64,
-    /// The length of the valid part.
+    /// Length of the valid prefix of the file.
     pub(super) length: usize,
-    pub(super) end: End,
+    pub(super) end: SegmentEnd,
 }
 
-/// The beginning of a log.
+/// Builds the header of a log file.
 pub(super) fn log_header(salt: u64) -> [u8; LOG_START] {
     let mut header = [0; LOG_START];
     header[..8].copy_from_slice(&LOG_HEADER);
@@ -125,7 +130,7 @@ pub(super) fn log_header(salt: u64) -> [u8; LOG_START] {
     header
 }
 
-/// The salt of a log, and where its batches begin; `None` if it does not begin as one.
+/// Returns a log's salt and the offset of its first batch, or `None` if the header is invalid.
 pub(super) fn salt(bytes: &[u8]) -> Option<(u64, usize)> {
     let salt = u64::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
     if bytes.starts_with(&VERSION_1) {
@@ -134,34 +139,35 @@ pub(super) fn salt(bytes: &[u8]) -> Option<(u64, usize)> {
     bytes.starts_with(&log_header(salt)).then_some((salt, LOG_START))
 }
 
-/// The version of a file that is later than that of its kind's `header`.
-pub(super) fn later_version(bytes: &[u8], header: [u8; 8]) -> Option<u8> {
+/// Returns the file's format version if the file has the same type as `header` but a newer version.
+pub(super) fn newer_version(bytes: &[u8], header: [u8; 8]) -> Option<u8> {
     let (version, kind) = header.split_last()?;
     bytes.get(kind.len()).copied().filter(|found| bytes.starts_with(kind) && found > version)
 }
 
-/// Reads the batches of a log with this salt, from `offset` on; the first must have the number `next`.
+/// Reads the batches that start at `offset`. The first batch must have the sequence number `next`.
 ///
-/// A batch is written only once the one before it is on the disk. So bytes that are no batch are a torn end if no batch
-/// comes after them, and damage if one does.
+/// A batch is written only after the previous one is durable. Invalid bytes are therefore a torn write if no valid
+/// batch follows them, and corruption otherwise.
 ///
 /// # Errors
-/// The offset of the damage.
+/// Returns the offset of the corruption.
 pub(super) fn read(bytes: &[u8], (salt, mut offset): (u64, usize), mut next: u64) -> Result<Contents, usize> {
     let mut records = Vec::new();
     while let Some(found) = batch_at(bytes, salt, offset).filter(|found| found.sequence == next) {
         if found.records.is_empty() {
-            return Ok(Contents { records, next, length: offset, end: End::Sealed });
+            return Ok(Contents { records, next, length: offset, end: SegmentEnd::Sealed });
         }
         offset = found.records.end;
         records.push(found.records);
         next += 1;
     }
-    let rest = bytes.get(offset..).unwrap_or_default();
-    let end = if rest.iter().all(|byte| *byte == 0) { End::Whole } else { End::Torn };
-    let is_later = |found: Found| found.sequence >= next;
-    // A batch of the wrong number at this very place is damage as well.
-    let is_damaged = memmem::find_iter(rest, &MARK).any(|at| batch_at(bytes, salt, offset + at).is_some_and(is_later));
+    let rest = &bytes[offset..];
+    let end = if rest.iter().all(|byte| *byte == 0) { SegmentEnd::Clean } else { SegmentEnd::Torn };
+    let is_later = |found: ValidBatch| found.sequence >= next;
+    // The search includes `offset` itself, because a valid batch that skips a sequence number is also corruption.
+    let is_damaged =
+        memmem::find_iter(rest, &BATCH_MARKER).any(|at| batch_at(bytes, salt, offset + at).is_some_and(is_later));
     if is_damaged { Err(offset) } else { Ok(Contents { records, next, length: offset, end }) }
 }
 
@@ -173,7 +179,7 @@ mod tests {
 
     const SALT: u64 = 0x0123_4567_89ab_cdef;
 
-    /// A log of batches with these records, the first with the number 7.
+    /// Encodes a log that contains the given batches, starting at sequence number 7.
     fn log(batches: &[Vec<Vec<u8>>]) -> Vec<u8> {
         let mut bytes = log_header(SALT).to_vec();
         for (sequence, batch) in (7..).zip(batches) {
@@ -191,23 +197,23 @@ mod tests {
         contents.records.iter().flat_map(|range| records(&bytes[range.clone()])).map(<[u8]>::to_vec).collect()
     }
 
-    /// At least so many batches.
-    fn batches(least: usize) -> impl Strategy<Value = Vec<Vec<Vec<u8>>>> {
+    /// Generates at least `min_count` batches.
+    fn batches(min_count: usize) -> impl Strategy<Value = Vec<Vec<Vec<u8>>>> {
         let record = prop_oneof![
             proptest::collection::vec(any::<u8>(), 0..40),
-            // A record may look like a batch of another file.
+            // A record may contain a valid batch from a file with a different salt.
             Just(header(0, 9, b"").to_vec()),
         ];
-        proptest::collection::vec(proptest::collection::vec(record, 1..4), least..6)
+        proptest::collection::vec(proptest::collection::vec(record, 1..4), min_count..6)
     }
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(batches in batches(1)) {
+        fn batches_round_trip(batches in batches(1)) {
             let bytes = log(&batches);
             let contents = read(&bytes, (SALT, LOG_START), 7).expect("undamaged");
             prop_assert_eq!(all(&bytes, &contents), batches.concat());
-            prop_assert_eq!((contents.next, contents.end), (7 + batches.len() as u64, End::Whole));
+            prop_assert_eq!((contents.next, contents.end), (7 + batches.len() as u64, SegmentEnd::Clean));
         }
 
         #[test]
@@ -216,17 +222,18 @@ mod tests {
             let length = before.len() + cut.index(bytes.len() - before.len());
             let contents = read(&bytes[..length], (SALT, LOG_START), 7).expect("torn");
             prop_assert_eq!(all(&bytes, &contents), batches[..batches.len() - 1].concat());
-            prop_assert_eq!((contents.length, contents.end == End::Whole), (before.len(), length == before.len()));
-            let with_room = [&bytes[..length], &[0; 200]].concat();
-            let found = read(&with_room, (SALT, LOG_START), 7).expect("torn");
-            // Zeros that were cut off are there again: the room has them.
+            prop_assert_eq!(contents.length, before.len());
+            prop_assert_eq!(contents.end == SegmentEnd::Clean, length == before.len());
+            let preallocated = [&bytes[..length], &[0; 200]].concat();
+            let found = read(&preallocated, (SALT, LOG_START), 7).expect("torn");
+            // If only zeros were cut off, the preallocated space restores them.
             let whole = bytes[length..].iter().all(|byte| *byte == 0);
-            let expected = if whole { (bytes.len(), End::Whole) } else { (before.len(), contents.end) };
+            let expected = if whole { (bytes.len(), SegmentEnd::Clean) } else { (before.len(), contents.end) };
             prop_assert_eq!((found.length, found.end), expected);
         }
 
         #[test]
-        fn a_damaged_byte_before_the_last_batch_is_found(
+        fn a_damaged_byte_before_the_last_batch_is_detected(
             batches in batches(2), at: prop::sample::Index, flip in 1..=255_u8,
         ) {
             let (mut bytes, before) = (log(&batches), log(&batches[..batches.len() - 1]));
@@ -237,12 +244,12 @@ mod tests {
         }
 
         #[test]
-        fn a_damaged_last_batch_is_taken_for_torn(batches in batches(1), at: prop::sample::Index, flip in 1..=255_u8) {
+        fn a_damaged_last_batch_is_treated_as_torn(batches in batches(1), at: prop::sample::Index, flip in 1..=255_u8) {
             let (mut bytes, before) = (log(&batches), log(&batches[..batches.len() - 1]));
             let damaged = before.len() + at.index(bytes.len() - before.len());
             bytes[damaged] ^= flip;
             let contents = read(&bytes, (SALT, LOG_START), 7).expect("nothing follows it");
-            prop_assert_eq!((contents.length, contents.end), (before.len(), End::Torn));
+            prop_assert_eq!((contents.length, contents.end), (before.len(), SegmentEnd::Torn));
         }
     }
 }

@@ -1,21 +1,21 @@
-//! The log in memory, as a simulated disk: the same bytes as in files, of which a kill may leave a part.
+//! An in-memory log that simulates a disk. It uses the on-disk format, and a kill can leave a torn batch in it.
 
 use rand::{Rng, RngExt as _};
 
 use super::format::{self, LOG_START};
 use super::{Batch, Stored};
 
-/// The salt of all logs in memory.
+/// The salt used by every in-memory log.
 const SALT: u64 = 0x5eed;
 
-/// The disk of a node.
+/// The simulated disk of one node.
 #[derive(Debug, Clone)]
 pub struct MemoryLog {
-    /// The latest snapshot, and the records that were stored with it.
+    /// The latest snapshot and the records that were committed with it.
     snapshot: Stored,
-    /// The batches since then.
+    /// The log header and the batches written since the snapshot.
     log: Vec<u8>,
-    /// The number of the first batch in the log, and of the next one.
+    /// The sequence numbers of the first batch in `log` and of the next batch to be written.
     batches: (u64, u64),
 }
 
@@ -26,7 +26,7 @@ impl Default for MemoryLog {
 }
 
 impl MemoryLog {
-    /// Stores a batch and empties it.
+    /// Writes a batch to the log and clears it.
     pub fn commit(&mut self, batch: &mut Batch) {
         if let Some(snapshot) = batch.snapshot.take() {
             self.snapshot = Stored { snapshot: Some(snapshot), records: std::mem::take(&mut batch.records.0) };
@@ -39,13 +39,13 @@ impl MemoryLog {
         }
     }
 
-    /// Begins to store a batch before the process is killed, or the disk is full: all of it gets there, nothing, a
-    /// part, or a part with a wrong byte.
+    /// Simulates a commit that is interrupted by a kill or a full disk. The batch is written completely, partially or
+    /// not at all, and a partial write may contain a corrupt byte.
     pub fn tear(&mut self, batch: &mut Batch, random: &mut impl Rng) {
         if random.random_ratio(1, 4) {
             return self.commit(batch);
         }
-        // A snapshot gets its name, and with it any effect, only when it is whole.
+        // A snapshot takes effect only when its complete file is renamed, so it cannot be torn.
         if batch.snapshot.is_some() || batch.records.0.is_empty() {
             return;
         }
@@ -59,19 +59,19 @@ impl MemoryLog {
         }
     }
 
-    /// What a process finds at its start; a torn end is removed.
+    /// Recovers the data as a restarted process would, and discards a torn batch at the end.
     ///
     /// # Panics
-    /// Never: a kill damages nothing that was stored.
+    /// Panics if recovery does not find exactly the committed batches, which would be a bug in the log.
     pub fn stored(&mut self) -> Stored {
         let contents =
-            format::read(&self.log, (SALT, LOG_START), self.batches.0).expect("a kill damages nothing that was stored");
+            format::read(&self.log, (SALT, LOG_START), self.batches.0).expect("a kill never corrupts committed data");
+        assert_eq!(contents.next, self.batches.1, "recovery must find exactly the committed batches");
         let mut stored = self.snapshot.clone();
         for range in contents.records {
             stored.records.extend_from_slice(&self.log[range]);
         }
         self.log.truncate(contents.length);
-        self.batches.1 = contents.next;
         stored
     }
 }
@@ -83,6 +83,17 @@ mod tests {
     use rand::SeedableRng as _;
 
     use super::*;
+
+    #[test]
+    #[should_panic(expected = "recovery must find exactly the committed batches")]
+    fn losing_a_committed_batch_fails_an_assertion() {
+        let mut disk = MemoryLog::default();
+        let mut batch = Batch::default();
+        batch.push(b"committed");
+        disk.commit(&mut batch);
+        disk.log.pop();
+        disk.stored();
+    }
 
     proptest! {
         #[test]

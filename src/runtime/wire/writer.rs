@@ -1,6 +1,6 @@
-//! Writing of lines: the envelope is written by hand, and fields are serialized directly into it.
+//! Writes messages. The envelope is formatted without serde, and fields are serialized directly into the output buffer.
 //!
-//! A [`Line`] completes itself when it is dropped, so that an incomplete line can never reach stdout.
+//! A [`Line`] is terminated when it is dropped, so an incomplete line can never reach stdout.
 
 use std::io::Write as _;
 
@@ -18,11 +18,11 @@ pub trait Encode {
     /// Appends the value as JSON.
     ///
     /// # Errors
-    /// JSON cannot represent the value, for instance a map whose keys are neither strings nor numbers.
+    /// Fails if JSON cannot represent the value, such as a map whose keys are neither strings nor numbers.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), Unwritable>;
 }
 
-/// JSON cannot represent a value; with the reason.
+/// The error for a value that JSON cannot represent.
 #[derive(Debug)]
 pub struct Unwritable(String);
 
@@ -47,25 +47,27 @@ impl Encode for Json<'_> {
     }
 }
 
-/// The text of one JSON value without newlines, copied unchanged. A field with any other text is not written.
+/// JSON text that is copied verbatim. It must be exactly one value without newlines, or the message is not sent.
 #[derive(Debug, Clone, Copy)]
 pub struct Raw<'a>(pub &'a [u8]);
 
 impl Encode for Raw<'_> {
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), Unwritable> {
         if !is_value(self.0) {
-            return Err(Unwritable("it is no JSON value on one line".to_owned()));
+            return Err(Unwritable(INVALID_RAW_JSON.to_owned()));
         }
         out.extend_from_slice(self.0);
         Ok(())
     }
 }
 
-/// A message being written: add the fields of its body, then drop it.
+const INVALID_RAW_JSON: &str = "expected exactly one JSON value without newlines";
+
+/// A message under construction. Add the fields of its body, then call [`end`](Self::end) or drop it.
 ///
-/// If a field cannot be written, the message is not sent and the error is logged. A message longer than [`MAX_LINE`] is
-/// not sent either; if it is a reply, an [indefinite error](ErrorCode::CRASH) is sent in its place.
-#[must_use = "fields are added to it; `end` ends it"]
+/// If a field cannot be serialized, the error is logged and the message is not sent. A message longer than [`MAX_LINE`]
+/// is not sent either; if it is a reply, an [indefinite error](ErrorCode::CRASH) is sent instead.
+#[must_use = "add fields to the message, then call `end`"]
 #[derive(Debug)]
 pub struct Line<'o> {
     out: &'o mut Vec<u8>,
@@ -74,9 +76,9 @@ pub struct Line<'o> {
 }
 
 impl<'o> Line<'o> {
-    /// Begins `{"src":…,"dest":…,"body":{"type":kind`; `source` is all of it before the addressee's id.
+    /// Starts a message by writing `{"src":…,"dest":…,"body":{"type":kind`. `source` is the text before the `dest` ID.
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "kinds and keys are constants where it is called")]
+    #[expect(clippy::inline_always, reason = "message types and keys are constants at the call site")]
     pub(crate) fn begin(out: &'o mut Vec<u8>, source: &[u8], dest: &[u8], kind: &str) -> Self {
         let start = out.len();
         out.extend_from_slice(source);
@@ -87,30 +89,30 @@ impl<'o> Line<'o> {
         Self { out, start, keep: true }
     }
 
-    /// Adds a field. Keys must be distinct; `type`, `msg_id` and `in_reply_to` are reserved.
-    #[expect(clippy::needless_pass_by_value, reason = "values are written in place, `field(\"count\", 1)`")]
+    /// Adds a field. Keys must be unique, and `type`, `msg_id` and `in_reply_to` are reserved.
+    #[expect(clippy::needless_pass_by_value, reason = "lets callers write `field(\"count\", 1)` without a `&`")]
     pub fn field(self, key: &str, value: impl Encode) -> Self {
         let mut line = self;
         line.key(key);
         if let Err(why) = value.encode(line.out) {
-            line.refuse(key, &why);
+            line.reject_field(key, &why);
         }
         line
     }
 
-    /// Adds a field whose value `write` appends: exactly one JSON value, without a newline.
+    /// Adds a field by calling `write`, which must append exactly one JSON value without newlines.
     pub fn field_with(self, key: &str, write: impl FnOnce(&mut Vec<u8>)) -> Self {
         let mut line = self;
         line.key(key);
         let start = line.out.len();
         write(line.out);
         if !line.out.get(start..).is_some_and(is_value) {
-            line.refuse(key, &"it is no JSON value on one line");
+            line.reject_field(key, &INVALID_RAW_JSON);
         }
         line
     }
 
-    /// As [`field_with`](Self::field_with), where `write` is known to append a value.
+    /// Like [`field_with`](Self::field_with), but does not validate the text that `write` appends.
     pub(crate) fn field_of(mut self, key: &str, write: impl FnOnce(&mut Vec<u8>)) -> Self {
         self.key(key);
         write(self.out);
@@ -125,21 +127,21 @@ impl<'o> Line<'o> {
     }
 
     #[cold]
-    fn refuse(&mut self, key: &str, why: &dyn std::fmt::Display) {
-        log::error!("a message was not sent: its field {key:?}: {why}");
+    fn reject_field(&mut self, key: &str, why: &dyn std::fmt::Display) {
+        log::error!("a message was not sent because its field {key:?} could not be serialized: {why}");
         self.keep = false;
     }
 
-    /// Adds an integer field; `key` includes its punctuation: `,"msg_id":`.
+    /// Adds an integer field. `key` must include the surrounding punctuation, as in `,"msg_id":`.
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "as `begin`")]
+    #[expect(clippy::inline_always, reason = "see `begin`")]
     pub(crate) fn integer(self, key: &[u8], number: i64) -> Self {
         self.out.extend_from_slice(key);
         write_signed(self.out, number);
         self
     }
 
-    /// Completes the line, as dropping it does.
+    /// Finishes the message. This is equivalent to dropping it.
     #[inline]
     pub fn end(self) {}
 
@@ -148,22 +150,22 @@ impl<'o> Line<'o> {
         self.keep = false;
     }
 
-    /// The offset of the next byte in the buffer that holds the line.
-    pub(crate) fn end_so_far(&self) -> usize {
+    /// Returns the current length of the output buffer, which is where the next field will start.
+    pub(crate) fn end_offset(&self) -> usize {
         self.out.len()
     }
 
-    /// Removes a line that exceeds [`MAX_LINE`], and replaces a reply by an error.
+    /// Removes a line that exceeds [`MAX_LINE`]. If the line is a reply, an error reply takes its place.
     #[cold]
-    fn replace(&mut self) {
+    fn replace_oversized(&mut self) {
         const KIND: &[u8] = b"\"body\":{\"type\":\"";
         const IN_REPLY_TO: &[u8] = b"\",\"in_reply_to\":";
         let line = &self.out[self.start..];
         let bytes = line.len() - 1;
-        log::error!("a message of {bytes} bytes was not sent, a line may have {MAX_LINE}: {}", Quote::of(line));
-        // Ids are escaped, so the first match is that of the body.
+        log::error!("a message of {bytes} bytes was not sent because the limit is {MAX_LINE}: {}", Quote::of(line));
+        // Quotes in IDs are escaped, so the first match is the start of the body.
         let after = |start: usize, what: &[u8]| memmem::find(&line[start..], what).map(|at| start + at + what.len());
-        let kind = after(0, KIND).unwrap_or_default();
+        let kind = after(0, KIND).expect("`begin` wrote the start of the body");
         let in_reply_to =
             memchr::memchr(b'"', &line[kind..]).map(|at| kind + at).filter(|at| line[*at..].starts_with(IN_REPLY_TO));
         let error = in_reply_to.map(|at| {
@@ -191,7 +193,7 @@ impl Drop for Line<'_> {
         if self.keep {
             self.out.extend_from_slice(b"}}\n");
             if self.out.len() - self.start > MAX_LINE + 1 {
-                self.replace();
+                self.replace_oversized();
             }
         } else {
             self.out.truncate(self.start);
@@ -201,13 +203,13 @@ impl Drop for Line<'_> {
 
 /// Appends the decimal digits of `number`.
 #[inline(always)]
-#[expect(clippy::inline_always, reason = "it is a fourth of what an integer in a gossip message costs")]
+#[expect(clippy::inline_always, reason = "the call would be a quarter of the cost of an integer in a gossip message")]
 pub(crate) fn write_int(out: &mut Vec<u8>, number: u64) {
     match u32::try_from(number) {
         Ok(number) if number < 100_000_000 => {
             let (digits, len) = eight_digits(number);
             let end = out.len() + len;
-            // Always eight bytes, so that it is a single store.
+            // Copying a fixed eight bytes compiles to a single store.
             out.extend_from_slice(&digits);
             out.truncate(end);
         }
@@ -215,7 +217,7 @@ pub(crate) fn write_int(out: &mut Vec<u8>, number: u64) {
     }
 }
 
-/// Appends `number` with its sign.
+/// Appends a signed integer in decimal.
 #[inline]
 pub(crate) fn write_signed(out: &mut Vec<u8>, number: i64) {
     if number < 0 {
@@ -228,8 +230,8 @@ fn write_long(out: &mut Vec<u8>, number: u64) {
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// The digits of a number below 10^8 and their count: groups of four, pairs and digits are split in parallel within one
-/// word (Khuong 2017).
+/// Returns the decimal digits of a number below 10^8, and how many there are. The number is split into groups of four
+/// digits, then pairs, then single digits, in parallel within one word (Khuong 2017).
 #[inline]
 const fn eight_digits(number: u32) -> ([u8; 8], usize) {
     const PAIRS: u64 = 0x0000_007f_0000_007f;
@@ -240,12 +242,12 @@ const fn eight_digits(number: u32) -> ([u8; 8], usize) {
     let pairs = (fours << 16) - upper * ((100 << 16) - 1);
     let tens = (pairs * 103) >> 10 & DIGITS;
     let digits = (pairs << 8) - tens * ((10 << 8) - 1);
-    // The last digit counts even if it is zero.
+    // Never treat the last digit as a leading zero.
     let leading = (digits | 1 << 56).trailing_zeros() / 8;
     (((digits + ZEROS) >> (8 * leading)).to_le_bytes(), 8 - leading as usize)
 }
 
-/// Appends the shortest decimal that parses as `number`; infinities and NaN, which JSON lacks, become `null`.
+/// Appends the shortest decimal that round-trips to `number`. JSON has no infinity or NaN, so those become `null`.
 pub(crate) fn write_f64(out: &mut Vec<u8>, number: f64) {
     if number.is_finite() {
         write!(out, "{number:?}").expect("writing to a Vec cannot fail");
@@ -254,8 +256,8 @@ pub(crate) fn write_f64(out: &mut Vec<u8>, number: f64) {
     }
 }
 
-/// For each byte: 0 if it stands for itself in a JSON string, else the letter after the backslash (`u` for a
-/// numeric escape).
+/// Maps each byte to the character that follows the backslash in its JSON escape (`u` for a numeric escape), or to 0 if
+/// the byte needs no escaping.
 const ESCAPES: [u8; 256] = {
     let mut table = [0; 256];
     let mut control = 0;
@@ -280,7 +282,7 @@ pub(crate) fn write_str(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
 }
 
-/// Appends `text` as the content of a JSON string.
+/// Appends `text` with JSON escaping, but without quotes.
 #[inline]
 fn write_text(out: &mut Vec<u8>, text: &str) {
     let bytes = text.as_bytes();
@@ -290,7 +292,7 @@ fn write_text(out: &mut Vec<u8>, text: &str) {
     }
 }
 
-/// Appends `rest`, whose first byte to escape is at `at`.
+/// Appends `rest` with JSON escaping. `at` is the index of the first byte that needs an escape.
 #[cold]
 fn write_escaped(out: &mut Vec<u8>, mut rest: &[u8], mut at: usize) {
     loop {
@@ -307,15 +309,15 @@ fn write_escaped(out: &mut Vec<u8>, mut rest: &[u8], mut at: usize) {
     out.extend_from_slice(rest);
 }
 
-/// The index of the first byte that must be escaped.
+/// Returns the index of the first byte that needs an escape.
 fn first_escaped(bytes: &[u8]) -> Option<usize> {
     let (words, _) = bytes.as_chunks();
     let plain = 8 * words.iter().position(|word| !is_plain(*word)).unwrap_or(words.len());
     bytes[plain..].iter().position(|byte| ESCAPES[usize::from(*byte)] != 0).map(|at| plain + at)
 }
 
-/// Whether none of the eight bytes must be escaped. Subtracting a limit from all bytes at once sets the high bit of
-/// those below it (Mycroft 1987).
+/// Returns whether none of the eight bytes needs an escape. Subtracting a limit from all bytes at once sets the high
+/// bit of each byte that is below the limit (Mycroft 1987).
 const fn is_plain(word: [u8; 8]) -> bool {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     const HIGH: u64 = ONES << 7;
@@ -334,18 +336,18 @@ mod tests {
 
     fn text(value: &impl Encode) -> String {
         let mut out = Vec::new();
-        value.encode(&mut out).expect("this value has a JSON form");
+        value.encode(&mut out).expect("the value is serializable");
         String::from_utf8(out).expect("JSON is UTF-8")
     }
 
     #[test]
-    fn integers_are_written_whole() {
+    fn integers_are_written_without_loss() {
         assert_eq!(text(&[0, 9, 10, u64::MAX]), format!("[0,9,10,{}]", u64::MAX));
         assert_eq!(text(&i64::MIN), i64::MIN.to_string());
     }
 
     #[test]
-    fn integers_of_every_length_are_written_digit_by_digit() {
+    fn integers_of_every_length_match_to_string() {
         let around = |power: u64| power.saturating_sub(200)..power + 200;
         let powers = (0..10).map(|exponent| 10_u64.pow(exponent)).flat_map(around);
         for number in (0..20_000).map(|number| number * 5_003).chain(0..10_000).chain(powers) {
@@ -367,14 +369,14 @@ mod tests {
                     plain.insert(0, 'x');
                 }
                 plain.insert(at, char::from(byte));
-                let theirs = serde_json::to_string(&plain).expect("a string has a JSON form");
+                let theirs = serde_json::to_string(&plain).expect("a string is serializable");
                 assert_eq!(text(&plain), theirs, "byte {byte} at {at}");
             }
         }
     }
 
     #[test]
-    fn numbers_that_json_lacks_become_null() {
+    fn non_finite_numbers_become_null() {
         assert_eq!(text(&[1.5, f64::NAN, f64::INFINITY]), "[1.5,null,null]");
     }
 
@@ -387,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_beyond_the_bound_is_not_written_and_a_reply_becomes_an_error() {
+    fn an_oversized_line_is_dropped_and_an_oversized_reply_becomes_an_error() {
         let source = b"{\"src\":\"n0\",\"dest\":\"";
         let long = |line: Line<'_>, more: usize| {
             let fill = MAX_LINE + more - (line.out.len() - line.start) - r#","f":""}}"#.len();
@@ -404,11 +406,11 @@ mod tests {
         assert_eq!(written, format!("kept\n{{\"src\":\"n0\",\"dest\":\"c1\",\"body\":{body}}}\n"));
         let mut out = Vec::new();
         long(Line::begin(&mut out, source, b"c1", "read_ok").integer(b",\"in_reply_to\":", 7), 0);
-        assert_eq!(out.len(), MAX_LINE + 1, "the longest line and its newline");
+        assert_eq!(out.len(), MAX_LINE + 1, "a line of the maximum length is written, followed by a newline");
     }
 
     #[test]
-    fn a_line_ends_itself() {
+    fn a_line_is_terminated_when_dropped() {
         let mut out = Vec::new();
         Line::begin(&mut out, b"{\"dest\":\"", b"n1", "read_ok").field("value", 1).end();
         assert_eq!(out, b"{\"dest\":\"n1\",\"body\":{\"type\":\"read_ok\",\"value\":1}}\n");

@@ -1,4 +1,4 @@
-//! What was committed is there after any end of the process, and nothing that was not.
+//! Checks that exactly the committed data is recovered, no matter how the process stops.
 
 use std::os::unix::fs::FileExt as _;
 
@@ -20,10 +20,10 @@ fn commit(storage: &mut Storage, records: &[&[u8]]) {
 }
 
 fn opened(directory: &Path) -> (Storage, Stored) {
-    Storage::open(directory).expect("a good directory")
+    Storage::open(directory).expect("the directory is intact")
 }
 
-/// The files with this extension, in order.
+/// Returns the files with the given extension, sorted by name.
 fn files(directory: &Path, kind: &str) -> Vec<PathBuf> {
     let all = fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry").path());
     let mut files: Vec<_> = all.filter(|path| path.extension().is_some_and(|extension| extension == kind)).collect();
@@ -32,7 +32,7 @@ fn files(directory: &Path, kind: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn records_and_snapshots_come_back_in_order() {
+fn records_and_snapshots_are_recovered_in_order() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("a/b");
     let (mut storage, stored) = opened(&path);
@@ -52,11 +52,11 @@ fn records_and_snapshots_come_back_in_order() {
     let (_storage, stored) = opened(&path);
     assert_eq!(stored.snapshot.as_deref(), Some(&b"the state"[..]));
     assert_eq!(records(&stored), [b"four".to_vec(), b"five".to_vec()]);
-    assert_eq!((files(&path, "log").len(), files(&path, "snapshot").len()), (1, 1), "what is replaced is removed");
+    assert_eq!((files(&path, "log").len(), files(&path, "snapshot").len()), (1, 1), "replaced files are removed");
 }
 
 #[test]
-fn a_snapshot_and_what_is_stored_with_it_are_there_together_or_not_at_all() {
+fn a_snapshot_and_its_records_are_stored_atomically() {
     let folder = tempfile::tempdir().expect("a folder");
     let (mut storage, _) = opened(folder.path());
     let mut batch = Batch::default();
@@ -64,9 +64,9 @@ fn a_snapshot_and_what_is_stored_with_it_are_there_together_or_not_at_all() {
     batch.push(b"a vote");
     storage.commit(&mut batch).expect("stored");
     drop(storage);
-    // The only other file holds nothing yet.
+    // The new segment is still empty, so the record must be in the snapshot file.
     let log = files(folder.path(), "log").remove(0);
-    assert_eq!(fs::metadata(&log).expect("it is there").len(), LOG_START as u64);
+    assert_eq!(fs::metadata(&log).expect("the file exists").len(), LOG_START as u64);
     let (storage, stored) = opened(folder.path());
     assert_eq!((stored.snapshot.as_deref(), records(&stored)), (Some(&b"the state"[..]), vec![b"a vote".to_vec()]));
     drop(storage);
@@ -80,13 +80,13 @@ fn a_second_process_is_refused() {
     let folder = tempfile::tempdir().expect("a folder");
     let (first, _) = opened(folder.path());
     let why = Storage::open(folder.path()).expect_err("in use").to_string();
-    assert!(why.contains("another process uses "), "{why}");
+    assert!(why.contains("another process is using "), "{why}");
     drop(first);
     opened(folder.path());
 }
 
 #[test]
-fn damage_is_named_with_file_and_offset() {
+fn corruption_is_reported_with_file_and_offset() {
     let folder = tempfile::tempdir().expect("a folder");
     let (mut storage, _) = opened(folder.path());
     commit(&mut storage, &[b"first"]);
@@ -105,7 +105,7 @@ fn damage_is_named_with_file_and_offset() {
     opened(folder.path());
     file.write_at(b"?", 0).expect("written");
     let why = Storage::open(folder.path()).expect_err("damaged").to_string();
-    assert!(why.contains("damaged at byte 0: it does not begin as a log"), "{why}");
+    assert!(why.contains("damaged at byte 0: the log header is invalid"), "{why}");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn a_damaged_snapshot_and_a_missing_segment_are_errors() {
 }
 
 #[test]
-fn a_torn_batch_in_an_older_segment_is_damage() {
+fn a_torn_batch_in_an_older_segment_is_corruption() {
     let folder = tempfile::tempdir().expect("a folder");
     let (mut storage, _) = opened(folder.path());
     commit(&mut storage, &[b"first"]);
@@ -145,11 +145,11 @@ fn a_torn_batch_in_an_older_segment_is_damage() {
         (LOG_START as u64 + 28, OpenOptions::new().write(true).open(&first).expect("the file was just written"));
     file.write_at(b"?", last_byte).expect("written");
     let why = Storage::open(folder.path()).expect_err("damaged").to_string();
-    assert!(why.contains("damaged at byte 20: a batch is not as it was written, and others follow"), "{why}");
-    // As if the machine had crashed before the segment was sealed.
+    assert!(why.contains("damaged at byte 20: a corrupt batch is followed by valid batches"), "{why}");
+    // Simulate a machine crash before the segment was sealed.
     file.set_len(last_byte + 1).expect("shortened");
     let why = Storage::open(folder.path()).expect_err("damaged").to_string();
-    assert!(why.contains("damaged at byte 20: a batch is not as it was written, and other files follow"), "{why}");
+    assert!(why.contains("damaged at byte 20: a corrupt batch is followed by later segments"), "{why}");
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn any_missing_file_is_an_error() {
 }
 
 #[test]
-fn a_lost_segment_is_noticed_although_the_process_ended_before_it_sealed_the_one_before() {
+fn a_lost_segment_is_detected_after_a_crash_before_sealing() {
     let folder = tempfile::tempdir().expect("a folder");
     let (mut storage, _) = opened(folder.path());
     commit(&mut storage, &[b"one"]);
@@ -197,39 +197,48 @@ fn a_lost_segment_is_noticed_although_the_process_ended_before_it_sealed_the_one
     assert!(why.contains("has no batch 2: a file is missing"), "{why}");
 }
 
-/// What a process does between two ends.
+#[test]
+#[should_panic(expected = "a batch must not overwrite the segment header")]
+fn writing_over_the_segment_header_fails_an_assertion() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (mut storage, _) = opened(folder.path());
+    storage.segment.length = 0;
+    commit(&mut storage, &[b"one"]);
+}
+
+/// An event in the life of a process that uses the log.
 #[derive(Debug, Clone)]
-enum Step {
+enum LogEvent {
     Commit(u8),
     Snapshot,
     NewSegment,
-    /// The process ends while it writes another batch, of which this share of 256 is on the disk.
+    /// The process crashes while writing a batch, after this many 256ths of it have reached the disk.
     TornBatch(u8),
-    /// The process ends while it writes a snapshot, which has no name yet.
+    /// The process crashes while writing a snapshot, before the file is renamed.
     TornSnapshot,
-    /// The process ends while it creates a segment, of which these bytes are there.
+    /// The process crashes while creating a segment, after this many bytes have reached the disk.
     TornSegment(u8),
     Restart,
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let step = prop_oneof![
-        4 => any::<u8>().prop_map(Step::Commit),
-        1 => Just(Step::Snapshot),
-        1 => Just(Step::NewSegment),
-        1 => any::<u8>().prop_map(Step::TornBatch),
-        1 => Just(Step::TornSnapshot),
-        1 => (0..20_u8).prop_map(Step::TornSegment),
-        1 => Just(Step::Restart),
+fn events() -> impl Strategy<Value = Vec<LogEvent>> {
+    let event = prop_oneof![
+        4 => any::<u8>().prop_map(LogEvent::Commit),
+        1 => Just(LogEvent::Snapshot),
+        1 => Just(LogEvent::NewSegment),
+        1 => any::<u8>().prop_map(LogEvent::TornBatch),
+        1 => Just(LogEvent::TornSnapshot),
+        1 => (0..20_u8).prop_map(LogEvent::TornSegment),
+        1 => Just(LogEvent::Restart),
     ];
-    proptest::collection::vec(step, 1..30)
+    proptest::collection::vec(event, 1..30)
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn one_damaged_byte_is_an_error_or_costs_the_last_batch_at_most(
+    fn one_damaged_byte_is_an_error_or_loses_at_most_the_last_batch(
         segment_ends in proptest::collection::vec(any::<bool>(), 1..6),
         (file, at) in any::<(prop::sample::Index, prop::sample::Index)>(),
         flip in 1..=255_u8,
@@ -244,8 +253,8 @@ proptest! {
         }
         drop(storage);
         let path = file.get(&files(folder.path(), "log")).clone();
-        let mut bytes = fs::read(&path).expect("it is there");
-        let used = bytes.iter().rposition(|byte| *byte != 0).expect("it has a header") + 1;
+        let mut bytes = fs::read(&path).expect("the file exists");
+        let used = bytes.iter().rposition(|byte| *byte != 0).expect("the file has a header") + 1;
         bytes[at.index(used)] ^= flip;
         fs::write(&path, bytes).expect("written");
         if let Ok((_, stored)) = Storage::open(folder.path()) {
@@ -255,43 +264,43 @@ proptest! {
         }
     }
 
-    /// The model is the list of all committed numbers; a snapshot holds the list so far.
+    /// The model is the list of all committed numbers. A snapshot contains the list up to that point.
     #[test]
-    fn everything_committed_and_nothing_else_survives_any_end(steps in steps()) {
+    fn exactly_the_committed_data_survives_any_crash(events in events()) {
         let folder = tempfile::tempdir().expect("a folder");
         let (mut storage, _) = opened(folder.path());
         let mut model = Vec::new();
-        for step in steps {
-            match step {
-                Step::Commit(number) => {
+        for event in events {
+            match event {
+                LogEvent::Commit(number) => {
                     commit(&mut storage, &[&[number]]);
                     model.push(number);
                 }
-                Step::Snapshot => {
+                LogEvent::Snapshot => {
                     let mut batch = Batch::default();
                     batch.replace(model.clone());
                     storage.commit(&mut batch).expect("stored");
                 }
-                Step::NewSegment => storage.begin_segment().expect("a segment"),
-                Step::TornBatch(share) => {
+                LogEvent::NewSegment => storage.begin_segment().expect("a segment"),
+                LogEvent::TornBatch(share) => {
                     let mut torn = format::header(storage.segment.salt, storage.next, &[1, 0, 0, 0, 9]).to_vec();
                     torn.extend([1, 0, 0, 0, 9]);
                     torn.truncate(torn.len() * usize::from(share) / 256);
                     storage.segment.file.write_at(&torn, storage.segment.length).expect("written");
                 }
-                Step::TornSnapshot => {
+                LogEvent::TornSnapshot => {
                     let path = file_name(folder.path(), storage.next, "unfinished");
                     fs::write(path, b"GGsnap").expect("written");
                 }
-                Step::TornSegment(length) => {
+                LogEvent::TornSegment(length) => {
                     let path = file_name(folder.path(), storage.next, "log");
                     if path != storage.segment.file.path {
                         fs::write(path, &format::log_header(7)[..usize::from(length)]).expect("written");
                     }
                 }
-                Step::Restart => {}
+                LogEvent::Restart => {}
             }
-            if matches!(step, Step::TornBatch(_) | Step::TornSnapshot | Step::TornSegment(_) | Step::Restart) {
+            if !matches!(event, LogEvent::Commit(_) | LogEvent::Snapshot | LogEvent::NewSegment) {
                 drop(storage);
                 let stored;
                 (storage, stored) = opened(folder.path());
