@@ -1,7 +1,7 @@
-//! Bytes in, bytes out: one Maelstrom message per line.
+//! The wire format: one JSON-encoded Maelstrom message per line (protocol §1.3 to §1.5).
 //!
-//! Reading parses a line in place (simd-json's tape) and hands out borrowed views; writing appends whole
-//! lines to a buffer. Neither allocates once its buffers are warm. The format is that of protocol §1.3 to §1.5.
+//! The reader parses a line in place into a simd-json tape and returns borrowed views of it. The writer appends
+//! complete lines to a buffer. Neither allocates once its buffers have grown large enough.
 
 mod bound;
 mod decode;
@@ -29,41 +29,41 @@ pub(crate) use value::is_value;
 pub use writer::{Encode, Line, Raw};
 pub(crate) use writer::{write_int, write_signed, write_str};
 
-/// Bytes that must follow the lines in a buffer that is parsed in place; their content does not matter and is left
-/// unchanged.
+/// Number of bytes that must follow the lines in a buffer that is parsed in place. The parser ignores their contents
+/// and leaves them unchanged.
 pub const PADDING: usize = simd_json::INPUT_PADDING;
 
 /// The code of an error reply (protocol §2.3).
 ///
-/// A *definite* error says that the request had and will have no effect.
+/// A *definite* error guarantees that the request has not taken effect and never will.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ErrorCode(pub u64);
 
 impl ErrorCode {
-    /// The deadline passed; indefinite.
+    /// The request timed out. This error is indefinite.
     pub const TIMEOUT: Self = Self(0);
-    /// No such node.
+    /// The destination node does not exist.
     pub const NODE_NOT_FOUND: Self = Self(1);
-    /// The node does not know this type of message.
+    /// The node does not support this message type.
     pub const NOT_SUPPORTED: Self = Self(10);
-    /// Try again later, or at another node.
+    /// The request cannot be served right now. The client may retry later or on another node.
     pub const TEMPORARILY_UNAVAILABLE: Self = Self(11);
-    /// The body does not have the shape its type demands.
+    /// The message body is not valid for its type.
     pub const MALFORMED_REQUEST: Self = Self(12);
-    /// An internal error; indefinite.
+    /// An internal error occurred. This error is indefinite.
     pub const CRASH: Self = Self(13);
-    /// Aborted, for a reason no other code covers.
+    /// The request was aborted for a reason that no other code covers.
     pub const ABORT: Self = Self(14);
     /// The key does not exist.
     pub const KEY_DOES_NOT_EXIST: Self = Self(20);
-    /// The key exists already.
+    /// The key already exists.
     pub const KEY_ALREADY_EXISTS: Self = Self(21);
-    /// The value is not the expected one.
+    /// The current value differs from the expected value.
     pub const PRECONDITION_FAILED: Self = Self(22);
-    /// The transaction conflicts with another.
+    /// The transaction conflicted with another transaction.
     pub const TXN_CONFLICT: Self = Self(30);
 
-    /// Whether the request certainly had no effect.
+    /// Returns whether this error guarantees that the request had no effect.
     #[must_use]
     pub const fn is_definite(self) -> bool {
         matches!(self.0, 1 | 10 | 11 | 12 | 14 | 20 | 21 | 22 | 30)

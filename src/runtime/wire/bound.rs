@@ -1,41 +1,41 @@
-//! Bounds on the size and nesting of messages, so that every receiver can parse what is sent to it.
+//! Limits on message size and nesting depth, which ensure that every recipient can parse the messages sent to it.
 
-/// The longest line that is read or written, in bytes without its newline: more than the largest read of any workload.
+/// Maximum length of an input or output line in bytes, excluding the newline. The largest read of any workload fits.
 pub const MAX_LINE: usize = 64 << 20;
 
-/// A limit on a JSON text.
+/// Size and depth limits for a JSON text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bound {
     /// Maximum length, in bytes.
     pub bytes: usize,
-    /// Maximum nesting of arrays and objects.
+    /// Maximum nesting depth of arrays and objects.
     pub depth: usize,
 }
 
-/// The bound on what one request appends to a log or sends to a service: a quarter of a line, which leaves room for the
-/// envelope, and for receivers that write its numbers in a longer form.
+/// The limits on the data that one request may append to a log or send to a service. A quarter of a line leaves space
+/// for the envelope, and for recipients that serialize numbers in a longer form.
 pub const REQUEST: Bound = Bound { bytes: MAX_LINE / 4, depth: 100 };
 
-/// Bytes available to the fields of a reply: a line less its envelope, of which the two ids are the largest part.
+/// Maximum size of a reply's fields, in bytes. The rest of the line is reserved for the envelope, mainly its two IDs.
 pub const MAX_REPLY: usize = MAX_LINE - (8 << 10);
 
 /// The error message for a reply that would exceed [`MAX_REPLY`].
 pub const REPLY_TOO_LARGE: &str = "the answer would be larger than a line may be, 64 MiB (67108864 bytes)";
 
-/// Maximum length of an operation that is received: one within [`REQUEST`] may be written longer.
+/// Maximum size of an operation from a peer, in bytes. It exceeds [`REQUEST`] because re-serializing can add bytes.
 pub(crate) const MAX_RECEIVED: usize = MAX_LINE / 2;
 
-/// Which limit of a [`Bound`] a text exceeds.
+/// The limit of a [`Bound`] that a text exceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TooLarge {
-    /// Its length.
+    /// The text is too long.
     Long,
-    /// Its nesting.
+    /// The text is nested too deeply.
     Deep,
 }
 
 impl TooLarge {
-    /// The error message for a request that exceeds [`REQUEST`].
+    /// Returns the error message for a request that exceeds [`REQUEST`].
     #[must_use]
     pub const fn message(self) -> &'static str {
         match self {
@@ -46,13 +46,14 @@ impl TooLarge {
 }
 
 impl Bound {
-    /// Checks a JSON text. Everything that is appended to a log or sent to a service is checked here.
+    /// Checks a JSON text against the limits. All data that is appended to a log or sent to a service passes this
+    /// check.
     ///
     /// # Errors
-    /// The text exceeds the bound.
+    /// Returns the limit that the text exceeds.
     #[inline]
     pub fn admit(self, text: &[u8]) -> Result<(), TooLarge> {
-        // Each level takes at least two bytes.
+        // Each nesting level takes at least two bytes, so a short text cannot be too deep.
         if text.len() <= 2 * self.depth { Ok(()) } else { self.measure(text) }
     }
 
@@ -97,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_admitted_up_to_the_bound_and_not_beyond() {
+    fn a_text_is_accepted_exactly_up_to_the_limits() {
         let bound = Bound { bytes: 1000, depth: 10 };
         for bytes in 2..=1000 {
             assert_eq!(bound.admit(format!("\"{}\"", "[".repeat(bytes - 2)).as_bytes()), Ok(()));
@@ -106,7 +107,7 @@ mod tests {
         for depth in 0..100 {
             let expected = if depth <= 10 { Ok(()) } else { Err(TooLarge::Deep) };
             assert_eq!(bound.admit(nested(depth).as_bytes()), expected, "{depth}");
-            // Brackets inside strings do not count, nor do those already closed.
+            // Brackets that are inside strings or already closed do not add to the depth.
             let wide = format!(r#"[{{"[[":"\"[[[[[[[[["}},{},{}]"#, nested(2), nested(depth));
             let expected = if depth < 10 { Ok(()) } else { Err(TooLarge::Deep) };
             assert_eq!(bound.admit(wide.as_bytes()), expected, "{wide}");

@@ -1,4 +1,4 @@
-//! Decoding of a body into a typed request, dispatched on `type` before any other field is read.
+//! Decodes a message body into a typed request, dispatching on `type` before reading any other field.
 
 use std::fmt;
 
@@ -7,57 +7,57 @@ use serde::de::{self, Visitor};
 use super::deserialize::Malformed;
 use super::json::Json;
 
-/// Why a body is not a request of the node; the engine replies with the matching error code.
+/// The reason a body could not be decoded as a request. The engine replies with the corresponding error code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DecodeError {
     /// The node does not handle this `type` (error 10).
     UnknownType,
-    /// The body does not have the shape its type demands (error 12); with the reason.
+    /// The body is not valid for its type (error 12). Contains the reason.
     Malformed(String),
 }
 
 impl DecodeError {
-    /// A field is missing or has the wrong type.
+    /// Creates the error for a field that is missing or has the wrong type.
     #[must_use]
     pub fn field(name: &str, why: &dyn fmt::Display) -> Self {
         Self::Malformed(format!("{name}: {why}"))
     }
 }
 
-/// A request that can be decoded from a message; [`requests!`](crate::requests) generates the implementation.
+/// A request that can be decoded from a message. [`requests!`](crate::requests) generates the implementation.
 pub trait Decode<'a>: Sized {
     /// Decodes a body of type `kind`.
     ///
     /// # Errors
-    /// The type is unknown, or the body does not have its shape.
+    /// Fails if the type is unknown or the body is not valid for it.
     fn decode(kind: &str, body: Json<'a>) -> Result<Self, DecodeError>;
 }
 
-/// An enum of requests whatever they borrow from; [`requests!`](crate::requests) generates the implementation, for the
-/// enum with the lifetime `'static`.
+/// Names a request enum independently of its lifetime. [`requests!`](crate::requests) implements this trait for the
+/// `'static` form of the enum.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no enum of requests",
+    message = "`{Self}` is not a request enum",
     label = "declare it with `requests!`",
     note = "for example: `requests! {{ enum Request<'a> {{ \"echo\" => Echo {{ echo: Json<'a> }} }} }}`"
 )]
 pub trait Requests {
-    /// The enum with this lifetime.
+    /// The request enum with the lifetime `'a`.
     type Of<'a>: Decode<'a>;
 }
 
-/// A field of a request: any `Deserialize` type, or [`Json`] for an arbitrary value.
+/// A type that a request field can have: any `Deserialize` type, or [`Json`] for an arbitrary value.
 pub trait Field<'a>: Sized {
-    /// Reads the field.
+    /// Decodes the field from its JSON value.
     ///
     /// # Errors
-    /// The value has the wrong type.
+    /// Fails if the value has the wrong type.
     fn read(value: Json<'a>) -> Result<Self, Malformed>;
 
-    /// The value of an absent field.
+    /// Returns the value to use when the field is absent.
     ///
     /// # Errors
-    /// The field is required.
+    /// Fails if the field is required.
     fn absent() -> Result<Self, Malformed>;
 }
 
@@ -81,15 +81,15 @@ impl<'a, T: de::Deserialize<'a>> Field<'a> for T {
     }
 }
 
-/// The error for an absent required field.
+/// Returns the error for a missing required field.
 ///
 /// # Errors
-/// Always.
+/// Always fails, with `what` followed by "missing" as the message.
 pub fn missing<T>(what: &str) -> Result<T, Malformed> {
     Err(de::Error::custom(format_args!("{what} missing")))
 }
 
-/// Deserializes as `None` only.
+/// A deserializer for an absent field. It produces `None` for an `Option` and fails for every other type.
 struct Absent;
 
 impl<'a> de::Deserializer<'a> for Absent {

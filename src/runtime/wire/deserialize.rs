@@ -1,4 +1,4 @@
-//! A serde deserializer over the tape: any `Deserialize` type can be read from a [`Json`] value.
+//! A serde deserializer for the parser's tape, so that any `Deserialize` type can be read from a [`Json`] value.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use simd_json::{Node, StaticNode};
 use super::json::{Entries, Items, Json};
 use super::quote::{ErrorText, Quote};
 
-/// A value does not have the expected shape; with the reason.
+/// The error for a JSON value that does not match the expected type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Malformed(String);
 
@@ -42,7 +42,7 @@ impl de::Error for Malformed {
     }
 }
 
-/// The unexpected value, as serde prints it; a string is quoted and truncated.
+/// Displays an unexpected value the way serde does, except that strings are escaped and truncated.
 struct Found<'a>(Unexpected<'a>);
 
 impl fmt::Display for Found<'_> {
@@ -60,10 +60,10 @@ impl<'a> de::Deserializer<'a> for Json<'a> {
             Node::Static(StaticNode::I64(number)) => visitor.visit_i64(number),
             Node::Static(StaticNode::U64(number)) => visitor.visit_u64(number),
             Node::Static(StaticNode::F64(number)) => visitor.visit_f64(number),
-            Node::Static(StaticNode::Bool(truth)) => visitor.visit_bool(truth),
+            Node::Static(StaticNode::Bool(boolean)) => visitor.visit_bool(boolean),
             Node::Static(StaticNode::Null) => visitor.visit_unit(),
-            Node::Array { count, .. } => visitor.visit_seq(Elements(Items(self.inside(count)))),
-            Node::Object { count, .. } => visitor.visit_map(Fields::of(Entries(self.inside(count)), &[])),
+            Node::Array { count, .. } => visitor.visit_seq(Elements(Items(self.children(count)))),
+            Node::Object { count, .. } => visitor.visit_map(Fields::of(Entries(self.children(count)), &[])),
         }
     }
 
@@ -75,7 +75,7 @@ impl<'a> de::Deserializer<'a> for Json<'a> {
         visitor.visit_newtype_struct(self)
     }
 
-    /// A string names a unit variant; `{"Variant": content}` any other.
+    /// A unit variant is encoded as a string, and any other variant as `{"Variant": content}`.
     fn deserialize_enum<V: Visitor<'a>>(
         self,
         _: &'static str,
@@ -127,12 +127,12 @@ impl<'a> de::SeqAccess<'a> for Elements<'a> {
     }
 }
 
-/// The entries of an object. A map keeps the last value of a repeated key by itself; a derived struct would reject the
-/// repetition, so only the last value of each of its fields is visited.
+/// Gives serde access to an object's entries. If a key is duplicated, a map keeps the last value, but a derived struct
+/// would fail. For struct fields, all occurrences but the last are therefore skipped.
 struct Fields<'a> {
     entries: Entries<'a>,
     value: Option<Json<'a>>,
-    /// The fields of the struct.
+    /// The struct's field names, or an empty list for a map.
     known: &'static [&'static str],
 }
 
@@ -141,8 +141,8 @@ impl<'a> Fields<'a> {
         Self { entries, value: None, known }
     }
 
-    /// Whether the field occurs again later. A search ends at the next occurrence, so all searches together visit each
-    /// entry at most once per field.
+    /// Returns whether a struct field occurs again later. Each search stops at the next occurrence, so each entry is
+    /// visited at most once per field.
     fn is_repeated(&self, key: &str) -> bool {
         self.known.contains(&key) && self.entries.clone().any(|(next, _)| next == key)
     }
@@ -167,7 +167,7 @@ impl<'a> de::MapAccess<'a> for Fields<'a> {
     }
 }
 
-/// A key of an object: a string, or the number or boolean it was written from.
+/// Deserializes an object key as a string, or parses it as a number or boolean if the target type requires that.
 struct Key<'a>(&'a str);
 
 macro_rules! parsed {

@@ -1,4 +1,4 @@
-//! A JSON value, borrowed from the line it arrived in: a view on the parser's tape.
+//! A borrowed JSON value, implemented as a view into the parser's tape.
 
 use std::fmt;
 
@@ -8,10 +8,10 @@ use smallvec::SmallVec;
 use super::deserialize::Malformed;
 use super::writer::{write_f64, write_int, write_signed, write_str};
 
-/// Any JSON value, borrowed from a line; a copy is a reference.
+/// A JSON value borrowed from an input line. It is only a reference, so copying it is cheap.
 ///
-/// Integers are exact from `i64::MIN` to `u64::MAX`, other numbers are `f64`; a line with an integer outside that range
-/// does not parse.
+/// Integers from `i64::MIN` to `u64::MAX` are represented exactly, and a line with an integer outside that range fails
+/// to parse. All other numbers are represented as `f64`.
 ///
 /// ```
 /// use gossip_gloomers::wire::{PADDING, Reader};
@@ -30,7 +30,7 @@ pub struct Json<'a>(
     &'a [Node<'a>],
 );
 
-/// The first value, and what follows it.
+/// Splits a tape into its first value and the remaining nodes.
 fn split<'a>(nodes: &'a [Node<'a>]) -> Option<(Json<'a>, &'a [Node<'a>])> {
     let extent = match nodes.first()? {
         Node::Object { count, .. } | Node::Array { count, .. } => count + 1,
@@ -48,17 +48,17 @@ impl<'a> Json<'a> {
         self.0.first().copied().unwrap_or(Node::Static(StaticNode::Null))
     }
 
-    pub(super) fn inside(self, count: usize) -> &'a [Node<'a>] {
+    pub(super) fn children(self, count: usize) -> &'a [Node<'a>] {
         self.0.get(1..=count).unwrap_or_default()
     }
 
-    /// The text of a string.
+    /// Returns the value if it is a string.
     #[must_use]
     pub fn as_str(self) -> Option<&'a str> {
         if let Node::String(text) = self.head() { Some(text) } else { None }
     }
 
-    /// An integer that an `i64` holds.
+    /// Returns the value if it is an integer that fits in an `i64`.
     #[must_use]
     pub fn as_i64(self) -> Option<i64> {
         match self.head() {
@@ -68,7 +68,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// An integer that a `u64` holds.
+    /// Returns the value if it is an integer that fits in a `u64`.
     #[must_use]
     pub fn as_u64(self) -> Option<u64> {
         match self.head() {
@@ -78,25 +78,25 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// A boolean.
+    /// Returns the value if it is a boolean.
     #[must_use]
     pub fn as_bool(self) -> Option<bool> {
-        if let Node::Static(StaticNode::Bool(truth)) = self.head() { Some(truth) } else { None }
+        if let Node::Static(StaticNode::Bool(boolean)) = self.head() { Some(boolean) } else { None }
     }
 
-    /// `true` for the value `null`.
+    /// Returns whether the value is `null`.
     #[must_use]
     pub fn is_null(self) -> bool {
         matches!(self.head(), Node::Static(StaticNode::Null))
     }
 
-    /// The elements of an array.
+    /// Returns an iterator over the elements if the value is an array.
     #[must_use]
     pub fn items(self) -> Option<Items<'a>> {
-        if let Node::Array { count, .. } = self.head() { Some(Items(self.inside(count))) } else { None }
+        if let Node::Array { count, .. } = self.head() { Some(Items(self.children(count))) } else { None }
     }
 
-    /// The first numbers of an array, each as `read` accepts it.
+    /// Converts the first `N` elements of an array with `read`. Returns `None` if any is missing or rejected.
     pub(crate) fn numbers<const N: usize>(self, read: impl Fn(Self) -> Option<u64>) -> Option<[u64; N]> {
         let mut items = self.items()?;
         let mut numbers = [0; N];
@@ -106,14 +106,14 @@ impl<'a> Json<'a> {
         Some(numbers)
     }
 
-    /// The entries of an object, in the order of the line, repeated keys included. The last value of a repeated key is
-    /// the one that counts, as in Maelstrom.
+    /// Returns an iterator over the entries if the value is an object. Entries appear in input order, including
+    /// duplicate keys. As in Maelstrom, the last value of a duplicate key should take precedence.
     #[must_use]
     pub fn entries(self) -> Option<Entries<'a>> {
-        if let Node::Object { count, .. } = self.head() { Some(Entries(self.inside(count))) } else { None }
+        if let Node::Object { count, .. } = self.head() { Some(Entries(self.children(count))) } else { None }
     }
 
-    /// The entries of an object, sorted by key, each key once with its last value.
+    /// Returns an object's entries sorted by key, keeping only the last value of each duplicate key.
     #[must_use]
     pub fn distinct_entries(self) -> Option<impl Iterator<Item = (&'a str, Json<'a>)>> {
         let mut entries: SmallVec<[_; 16]> = self.entries()?.collect();
@@ -128,7 +128,7 @@ impl<'a> Json<'a> {
         Some(std::iter::from_fn(last))
     }
 
-    /// The value under `key` in an object.
+    /// Returns the value for `key` if this is an object that contains it.
     #[must_use]
     pub fn get(self, key: &str) -> Option<Json<'a>> {
         self.entries()?.filter(|(name, _)| *name == key).last().map(|(_, value)| value)
@@ -137,14 +137,14 @@ impl<'a> Json<'a> {
     /// Deserializes the value.
     ///
     /// # Errors
-    /// The value does not have the shape of `T`.
+    /// Fails if the value is not a valid `T`.
     pub fn to<T: serde::Deserialize<'a>>(self) -> Result<T, Malformed> {
         T::deserialize(self)
     }
 
-    /// Appends the value as JSON text without white space; equal texts mean equal values.
+    /// Appends the value as compact JSON. Values that produce the same text are equal.
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "most values are integers, and many come in a row")]
+    #[expect(clippy::inline_always, reason = "most values are integers, often in long arrays")]
     pub fn write(self, out: &mut Vec<u8>) {
         if let Node::Static(StaticNode::U64(number)) = self.head() {
             write_int(out, number);

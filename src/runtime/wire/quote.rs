@@ -1,8 +1,8 @@
-//! Quotation of untrusted input in log lines and error messages: escaped, and truncated with its full length.
+//! Escapes and truncates untrusted input for use in log lines and error messages.
 
 use std::fmt;
 
-/// Maximum number of bytes quoted of untrusted input: enough to recognize it.
+/// Maximum number of bytes of untrusted input to quote. This is enough to recognize the input.
 pub const MAX_QUOTE: usize = 200;
 
 /// Maximum length, in bytes, of an error message that contains untrusted input.
@@ -13,7 +13,7 @@ pub const MAX_ERROR_TEXT: usize = 1000;
 pub struct Quote<'a>(&'a [u8]);
 
 impl<'a> Quote<'a> {
-    /// Quotes a text, or bytes.
+    /// Wraps a string or a byte slice for display.
     #[must_use]
     pub fn of(text: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
         Self(text.as_ref())
@@ -22,40 +22,40 @@ impl<'a> Quote<'a> {
 
 impl fmt::Display for Quote<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (head, more) = cut(self.0, MAX_QUOTE);
-        write!(f, "{:?}{more}", String::from_utf8_lossy(head))
+        let (head, suffix) = truncate(self.0, MAX_QUOTE);
+        write!(f, "{:?}{suffix}", String::from_utf8_lossy(head))
     }
 }
 
-/// Displays an error message unquoted, truncated at [`MAX_ERROR_TEXT`].
+/// Displays an error message without quotes, truncated to [`MAX_ERROR_TEXT`] bytes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ErrorText<'a>(pub(crate) &'a str);
 
 impl fmt::Display for ErrorText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (head, more) = cut(self.0.as_bytes(), MAX_ERROR_TEXT);
-        write!(f, "{}{more}", String::from_utf8_lossy(head))
+        let (head, suffix) = truncate(self.0.as_bytes(), MAX_ERROR_TEXT);
+        write!(f, "{}{suffix}", String::from_utf8_lossy(head))
     }
 }
 
-/// The full length of a truncated text.
-struct Whole(Option<usize>);
+/// Displays an ellipsis and the original length if a text was truncated, and nothing otherwise.
+struct TruncationSuffix(Option<usize>);
 
-impl fmt::Display for Whole {
+impl fmt::Display for TruncationSuffix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.map_or(Ok(()), |bytes| write!(f, "… ({bytes} bytes)"))
     }
 }
 
 /// Truncates a text at a character boundary.
-fn cut(text: &[u8], limit: usize) -> (&[u8], Whole) {
+fn truncate(text: &[u8], limit: usize) -> (&[u8], TruncationSuffix) {
     if text.len() <= limit {
-        return (text, Whole(None));
+        return (text, TruncationSuffix(None));
     }
-    // A UTF-8 character has at most four bytes; all but the first start with the bits 10.
-    let is_inside = |at: usize| text[at] & 0b1100_0000 == 0b1000_0000;
-    let end = (limit - 3..=limit).rev().find(|at| !is_inside(*at)).unwrap_or(limit);
-    (&text[..end], Whole(Some(text.len())))
+    // A UTF-8 character has at most four bytes, and its continuation bytes start with the bits 10.
+    let is_continuation = |at: usize| text[at] & 0b1100_0000 == 0b1000_0000;
+    let end = (limit - 3..=limit).rev().find(|at| !is_continuation(*at)).unwrap_or(limit);
+    (&text[..end], TruncationSuffix(Some(text.len())))
 }
 
 #[cfg(test)]
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_short_text_is_quoted_whole_and_stays_on_its_line() {
+    fn a_short_text_is_quoted_in_full_on_one_line() {
         assert_eq!(Quote::of("a\"b\n\u{1b}é").to_string(), "\"a\\\"b\\n\\u{1b}é\"");
         assert_eq!(Quote::of(&[b'a', 0xff]).to_string(), "\"a\u{fffd}\"");
         let longest = "x".repeat(MAX_QUOTE);
@@ -71,15 +71,15 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_is_cut_at_a_character_boundary_and_its_length_stated() {
+    fn a_long_text_is_truncated_at_a_character_boundary_and_shows_its_length() {
         for character in ["x", "é", "€", "😀"] {
             for before in 0..4 {
                 let text = "-".repeat(before) + &character.repeat(MAX_QUOTE + 1);
                 let quote = Quote::of(&text).to_string();
-                let (head, more) = quote.split_once('…').expect("it is cut");
+                let (head, suffix) = quote.split_once('…').expect("the text is truncated");
                 assert!(text.starts_with(head.trim_matches('"')), "{quote}");
                 assert!(head.len() - 2 > MAX_QUOTE - 4 && head.len() - 2 <= MAX_QUOTE, "{quote}");
-                assert_eq!(more, format!(" ({} bytes)", text.len()));
+                assert_eq!(suffix, format!(" ({} bytes)", text.len()));
             }
         }
         assert_eq!(ErrorText(&"x".repeat(1001)).to_string(), format!("{}… (1001 bytes)", "x".repeat(MAX_ERROR_TEXT)));

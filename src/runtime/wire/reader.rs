@@ -1,4 +1,4 @@
-//! Parsing of lines: the envelope of a message, and a view of its body.
+//! Parses a line into a message envelope and a view of its body.
 
 use std::fmt;
 use std::mem;
@@ -8,15 +8,15 @@ use simd_json::{Buffers, Node, Tape};
 use super::PADDING;
 use super::json::Json;
 
-/// Maximum nesting of arrays and objects in a line; a deeper line is rejected, which bounds the stack that recursion
-/// over a value needs.
+/// Maximum nesting depth of arrays and objects in a line. Deeper lines are rejected, which bounds the stack usage of
+/// code that recurses over a value.
 pub const MAX_DEPTH: usize = 128;
 
-/// Buffers are reused after a line of up to this many bytes, and freed after a longer one: they take ten times as much,
-/// and most nodes receive such a line only once, when they are told the topology.
-const KEPT_LINE: usize = 1 << 14;
+/// Maximum line length, in bytes, after which the parser's buffers are kept for reuse. The buffers need ten times the
+/// size of the line, and most nodes receive only one longer line: the `topology` message.
+const MAX_LINE_FOR_REUSE: usize = 1 << 14;
 
-/// The parser and its buffers, which are reused from line to line.
+/// A message parser that reuses its buffers from one line to the next.
 pub struct Reader {
     buffers: Buffers,
     tape: Tape<'static>,
@@ -34,20 +34,20 @@ impl Default for Reader {
     }
 }
 
-/// Why a line is not a message.
+/// The reason a line could not be parsed as a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Unreadable {
-    /// It is not JSON, nests too deeply, or has an integer beyond 64 bits.
+    /// The line is not valid JSON, is nested too deeply, or contains an integer that does not fit in 64 bits.
     Syntax(String),
-    /// It is JSON but not a message.
+    /// The line is valid JSON, but not a valid message.
     NotAMessage(&'static str),
 }
 
 impl fmt::Display for Unreadable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Syntax(why) => write!(f, "not JSON that can be read: {why}"),
+            Self::Syntax(why) => write!(f, "invalid JSON: {why}"),
             Self::NotAMessage(why) => f.write_str(why),
         }
     }
@@ -57,27 +57,27 @@ impl fmt::Display for Unreadable {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Message<'a> {
-    /// The sender.
+    /// The ID of the sender.
     pub src: &'a str,
-    /// The receiver.
+    /// The ID of the recipient.
     pub dest: &'a str,
     /// The body's `type`.
     pub kind: &'a str,
-    /// The id that a reply must quote in `in_reply_to`.
+    /// The message ID, which a reply must include as `in_reply_to`.
     pub msg_id: Option<i64>,
-    /// The `msg_id` of the request that this replies to.
+    /// The `msg_id` of the request that this message replies to.
     pub in_reply_to: Option<i64>,
-    /// The body, an object.
+    /// The message body, which is always a JSON object.
     pub body: Json<'a>,
 }
 
 impl Reader {
-    /// Parses the line `buffer[..len]` in place and hands the message in it to `handle`.
+    /// Parses the line `buffer[..len]` in place and passes the result to `handle`.
     ///
-    /// At least [`PADDING`] bytes must follow the line in `buffer`; they are left unchanged.
+    /// At least [`PADDING`] bytes must follow the line in `buffer`. They are left unchanged.
     ///
     /// # Panics
-    /// The padding is missing.
+    /// Panics if the padding is missing.
     pub fn read<R>(
         &mut self,
         buffer: &mut [u8],
@@ -93,7 +93,7 @@ impl Reader {
             },
             Err(why) => handle(Err(Unreadable::Syntax(why.to_string()))),
         };
-        if len <= KEPT_LINE {
+        if len <= MAX_LINE_FOR_REUSE {
             self.tape = tape.reset();
         } else {
             *self = Self::default();
@@ -114,8 +114,8 @@ impl<'a> Message<'a> {
                 _ => {}
             }
         }
-        let src = src.ok_or("a message must say who sent it (src, a string)")?;
-        let dest = dest.ok_or("a message must say for whom it is (dest, a string)")?;
+        let src = src.ok_or("a message must have a string field \"src\"")?;
+        let dest = dest.ok_or("a message must have a string field \"dest\"")?;
         let body = body.ok_or("a message must have a body")?;
         let (mut kind, mut msg_id, mut in_reply_to) = (None, None, None);
         for (key, value) in body.entries().ok_or("a message's body must be an object")? {

@@ -1,11 +1,11 @@
-//! The macro that declares the requests of a node, and what it says of a declaration that it cannot read.
+//! The `requests!` macro, which declares a node's request types, and its compile-time error messages.
 
-/// Declares the requests of a node: an enum, each variant with the `type` it has on the wire.
+/// Declares the requests that a node handles, as an enum in which each variant is labeled with its message `type`.
 ///
-/// A field is any `Deserialize` type, borrowed from the line where possible (`&'a str`), or
-/// [`Json<'a>`](crate::wire::Json) for an arbitrary value; an `Option` may be absent. Unknown keys are ignored. A key
-/// that is not an identifier is written before the field's name, with `as`. A tuple variant decodes the whole body as
-/// one [`Field`](crate::wire::Field). The lifetime must be written even if nothing borrows.
+/// A field can have any `Deserialize` type, and can borrow from the input line (`&'a str`). Use
+/// [`Json<'a>`](crate::wire::Json) to accept any value, and `Option` for an optional field. Unknown keys are ignored.
+/// If a key is not a Rust identifier, write `"key" as name`. A tuple variant decodes the whole body as one
+/// [`Field`](crate::wire::Field). The enum must declare a lifetime even if no field borrows.
 ///
 /// ```
 /// use gossip_gloomers::{requests, wire::Json};
@@ -49,7 +49,7 @@ macro_rules! requests {
         }
 
         impl<$context> $crate::wire::Decode<$context> for $name<$context> {
-            #[allow(unused_mut, unused_variables, reason = "a request without fields reads none")]
+            #[allow(unused_mut, unused_variables, reason = "a request may have no fields")]
             fn decode(kind: &str, body: $crate::wire::Json<$context>) -> Result<Self, $crate::wire::DecodeError> {
                 match kind {
                     $(
@@ -73,16 +73,16 @@ macro_rules! requests {
     };
 }
 
-/// The parts of [`requests!`](crate::requests): `@key` and `@read` are of its expansion; `@enum`, `@variant` and
-/// `@field` walk through a declaration that has not matched, up to its first mistake.
+/// Implementation details of [`requests!`](crate::requests). The `@key` and `@read` rules are used in its expansion.
+/// The `@enum`, `@variant` and `@field` rules walk through an invalid declaration to report its first error.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __requests {
-    // The key of a field on the wire.
+    // Expands to a field's JSON key.
     (@key $key:literal $field:ident) => { $key };
     (@key $field:ident) => { stringify!($field) };
 
-    // The expression that reads a variant.
+    // Expands to an expression that decodes a variant.
     (@read $body:ident $kind:literal $variant:ident { $($($key:literal)? $field:ident),* }) => {{
         $( let mut $field = None; )*
         if let Some(entries) = $body.entries() {
@@ -123,10 +123,10 @@ macro_rules! __requests {
         $crate::__requests!(@variant $($variants)*);
     };
     (@enum $(#[$outer:meta])* $vis:vis enum $name:ident< $($rest:tt)*) => {
-        compile_error!(concat!("an enum of requests has one lifetime and nothing else: `", stringify!($name), "<'a>`"));
+        compile_error!(concat!("the enum must have one lifetime and no other generics: `", stringify!($name), "<'a>`"));
     };
     (@enum $($rest:tt)*) => {
-        compile_error!("requests are one enum: `enum Request<'a> { \"echo\" => Echo { echo: Json<'a> } }`");
+        compile_error!("expected a single enum, such as `enum Request<'a> { \"echo\" => Echo { echo: Json<'a> } }`");
     };
 
     (@variant #[$inner:meta] $($rest:tt)*) => {
@@ -151,7 +151,7 @@ macro_rules! __requests {
     };
     (@variant $kind:literal => $variant:ident ($($whole:tt)*) $($rest:tt)*) => {
         compile_error!(concat!(
-            "`", stringify!($variant), "(…)` holds the whole body as one type; fields are written in braces"
+            "`", stringify!($variant), "(…)` takes a single type for the whole body; use braces to declare fields"
         ));
     };
     (@variant $kind:literal => $variant:ident $($rest:tt)*) => {
@@ -161,11 +161,11 @@ macro_rules! __requests {
     };
     (@variant $variant:ident $($rest:tt)*) => {
         compile_error!(concat!(
-            "the type on the wire is missing: write `\"…\" => ", stringify!($variant), " { … }`"
+            "the message type is missing: write `\"…\" => ", stringify!($variant), " { … }`"
         ));
     };
     (@variant $($rest:tt)*) => {
-        compile_error!(concat!("this is not `\"type\" => Variant { … }`: ", stringify!($($rest)*)));
+        compile_error!(concat!("expected `\"type\" => Variant { … }`, found: ", stringify!($($rest)*)));
     };
 
     (@field $variant:ident $($key:literal as)? $field:ident: $type:ty, $($rest:tt)*) => {
@@ -189,11 +189,11 @@ macro_rules! __requests {
     };
     (@field $variant:ident #[$inner:meta] $($rest:tt)*) => {
         compile_error!(concat!(
-            "a field of `", stringify!($variant), "` has an attribute: only variants take them; ",
-            "another key is written `\"key\" as name: Type`"
+            "a field of `", stringify!($variant), "` has an attribute, but only variants may have attributes; ",
+            "to use a different key, write `\"key\" as name: Type`"
         ));
     };
     (@field $variant:ident $($rest:tt)*) => {
-        compile_error!(concat!("this is not a field of `", stringify!($variant), "`: ", stringify!($($rest)*)));
+        compile_error!(concat!("expected a field of `", stringify!($variant), "`, found: ", stringify!($($rest)*)));
     };
 }

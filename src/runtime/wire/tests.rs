@@ -1,4 +1,4 @@
-//! Parsing and writing compared with `serde_json`, and the `requests!` macro.
+//! Tests the `requests!` macro, and checks parsing and serialization against `serde_json`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ fn read<R>(line: &str, handle: impl FnOnce(Result<&Message<'_>, Unreadable>) -> 
     let padded = [line.as_bytes(), &[b'}'; PADDING]].concat();
     let mut buffer = padded.clone();
     let result = Reader::default().read(&mut buffer, line.len(), handle);
-    assert_eq!(buffer[line.len()..], padded[line.len()..], "the padding is left as it was");
+    assert_eq!(buffer[line.len()..], padded[line.len()..], "the padding must not change");
     result
 }
 
@@ -27,12 +27,12 @@ fn with_value<R>(value: &str, handle: impl FnOnce(Json<'_>) -> R) -> R {
 
 fn text(value: &impl Encode) -> String {
     let mut out = Vec::new();
-    value.encode(&mut out).expect("this value has a JSON form");
+    value.encode(&mut out).expect("the value is serializable");
     String::from_utf8(out).expect("JSON is UTF-8")
 }
 
 #[test]
-fn a_message_is_found_in_any_order_of_keys() {
+fn a_message_is_parsed_regardless_of_key_order() {
     let body = r#"{"x":[{"type":"no"}],"msg_id":-3,"in_reply_to":4,"type":"a\u00e9\n"}"#;
     read(&format!(r#" {{"body":{body}, "dest":"n1","id":9,"src":"c\"" }} "#), |message| {
         let message = message.expect("a message");
@@ -64,7 +64,7 @@ fn nesting_beyond_the_bound_is_rejected() {
 }
 
 #[test]
-fn views_show_the_values_of_the_line() {
+fn accessors_return_the_parsed_values() {
     with_value(r#"{"a":[1,[2,3],{}],"a":null,"b":"x"}"#, |value| {
         let entries: Vec<_> = value.entries().expect("an object").map(|(key, value)| (key, text(&value))).collect();
         assert_eq!(entries, [("a", "[1,[2,3],{}]".into()), ("a", "null".into()), ("b", "\"x\"".into())]);
@@ -92,7 +92,7 @@ fn integers_are_exact_and_other_values_are_not_integers() {
 }
 
 #[test]
-fn the_last_value_of_a_repeated_key_counts_in_envelope_and_body() {
+fn the_last_duplicate_key_wins_in_envelope_and_body() {
     let line = r#"{"src":"n9","dest":"n9","body":7,"src":"c1","dest":"n1","body":{"type":"x","type":"put","msg_id":"?",
         "in_reply_to":1,"msg_id":2,"msg_id":3,"in_reply_to":4,"v":1,"v":{"a":1,"a":2}}}"#;
     read(&line.replace('\n', ""), |message| {
@@ -102,7 +102,7 @@ fn the_last_value_of_a_repeated_key_counts_in_envelope_and_body() {
         let value = message.body.get("v").expect("a value");
         assert_eq!(value.get("a").and_then(Json::as_u64), Some(2));
     });
-    // Also if it is of the wrong type.
+    // The last value wins even if it has the wrong type.
     read(r#"{"src":"c1","src":4,"dest":"n1","body":{}}"#, |message| assert!(message.is_err()));
     with_body(r#"{"type":"x","msg_id":1,"msg_id":null,"in_reply_to":1,"in_reply_to":"1","type":3}"#, |message| {
         assert_eq!((message.kind, message.msg_id, message.in_reply_to), ("", None, None));
@@ -110,7 +110,7 @@ fn the_last_value_of_a_repeated_key_counts_in_envelope_and_body() {
 }
 
 #[test]
-fn distinct_entries_are_those_of_a_map() {
+fn distinct_entries_are_sorted_and_deduplicated() {
     with_value(r#"{"b":1,"a":2,"b":3,"c":4,"a":5,"b":6}"#, |value| {
         let entries = value.distinct_entries().expect("an object");
         let entries: Vec<_> = entries.map(|(key, value)| (key, value.as_u64())).collect();
@@ -121,18 +121,18 @@ fn distinct_entries_are_those_of_a_map() {
 }
 
 requests! {
-    /// Fields of every kind.
+    /// Requests that cover every kind of field.
     #[derive(Debug, PartialEq)]
     enum Request<'a> {
-        /// Required and optional ones.
+        /// Required and optional fields.
         "put" => Put { key: &'a str, value: u8, old: Option<i64>, tags: Option<Vec<&'a str>> },
         /// Owned fields.
         "own" => Own { by_name: BTreeMap<String, (u32, f64)>, maybe: Cow<'a, str> },
-        /// None.
+        /// No fields.
         "stop" => Stop {},
         /// A key that is not an identifier.
         "answer" => Answer { "in-reply" as in_reply: u32, text: &'a str },
-        /// The whole body.
+        /// A body that is decoded as a single type.
         "all" => All(Whole),
     }
 }
@@ -149,8 +149,8 @@ enum Choice {
     A(u8),
 }
 
-fn decoded<R>(kind: &str, body: &str, look: impl FnOnce(Result<Request<'_>, DecodeError>) -> R) -> R {
-    with_body(body, |message| look(Request::decode(kind, message.body)))
+fn decoded<R>(kind: &str, body: &str, check: impl FnOnce(Result<Request<'_>, DecodeError>) -> R) -> R {
+    with_body(body, |message| check(Request::decode(kind, message.body)))
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn requests_are_read_by_type_and_absent_options_are_none() {
 }
 
 #[test]
-fn of_a_repeated_field_the_last_counts_whatever_reads_it() {
+fn the_last_duplicate_field_wins_for_every_target_type() {
     decoded("put", r#"{"key":7,"value":1,"old":1,"key":"k","tags":1,"value":2,"old":null,"tags":["a"]}"#, |request| {
         assert_eq!(request, Ok(Request::Put { key: "k", value: 2, old: None, tags: Some(vec!["a"]) }));
     });
@@ -189,7 +189,7 @@ fn of_a_repeated_field_the_last_counts_whatever_reads_it() {
 }
 
 #[test]
-fn a_key_that_is_no_identifier_is_read_and_named_as_it_is_on_the_wire() {
+fn a_renamed_field_uses_its_json_key_in_decoding_and_errors() {
     decoded("answer", r#"{"type":"answer","in-reply":7,"text":"yes"}"#, |request| {
         assert_eq!(request, Ok(Request::Answer { in_reply: 7, text: "yes" }));
     });
@@ -199,7 +199,7 @@ fn a_key_that_is_no_identifier_is_read_and_named_as_it_is_on_the_wire() {
 }
 
 #[test]
-fn a_field_that_does_not_fit_is_named() {
+fn decode_errors_name_the_invalid_field() {
     for (kind, body, field) in [
         ("put", r#"{"value":1}"#, "key"),
         ("put", r#"{"value":256,"key":"k"}"#, "value"),
@@ -219,7 +219,7 @@ fn a_field_that_does_not_fit_is_named() {
 }
 
 #[test]
-fn keys_of_maps_read_back_as_what_they_were() {
+fn map_keys_are_parsed_as_the_target_type() {
     with_value(r#"{"7":1,"-8":2}"#, |value| assert_eq!(value.to(), Ok(BTreeMap::from([(7_i64, 1), (-8, 2)]))));
     with_value(r#"{"true":1}"#, |value| assert_eq!(value.to(), Ok(BTreeMap::from([(true, 1)]))));
     with_value(r#"{"7":1}"#, |value| assert_eq!(value.to(), Ok(BTreeMap::from([("7", 1)]))));
@@ -228,10 +228,10 @@ fn keys_of_maps_read_back_as_what_they_were() {
     }
 }
 
-/// A value of every kind in serde's data model.
+/// A struct that covers every type in serde's data model.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Everything {
-    truth: bool,
+    boolean: bool,
     small: (i8, u8, i16, u16, i32, u32),
     large: (i64, u64),
     half: f64,
@@ -274,10 +274,10 @@ fn everything() -> impl Strategy<Value = Everything> {
     let by_name = any::<BTreeMap<String, Option<u64>>>();
     let by_number = prop::collection::btree_map(any::<i32>(), any::<i16>().prop_map(Wrapper), 0..4);
     (scalars, list, by_name, by_number).prop_map(|(scalars, list, by_name, by_number)| {
-        let (truth, small, large, halves, letter, text, option) = scalars;
+        let (boolean, small, large, halves, letter, text, option) = scalars;
         let half = f64::from(halves) / 2.0;
         Everything {
-            truth,
+            boolean,
             small,
             large,
             half,
@@ -300,21 +300,21 @@ proptest! {
     fn serde_reads_what_we_write(value in everything()) {
         let ours = text(&value);
         prop_assert!(!ours.contains(['\n', '\r']));
-        prop_assert_eq!(serde_json::from_str::<Everything>(&ours).expect("it is JSON"), value);
+        prop_assert_eq!(serde_json::from_str::<Everything>(&ours).expect("the output is valid JSON"), value);
     }
 
     #[test]
     fn we_read_what_serde_writes(value in everything()) {
-        let theirs = serde_json::to_string(&value).expect("it has a JSON form");
+        let theirs = serde_json::to_string(&value).expect("the value is serializable");
         with_value(&theirs, |ours| {
             prop_assert_eq!(ours.to::<Everything>(), Ok(value.clone()));
-            prop_assert_eq!(serde_json::from_str::<Everything>(&text(&ours)).expect("it is JSON"), value);
+            prop_assert_eq!(serde_json::from_str::<Everything>(&text(&ours)).expect("the output is valid JSON"), value);
             Ok(())
         })?;
     }
 
     #[test]
-    fn numbers_read_back_to_the_last_bit(number in any::<f64>().prop_filter("finite", |number| number.is_finite())) {
+    fn floats_round_trip_exactly(number in any::<f64>().prop_filter("finite", |number| number.is_finite())) {
         with_value(&text(&number), |value| {
             let back = value.to::<f64>().expect("a number");
             prop_assert_eq!(back.to_bits(), number.to_bits());
@@ -323,7 +323,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_is_written_is_one_valid_line_or_nothing(
+    fn a_message_produces_one_valid_line_or_nothing(
         (kind, key, text) in any::<(String, String, String)>(),
         bytes in prop_oneof![any::<Vec<u8>>(), "[\\[\\]{}\"0-9,:\n a]{0,9}".prop_map(String::into_bytes)],
     ) {
@@ -344,7 +344,7 @@ proptest! {
 
     #[test]
     fn equal_values_have_equal_texts(texts in prop::collection::vec(any::<String>(), 0..4)) {
-        let spaced = serde_json::to_string_pretty(&texts).expect("it has a JSON form").replace('\n', " ");
+        let spaced = serde_json::to_string_pretty(&texts).expect("the value is serializable").replace('\n', " ");
         prop_assert_eq!(with_value(&spaced, |value| text(&value)), text(&texts));
     }
 }

@@ -1,4 +1,4 @@
-//! A key with a dash, written as if it were a field.
+//! A key that contains a dash is used as a field name.
 
 use gossip_gloomers::requests;
 

@@ -1,4 +1,4 @@
-//! A key with a dash, without a name for the field.
+//! A quoted key has no field name.
 
 use gossip_gloomers::requests;
 

@@ -1,4 +1,4 @@
-//! A request without fields, and without braces.
+//! A request without fields is missing its braces.
 
 use gossip_gloomers::requests;
 

@@ -1,4 +1,4 @@
-//! No comma after a field.
+//! A comma is missing after a field.
 
 use gossip_gloomers::requests;
 

@@ -1,4 +1,4 @@
-//! No comma after a variant.
+//! A comma is missing after a variant.
 
 use gossip_gloomers::requests;
 

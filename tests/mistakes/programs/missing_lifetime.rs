@@ -1,4 +1,4 @@
-//! An enum without a lifetime.
+//! The enum is missing its lifetime.
 
 use gossip_gloomers::requests;
 

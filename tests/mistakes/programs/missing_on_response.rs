@@ -1,4 +1,4 @@
-//! A node that makes calls, and does not handle the responses.
+//! A node makes calls but does not handle their responses.
 
 use std::convert::Infallible;
 use std::process::ExitCode;

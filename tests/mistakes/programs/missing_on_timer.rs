@@ -1,4 +1,4 @@
-//! A node that has a timer, and does not handle it.
+//! A node has a timer but does not handle it.
 
 use std::convert::Infallible;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! A variant without the type that it has on the wire.
+//! A variant is missing its message type.
 
 use gossip_gloomers::requests;
 
