@@ -1,21 +1,24 @@
-//! The event loop, on mio: the only module with file descriptors and a clock.
+//! The event loop, built on mio. It is the only module that uses stdin, stdout or a clock. The only other module that
+//! does I/O is [`storage`](crate::storage).
 //!
-//! A wake-up reads from stdin, passes the complete lines to a [`StateMachine`] in place, handles deadlines, and writes
-//! once. While no deadline is set and stdout is not full, stdin is the only event source, so the loop waits in a
-//! blocking `read`: a round trip costs two system calls. The first deadline, or the first full stdout, makes stdin
-//! non-blocking for the rest of the run, and a round trip costs three: poll, read, write. Input that cannot be polled
-//! (a file) is read blocking, one read per wake-up, with deadlines handled in between. epoll's time-outs are in
-//! milliseconds, rounded up, so a timer fires up to one millisecond late.
+//! On each wake-up, the loop reads from stdin, passes the complete lines to a [`StateMachine`] without copying them,
+//! handles expired deadlines, and writes the output once.
 //!
-//! Everything is bounded: a line by [`MAX_LINE`](crate::wire::MAX_LINE), a wake-up by [`READS_PER_WAKE`], and unwritten
-//! output by [`PENDING_LIMIT`].
+//! As long as no deadline is set and stdout is not full, stdin is the only event source. The loop then waits in a
+//! blocking `read`, and a round trip costs two system calls. Once a deadline is set or stdout fills up, stdin becomes
+//! non-blocking for the rest of the run, and a round trip costs three: poll, read and write. Input that cannot be
+//! polled, such as a file, gets one blocking read per wake-up, and deadlines are handled between reads. epoll timeouts
+//! are rounded up to whole milliseconds, so a timer can fire up to one millisecond late.
+//!
+//! Line length is bounded by [`MAX_LINE`](crate::wire::MAX_LINE), the work per wake-up by [`READS_PER_WAKE`], and
+//! unwritten output by [`PENDING_LIMIT`].
 
 mod input;
 mod nonblocking;
 mod output;
 mod process;
 
-pub(crate) use process::main_completed;
+pub(crate) use process::main_with_setup;
 pub use process::{main, main_with};
 
 use crate::engine::StateMachine;
@@ -30,29 +33,29 @@ use std::os::fd::BorrowedFd;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// The number of bytes of output that may be pending on a full stdout before the state machine is paused.
+/// Maximum number of output bytes that may wait for a full stdout before the state machine is paused.
 ///
-/// Below the limit, reading continues, so that a peer may write all its requests before it reads the replies. Above it,
-/// nothing is read and no deadline is handled until stdout has drained, as if the process had blocked in `write`.
-/// Output may exceed the limit by the output for one read.
+/// Below the limit, the loop keeps reading, so the other side can write all its requests before it reads any replies.
+/// Above the limit, the loop handles neither input nor deadlines until stdout has drained, as if the process were
+/// blocked in `write`. The limit can be exceeded by the output that one read produces.
 pub const PENDING_LIMIT: usize = 1 << 20;
 
-/// Maximum number of reads per wake-up: about a megabyte, which bounds how long timers and output are delayed.
+/// Maximum number of reads per wake-up. This is about a megabyte of input, and bounds the delay of timers and output.
 pub const READS_PER_WAKE: usize = 8;
 
-/// The file descriptors that are polled.
+/// The mio tokens for stdin and stdout.
 const INPUT: Token = Token(0);
 const OUTPUT: Token = Token(1);
 
-/// Drives `machine` from stdin to stdout; returns the exit code for the process.
+/// Runs `machine` on stdin and stdout, and returns the exit code for the process.
 ///
-/// A closed stdout is a failure without a message; any other I/O error is logged.
+/// Any I/O error results in a failure exit code. The error is logged, unless it is a closed stdout.
 pub fn host<M: StateMachine>(machine: &mut M) -> ExitCode {
     exit_code(run(machine))
 }
 
-/// As [`host`], and stores what the machine demands before each write to stdout. A failure to store is logged and ends
-/// the process: nothing that depends on it has left.
+/// Like [`host`], but commits the machine's unsaved data to `storage` before each write to stdout. If a commit fails,
+/// the error is logged and the loop exits without sending any message that depends on that commit.
 pub fn host_durable<M: StateMachine>(machine: &mut M, storage: Storage) -> ExitCode {
     let (input, output) = (rustix::stdio::stdin(), rustix::stdio::stdout());
     exit_code(EventLoop::open(input, output, Some(storage)).and_then(|event_loop| event_loop.serve(machine)))
@@ -63,35 +66,35 @@ fn exit_code(ended: io::Result<()>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if error.kind() != io::ErrorKind::BrokenPipe {
-                log::error!("stdin, stdout or the storage failed: {error}");
+                log::error!("exiting after an I/O error on stdin, stdout or the data directory: {error}");
             }
             ExitCode::FAILURE
         }
     }
 }
 
-/// Drives `machine` from stdin to stdout until stdin ends.
+/// Runs `machine` on stdin and stdout until stdin is closed.
 ///
 /// # Errors
 ///
-/// As [`serve`].
+/// See [`serve`].
 pub fn run<M: StateMachine>(machine: &mut M) -> io::Result<()> {
     serve(rustix::stdio::stdin(), rustix::stdio::stdout(), machine)
 }
 
-/// Drives `machine` from `input` to `output` until `input` ends and all output is written.
+/// Runs `machine` on `input` and `output` until the input is closed and all output has been written.
 ///
-/// The two must be different descriptors, but may refer to the same open file, such as a terminal. Their flags are
-/// restored on return. The machine's time starts at zero.
+/// The two descriptors must be different, but they may refer to the same open file, such as a terminal. Their flags are
+/// restored on return. The machine's clock starts at zero.
 ///
 /// # Errors
 ///
-/// `input` or `output` fails; [`io::ErrorKind::BrokenPipe`] if the reading end of `output` was closed.
+/// Returns any I/O error on `input` or `output`. The error is [`io::ErrorKind::BrokenPipe`] if the reader of `output`
+/// has closed it.
 pub fn serve<M: StateMachine>(input: BorrowedFd<'_>, output: BorrowedFd<'_>, machine: &mut M) -> io::Result<()> {
     EventLoop::open(input, output, None)?.serve(machine)
 }
 
-/// The state of the loop.
 #[derive(Debug)]
 struct EventLoop<'fd> {
     poll: Poll,
@@ -103,7 +106,7 @@ struct EventLoop<'fd> {
 }
 
 impl<'fd> EventLoop<'fd> {
-    #[expect(clippy::disallowed_methods, reason = "the host of a process is where its time comes from")]
+    #[expect(clippy::disallowed_methods, reason = "the event loop supplies the node's clock")]
     fn open(input: BorrowedFd<'fd>, output: BorrowedFd<'fd>, storage: Option<Storage>) -> io::Result<Self> {
         Ok(Self {
             poll: Poll::new()?,
@@ -123,10 +126,10 @@ impl<'fd> EventLoop<'fd> {
             }
             self.wait(machine)?;
         }
-        self.write_rest(machine, None)
+        self.flush_remaining(machine, None)
     }
 
-    /// Waits for input, writable output or a deadline.
+    /// Waits until input is available, the output becomes writable, or a deadline expires.
     fn wait<M: StateMachine>(&mut self, machine: &mut M) -> io::Result<()> {
         let full = self.output.is_full(machine.output());
         let deadline = if full { None } else { machine.next_deadline() };
@@ -149,21 +152,21 @@ impl<'fd> EventLoop<'fd> {
         if !self.output.is_full(machine.output()) {
             self.handle(machine)?;
         }
-        // The output of an earlier wake-up depends on nothing of this one, but it may as well wait.
+        // Output left over from an earlier wake-up does not depend on this commit, but delaying it is harmless.
         if let Some(storage) = &mut self.storage
             && let Some(unsaved) = machine.unsaved()
             && let Err(why) = storage.commit(unsaved)
         {
             machine.on_unstored(start);
-            self.write_rest(machine, Some(REPLY_WITHIN)).ok();
+            self.flush_remaining(machine, Some(REPLY_WITHIN)).ok();
             return Err(io::Error::other(why));
         }
         self.output.write(machine.output(), self.poll.registry())
     }
 
-    /// Writes what is left before the process ends, however full stdout is, but for no longer than this.
-    fn write_rest<M: StateMachine>(&mut self, machine: &mut M, patience: Option<Duration>) -> io::Result<()> {
-        let end = patience.map(|patience| self.now() + patience);
+    /// Writes the remaining output before the process exits, waiting for a full stdout for at most `max_wait`.
+    fn flush_remaining<M: StateMachine>(&mut self, machine: &mut M, max_wait: Option<Duration>) -> io::Result<()> {
+        let end = max_wait.map(|max_wait| self.now() + max_wait);
         loop {
             self.output.write(machine.output(), self.poll.registry())?;
             let left = end.map(|end| end.since(self.now()));
@@ -174,7 +177,7 @@ impl<'fd> EventLoop<'fd> {
         }
     }
 
-    /// Handles the input that was read or can be read without blocking, then the deadlines.
+    /// Handles all input that is available without blocking, and then any expired deadlines.
     fn handle<M: StateMachine>(&mut self, machine: &mut M) -> io::Result<()> {
         let now = self.now();
         self.input.feed(machine, now);
@@ -194,7 +197,7 @@ impl<'fd> EventLoop<'fd> {
     fn poll(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         let mut polled = self.poll.poll(&mut self.events, timeout);
         if polled.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::Interrupted) {
-            // A process that was stopped resumes here: pending input must be read before anything expires.
+            // A stopped process resumes here. Poll again, so that pending input is read before any timer expires.
             polled = self.poll.poll(&mut self.events, Some(Duration::ZERO));
         }
         match polled {

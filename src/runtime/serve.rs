@@ -1,19 +1,20 @@
-//! The shortest way to a node: a function that handles requests.
+//! The simplest way to write a node: as a function that handles requests.
 
 use std::cell::RefCell;
 use std::fmt;
 use std::marker::PhantomData;
 use std::process::ExitCode;
 
-use crate::event_loop::main_completed;
+use crate::event_loop::main_with_setup;
 use crate::node::{Node, NodeContext, Options, Peer, ReplyTo};
 use crate::outbox::{Outbox, Output};
 use crate::wire::{ErrorCode, Line, Requests};
 
-/// Runs a node on stdin and stdout, until stdin ends: `handler` gets each request, and a [`Handle`] to reply with.
+/// Runs a node on stdin and stdout until stdin is closed. `handler` receives each request and a [`Handle`] for
+/// replying.
 ///
-/// `R` is an enum made by [`requests!`](crate::requests). The state of the node is what the closure captures. This one
-/// passes each value of a client on to all other nodes:
+/// `R` is an enum declared with [`requests!`](crate::requests). The node's state is whatever the closure captures. The
+/// following node forwards each value from a client to all other nodes:
 ///
 /// ```no_run
 /// use std::collections::BTreeSet;
@@ -47,15 +48,16 @@ use crate::wire::{ErrorCode, Line, Requests};
 /// }
 /// ```
 ///
-/// The program takes no arguments. `RUST_LOG` sets what it logs on stderr: `error`, `warn` (the default), `info`,
-/// `debug`, `trace` or `off`. A node with timers, calls, storage or a command line is a [`Node`].
+/// The program takes no arguments. `RUST_LOG` sets the level of logging to stderr: `error`, `warn` (the default),
+/// `info`, `debug`, `trace` or `off`. Implement [`Node`] instead if you need timers, calls, storage or command-line
+/// options.
 #[must_use]
 pub fn serve<R: Requests>(handler: impl FnMut(R::Of<'_>, &mut Handle<'_>)) -> ExitCode {
     let arguments = &mut std::env::args().skip(1);
-    main_completed::<Served<R, _>>(arguments, |options| options.hold(handler))
+    main_with_setup::<Served<R, _>>(arguments, |options| options.hold(handler))
 }
 
-/// As [`serve`], for a handler that is given its state, such as a method.
+/// Like [`serve`], but passes `state` to the handler, so that the handler can be a method.
 ///
 /// ```no_run
 /// use std::process::ExitCode;
@@ -89,7 +91,7 @@ pub fn serve_with<R: Requests, S>(
     serve::<R>(|request, node| handler(&mut state, request, node))
 }
 
-/// A node while it handles a request: replies to that request, and sends to other nodes.
+/// Lets a request handler reply to the current request and send messages to other nodes.
 #[derive(Debug)]
 pub struct Handle<'a> {
     from: ReplyTo,
@@ -99,33 +101,33 @@ pub struct Handle<'a> {
 }
 
 impl Handle<'_> {
-    /// The id of this node, such as `n0`. Take it before you begin a message that shall have it.
+    /// Returns this node's ID, such as `n0`. To include it in a message, copy it first: a message borrows the handle.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.nodes[self.me.index()]
     }
 
-    /// All other nodes.
+    /// Returns all nodes except this one.
     pub fn others(&self) -> impl Iterator<Item = Peer> + use<> {
         self.me.others(self.nodes.len())
     }
 
-    /// The node with this id; `None` if the cluster has none.
+    /// Returns the node with the given ID, or `None` if it is not in the cluster.
     #[must_use]
     pub fn peer(&self, id: &str) -> Option<Peer> {
         self.output.peer(id)
     }
 
-    /// The node that sent the request; `None` if a client did.
+    /// Returns the node that sent the request, or `None` if a client sent it.
     #[must_use]
     pub const fn sender(&self) -> Option<Peer> {
         self.from.peer()
     }
 
-    /// Replies to the request with a message of type `kind`. Nothing is sent if the sender expects no reply, as after
-    /// [`send`](Self::send).
+    /// Replies to the request with a message of type `kind`. Nothing is sent if the sender expects no reply, for
+    /// example because it used [`send`](Self::send).
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "as `Outbox::reply`")]
+    #[expect(clippy::inline_always, reason = "see `Outbox::reply`")]
     pub fn reply(&mut self, kind: &str) -> Line<'_> {
         self.output.reply(self.from, kind)
     }
@@ -135,13 +137,13 @@ impl Handle<'_> {
         self.output.reply_error(self.from, code, text);
     }
 
-    /// Sends a message of type `kind` that expects no reply. It may be lost.
+    /// Sends a message of type `kind` that expects no reply. Delivery is not guaranteed.
     pub fn send(&mut self, to: Peer, kind: &str) -> Line<'_> {
         self.output.send(to.into(), kind)
     }
 }
 
-/// The node of [`serve`].
+/// The [`Node`] implementation behind [`serve`].
 pub struct Served<R, F> {
     me: Peer,
     nodes: Box<[Box<str>]>,
@@ -149,12 +151,12 @@ pub struct Served<R, F> {
     requests: PhantomData<R>,
 }
 
-/// The handler of a node that has not started: it comes from the program, not from the command line, which is empty.
+/// Carries the handler to a [`Served`] node in place of command-line options, until the node starts.
 #[derive(Clone)]
 pub struct Handler<F>(RefCell<Option<F>>);
 
 impl<F> Handler<F> {
-    /// Takes the handler that the program has made.
+    /// Stores the handler that the node will use when it starts.
     pub fn hold(&mut self, handler: F) {
         *self.0.get_mut() = Some(handler);
     }
@@ -173,7 +175,7 @@ impl<R: Requests, F: FnMut(R::Of<'_>, &mut Handle<'_>)> Node for Served<R, F> {
     type Options = Handler<F>;
 
     fn start(context: &NodeContext<'_, Handler<F>>, _: &mut Outbox<Self>) -> Self {
-        let handler = context.options.0.take().expect("a node starts once, with a handler");
+        let handler = context.options.0.take().expect("the handler is set before the node starts, which happens once");
         Self { me: context.me, nodes: context.nodes.into(), handler, requests: PhantomData }
     }
 

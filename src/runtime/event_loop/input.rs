@@ -1,8 +1,8 @@
-//! Stdin: one buffer, whose lines are handled in place.
+//! Reads stdin into a single buffer, in which lines are parsed in place.
 //!
-//! `buffer[start..end]` is the input not yet handled: at most a partial line after [`Input::feed`]. It moves to the
-//! front only when the room behind it becomes small, so a line moves at most once, not counting the doubling of the
-//! buffer for a long one.
+//! `buffer[start..end]` holds the unhandled input, which is at most one partial line after [`Input::feed`]. It is moved
+//! to the front only when little free space remains. A line is therefore copied at most once, unless it is so long that
+//! the buffer has to grow.
 
 use super::INPUT;
 use super::nonblocking::NonBlocking;
@@ -17,24 +17,24 @@ use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-/// The initial size of the buffer: twice the capacity of a pipe, so that one read drains the pipe and is short, which
-/// shows that no more input is there.
-const BUFFER: usize = 128 << 10;
-/// The capacity of a pipe; with less room, a partial line moves to the front, or the buffer doubles.
-const MIN_ROOM: usize = 64 << 10;
-/// A buffer larger than this shrinks again when it is drained.
-const KEPT_BUFFER: usize = 1 << 20;
-/// The size that holds the longest line and its newline.
+/// Initial buffer size, in bytes. It is twice the capacity of a pipe, so a read that drains the pipe is always a short
+/// read, which shows that no more input is available.
+const INITIAL_BUFFER: usize = 128 << 10;
+/// Minimum free space before a read, equal to the capacity of a pipe. With less, the buffer is compacted or doubled.
+const MIN_FREE: usize = 64 << 10;
+/// A buffer that has grown beyond this many bytes is shrunk once it has been drained.
+const MAX_RETAINED_BUFFER: usize = 1 << 20;
+/// Maximum buffer size: enough for the longest line, its newline and the parser's padding.
 const MAX_BUFFER: usize = MAX_LINE + 1 + PADDING;
 
-/// How the descriptor is read.
+/// The way in which the descriptor is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    /// Blocking, while stdin is the only event source.
+    /// Blocking reads, used while stdin is the only event source.
     Blocking,
-    /// Non-blocking, when mio reports it readable.
+    /// Non-blocking reads, made when mio reports that the descriptor is readable.
     Polled,
-    /// Blocking, because it cannot be polled.
+    /// Blocking reads, because the descriptor cannot be polled.
     Unpollable,
 }
 
@@ -47,18 +47,18 @@ pub(super) struct Input<'fd> {
     mode: Mode,
     /// Whether a polled descriptor may be readable.
     ready: bool,
-    /// Whether the other end is closed; reads continue until the end of file.
+    /// Whether the writer has closed its end. Reading continues until the end of the file.
     closed: bool,
     ended: bool,
-    /// Always longer than `end` by at least the padding.
+    /// Always extends at least [`PADDING`] bytes beyond `end`.
     buffer: Vec<u8>,
     start: usize,
-    /// The end of the complete lines; `start` if there are none.
+    /// The end offset of the last complete line, or `start` if there is none.
     lines: usize,
     end: usize,
-    /// The bytes seen of a line that is too long and has not ended.
+    /// The number of bytes discarded so far, while an oversized line is being skipped.
     skipping: Option<u64>,
-    /// The length of a line that was skipped and not yet reported.
+    /// The length of a skipped line that has not yet been reported to the state machine.
     skipped: Option<u64>,
 }
 
@@ -72,7 +72,7 @@ impl<'fd> Input<'fd> {
             ready: true,
             closed: false,
             ended: false,
-            buffer: vec![0; BUFFER],
+            buffer: vec![0; INITIAL_BUFFER],
             start: 0,
             lines: 0,
             end: 0,
@@ -81,17 +81,17 @@ impl<'fd> Input<'fd> {
         })
     }
 
-    /// Whether the end of the input was reached.
+    /// Returns whether the end of the input has been reached.
     pub(super) fn has_ended(&self) -> bool {
         self.ended
     }
 
-    /// Whether the input may be readable.
+    /// Returns whether the input may be readable.
     pub(super) fn is_ready(&self) -> bool {
         self.ready && !self.ended
     }
 
-    /// Whether a read may block.
+    /// Returns whether a read may block.
     pub(super) fn blocks(&self) -> bool {
         self.mode != Mode::Polled
     }
@@ -101,13 +101,13 @@ impl<'fd> Input<'fd> {
         if self.mode != Mode::Blocking || self.ended {
             return Ok(());
         }
-        // epoll refuses files and kqueue never reports their end; both refuse some devices.
+        // epoll rejects regular files, and kqueue never reports their end. Both reject some devices.
         let pollable = self.file_type != FileType::RegularFile
             && registry.register(&mut SourceFd(&self.fd.as_raw_fd()), INPUT, Interest::READABLE).is_ok();
         if pollable {
             self.flags.set()?;
             self.mode = Mode::Polled;
-            // Registration also reports input that is already there.
+            // mio reports input that was already available at registration, so none is missed.
             self.ready = false;
         } else {
             self.mode = Mode::Unpollable;
@@ -121,23 +121,24 @@ impl<'fd> Input<'fd> {
         self.closed |= event.is_read_closed();
     }
 
-    /// Reads once; earlier input must have been passed to [`Input::feed`].
+    /// Performs one read. All earlier input must have been handled by [`Input::feed`].
     pub(super) fn read(&mut self) -> io::Result<()> {
-        self.make_room();
+        self.reserve();
         let limit = self.buffer.len() - PADDING;
-        let room = &mut self.buffer[self.end..limit];
-        match rustix::io::read(self.fd, &mut *room) {
+        let free_space = &mut self.buffer[self.end..limit];
+        match rustix::io::read(self.fd, &mut *free_space) {
             Ok(0) => self.finish(),
             Ok(length) => {
                 if self.mode == Mode::Polled {
-                    // A read from a terminal returns one line, however many are there.
+                    // A terminal returns one line per read, so a short read does not mean that it is drained.
                     let stream = matches!(self.file_type, FileType::Fifo | FileType::Socket);
-                    self.ready = length == room.len() || self.closed || !stream;
+                    self.ready = length == free_space.len() || self.closed || !stream;
                 }
                 self.append(length);
             }
             Err(Errno::INTR) => {}
-            // Also in blocking mode: the flag may have been set through the terminal's output, or by another process.
+            // This can also happen in blocking mode, if `O_NONBLOCK` was set via the terminal's stdout or by another
+            // process.
             Err(Errno::AGAIN) if self.mode != Mode::Unpollable => self.ready = false,
             // The terminal has hung up.
             Err(Errno::IO) if self.file_type == FileType::CharacterDevice => self.finish(),
@@ -158,19 +159,19 @@ impl<'fd> Input<'fd> {
         if self.start == self.end {
             self.rewind();
         }
-        if self.buffer.len() > KEPT_BUFFER && self.end - self.start < MIN_ROOM {
+        if self.buffer.len() > MAX_RETAINED_BUFFER && self.end - self.start < MIN_FREE {
             self.move_to_front();
-            self.buffer.truncate(BUFFER);
+            self.buffer.truncate(INITIAL_BUFFER);
             self.buffer.shrink_to_fit();
         }
     }
 
-    /// Makes room for [`MIN_ROOM`] bytes, or for the rest of the longest line.
-    fn make_room(&mut self) {
-        if self.room() < MIN_ROOM && self.start > 0 {
+    /// Ensures that [`MIN_FREE`] bytes are free, unless the buffer has reached its maximum size.
+    fn reserve(&mut self) {
+        if self.free_space() < MIN_FREE && self.start > 0 {
             self.move_to_front();
         }
-        if self.room() < MIN_ROOM {
+        if self.free_space() < MIN_FREE {
             let larger = (self.buffer.len() * 2).min(MAX_BUFFER);
             self.buffer.reserve_exact(larger - self.buffer.len());
             self.buffer.resize(larger, 0);
@@ -182,11 +183,11 @@ impl<'fd> Input<'fd> {
         (self.start, self.lines, self.end) = (0, 0, self.end - self.start);
     }
 
-    fn room(&self) -> usize {
+    fn free_space(&self) -> usize {
         self.buffer.len() - PADDING - self.end
     }
 
-    /// Finds the lines in `length` more bytes.
+    /// Scans `length` newly read bytes for complete lines.
     fn append(&mut self, length: usize) {
         let mut fresh = self.end;
         self.end += length;
@@ -208,7 +209,7 @@ impl<'fd> Input<'fd> {
         }
     }
 
-    /// Handles the end of the input; terminates a last line without a newline.
+    /// Handles the end of the input, adding a newline to the last line if it has none.
     fn finish(&mut self) {
         self.ended = true;
         self.skipped = self.skipping.take();

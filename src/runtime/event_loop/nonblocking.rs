@@ -1,4 +1,4 @@
-//! Setting `O_NONBLOCK`, and restoring it: the flag belongs to the open file, which other processes may share.
+//! Sets `O_NONBLOCK` and restores it afterward, because other processes may share the open file and its flags.
 
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use std::io;
@@ -8,17 +8,17 @@ use std::os::fd::BorrowedFd;
 #[derive(Debug)]
 pub(super) struct NonBlocking<'fd> {
     fd: BorrowedFd<'fd>,
-    /// Whether the flag was set here, and so must be cleared.
+    /// Whether this guard set the flag and must therefore clear it.
     was_set: bool,
 }
 
 impl<'fd> NonBlocking<'fd> {
-    /// A guard that has not changed the descriptor.
+    /// Creates a guard without changing the descriptor.
     pub(super) fn unchanged(fd: BorrowedFd<'fd>) -> Self {
         Self { fd, was_set: false }
     }
 
-    /// Sets the flag unless it is set.
+    /// Sets `O_NONBLOCK` if it is not already set.
     pub(super) fn set(&mut self) -> io::Result<()> {
         let flags = fcntl_getfl(self.fd)?;
         if !flags.contains(OFlags::NONBLOCK) {

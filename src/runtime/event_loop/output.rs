@@ -1,4 +1,4 @@
-//! Stdout: writes the machine's output, in as few system calls as possible.
+//! Writes the state machine's output to stdout in as few system calls as possible.
 
 use super::nonblocking::NonBlocking;
 use super::{OUTPUT, PENDING_LIMIT};
@@ -9,8 +9,8 @@ use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-/// Upper bound on the capacity that an empty output buffer keeps.
-const KEPT_OUTPUT: usize = 1 << 20;
+/// Maximum capacity, in bytes, that the output buffer retains once it is empty.
+const MAX_RETAINED_OUTPUT: usize = 1 << 20;
 
 /// The descriptor that lines are written to.
 #[derive(Debug)]
@@ -18,11 +18,11 @@ pub(super) struct Output<'fd> {
     fd: BorrowedFd<'fd>,
     /// Restores the blocking mode when it is dropped.
     _flags: NonBlocking<'fd>,
-    /// Bytes of the machine's output that are written and not yet removed.
+    /// Number of bytes at the front of the output buffer that have been written but not yet removed.
     written: usize,
-    /// Whether the last write would have blocked, and mio has not reported it writable since.
+    /// Whether the last write would have blocked and mio has not reported the descriptor as writable since.
     blocked: bool,
-    /// Whether it is registered with mio, which happens when it is first blocked.
+    /// Whether the descriptor is registered with mio, which happens the first time a write would block.
     registered: bool,
 }
 
@@ -35,12 +35,12 @@ impl<'fd> Output<'fd> {
         Ok(Self { fd, _flags: flags, written: 0, blocked: false, registered: false })
     }
 
-    /// Whether output is pending until the descriptor becomes writable.
+    /// Returns whether output is waiting for the descriptor to become writable.
     pub(super) fn is_blocked(&self) -> bool {
         self.blocked
     }
 
-    /// Whether [`PENDING_LIMIT`] is reached.
+    /// Returns whether the unwritten output has reached [`PENDING_LIMIT`].
     pub(super) fn is_full(&self, pending: &[u8]) -> bool {
         pending.len() - self.written >= PENDING_LIMIT
     }
@@ -62,10 +62,10 @@ impl<'fd> Output<'fd> {
         }
         if self.written == pending.len() {
             pending.clear();
-            pending.shrink_to(KEPT_OUTPUT);
+            pending.shrink_to(MAX_RETAINED_OUTPUT);
             self.written = 0;
         } else if self.written > pending.len() / 2 {
-            // Fewer bytes move than were written, so each moves at most once on average.
+            // Compacting only after more than half has been written keeps the amortized cost at one copy per byte.
             pending.drain(..self.written);
             self.written = 0;
         }

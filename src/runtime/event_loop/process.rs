@@ -1,6 +1,7 @@
-//! A node as a process: its command line, its configuration, and its log on stderr.
+//! Runs a node as a process: parses its command line, builds its configuration, and logs to stderr.
 
 use std::collections::hash_map::RandomState;
+use std::fmt;
 use std::hash::BuildHasher as _;
 use std::io::Write as _;
 use std::path::Path;
@@ -12,25 +13,25 @@ use log::{Level, LevelFilter, Log, Metadata, Record};
 use super::{host, host_durable};
 use crate::engine::{Engine, EngineConfig};
 use crate::node::{Node, Options};
-use crate::storage::Storage;
+use crate::storage::{Storage, StorageError};
 
-/// The log level unless `RUST_LOG` is `off`, `error`, `warn`, `info`, `debug` or `trace`.
+/// The log level used unless `RUST_LOG` is set to `off`, `error`, `warn`, `info`, `debug` or `trace`.
 const DEFAULT_LEVEL: LevelFilter = LevelFilter::Warn;
 
-/// Runs a node with this process's command line, from stdin to stdout, until stdin ends.
+/// Runs a node on stdin and stdout with this process's command line, until stdin is closed.
 #[must_use]
 pub fn main<N: Node>() -> ExitCode {
     main_with::<N>(&mut std::env::args().skip(1))
 }
 
-/// As [`main`], with the given arguments.
+/// Like [`main`], but with the given arguments.
 #[must_use]
 pub fn main_with<N: Node>(arguments: &mut dyn Iterator<Item = String>) -> ExitCode {
-    main_completed::<N>(arguments, |_| {})
+    main_with_setup::<N>(arguments, |_| {})
 }
 
-/// As [`main_with`]; `complete` adds to the options what no command line can hold.
-pub(crate) fn main_completed<N: Node>(
+/// Like [`main_with`], but calls `complete` to add options that cannot be given on a command line.
+pub(crate) fn main_with_setup<N: Node>(
     arguments: &mut dyn Iterator<Item = String>,
     complete: impl FnOnce(&mut N::Options),
 ) -> ExitCode {
@@ -44,23 +45,44 @@ pub(crate) fn main_completed<N: Node>(
     })
 }
 
-fn run<N: Node>(mut arguments: Vec<String>, complete: impl FnOnce(&mut N::Options)) -> Result<ExitCode, String> {
-    let directory = data_dir(&mut arguments)?;
-    let mut options = N::Options::parse(&mut arguments.into_iter())?;
+/// The reason a node could not be started.
+#[derive(Debug)]
+enum StartError {
+    /// [`Options::parse`] rejected the arguments with this message.
+    InvalidOptions(String),
+    MissingDataDir,
+    StorageUnsupported,
+    Storage(StorageError),
+}
+
+impl fmt::Display for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InvalidOptions(message) => f.write_str(message),
+            Self::MissingDataDir => write!(f, "{DATA_DIR} needs a directory, which is created if it does not exist"),
+            Self::StorageUnsupported => write!(f, "{DATA_DIR} has no effect: this node stores nothing"),
+            Self::Storage(error) => error.fmt(f),
+        }
+    }
+}
+
+fn run<N: Node>(mut arguments: Vec<String>, complete: impl FnOnce(&mut N::Options)) -> Result<ExitCode, StartError> {
+    let directory = take_data_dir(&mut arguments)?;
+    let mut options = N::Options::parse(&mut arguments.into_iter()).map_err(StartError::InvalidOptions)?;
     complete(&mut options);
     let Some(directory) = directory else { return Ok(host(&mut Engine::<N>::new(config(options)))) };
     if !N::STORES {
-        return Err(format!("{DATA_DIR} has no effect: this node stores nothing"));
+        return Err(StartError::StorageUnsupported);
     }
-    let (storage, stored) = Storage::open(Path::new(&directory)).map_err(|why| why.to_string())?;
+    let (storage, stored) = Storage::open(Path::new(&directory)).map_err(StartError::Storage)?;
     Ok(host_durable(&mut Engine::<N>::durable(config(options), stored), storage))
 }
 
-/// The option of every node that stores what it must remember.
+/// The option that enables durable storage, for every node that supports it.
 const DATA_DIR: &str = "--data-dir";
 
-/// Removes the option from the arguments; returns its value.
-fn data_dir(arguments: &mut Vec<String>) -> Result<Option<String>, String> {
+/// Removes `--data-dir` from the arguments and returns its value.
+fn take_data_dir(arguments: &mut Vec<String>) -> Result<Option<String>, StartError> {
     let is_option = |argument: &String| argument.split('=').next() == Some(DATA_DIR);
     let Some(at) = arguments.iter().position(is_option) else { return Ok(None) };
     let option = arguments.remove(at);
@@ -70,20 +92,20 @@ fn data_dir(arguments: &mut Vec<String>) -> Result<Option<String>, String> {
         None => String::new(),
     };
     if value.is_empty() {
-        return Err(format!("{DATA_DIR} needs a directory, which is created if it does not exist"));
+        return Err(StartError::MissingDataDir);
     }
     Ok(Some(value))
 }
 
-#[expect(clippy::disallowed_methods, reason = "the host of a process is where its time comes from")]
+#[expect(clippy::disallowed_methods, reason = "the event loop supplies the node's clock")]
 fn config<O>(options: O) -> EngineConfig<O> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let incarnation = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
+    let incarnation = u64::try_from(now.as_micros()).expect("64 bits of microseconds last for 584,000 years");
     let seed = RandomState::new().hash_one(std::process::id());
     EngineConfig { incarnation, seed, options }
 }
 
-/// Writes each record as a line on stderr.
+/// A logger that writes each record to stderr as one line.
 struct Stderr;
 
 impl Log for Stderr {
@@ -100,7 +122,7 @@ impl Log for Stderr {
                 Level::Debug => "debug",
                 Level::Trace => "trace",
             };
-            // In one write, since all nodes may share a terminal. There is nowhere to report that stderr is closed.
+            // Use a single write, because all nodes may share a terminal. If it fails, there is nowhere to report that.
             std::io::stderr().write_all(format!("{level}: {}\n", record.args()).as_bytes()).ok();
         }
     }
