@@ -1,4 +1,4 @@
-//! The `broadcast` node, for Maelstrom's `--bin`.
+//! The `broadcast` node as a standalone binary, to pass to Maelstrom's `--bin` option.
 
 use std::process::ExitCode;
 

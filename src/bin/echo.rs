@@ -1,4 +1,4 @@
-//! The `echo` node, for Maelstrom's `--bin`.
+//! The `echo` node as a standalone binary, to pass to Maelstrom's `--bin` option.
 
 use std::process::ExitCode;
 

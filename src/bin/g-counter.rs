@@ -1,4 +1,4 @@
-//! The `g-counter` node, for Maelstrom's `--bin`.
+//! The `g-counter` node as a standalone binary, to pass to Maelstrom's `--bin` option.
 
 use std::process::ExitCode;
 

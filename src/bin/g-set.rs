@@ -1,4 +1,4 @@
-//! The `g-set` node, for Maelstrom's `--bin`.
+//! The `g-set` node as a standalone binary, to pass to Maelstrom's `--bin` option.
 
 use std::process::ExitCode;
 

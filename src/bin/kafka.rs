@@ -1,4 +1,4 @@
-//! The `kafka` node, for Maelstrom's `--bin`.
+//! The `kafka` node as a standalone binary, to pass to Maelstrom's `--bin` option.
 
 use std::process::ExitCode;
 

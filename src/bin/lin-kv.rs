@@ -1,4 +1,4 @@
-//! The `lin-kv` node, for Maelstrom's `--bin`.
+//! The `lin-kv` node as a standalone binary, to pass to Maelstrom's `--bin` option.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The `pn-counter` node, for Maelstrom's `--bin`.
+//! The `pn-counter` node as a standalone binary, to pass to Maelstrom's `--bin` option.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The `txn-list-append` node, for Maelstrom's `--bin`.
+//! The `txn-list-append` node as a standalone binary, to pass to Maelstrom's `--bin` option.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The `unique-ids` node, for Maelstrom's `--bin`.
+//! The `unique-ids` node as a standalone binary, to pass to Maelstrom's `--bin` option.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The nodes: one small state machine for each challenge.
+//! The built-in nodes: one small state machine for each challenge.
 
 pub mod broadcast;
 pub mod echo;

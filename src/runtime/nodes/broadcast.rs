@@ -1,4 +1,4 @@
-//! Challenge 3: every value sent to one node is eventually read at all nodes.
+//! Challenge 3: broadcast. Every value sent to one node eventually becomes readable on all nodes.
 
 use super::set::{Protocol, Set, SetRequest};
 use crate::gossip::Message;

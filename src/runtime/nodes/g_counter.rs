@@ -1,15 +1,16 @@
-//! A counter on seq-kv: each node stores the sum of its own adds under its own key, and reads return the total.
+//! A counter backed by seq-kv. Each node stores the sum of its own adds under its own key, and reads return the total.
 //!
-//! A node is the only writer of its key, so writes never conflict. Pending adds are committed together, by a
-//! compare-and-set from the last stored value, and acknowledged once they are stored, so that acknowledged adds survive
-//! the node. Stored values never repeat (each has a number and the incarnation that wrote it): a delayed write of an
-//! earlier incarnation cannot overwrite a later one, and a node whose write got no response can read whether it took
-//! effect.
+//! A node is the only writer of its key, so writes never conflict. Pending adds are committed together with a
+//! compare-and-set from the last stored value. They are acknowledged only once they are stored, so acknowledged adds
+//! survive a crash. Each stored value includes a version and the incarnation that wrote it, so values never repeat.
+//! This means that a delayed write from an earlier incarnation cannot overwrite a later one, and that a node whose
+//! write timed out can read its key to find out whether the write took effect.
 //!
-//! Reads are answered at once from the last known sums. The sums of the others are refreshed periodically, always after
-//! a write of this node, because seq-kv may otherwise return a state from before it (protocol §8.3).
+//! Reads are served immediately from the last known sums. The other nodes' sums are refreshed periodically. A refresh
+//! always follows a write by this node, because seq-kv may otherwise return stale values (protocol §8.3).
 //!
-//! A commit costs two messages; a refresh of `n` nodes 2 (n - 1), and two more if nothing was committed since the last.
+//! A commit costs two messages. With `n` nodes, a refresh costs 2(n - 1) messages, plus two more if nothing has been
+//! committed since the previous refresh.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,23 +21,23 @@ use crate::requests;
 use crate::time::{Duration, Time};
 use crate::wire::ErrorCode;
 
-/// Lower bound on the time between refreshes, with up to four nodes. With more it grows in proportion, so that the
-/// total number of messages grows linearly with the nodes, up to [`MAX_INTERVAL`].
+/// Minimum time between refreshes in a cluster of up to four nodes. In larger clusters, the minimum grows with the
+/// number of nodes, up to [`MAX_INTERVAL`], so that the total message rate grows only linearly.
 pub const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Upper bound on the time between refreshes; it doubles up to this while refreshes find nothing new.
+/// Maximum time between refreshes. The interval doubles up to this limit while refreshes find no changes.
 pub const MAX_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Maximum number of requests that wait for seq-kv; more are rejected.
+/// Maximum number of requests that may wait for seq-kv. Further requests are rejected.
 pub const MAX_WAITING: usize = 1 << 16;
 
-/// The store; no value is written twice, so every request may be retransmitted.
+/// The seq-kv client. No value is ever written twice, so every request is safe to retransmit.
 const STORE: KvClient = SEQ_KV.with_policy(Policy { repetition: Repetition::Detected, ..kv::DEFAULT_POLICY });
 
 requests! {
     /// Requests to a counter.
     #[derive(Debug)]
     pub enum Request<'a> {
-        /// Add this to the counter.
+        /// Add `delta` to the counter.
         "add" => Add { delta: i64 },
         /// Read the total.
         "read" => Read {},
@@ -48,18 +49,18 @@ requests! {
 pub enum Call {
     /// Store the new sum.
     Commit,
-    /// Write a new value, so that the reads that follow are not stale.
+    /// Write a unique value, so that the reads that follow are not stale.
     Freshen,
     /// Read a node's sum.
     Read(Peer),
 }
 
-/// A stored value: the sum of a node's adds, the number of earlier values, and the incarnation that wrote it.
+/// The value under a node's key: the sum of its adds, a version number, and the incarnation that wrote it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Stored(i64, u64, u64);
+struct VersionedSum(i64, u64, u64);
 
-impl Stored {
-    /// Takes over a later value, one with a larger number; returns whether it was later. A missing key has number 0.
+impl VersionedSum {
+    /// Adopts `found` if it has a higher version, and returns whether it did. A missing key counts as version 0.
     fn advance(&mut self, found: Self) -> bool {
         let is_later = found.1 > self.1;
         if is_later {
@@ -71,13 +72,13 @@ impl Stored {
 
 /// The state of the node's own key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    /// The stored value is unknown: an earlier incarnation may have stored one, or a commit failed.
+enum CommitState {
+    /// The stored value is unknown, because an earlier incarnation may have written one or because a commit failed.
     Unknown,
-    /// The stored value is known.
+    /// The stored value is known, and no commit is in progress.
     Idle,
-    /// This value is being stored.
-    Committing(Stored),
+    /// A commit of this value is in progress.
+    Committing(VersionedSum),
 }
 
 /// A g-counter node.
@@ -87,13 +88,13 @@ pub struct GCounter {
     incarnation: u64,
     keys: Box<[Box<str>]>,
     /// The latest known value of each node.
-    known: Box<[Stored]>,
-    stage: Stage,
+    known: Box<[VersionedSum]>,
+    commit_state: CommitState,
     /// A commit whose outcome is unknown.
-    indefinite: Option<Stored>,
+    indefinite: Option<VersionedSum>,
     adds: Vec<(ReplyTo, i64)>,
     committing: Vec<(ReplyTo, i64)>,
-    /// Reads that wait for the first refresh; `None` after it.
+    /// Reads that are waiting for the first successful refresh. `None` once it has completed.
     reads: Option<Vec<ReplyTo>>,
     refresh: Refresh,
 }
@@ -101,25 +102,26 @@ pub struct GCounter {
 /// The periodic refresh of the other nodes' sums.
 #[derive(Debug)]
 struct Refresh {
-    least: Duration,
+    min_interval: Duration,
     interval: Duration,
-    began: Time,
-    /// When the next one is due.
+    started: Time,
+    /// The time at which the next refresh is due.
     next: Time,
     /// The number of pending calls.
     outstanding: usize,
-    /// The key of [`Call::Freshen`], and the number of writes to it.
+    /// The key that [`Call::Freshen`] writes to. `writes` counts those writes.
     scratch: Box<str>,
     writes: u64,
-    /// Whether a commit was stored since the last refresh.
+    /// Whether a commit has succeeded since the last refresh.
     fresh: bool,
-    /// Whether this refresh has found a new value, and whether a call failed.
+    /// Whether the current refresh has found a new value.
     found_new: bool,
+    /// Whether a call in the current refresh has failed.
     failed: bool,
 }
 
 impl GCounter {
-    fn own(&mut self) -> &mut Stored {
+    fn own(&mut self) -> &mut VersionedSum {
         &mut self.known[self.me.index()]
     }
 
@@ -127,10 +129,10 @@ impl GCounter {
         self.known.iter().fold(0, |sum, stored| sum.saturating_add(stored.0))
     }
 
-    /// Starts to commit the pending adds, unless a commit is under way. The adds of a failed commit are retried without
-    /// later ones: the failed attempt may still take effect, and must then be indistinguishable from the retry.
+    /// Starts committing the pending adds, unless a commit is in progress. The adds from a failed commit are retried on
+    /// their own, because the failed attempt may still take effect and must then be indistinguishable from the retry.
     fn commit(&mut self, out: &mut Outbox<Self>) {
-        if self.stage != Stage::Idle {
+        if self.commit_state != CommitState::Idle {
             return;
         }
         if self.committing.is_empty() {
@@ -141,42 +143,44 @@ impl GCounter {
         }
         let from = *self.own();
         let sum = self.committing.iter().fold(from.0, |sum, (_, delta)| sum.saturating_add(*delta));
-        let to = Stored(sum, from.1 + 1, self.incarnation);
-        self.stage = Stage::Committing(to);
+        let to = VersionedSum(sum, from.1 + 1, self.incarnation);
+        self.commit_state = CommitState::Committing(to);
         STORE.cas(&*self.keys[self.me.index()], (from, to), IfMissing::Create, Call::Commit, out);
     }
 
     fn on_commit(&mut self, response: Response<'_>, out: &mut Outbox<Self>) {
-        let Stage::Committing(to) = self.stage else { return };
+        let CommitState::Committing(to) = self.commit_state else {
+            unreachable!("a commit is in progress until its response")
+        };
         if kv::swapped(response) == Ok(Swap::Done) {
             self.refresh.fresh = true;
             self.committed(to, out);
         } else {
-            // Even after a definite error: seq-kv may have compared with a stale value.
-            self.stage = Stage::Unknown;
+            // The value is unknown even after a definite error, because seq-kv may have compared against stale data.
+            self.commit_state = CommitState::Unknown;
             self.indefinite = Some(to);
             self.start_refresh(out);
         }
     }
 
-    fn committed(&mut self, stored: Stored, out: &mut Outbox<Self>) {
+    fn committed(&mut self, stored: VersionedSum, out: &mut Outbox<Self>) {
         *self.own() = stored;
-        self.stage = Stage::Idle;
+        self.commit_state = CommitState::Idle;
         for (from, _) in self.committing.drain(..) {
             out.reply(from, "add_ok").end();
         }
         self.commit(out);
     }
 
-    /// Starts a refresh, unless one is under way.
+    /// Starts a refresh, unless one is in progress.
     fn start_refresh(&mut self, out: &mut Outbox<Self>) {
-        let is_alone = self.keys.len() == 1 && self.stage != Stage::Unknown;
+        let is_alone = self.keys.len() == 1 && self.commit_state != CommitState::Unknown;
         if self.refresh.outstanding > 0 || is_alone {
             return;
         }
-        self.refresh.began = out.now();
+        self.refresh.started = out.now();
         (self.refresh.found_new, self.refresh.failed) = (false, false);
-        if std::mem::take(&mut self.refresh.fresh) && self.stage != Stage::Unknown {
+        if std::mem::take(&mut self.refresh.fresh) && self.commit_state != CommitState::Unknown {
             self.read(out);
         } else {
             self.refresh.writes += 1;
@@ -185,11 +189,11 @@ impl GCounter {
         }
     }
 
-    /// Reads the keys of the others, and the node's own if its value is unknown.
+    /// Reads the other nodes' keys, and also this node's key if its value is unknown.
     fn read(&mut self, out: &mut Outbox<Self>) {
         for (index, key) in self.keys.iter().enumerate() {
             let peer = Peer::at(index);
-            if peer != self.me || self.stage == Stage::Unknown {
+            if peer != self.me || self.commit_state == CommitState::Unknown {
                 self.refresh.outstanding += 1;
                 STORE.read(&**key, Call::Read(peer), out);
             }
@@ -198,11 +202,11 @@ impl GCounter {
 
     fn on_read(&mut self, peer: Peer, response: Response<'_>, out: &mut Outbox<Self>) {
         self.refresh.outstanding -= 1;
-        match kv::found::<Stored>(response) {
+        match kv::found::<VersionedSum>(response) {
             Ok(found) => {
                 let found = found.unwrap_or_default();
                 self.refresh.found_new |= self.known[peer.index()].advance(found);
-                if peer == self.me && self.stage == Stage::Unknown {
+                if peer == self.me && self.commit_state == CommitState::Unknown {
                     self.on_own_value(out);
                 }
             }
@@ -213,10 +217,10 @@ impl GCounter {
         }
     }
 
-    /// Handles the node's own stored value becoming known.
+    /// Resumes committing after this node's own stored value has been read.
     fn on_own_value(&mut self, out: &mut Outbox<Self>) {
         let stored = *self.own();
-        self.stage = Stage::Idle;
+        self.commit_state = CommitState::Idle;
         if self.indefinite.take() == Some(stored) {
             self.committed(stored, out);
         } else {
@@ -233,12 +237,12 @@ impl GCounter {
         }
         let refresh = &mut self.refresh;
         refresh.interval = if refresh.found_new || refresh.fresh || refresh.failed {
-            refresh.least
+            refresh.min_interval
         } else {
             (2 * refresh.interval).min(MAX_INTERVAL)
         };
-        refresh.next = refresh.began + refresh.interval;
-        if self.stage == Stage::Unknown && !refresh.failed {
+        refresh.next = refresh.started + refresh.interval;
+        if self.commit_state == CommitState::Unknown && !refresh.failed {
             // A commit failed during this refresh.
             refresh.next = out.now();
         }
@@ -257,17 +261,17 @@ impl Node for GCounter {
     type Call = Call;
     type Options = ();
 
-    /// Acknowledged adds are in seq-kv, so there is nothing to store.
+    /// `--data-dir` is accepted, but the node needs no local state, because acknowledged adds are in seq-kv.
     const STORES: bool = true;
     const KIND: &'static str = "g-counter";
 
     fn start(context: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {
-        let count = u32::try_from(context.nodes.len()).unwrap_or(u32::MAX);
-        let least = (MIN_INTERVAL * count / 4).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        let count = u32::try_from(context.nodes.len()).expect("a cluster has at most MAX_NODES nodes");
+        let min_interval = (MIN_INTERVAL * count / 4).clamp(MIN_INTERVAL, MAX_INTERVAL);
         let refresh = Refresh {
-            least,
-            interval: least,
-            began: Time::ZERO,
+            min_interval,
+            interval: min_interval,
+            started: Time::ZERO,
             next: Time::ZERO,
             outstanding: 0,
             scratch: format!("{}: a new value", context.nodes[context.me.index()]).into(),
@@ -280,8 +284,8 @@ impl Node for GCounter {
             me: context.me,
             incarnation: context.incarnation,
             keys: context.nodes.into(),
-            known: vec![Stored::default(); context.nodes.len()].into(),
-            stage: Stage::Unknown,
+            known: vec![VersionedSum::default(); context.nodes.len()].into(),
+            commit_state: CommitState::Unknown,
             indefinite: None,
             adds: Vec::new(),
             committing: Vec::new(),
@@ -330,7 +334,7 @@ impl Node for GCounter {
     }
 
     fn on_timer(&mut self, (): (), out: &mut Outbox<Self>) {
-        // A refresh for another reason may have moved the next one.
+        // This timer is obsolete if a refresh triggered by a failed commit has rescheduled the next one.
         if self.refresh.next <= out.now() {
             self.start_refresh(out);
         }

@@ -1,16 +1,18 @@
-//! Challenge 5: logs to which every node appends, with offsets assigned without coordination.
+//! Challenge 5: Kafka-style logs that every node can append to, with offsets assigned without coordination.
 //!
-//! A node assigns the offsets of the messages sent to it: the Lamport clock of the key, times the number of nodes, plus
-//! the node's index. Offsets are unique, and greater than all that the node has seen. A message becomes *visible* once
-//! no lower offset of its key can appear any more: when it is causally stable ([`View::on_stable`]), since all
-//! concurrent messages have then been received. So `send`, `poll` and `commit_offsets` are answered at once by the
-//! local replica, partitioned or not, and nodes exchange only the gossip of the replicated log. Polls lag by about two
-//! rounds and four hops; in a partition, new messages become visible after it heals.
+//! The node that receives a message assigns its offset: the key's Lamport clock times the number of nodes, plus the
+//! node's index. Offsets are therefore unique, and greater than any offset that the node has seen for the key. A
+//! message becomes *visible* once no lower offset can appear for its key. That is the case when the message is causally
+//! stable ([`View::on_stable`]), because all concurrent messages have then been received.
 //!
-//! A message of which a killed node held the only copy is lost, although its `send` was acknowledged; while a node is
-//! down, no message becomes stable. Each incarnation registers at lin-kv to find out whether it is the first of its
-//! node. If not, it does not know which offsets were assigned before, and replies to `send` only when it has caught up
-//! ([`Replicated::has_caught_up`]). With a storage, nothing is lost, and a restarted node replies at once.
+//! The local replica thus serves `send`, `poll` and `commit_offsets` immediately, even during a partition, and nodes
+//! exchange only the replicated log's gossip. Polls lag by about two rounds plus four hops. Messages sent during a
+//! partition become visible after it heals.
+//!
+//! An acknowledged message is lost if the only node that has it is killed, and no message becomes stable while a node
+//! is down. Each incarnation registers with lin-kv to find out whether the node has run before. If it has, the node
+//! does not know which offsets it already assigned, so it replies to `send` only after it has caught up
+//! ([`Replicated::has_caught_up`]). With durable storage, nothing is lost and a restarted node replies immediately.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -27,14 +29,14 @@ use crate::requests;
 use crate::storage::Stored;
 use crate::wire::{Bound, ErrorCode, Json, MAX_LINE, REQUEST, Raw, TooLarge, write_int, write_str};
 
-/// Maximum number of messages of each key that a poll returns; the next poll continues after them.
+/// Maximum number of messages per key that a poll returns. The client fetches the rest with further polls.
 pub const MAX_POLL: usize = 256;
 
-/// Maximum size of a poll's messages, in bytes; a single message may be larger.
+/// Maximum total size of the messages that a poll returns, in bytes. The first message is returned even if larger.
 pub const MAX_POLL_BYTES: usize = MAX_LINE / 2;
 
-/// The bound on a key and its message, which are replicated with a clock of up to twenty digits.
-const SENT: Bound = Bound { bytes: REQUEST.bytes - 21, depth: REQUEST.depth };
+/// The size limit for a key and its message. It leaves space for a comma and a clock of up to twenty digits.
+const SEND_LIMIT: Bound = Bound { bytes: REQUEST.bytes - 21, depth: REQUEST.depth };
 
 requests! {
     /// Requests to a kafka node.
@@ -42,21 +44,21 @@ requests! {
     pub enum Request<'a> {
         /// Append a message to the log of a key.
         "send" => Send { key: &'a str, msg: Json<'a> },
-        /// Read messages, by key from which offset on.
+        /// Read messages from each given key, starting at the given offset.
         "poll" => Poll { offsets: Json<'a> },
-        /// Store the offsets up to which keys were processed.
+        /// Record the offset up to which each key has been processed.
         "commit_offsets" => CommitOffsets { offsets: Json<'a> },
-        /// Read the committed offsets of some keys.
+        /// Read the committed offsets of the given keys.
         "list_committed_offsets" => ListCommittedOffsets { keys: Json<'a> },
         /// A message from another replica.
         "gossip" => Gossip(Message<'a>),
     }
 }
 
-/// The registry of first incarnations; registering twice has the same result as once.
+/// The lin-kv client that records each node's first incarnation. Registering is idempotent.
 const REGISTER: KvClient = LIN_KV.with_policy(Policy { repetition: Repetition::Harmless, ..kv::DEFAULT_POLICY });
 
-/// The call that registers this incarnation as the first of its node.
+/// The call that tries to register this incarnation as the node's first.
 #[derive(Debug, Clone, Copy)]
 pub struct Register;
 
@@ -66,7 +68,7 @@ struct Unstable {
     offset: u64,
     origin: Origin,
     number: u32,
-    /// Most are short, and stored inline.
+    /// The message as JSON text. Most messages are short enough to be stored inline.
     message: SmallVec<[u8; 16]>,
 }
 
@@ -78,9 +80,9 @@ struct Topic {
     /// The Lamport clock for the next message.
     clock: u64,
     unstable: BinaryHeap<Reverse<Unstable>>,
-    /// The offset of each visible message, and the end of its text.
+    /// For each visible message, its offset and the position at which it ends in `text`.
     visible: Vec<(u64, usize)>,
-    /// `,[offset,message]` for each visible message.
+    /// The visible messages, each serialized as `,[offset,message]`.
     text: Vec<u8>,
     committed: Option<u64>,
 }
@@ -92,29 +94,29 @@ impl Topic {
         self.visible.push((offset, self.text.len()));
     }
 
-    /// The text of the messages from an offset on: the first, and as many more as [`MAX_POLL`] and `room`, in bytes,
-    /// allow. Without the leading comma.
-    fn from(&self, offset: u64, room: usize) -> Option<&[u8]> {
+    /// Returns the serialized messages starting at `offset`, without the leading comma. The result has at most
+    /// [`MAX_POLL`] messages, and exceeds `max_bytes` bytes only if the first message alone does.
+    fn messages_from(&self, offset: u64, max_bytes: usize) -> Option<&[u8]> {
         let first = self.visible.partition_point(|(at, _)| *at < offset);
         let start = if first == 0 { 0 } else { self.visible[first - 1].1 };
         let visible = &self.visible[first..self.visible.len().min(first + MAX_POLL)];
         let mut end = visible.last()?.1;
-        if end - start > room {
-            let fit = visible.partition_point(|(_, end)| end - start <= room);
+        if end - start > max_bytes {
+            let fit = visible.partition_point(|(_, end)| end - start <= max_bytes);
             end = visible[fit.max(1) - 1].1;
         }
         self.text.get(start + 1..end)
     }
 }
 
-/// All logs.
+/// The logs of all keys.
 #[derive(Debug)]
 struct Topics {
     nodes: u64,
     all: Vec<Topic>,
     by_key: HashMap<Box<[u8]>, usize>,
-    /// The logs with messages that are not visible yet.
-    busy: Vec<usize>,
+    /// Indices of the logs that have messages that are not visible yet.
+    with_unstable: Vec<usize>,
 }
 
 impl Topics {
@@ -122,8 +124,8 @@ impl Topics {
         self.by_key.get(key).map(|index| &self.all[*index])
     }
 
-    /// The index of the log of a key, given as JSON text; creates the log if it does not exist.
-    fn at(&mut self, key: &[u8]) -> usize {
+    /// Returns the index of the log for a key given as JSON text, creating the log if necessary.
+    fn index_or_insert(&mut self, key: &[u8]) -> usize {
         if let Some(index) = self.by_key.get(key) {
             return *index;
         }
@@ -140,32 +142,32 @@ impl Topics {
         self.all.len() - 1
     }
 
-    /// The clock for the next message of a key.
+    /// Returns the Lamport clock for a key's next message.
     fn clock(&self, key: &[u8]) -> u64 {
         self.find(key).map_or(0, |topic| topic.clock)
     }
 
-    /// The offset of a message, from its clock and the node that assigned it.
+    /// Computes a message's offset from its clock and the index of the node that accepted it.
     const fn offset(&self, clock: u64, node: u32) -> u64 {
         clock.saturating_mul(self.nodes).saturating_add(node as u64)
     }
 
-    /// Adds a message, not visible yet.
+    /// Adds a message, which stays invisible until it is stable.
     fn append(&mut self, key: &[u8], clock: u64, origin: Origin, number: u32, message: &[u8]) {
         let offset = self.offset(clock, origin.node);
-        let index = self.at(key);
+        let index = self.index_or_insert(key);
         let topic = &mut self.all[index];
         topic.clock = topic.clock.max(clock.saturating_add(1));
         if topic.unstable.is_empty() {
-            self.busy.push(index);
+            self.with_unstable.push(index);
         }
         let message = SmallVec::from_slice(message);
         topic.unstable.push(Reverse(Unstable { offset, origin, number, message }));
     }
 
-    /// Raises the committed offset of a key; returns whether it grew.
+    /// Raises a key's committed offset, and returns whether it changed.
     fn commit(&mut self, key: &[u8], offset: u64) -> bool {
-        let index = self.at(key);
+        let index = self.index_or_insert(key);
         let committed = &mut self.all[index].committed;
         let is_new = committed.is_none_or(|before| before < offset);
         if is_new {
@@ -186,10 +188,10 @@ impl View for Topics {
         true
     }
 
-    /// Makes stable messages visible, in the order of their offsets.
+    /// Makes stable messages visible, in offset order.
     fn on_stable(&mut self, is_stable: impl Fn(Origin, u32) -> bool) {
-        let Self { all, busy, .. } = self;
-        busy.retain(|index| {
+        let Self { all, with_unstable, .. } = self;
+        with_unstable.retain(|index| {
             let topic = &mut all[*index];
             let is_next = |next: &Reverse<Unstable>| is_stable(next.0.origin, next.0.number);
             while topic.unstable.peek().is_some_and(is_next)
@@ -202,7 +204,7 @@ impl View for Topics {
     }
 }
 
-/// A replicated operation; keys and messages are JSON text.
+/// A replicated operation. Keys and messages are JSON text.
 #[derive(Debug)]
 enum Op<'a> {
     /// `[key, clock, message]`
@@ -232,10 +234,10 @@ impl<'a> Operation<'a> for Op<'a> {
 pub struct Kafka {
     log: Replicated<Topics>,
     name: Box<str>,
-    /// Whether offsets may be assigned: there was no earlier incarnation, or this one knows what it did.
+    /// Whether the node may assign offsets: either this is its first incarnation, or it knows all earlier assignments.
     may_assign: bool,
     waiting: RequestQueue,
-    /// The JSON text of a key.
+    /// Scratch buffer for the JSON text of a key.
     key: Vec<u8>,
     scratch: Vec<u8>,
 }
@@ -243,11 +245,11 @@ pub struct Kafka {
 impl Kafka {
     /// Appends `[key, message]`, given as JSON text.
     fn append(&mut self, from: ReplyTo, text: &[u8], out: &mut Outbox<Self>) {
-        let (Raw(key), message) = Operation::decode(text).expect("`on_send` has written two elements");
+        let (Raw(key), message) = Operation::decode(text).expect("`on_send` wrote a two-element array");
         let topics = self.log.view();
         let clock = topics.clock(key);
         let offset = topics.offset(clock, self.log.me().node);
-        self.log.append(Op::Send(Raw(key), clock, message), out).expect("it was admitted with room for its clock");
+        self.log.append(Op::Send(Raw(key), clock, message), out).expect("`on_send` checked the size");
         out.reply(from, "send_ok").field("offset", offset).end();
     }
 
@@ -259,8 +261,8 @@ impl Kafka {
         text.push(b',');
         message.write(&mut text);
         text.push(b']');
-        if let Err(what) = SENT.admit(&text) {
-            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, what.message());
+        if let Err(limit) = SEND_LIMIT.admit(&text) {
+            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message());
         } else if self.may_assign {
             self.append(from, &text, out);
         } else if !self.waiting.push(from, &text) {
@@ -284,10 +286,11 @@ impl Kafka {
                 key.clear();
                 write_str(key, name);
                 let from = offset.as_u64().unwrap_or_default();
-                let room = MAX_POLL_BYTES.saturating_sub(text.len() - start + key.len());
-                let Some(messages) = topics.find(key).and_then(|topic| topic.from(from, room)) else { continue };
+                let max_bytes = MAX_POLL_BYTES.saturating_sub(text.len() - start + key.len());
+                let messages = topics.find(key).and_then(|topic| topic.messages_from(from, max_bytes));
+                let Some(messages) = messages else { continue };
                 if text.len() > start {
-                    if messages.len() > room {
+                    if messages.len() > max_bytes {
                         continue;
                     }
                     text.push(b',');
@@ -305,21 +308,21 @@ impl Kafka {
     fn on_commit(&mut self, from: ReplyTo, offsets: Json<'_>, out: &mut Outbox<Self>) {
         let named = offsets.entries();
         let Some(offsets) = offsets.distinct_entries() else { return reject(from, "offsets: an object", out) };
-        if let Err(what) = named.into_iter().flatten().try_for_each(|(name, _)| self.admit_commit(name)) {
-            return out.reply_error(from, ErrorCode::MALFORMED_REQUEST, what.message());
+        if let Err(limit) = named.into_iter().flatten().try_for_each(|(name, _)| self.admit_commit(name)) {
+            return out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message());
         }
         for (name, offset) in offsets {
             let Some(offset) = offset.as_u64() else { continue };
             self.key.clear();
             write_str(&mut self.key, name);
-            self.log.append(Op::Commit(Raw(&self.key), offset), out).expect("it was admitted with the longest offset");
+            self.log.append(Op::Commit(Raw(&self.key), offset), out).expect("`admit_commit` checked the size");
         }
         out.reply(from, "commit_offsets_ok").end();
     }
 
-    /// Checks that the longest commit of a key is within the bound.
+    /// Checks that a commit for this key stays within the size limit, even with the largest possible offset.
     fn admit_commit(&mut self, name: &str) -> Result<(), TooLarge> {
-        // Escaping takes up to six bytes per byte.
+        // Escaping expands a byte to at most six, so a name this short always fits.
         if name.len() < REQUEST.depth / 6 {
             return Ok(());
         }
@@ -362,7 +365,7 @@ impl Kafka {
         }
     }
 
-    /// Handles the waiting requests.
+    /// Starts assigning offsets, and handles the queued `send` requests.
     fn resume(&mut self, out: &mut Outbox<Self>) {
         self.may_assign = true;
         while let Some((from, text)) = self.waiting.pop() {
@@ -370,15 +373,15 @@ impl Kafka {
         }
     }
 
-    /// Registers this incarnation as the first of its node.
+    /// Tries to register this incarnation as the node's first.
     fn register(&self, out: &mut Outbox<Self>) {
         let incarnation = self.log.me().incarnation;
         REGISTER.cas(&*self.name, (incarnation, incarnation), IfMissing::Create, Register, out);
     }
 }
 
-fn reject(from: ReplyTo, wanted: &str, out: &mut Outbox<Kafka>) {
-    out.reply_error(from, ErrorCode::MALFORMED_REQUEST, wanted);
+fn reject(from: ReplyTo, expected: &str, out: &mut Outbox<Kafka>) {
+    out.reply_error(from, ErrorCode::MALFORMED_REQUEST, expected);
 }
 
 impl Node for Kafka {
@@ -395,8 +398,12 @@ impl Node for Kafka {
     }
 
     fn start(context: &NodeContext<'_, Settings>, out: &mut Outbox<Self>) -> Self {
-        let topics =
-            Topics { nodes: context.nodes.len() as u64, all: Vec::new(), by_key: HashMap::new(), busy: Vec::new() };
+        let topics = Topics {
+            nodes: context.nodes.len() as u64,
+            all: Vec::new(),
+            by_key: HashMap::new(),
+            with_unstable: Vec::new(),
+        };
         let log = Replicated::new(context, context.options, topics);
         let mut node = Self {
             may_assign: log.is_restored(),

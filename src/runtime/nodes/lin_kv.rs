@@ -14,25 +14,25 @@ use crate::wire::{Array, ErrorCode, Json, elements};
 requests! {
     /// Requests to the node.
     #[derive(Debug)]
-    #[expect(clippy::large_enum_variant, reason = "it is handled at once, and never stored")]
+    #[expect(clippy::large_enum_variant, reason = "requests are handled immediately and never stored")]
     pub enum Request<'a> {
         /// Read a key.
         "read" => Read { key: Json<'a> },
         /// Write a key.
         "write" => Write { key: Json<'a>, value: Json<'a> },
-        /// Change the value of a key if it is the expected one.
+        /// Set a key to `to` if its current value is `from`.
         "cas" => Cas { key: Json<'a>, from: Json<'a>, to: Json<'a> },
-        /// A message of another replica.
+        /// A message from another replica.
         "raft" => Raft(Received<'a>),
     }
 }
 
-/// The registers. A command is `[key]`, `[key,value]` or `[key,from,to]`.
+/// The registers. A command is `[key]` for a read, `[key,value]` for a write, or `[key,from,to]` for a compare-and-set.
 #[derive(Debug, Default)]
 struct Registers(Table);
 
 impl State for Registers {
-    /// Maelstrom's clients of this workload wait for a second.
+    /// Maelstrom's lin-kv clients time out after one second.
     const PATIENCE: Duration = Duration::from_millis(900);
 
     fn execute<N: Node>(&mut self, command: &[u8], answer: Answer<'_, N>) {
@@ -69,7 +69,7 @@ impl State for Registers {
     }
 }
 
-/// A node for the workload lin-kv.
+/// A node for the lin-kv workload.
 #[derive(Debug)]
 pub struct LinKv {
     registers: Replicated<Registers>,
@@ -141,7 +141,7 @@ mod tests {
     use crate::wire::PADDING;
 
     #[test]
-    fn a_client_that_waits_for_a_majority_is_told_when_the_disk_has_failed() {
+    fn a_client_waiting_for_a_quorum_gets_an_error_when_storage_fails() {
         let config = EngineConfig { incarnation: 1, seed: 1, options: Settings::default() };
         let mut node = Engine::<LinKv>::durable(config, Stored::default());
         for body in [
@@ -153,7 +153,7 @@ mod tests {
         }
         let start = node.output().len();
         node.on_unstored(start);
-        let told = String::from_utf8_lossy(&node.output()[start..]).into_owned();
-        assert!(told.contains(r#""dest":"c1""#) && told.contains(r#""code":13"#), "{told}");
+        let output = String::from_utf8_lossy(&node.output()[start..]).into_owned();
+        assert!(output.contains(r#""dest":"c1""#) && output.contains(r#""code":13"#), "{output}");
     }
 }

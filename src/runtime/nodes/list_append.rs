@@ -1,7 +1,7 @@
-//! Strictly serializable transactions that read registers and lists, write them and append to them.
+//! Strictly serializable transactions that read, write and append to registers and lists.
 //!
-//! A transaction is one command of the replicated log, so that it takes effect as a whole at one moment between its
-//! request and its reply, and is never aborted because of others.
+//! Each transaction is a single command in the replicated log. It therefore takes effect atomically at some point
+//! between its request and its reply, and is never aborted because of a conflict.
 
 use std::convert::Infallible;
 
@@ -17,42 +17,42 @@ use crate::wire::{Array, ErrorCode, Json, MAX_REPLY, REPLY_TOO_LARGE, elements};
 requests! {
     /// Requests to the node.
     #[derive(Debug)]
-    #[expect(clippy::large_enum_variant, reason = "it is handled at once, and never stored")]
+    #[expect(clippy::large_enum_variant, reason = "requests are handled immediately and never stored")]
     pub enum Request<'a> {
         /// Execute a transaction: a list of `["r", key, null]`, `["w", key, value]` and `["append", key, value]`.
         "txn" => Txn { txn: Json<'a> },
-        /// A message of another replica.
+        /// A message from another replica.
         "raft" => Raft(Received<'a>),
     }
 }
 
-/// The functions of micro-operations, as JSON text.
+/// The micro-operation types, as JSON text.
 const READ: &[u8] = b"\"r\"";
 const WRITE: &[u8] = b"\"w\"";
 const APPEND: &[u8] = b"\"append\"";
 
-/// The parts of a micro-operation, as JSON text: function, key and value; `None` if it is malformed.
+/// Splits a micro-operation into the JSON text of its type, key and value. Returns `None` if it is malformed.
 fn micro_op(text: &[u8]) -> Option<[&[u8]; 3]> {
     let mut parts = elements(text);
     let op = [parts.next()?, parts.next()?, parts.next()?];
     (parts.next().is_none() && [READ, WRITE, APPEND].contains(&op[0])).then_some(op)
 }
 
-/// The registers and lists. A command is a transaction as the client writes it.
+/// The registers and lists. A command is a transaction in the format that the client sends.
 #[derive(Debug, Default)]
 struct Values(Table);
 
 impl Values {
-    /// Whether the reply to a transaction is certainly short enough.
+    /// Returns whether the reply to a transaction is guaranteed to fit in [`MAX_REPLY`].
     fn fits_reply(&self, txn: &[u8]) -> bool {
         let read = |[f, key, _]: [&[u8]; 3]| {
-            // It may also read what the transaction itself has appended.
+            // A read may also return values that the transaction itself has appended.
             if f == READ { self.0.get(key).map_or(0, Vec::len) + txn.len() } else { 0 }
         };
         elements(txn).filter_map(micro_op).map(read).sum::<usize>() + txn.len() < MAX_REPLY
     }
 
-    /// Executes a micro-operation; returns the value for the reply.
+    /// Executes a micro-operation and returns the value to put in the reply.
     fn apply<'v>(&'v mut self, [f, key, value]: [&'v [u8]; 3]) -> &'v [u8] {
         match f {
             READ => return self.0.get(key).map_or(b"null", |value| value),
@@ -74,7 +74,7 @@ impl Values {
 }
 
 impl State for Values {
-    /// Less than the five seconds for which Maelstrom's clients wait, so that they learn how it ended.
+    /// Shorter than the five-second timeout of Maelstrom's clients, so that they still receive the outcome.
     const PATIENCE: Duration = Duration::from_millis(3500);
 
     fn execute<N: Node>(&mut self, txn: &[u8], answer: Answer<'_, N>) {
@@ -114,7 +114,7 @@ impl State for Values {
     }
 }
 
-/// A node for the workloads txn-list-append and txn-rw-register.
+/// A node for the txn-list-append and txn-rw-register workloads.
 #[derive(Debug)]
 pub struct ListAppend {
     values: Replicated<Values>,

@@ -1,6 +1,6 @@
-//! A counter that can be incremented and decremented at every node: the sum of the operations of the replicated log.
+//! A counter that any node can increment or decrement. Its value is the sum of the deltas in the replicated log.
 //!
-//! Adds and reads are always answered at once from the local replica.
+//! Adds and reads are always served immediately from the local replica.
 
 use std::convert::Infallible;
 
@@ -15,7 +15,7 @@ requests! {
     /// Requests to a counter.
     #[derive(Debug)]
     pub enum Request<'a> {
-        /// Add this to the counter.
+        /// Add `delta` to the counter.
         "add" => Add { delta: i64 },
         /// Read the counter.
         "read" => Read {},
@@ -24,7 +24,7 @@ requests! {
     }
 }
 
-/// The sum, modulo 2⁶⁴ so that it does not depend on the order.
+/// The sum of all deltas. It wraps on overflow, so that the result does not depend on the order of the adds.
 #[derive(Debug, Default)]
 struct Sum(i64);
 
@@ -67,7 +67,7 @@ impl Node for PnCounter {
     fn on_request(&mut self, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Self>) {
         match request {
             Request::Add { delta } => {
-                self.log.append(delta, out).expect("a number is not too large");
+                self.log.append(delta, out).expect("an integer is within the size limit");
                 out.reply(from, "add_ok").end();
             }
             Request::Read {} => out.reply(from, "read_ok").field("value", self.log.view().0).end(),

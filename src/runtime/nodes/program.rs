@@ -1,7 +1,7 @@
-//! The nodes of this crate, ready to run: as processes, and as engines in virtual time.
+//! Entry points that run the built-in nodes, either as processes or as engines in virtual time.
 //!
-//! They are compiled here and not where they are used, in one unit with the runtime. So they are as fast in every
-//! build, and in the simulation they are the same code.
+//! The nodes are instantiated here rather than by their callers, so they are compiled in the same unit as the runtime.
+//! This makes them equally fast in every build, and means that the simulation runs the same code as a process.
 
 use std::process::ExitCode;
 
@@ -16,18 +16,18 @@ use crate::{
 
 use super::{Broadcast, Echo, GCounter, GSet, Kafka, LinKv, ListAppend, PnCounter, Txn, UniqueIds};
 
-/// Makes an engine, as [`Program::engine`].
+/// A function that creates an engine. See [`Program::engine`].
 #[cfg(feature = "simulation")]
-type Start = fn(&[String], EngineConfig<()>, Option<Stored>, &Shown) -> Result<Box<dyn StateMachine>, String>;
+type EngineFactory = fn(&[String], EngineConfig<()>, Option<Stored>, &Shown) -> Result<Box<dyn StateMachine>, String>;
 
-/// A node that can be run.
+/// A type-erased built-in node.
 #[derive(Debug, Clone, Copy)]
 pub struct Program {
     main: fn(&mut dyn Iterator<Item = String>) -> ExitCode,
     check: fn(&[String]) -> Result<(), String>,
     stores: bool,
     #[cfg(feature = "simulation")]
-    engine: Start,
+    engine: EngineFactory,
 }
 
 impl Program {
@@ -41,7 +41,7 @@ impl Program {
         }
     }
 
-    /// A node that stands on Raft: the simulation checks its safety properties after every step.
+    /// Wraps a Raft-based node. The simulation checks its safety properties after every step.
     const fn replica<N: Node + crate::raft::Replica + 'static>() -> Self {
         Self {
             #[cfg(feature = "simulation")]
@@ -52,36 +52,36 @@ impl Program {
         }
     }
 
-    /// Runs it on this process's stdin and stdout, with its command line, until stdin ends.
+    /// Runs the node on stdin and stdout with this process's command line, until stdin is closed.
     #[must_use]
     pub fn run(&self) -> ExitCode {
         self.run_with(&mut std::env::args().skip(1))
     }
 
-    /// As [`run`](Self::run), with the given arguments.
+    /// Like [`run`](Self::run), but with the given arguments.
     pub fn run_with(&self, arguments: &mut dyn Iterator<Item = String>) -> ExitCode {
         (self.main)(arguments)
     }
 
-    /// What is wrong with its arguments, if anything.
+    /// Validates command-line arguments without running the node.
     ///
     /// # Errors
-    /// It does not accept them.
+    /// Returns the node's error message if it rejects the arguments.
     pub fn check(&self, arguments: &[String]) -> Result<(), String> {
         (self.check)(arguments)
     }
 
-    /// Whether it can store what it must remember.
+    /// Returns whether the node supports durable storage.
     #[must_use]
     pub const fn stores(&self) -> bool {
         self.stores
     }
 
-    /// Its engine, with a disk if there is something `stored`, even if that is empty. All nodes of a cluster have the
-    /// same `shown`.
+    /// Creates an engine for the node. The engine has storage if `stored` is `Some`, even if it is empty. All nodes in
+    /// a cluster must share the last argument, which the Raft safety checks use to compare replicas.
     ///
     /// # Errors
-    /// It does not accept its arguments.
+    /// Returns the node's error message if it rejects the arguments.
     #[cfg(feature = "simulation")]
     pub fn engine(
         &self,
@@ -108,23 +108,23 @@ fn engine<N: Node>(
     })
 }
 
-/// The node [`Broadcast`].
+/// The [`Broadcast`] node.
 pub static BROADCAST: Program = Program::of::<Broadcast>();
-/// The node [`Echo`].
+/// The [`Echo`] node.
 pub static ECHO: Program = Program::of::<Echo>();
-/// The node [`GCounter`].
+/// The [`GCounter`] node.
 pub static G_COUNTER: Program = Program::of::<GCounter>();
-/// The node [`GSet`].
+/// The [`GSet`] node.
 pub static G_SET: Program = Program::of::<GSet>();
-/// The node [`Kafka`].
+/// The [`Kafka`] node.
 pub static KAFKA: Program = Program::of::<Kafka>();
-/// The node [`LinKv`].
+/// The [`LinKv`] node.
 pub static LIN_KV: Program = Program::replica::<LinKv>();
-/// The node [`ListAppend`].
+/// The [`ListAppend`] node.
 pub static LIST_APPEND: Program = Program::replica::<ListAppend>();
-/// The node [`PnCounter`].
+/// The [`PnCounter`] node.
 pub static PN_COUNTER: Program = Program::of::<PnCounter>();
-/// The node [`Txn`].
+/// The [`Txn`] node.
 pub static TXN: Program = Program::of::<Txn>();
-/// The node [`UniqueIds`].
+/// The [`UniqueIds`] node.
 pub static UNIQUE_IDS: Program = Program::of::<UniqueIds>();

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use crate::node::ReplyTo;
 
-/// Maximum number of requests that wait; more are rejected.
+/// Maximum number of queued requests. Further requests are rejected.
 const MAX_WAITING: usize = 4096;
 
-/// Maximum total length of these requests, in bytes.
+/// Maximum total size of the queued requests, in bytes.
 const MAX_WAITING_BYTES: usize = 256 << 20;
 
-/// The queue: senders and the text of their requests, in order of arrival.
+/// A FIFO queue of requests, each stored as its reply address and JSON text.
 #[derive(Debug, Default)]
 pub(super) struct RequestQueue {
     requests: VecDeque<(ReplyTo, Box<[u8]>)>,
@@ -18,14 +18,14 @@ pub(super) struct RequestQueue {
 }
 
 impl RequestQueue {
-    /// Appends a request; returns `false` if there is no room for it.
+    /// Appends a request. Returns `false` if the queue is full.
     pub(super) fn push(&mut self, from: ReplyTo, text: &[u8]) -> bool {
-        let has_room = self.requests.len() < MAX_WAITING && self.bytes + text.len() <= MAX_WAITING_BYTES;
-        if has_room {
+        let fits = self.requests.len() < MAX_WAITING && self.bytes + text.len() <= MAX_WAITING_BYTES;
+        if fits {
             self.bytes += text.len();
             self.requests.push_back((from, text.into()));
         }
-        has_room
+        fits
     }
 
     /// Removes the oldest request.
@@ -43,7 +43,7 @@ mod tests {
     use crate::time::Time;
 
     #[test]
-    fn the_queue_is_bounded_and_popping_makes_room() {
+    fn the_queue_is_bounded_and_popping_frees_capacity() {
         let client = Addressee::Client { len: 0, id: Default::default() };
         let from = ReplyTo { sender: client, msg_id: None, received: Time::ZERO };
         let mut queue = RequestQueue::default();

@@ -1,4 +1,4 @@
-//! A grow-only set, a view on the replicated log, generic over the workload's requests and replies.
+//! A grow-only set on the replicated log, shared by the broadcast and g-set workloads.
 
 use std::convert::Infallible;
 use std::fmt::Debug;
@@ -12,23 +12,23 @@ use crate::outbox::Outbox;
 use crate::storage::Stored;
 use crate::wire::{Decode, ErrorCode, Json, MAX_REPLY, REPLY_TOO_LARGE, Raw};
 
-/// The messages of a workload.
+/// The message format of a set workload.
 pub trait Protocol: Debug {
-    /// Its requests.
+    /// The workload's requests.
     type Request<'a>: Decode<'a> + Into<SetRequest<'a>>;
 
     /// See [`Node::KIND`].
     const KIND: &'static str;
 }
 
-/// A request, independent of the workload, with the part of its reply that depends on it.
+/// A workload-independent request. Each variant carries the workload-specific names to use in its reply.
 #[derive(Debug)]
 pub enum SetRequest<'a> {
-    /// Add this value; the `type` of the reply.
+    /// Add a value, and reply with the given message `type`.
     Add(Json<'a>, &'static str),
-    /// Read all values; the field of the reply that lists them.
+    /// Read all values, and return them in the given field.
     Read(&'static str),
-    /// Only acknowledge, with this `type` of reply.
+    /// Do nothing except reply with the given message `type`.
     Acknowledge(&'static str),
     /// A message from another replica.
     Gossip(Message<'a>),
@@ -38,19 +38,19 @@ pub enum SetRequest<'a> {
 #[derive(Debug)]
 pub struct Set<P> {
     log: Replicated<Values>,
-    /// The JSON text of a value that is added.
+    /// Scratch buffer for the JSON text of the value being added.
     text: Vec<u8>,
     protocol: PhantomData<P>,
 }
 
 impl<P> Set<P> {
-    /// The number of values.
+    /// Returns the number of values.
     #[must_use]
     pub fn len(&self) -> usize {
         self.log.view().len()
     }
 
-    /// Whether the set is empty.
+    /// Returns whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -87,7 +87,7 @@ impl<P: Protocol> Node for Set<P> {
                 value.write(&mut self.text);
                 match self.log.append(Raw(&self.text), out) {
                     Ok(_) => out.reply(from, reply_type).end(),
-                    Err(what) => out.reply_error(from, ErrorCode::MALFORMED_REQUEST, what.message()),
+                    Err(limit) => out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message()),
                 }
             }
             SetRequest::Read(field) => {
@@ -108,14 +108,14 @@ impl<P: Protocol> Node for Set<P> {
     }
 }
 
-/// Appends all values, which take so many bytes, as a JSON array, in the order in which this replica learned of them.
+/// Appends all values as a JSON array, in the order this replica received them. `bytes` is their total size.
 fn write_values(log: &Log, bytes: usize, out: &mut Vec<u8>) {
     let start = out.len();
-    // With room for the end of the line, or the buffer would double for that.
+    // Also reserve space for the end of the message, which would otherwise double the buffer.
     out.reserve(bytes + 256);
     log.effective().for_each(|texts| out.extend_from_slice(texts));
     match out.get_mut(start) {
-        // The comma before the first.
+        // Each value is stored with a leading comma. The first comma becomes the opening bracket.
         Some(first) => *first = b'[',
         None => out.push(b'['),
     }

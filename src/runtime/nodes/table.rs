@@ -1,8 +1,8 @@
-//! Values by key, both as JSON text: the state of the nodes that stand on Raft.
+//! The key-value table that holds the state of the Raft-based nodes.
 
 use std::collections::BTreeMap;
 
-/// The values.
+/// A map in which both keys and values are JSON text.
 #[derive(Debug, Default)]
 pub(super) struct Table(BTreeMap<Box<[u8]>, Vec<u8>>);
 
@@ -25,7 +25,7 @@ impl Table {
         }
     }
 
-    /// Appends everything, a line for each text.
+    /// Serializes the table as alternating lines of keys and values.
     pub(super) fn save(&self, out: &mut String) {
         for (key, value) in &self.0 {
             for text in [key, value.as_slice()] {
@@ -35,7 +35,7 @@ impl Table {
         }
     }
 
-    /// Replaces everything by what was saved.
+    /// Replaces the table's contents with the output of [`save`](Self::save).
     pub(super) fn restore(&mut self, text: &str) {
         self.0.clear();
         let mut lines = text.lines().map(str::as_bytes);

@@ -1,16 +1,19 @@
 //! Challenge 6: totally available transactions that read and write registers.
 //!
-//! A transaction executes at once on the local replica and is replicated as one operation with a Lamport timestamp. For
-//! each key the write with the highest (time, node, incarnation) wins, so replicas with the same operations are equal.
+//! A transaction executes immediately on the local replica, and is replicated as one operation with a Lamport
+//! timestamp. For each key, the write with the highest (time, node, incarnation) wins, so replicas that have received
+//! the same operations have the same state.
 //!
-//! Guarantees: no transaction sees another's intermediate or aborted state, and those of a transaction's writes that
-//! are not overwritten become visible together (monotonic atomic view); write-write and write-read dependencies follow
-//! the timestamps, so they form no cycles (no G0, no G1). Not prevented: two transactions that read and then write the
-//! same key may both succeed (lost update, write skew), and reads may be stale. Other nodes receive a transaction
-//! within a period and two hops; an operation of which a killed node held the only copy is lost.
+//! No transaction sees another's intermediate or aborted state. A transaction's writes become visible together, unless
+//! they have been overwritten (monotonic atomic view). Write-write and write-read dependencies follow timestamp order,
+//! so they cannot form cycles (no G0 or G1).
 //!
-//! A restarted node does not know which timestamps its earlier incarnation has used. Its replies wait until it has
-//! received the operations of a peer.
+//! Lost updates, write skew and stale reads are possible: two transactions that read and then write the same key may
+//! both succeed. Other nodes receive a transaction within one gossip period plus two hops. An operation is lost if the
+//! only node that has it is killed.
+//!
+//! A restarted node does not know which timestamps its earlier incarnation used, so it delays its replies until it has
+//! received a peer's operations.
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
@@ -38,30 +41,31 @@ requests! {
 }
 
 /// The timestamp of a write: Lamport time, node, incarnation.
-type Stamp = (u64, u32, u64);
+type Timestamp = (u64, u32, u64);
 
-/// The registers, by the JSON text of their key.
+/// The registers, keyed by the JSON text of their keys.
 #[derive(Debug, Default)]
 struct Registers {
-    /// The highest time seen.
+    /// The highest Lamport time seen so far.
     time: u64,
     /// The length of the longest value ever stored, in bytes.
     longest: usize,
-    table: HashMap<Box<[u8]>, (Stamp, Vec<u8>)>,
+    table: HashMap<Box<[u8]>, (Timestamp, Vec<u8>)>,
 }
 
 impl Registers {
-    /// The JSON text of a value.
+    /// Returns the JSON text of a register's value, or `null` if it has never been written.
     fn read(&self, key: &[u8]) -> &[u8] {
         self.table.get(key).map_or(b"null", |(_, value)| value)
     }
 
-    /// Whether the reply to a transaction, given as JSON text, is within [`MAX_REPLY`].
+    /// Returns whether the reply to a transaction, given as JSON text, fits in [`MAX_REPLY`].
     fn fits_reply(&self, text: &[u8]) -> bool {
-        // No micro-operation is shorter than `["r",1,1]`, and none reads a value longer than the longest ever written.
+        // Try a cheap upper bound first: each micro-operation is at least as long as `["r",1,1]`, and reads at most the
+        // longest value ever written.
         let micro_ops = text.len() / 9 + 1;
-        let most = micro_ops.saturating_mul(self.longest.max(text.len())).saturating_add(text.len());
-        most <= MAX_REPLY || self.reply_bytes(text) <= MAX_REPLY
+        let upper_bound = micro_ops.saturating_mul(self.longest.max(text.len())).saturating_add(text.len());
+        upper_bound <= MAX_REPLY || self.reply_bytes(text) <= MAX_REPLY
     }
 
     #[cold]
@@ -78,8 +82,9 @@ impl Registers {
         bytes
     }
 
-    /// Executes a transaction, given as JSON text, and replies to it; returns `false` if its reply would be too large.
-    fn execute(&mut self, from: ReplyTo, text: &[u8], stamp: Stamp, out: &mut Outbox<Txn>) -> bool {
+    /// Executes a transaction given as JSON text and replies. Aborts and returns `false` if the reply would be too
+    /// large.
+    fn execute(&mut self, from: ReplyTo, text: &[u8], stamp: Timestamp, out: &mut Outbox<Txn>) -> bool {
         if !self.fits_reply(text) {
             out.reply_error(from, ErrorCode::ABORT, REPLY_TOO_LARGE);
             return false;
@@ -100,8 +105,8 @@ impl Registers {
         true
     }
 
-    /// Writes a value, unless a later write is there; of one transaction's writes to a key the last one wins.
-    fn write(&mut self, stamp: Stamp, key: &[u8], value: &[u8]) {
+    /// Writes a value unless the register has a later timestamp. Within one transaction, the last write to a key wins.
+    fn write(&mut self, stamp: Timestamp, key: &[u8], value: &[u8]) {
         self.longest = self.longest.max(value.len());
         if let Some((before, text)) = self.table.get_mut(key) {
             if *before <= stamp {
@@ -127,7 +132,7 @@ impl View for Registers {
     }
 }
 
-/// The writes of a transaction and their Lamport time: `[time, key, value, key, value, ...]`.
+/// A transaction's writes and their Lamport time, encoded as `[time, key, value, key, value, ...]`.
 struct Writes<'a> {
     time: u64,
     /// Keys and values as JSON text.
@@ -152,11 +157,11 @@ impl<'a> Operation<'a> for Writes<'a> {
     }
 }
 
-/// The functions of micro-operations, as JSON text.
+/// The micro-operation types, as JSON text.
 const READ: &[u8] = b"\"r\"";
 const WRITE: &[u8] = b"\"w\"";
 
-/// The micro-operations of a transaction, given as JSON text.
+/// Iterates over the micro-operations of a transaction given as JSON text.
 fn micro_ops(text: &[u8]) -> impl Iterator<Item = MicroOp<'_>> {
     elements(text).filter_map(MicroOp::read)
 }
@@ -196,11 +201,11 @@ impl Txn {
         let writes = micro_ops(text).filter(|op| op.writes);
         let op = Writes { time, pairs: writes.map(|op| (op.key, op.value)).collect() };
         let done = self.log.append_with(&op, out, |registers, out| {
-            let is_answered = registers.execute(from, text, (time, node, incarnation), out);
-            is_answered && !op.pairs.is_empty()
+            let is_executed = registers.execute(from, text, (time, node, incarnation), out);
+            is_executed && !op.pairs.is_empty()
         });
-        if let Err(what) = done {
-            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, what.message());
+        if let Err(limit) = done {
+            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message());
         }
     }
 

@@ -1,8 +1,9 @@
-//! Challenge 2: unique ids.
+//! Challenge 2: unique IDs.
 //!
-//! An id consists of the node's id, a tag of its incarnation, and a counter: unique across nodes, restarts and
-//! partitions without any messages. The tag is the wall clock at the start, and sixteen random bits in case the clock
-//! is set back. With a storage it is one more than at the last start, which no clock can repeat.
+//! An ID consists of the node ID, an incarnation tag and a counter. It is unique across nodes, restarts and partitions,
+//! and generating it takes no messages. The tag is the wall-clock time at startup, plus sixteen random bits in case the
+//! clock is set back. With durable storage, the tag is instead the previous tag plus one, so it never repeats
+//! regardless of the clock.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -16,15 +17,15 @@ requests! {
     /// Requests to a unique-ids node.
     #[derive(Debug)]
     pub enum Request<'a> {
-        /// Generate an id.
+        /// Generate an ID.
         "generate" => Generate {},
     }
 }
 
-/// Generates strings like `n1-63f8a1b2c3d4e5f6-42`, or with a storage `n1-s1763838000123456-42`.
+/// Generates IDs such as `n1-63f8a1b2c3d4e5f6-42`, or `n1-s1763838000123456-42` with durable storage.
 #[derive(Debug)]
 pub struct UniqueIds {
-    /// The latest id; its counter is overwritten in place.
+    /// The most recent ID. Its counter is overwritten in place to avoid allocating.
     id: String,
     prefix: usize,
     count: u64,
