@@ -1,5 +1,5 @@
 //! Nodes for [Maelstrom](https://github.com/jepsen-io/maelstrom), the runtime they are built on, and a workbench that
-//! tests them. This is a whole node, which sends back what it gets:
+//! tests them. Here is a complete echo node:
 //!
 //! ```no_run
 //! use std::process::ExitCode;
@@ -15,17 +15,17 @@
 //! }
 //! ```
 //!
-//! [`requests!`] declares the requests that a node handles: each variant under its `type`, each field of any type that
-//! serde can deserialize, borrowed from the line where possible. A request of any other shape is answered with an
-//! error and never reaches the node. [`serve`] runs the program, and shows a node with state that sends messages to
-//! others; its [`Handle`] is all there is to learn.
+//! [`requests!`] declares the requests that a node handles. Each variant is labeled with its message `type`. A field
+//! can have any type that serde can deserialize, and can borrow from the input line. Unknown or malformed requests get
+//! an error reply and never reach the node. [`serve`] runs the program, and its documentation shows a stateful node
+//! that sends messages to its peers. The only other type you need is [`Handle`].
 //!
 //! # Timers, calls, storage and a command line
 //!
-//! They need a [`Node`](node::Node): a state machine with a handler for each event, which sends everything through an
-//! [`Outbox`](outbox::Outbox). The same echo node, grown up, replies 50 ms later. A [`ReplyTo`](node::ReplyTo) is the
-//! address of one reply: copy it, store it, reply whenever you are ready. A timer is a value of the node's own type,
-//! passed back to it when the timer fires.
+//! For these features, implement [`Node`](node::Node): a state machine that has a handler for each kind of event and
+//! sends all messages through an [`Outbox`](outbox::Outbox). The echo node below replies after 50 ms. A
+//! [`ReplyTo`](node::ReplyTo) is the address for a reply, which you can copy and store until you are ready to reply. A
+//! timer is a value of a type you define, and is passed back to the node when it fires.
 //!
 //! ```no_run
 //! use std::convert::Infallible;
@@ -44,11 +44,11 @@
 //!     }
 //! }
 //!
-//! /// The requests without an answer, the oldest first.
+//! /// The requests that are waiting for a reply, oldest first.
 //! #[derive(Debug)]
 //! struct LateEcho(Vec<(ReplyTo, String)>);
 //!
-//! /// The timer of the oldest request.
+//! /// Fires when it is time to reply to the oldest request.
 //! #[derive(Debug, Clone, Copy)]
 //! struct Due;
 //!
@@ -79,17 +79,18 @@
 //! }
 //! ```
 //!
-//! A node has no clock, no thread and no file descriptor; time is an argument. An [`Engine`](engine::Engine) translates
-//! between lines of JSON and a node's handlers, and a host drives the engine: the [`event_loop`] as a process on stdin
-//! and stdout, or a `Simulation` in virtual time. The code that is tested is therefore exactly the code that runs.
+//! A node uses no clock, thread or file descriptor; it receives the time as an input. An [`Engine`](engine::Engine)
+//! translates between JSON lines and the node's handlers. A host drives the engine: either the [`event_loop`], as a
+//! process on stdin and stdout, or a `Simulation`, in virtual time. The code you test is therefore exactly the code you
+//! run.
 //!
 //! # Calls and services
 //!
-//! [`Outbox::call`](outbox::Outbox::call) sends a request to a [`Peer`](node::Peer) or to one of Maelstrom's services
-//! ([`Service`](node::Service)), with a deadline and a value of the node's own type that identifies the call. Each
-//! call gets exactly one [`Response`](node::Response): a reply, an error, or the notice that the deadline has passed.
-//! Nothing blocks, and there are no callbacks. [`kv`] is a typed client of the services: it retries what may safely be
-//! retried, and distinguishes definite failures from indefinite ones.
+//! [`Outbox::call`](outbox::Outbox::call) sends a request to a [`Peer`](node::Peer) or to a Maelstrom
+//! [`Service`](node::Service). It takes a timeout and a value of a type you define, which identifies the call. Each
+//! call gets exactly one [`Response`](node::Response): a reply, an error or a timeout. Nothing blocks, and there are no
+//! callbacks. [`kv`] provides typed clients for the services. They retry requests when it is safe to do so, and
+//! distinguish definite errors from indefinite ones.
 //!
 //! ```
 //! use std::convert::Infallible;
@@ -115,7 +116,7 @@
 //! impl Node for Proxy {
 //!     type Request<'a> = Request<'a>;
 //!     type Timer = Infallible;
-//!     /// The request that the call was made for.
+//!     /// The client request that is waiting for this call.
 //!     type Call = ReplyTo;
 //!     type Options = ();
 //!
@@ -141,16 +142,16 @@
 //!
 //! # The replicated log
 //!
-//! Most nodes need one service of their peers: that every operation made at one node eventually reaches all of them.
-//! [`gossip`] provides it across partitions, message loss and restarts, for about one message per operation with 25
-//! nodes, and far less at higher rates. [`raft`] orders them, for what must not be answered from a stale state. A state
-//! on one of these logs becomes a node by one `impl`: [`Application`](application::Application) shows a whole counter.
+//! Most nodes need every operation accepted by one node to eventually reach all the others. [`gossip`] guarantees this
+//! despite partitions, message loss and restarts. With 25 nodes it costs about one message per operation, and far fewer
+//! at higher rates. [`raft`] also orders the operations, for requests that must not see stale state. A single `impl`
+//! turns a state on either log into a node; see [`Application`](application::Application) for a complete counter.
 //!
 //! # Testing a node
 //!
-//! With the feature `simulation`, on by default, `simulation::Simulation` runs any node in virtual time, under the
-//! workloads, networks, faults and checkers of `gloomers test`. A simulated minute takes a fraction of a second, a run
-//! is reproducible from its seed, and the report prints the builder calls that reproduce it.
+//! With the `simulation` feature, which is on by default, `simulation::Simulation` runs any node in virtual time, using
+//! the workloads, networks, faults and checkers of `gloomers test`. A simulated minute takes a fraction of a second.
+//! Every run can be reproduced from its seed, and the report prints the builder calls that do so.
 //!
 #![cfg_attr(feature = "simulation", doc = "```")]
 #![cfg_attr(not(feature = "simulation"), doc = "```ignore")]
@@ -162,15 +163,16 @@
 //! let counters = Simulation::of::<Counter>().nodes(5).rate(100.0).time_limit(Duration::from_secs(20));
 //! let counters = counters.latency(Duration::from_millis(100)).partition(Duration::from_secs(5));
 //! for seed in 0..3 {
-//!     let report = counters.clone().seed(seed).run(Workload::PnCounter).expect("these options make sense");
+//!     let report = counters.clone().seed(seed).run(Workload::PnCounter).expect("the options are valid");
 //!     assert!(report.is_valid() && report.messages_per_op() < 1.5, "{report:?}");
 //! }
 //! ```
 //!
-//! The folder `examples` has complete programs with their tests: `broadcast`, the node of [`serve`]; `my_gossip`, the
-//! same with timers and calls, so that no value is lost; `counter_on_seq_kv`; and `removable_set`, a CRDT on the
-//! replicated log. Read the [`nodes`] of this crate next. `ARCHITECTURE.md` is the map of the repository; where
-//! comments cite `protocol §8.3`, they mean that section of `docs/protocol.md`, which has the facts about Maelstrom.
+//! The `examples` folder contains complete programs with tests: `broadcast` is the node shown under [`serve`],
+//! `my_gossip` adds timers and calls so that no value is lost, `counter_on_seq_kv` uses a service, and `removable_set`
+//! is a CRDT on the replicated log. After those, read the built-in [`nodes`]. `ARCHITECTURE.md` gives an overview of
+//! the repository. Citations such as `protocol §8.3` refer to sections of `docs/protocol.md`, which documents
+//! Maelstrom's behavior.
 
 #[doc(inline)]
 pub use gossip_gloomers_runtime::{
@@ -179,7 +181,7 @@ pub use gossip_gloomers_runtime::{
 };
 
 #[doc(inline)]
-#[expect(deprecated, reason = "programs that were written for an earlier release use it")]
+#[expect(deprecated, reason = "re-exported for programs written against an earlier release")]
 pub use gossip_gloomers_runtime::shell;
 
 #[cfg(feature = "simulation")]
@@ -188,7 +190,7 @@ pub use gossip_gloomers_workbench::simulation;
 
 #[cfg(feature = "workbench")]
 pub mod cli {
-    //! The command `gloomers`.
+    //! The `gloomers` command.
 
     pub use gossip_gloomers_workbench::main;
 }

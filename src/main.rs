@@ -1,4 +1,4 @@
-//! `gloomers`: tests nodes as Maelstrom does, and is a node itself.
+//! The `gloomers` command, which tests nodes the way Maelstrom does and can also run as a node.
 
 use std::process::ExitCode;
 

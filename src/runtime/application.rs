@@ -1,7 +1,7 @@
-//! Nodes whose whole state is on a replicated log.
+//! Nodes whose entire state is derived from a replicated log.
 //!
-//! Such a node differs from others in what its clients may ask. An [`Application`] says that; [`Replica`] is the node,
-//! which passes on what the other replicas send, and runs as any [`Node`] does.
+//! Such nodes differ only in their state and in the client requests they handle, which an [`Application`] defines.
+//! [`Replica`] turns an application into a [`Node`], and routes messages from other replicas to the log.
 
 use std::convert::Infallible;
 use std::fmt::Debug;
@@ -12,7 +12,7 @@ use crate::storage::Stored;
 use crate::wire::{Decode, DecodeError, Field, Json};
 use crate::{gossip, raft};
 
-/// A state on a replicated log, and what clients may ask of it.
+/// A state derived from a replicated log, together with the client requests that operate on it.
 ///
 /// ```
 /// use gossip_gloomers::application::{Application, Replica};
@@ -28,7 +28,7 @@ use crate::{gossip, raft};
 ///     }
 /// }
 ///
-/// /// The sum of all that was added at any node.
+/// /// The sum of the deltas added on all nodes.
 /// #[derive(Debug, Default)]
 /// pub struct Total(i64);
 ///
@@ -50,7 +50,7 @@ use crate::{gossip, raft};
 ///     fn on_request(log: &mut Self::Log, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Replica<Self>>) {
 ///         match request {
 ///             Request::Add { delta } => {
-///                 log.append(delta, out).expect("a number is not too large");
+///                 log.append(delta, out).expect("an integer is within the size limit");
 ///                 out.reply(from, "add_ok").end();
 ///             }
 ///             Request::Read {} => out.reply(from, "read_ok").field("value", log.view().0).end(),
@@ -63,36 +63,36 @@ use crate::{gossip, raft};
 /// # }
 /// ```
 pub trait Application: Default + Debug {
-    /// The log: [`gossip::Replicated`], which always answers, or [`raft::Replicated`], which all nodes agree on.
+    /// The log type: [`gossip::Replicated`] for availability, or [`raft::Replicated`] for consensus.
     type Log: Log<State = Self>;
 
-    /// The requests of clients; see [`requests!`](crate::requests).
+    /// The client requests that the application handles. See [`requests!`](crate::requests).
     type Request<'a>: Decode<'a>;
 
-    /// Its name, such as `counter`: with `--data-dir`, an application of another name refuses its directory.
+    /// The application's name, such as `counter`. A data directory written under a different name is refused.
     const KIND: &'static str;
 
-    /// Handles a request of a client, which waits for a reply.
+    /// Handles a client request. The application must reply to it.
     fn on_request(log: &mut Self::Log, from: ReplyTo, request: Self::Request<'_>, out: &mut Outbox<Replica<Self>>);
 }
 
-/// The node of an application.
+/// A node that runs an [`Application`].
 #[derive(Debug)]
 pub struct Replica<A: Application>(A::Log);
 
 impl<A: Application> Replica<A> {
-    /// Its log.
+    /// Returns the replicated log.
     pub const fn log(&self) -> &A::Log {
         &self.0
     }
 }
 
-/// What arrives at a [`Replica`].
+/// A message received by a [`Replica`].
 #[derive(Debug)]
 pub enum Received<'a, A: Application> {
-    /// A request of a client.
+    /// A request from a client.
     Request(A::Request<'a>),
-    /// A message of another replica.
+    /// A message from another replica.
     Message(<A::Log as Log>::Message<'a>),
 }
 
@@ -144,33 +144,33 @@ impl<A: Application> Node for Replica<A> {
     }
 }
 
-/// A replicated log, as its node sees it: [`gossip::Replicated`] or [`raft::Replicated`].
+/// The interface between a [`Replica`] and its log, implemented by [`gossip::Replicated`] and [`raft::Replicated`].
 pub trait Log: Debug + Sized {
-    /// What is on it.
+    /// The state that the log's operations are applied to.
     type State;
-    /// What replicas send to each other.
+    /// The messages that replicas exchange.
     type Message<'a>: Field<'a> + Debug;
-    /// Its timer.
+    /// The log's timer.
     type Tick: Copy + Debug;
-    /// Its command line.
+    /// The log's command-line options.
     type Settings: Options;
 
-    /// The `type` of its messages.
+    /// The `type` field of the log's messages.
     const MESSAGE: &'static str;
 
-    /// For [`Node::can_have_stored`].
+    /// Implements [`Node::can_have_stored`].
     #[doc(hidden)]
     fn can_have_stored(stored: &Stored) -> bool;
 
-    /// The log with what its node has stored, or with nothing but `state`.
+    /// Creates the log with the initial `state`, and restores any data that the node has persisted.
     fn open<N>(context: &NodeContext<'_, Self::Settings>, state: Self::State, out: &mut Outbox<N>) -> Self
     where
         N: Node<Timer = Self::Tick, Options = Self::Settings>;
 
-    /// For [`Node::on_settled`].
+    /// Implements [`Node::on_settled`].
     fn on_settled<N: Node<Timer = Self::Tick>>(&mut self, out: &mut Outbox<N>);
 
-    /// For a message of another replica.
+    /// Handles a message from another replica.
     fn on_message<N: Node<Timer = Self::Tick>>(
         &mut self,
         from: ReplyTo,
@@ -178,16 +178,16 @@ pub trait Log: Debug + Sized {
         out: &mut Outbox<N>,
     );
 
-    /// For [`Node::on_timer`].
+    /// Implements [`Node::on_timer`].
     fn on_tick<N: Node<Timer = Self::Tick>>(&mut self, out: &mut Outbox<N>);
 
-    /// For [`Node::on_unstored`].
+    /// Implements [`Node::on_unstored`].
     fn on_unstored<N: Node>(&mut self, out: &mut Outbox<N>) {
         let _ = out;
     }
 }
 
-/// The methods that both logs have under the same names.
+/// Implements the [`Log`] methods that both logs forward to inherent methods of the same name.
 macro_rules! forward_events {
     () => {
         fn can_have_stored(stored: &Stored) -> bool {

@@ -1,9 +1,9 @@
-//! Typed clients of Maelstrom's services (protocol §8): seq-kv, lin-kv, lww-kv and lin-tso.
+//! Typed clients for Maelstrom's services (protocol §8): seq-kv, lin-kv, lww-kv and lin-tso.
 //!
-//! Keys and values are any type that can be written as JSON. The response to a call is passed to [`Node::on_response`],
-//! where [`found`], [`written`], [`swapped`] or [`timestamp`] interprets it. Each call has a deadline, and is
-//! retransmitted as its [`Policy`] allows. Failures are [definite](CallError::Definite) or
-//! [indefinite](CallError::Indefinite): an operation that may yet take effect never fails definitely.
+//! Keys and values can have any type that serializes to JSON. The response to a call arrives in [`Node::on_response`],
+//! where you can decode it with [`found`], [`written`], [`swapped`] or [`timestamp`]. Each call has a timeout and is
+//! retried according to its [`Policy`]. Errors are either [definite](CallError::Definite) or
+//! [indefinite](CallError::Indefinite). An operation that may still take effect never fails with a definite error.
 //!
 //! ```
 //! use gossip_gloomers::kv::{self, SEQ_KV};
@@ -53,70 +53,70 @@ use crate::wire::{Encode, ErrorCode, Field, Json};
 
 pub use crate::outbox::{Policy, Repetition};
 
-/// A time-out of 3.4 s, so that a client still gets the error, and retries after about 1 and 2 s. Reads and timestamps
-/// are retried whenever there is no response, writes and compare-and-sets only if they failed as temporarily
-/// unavailable.
+/// The default retry policy. It retries after about 1 s and 2 s, and times out after 3.4 s so that a waiting client
+/// still receives the error. Reads and timestamp requests are retried whenever no response arrives. Writes and
+/// compare-and-sets are retried only after a "temporarily unavailable" error.
 pub const DEFAULT_POLICY: Policy = Policy {
-    // The request may have come up to `MAX_WAIT` before it was read, and a timer fires late on a busy machine.
+    // The request may have arrived up to `MAX_WAIT` before it was read, and timers fire late on a busy machine.
     timeout: REPLY_WITHIN.saturating_sub(MAX_WAIT).saturating_sub(Duration::from_millis(100)),
     pause: Duration::from_secs(1),
     longest_pause: Duration::from_secs(4),
     repetition: Repetition::Forbidden,
 };
 
-/// The sequentially consistent store: a node that has not written for a while may read a state up to 31 changes old
-/// (protocol §8.3).
+/// The sequentially consistent store. A node that has not written recently may read a state that is up to 31 updates
+/// old (protocol §8.3).
 pub const SEQ_KV: KvClient = KvClient { service: Service::SeqKv, policy: DEFAULT_POLICY };
 /// The linearizable store.
 pub const LIN_KV: KvClient = KvClient { service: Service::LinKv, policy: DEFAULT_POLICY };
-/// The eventually consistent store, where the last write wins: reads may be stale and writes lost (protocol §8.4).
+/// The eventually consistent, last-write-wins store. Reads may be stale and writes may be lost (protocol §8.4).
 pub const LWW_KV: KvClient = KvClient { service: Service::LwwKv, policy: DEFAULT_POLICY };
 
-/// A client of one of the three key-value stores.
+/// A client for one of the three key-value stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KvClient {
     service: Service,
     policy: Policy,
 }
 
-/// What a compare-and-set does if the key does not exist; with lww-kv, it always fails.
+/// The behavior of a compare-and-set on a key that does not exist. With lww-kv, the operation always fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfMissing {
-    /// Create the key with the new value, whatever the expected value.
+    /// Create the key with the new value, regardless of the expected value.
     Create,
     /// Change nothing and fail with [`KEY_DOES_NOT_EXIST`](ErrorCode::KEY_DOES_NOT_EXIST).
     Fail,
 }
 
 impl KvClient {
-    /// The same service with another policy. Its `repetition` applies to writes and compare-and-sets; reads are always
-    /// retried.
+    /// Returns a client for the same service with a different policy. The policy's `repetition` applies only to writes
+    /// and compare-and-sets, because reads are always safe to retry.
     #[must_use]
     pub const fn with_policy(self, policy: Policy) -> Self {
         Self { policy, ..self }
     }
 
     /// The former name of [`with_policy`](Self::with_policy).
-    #[deprecated(note = "it is called `with_policy`")]
+    #[deprecated(note = "renamed to `with_policy`")]
     #[must_use]
     pub const fn with(self, policy: Policy) -> Self {
         self.with_policy(policy)
     }
 
-    /// Reads a key; see [`found`].
+    /// Reads a key. Decode the response with [`found`].
     pub fn read<N: Node>(self, key: impl Encode, call: N::Call, out: &mut Outbox<N>) {
         let policy = Policy { repetition: Repetition::Harmless, ..self.policy };
         out.call_with_retry(self.service, policy, call, "read", |line| line.field("key", key).end());
     }
 
-    /// Writes a value to a key; see [`written`].
+    /// Writes a value to a key. Decode the response with [`written`].
     pub fn write<N: Node>(self, key: impl Encode, value: impl Encode, call: N::Call, out: &mut Outbox<N>) {
         out.call_with_retry(self.service, self.policy, call, "write", |line| {
             line.field("key", key).field("value", value).end();
         });
     }
 
-    /// Changes the value of a key to `to` if it is `from`; see [`swapped`].
+    /// Sets a key to `to` if its current value is `from`. Decode the response with [`swapped`].
     ///
     /// ```
     /// use gossip_gloomers::kv::{IfMissing, SEQ_KV};
@@ -146,18 +146,18 @@ impl KvClient {
     }
 }
 
-/// Requests a timestamp from lin-tso, greater than all returned before; see [`timestamp`].
+/// Requests a timestamp from lin-tso that is greater than all earlier ones. Decode the response with [`timestamp`].
 pub fn request_timestamp<N: Node>(policy: Policy, call: N::Call, out: &mut Outbox<N>) {
     let policy = Policy { repetition: Repetition::Harmless, ..policy };
     out.call_with_retry(Service::LinTso, policy, call, "ts", |_| {});
 }
 
-/// Why a call failed.
+/// The reason a call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallError {
-    /// It has and will have no effect.
+    /// The request has not taken effect and never will.
     Definite(ErrorCode),
-    /// It may have taken effect, or may do so yet.
+    /// The request may have taken effect, or may still do so.
     Indefinite,
     /// The reply has an unexpected type or shape.
     Unexpected,
@@ -166,18 +166,19 @@ pub enum CallError {
 /// The result of a compare-and-set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Swap {
-    /// The key has the new value.
+    /// The key was set to the new value.
     Done,
-    /// The key had another value than the expected one.
+    /// The key's value differed from the expected value.
     Differs,
     /// The key does not exist.
     Absent,
 }
 
-/// The value returned by a [read](KvClient::read); `None` if the key does not exist. [`Json`] accepts any value.
+/// Decodes the response to a [read](KvClient::read). Returns `None` if the key does not exist. Use [`Json`] as `T` to
+/// accept any value.
 ///
 /// # Errors
-/// The read failed, or the value is not a `T`.
+/// Fails if the read failed or the value is not a valid `T`.
 pub fn found<'a, T: Field<'a>>(response: Response<'a>) -> Result<Option<T>, CallError> {
     match reply(response, "read_ok") {
         Ok(body) => {
@@ -189,18 +190,18 @@ pub fn found<'a, T: Field<'a>>(response: Response<'a>) -> Result<Option<T>, Call
     }
 }
 
-/// The result of a [write](KvClient::write).
+/// Decodes the response to a [write](KvClient::write).
 ///
 /// # Errors
-/// The write failed.
+/// Fails if the write was not acknowledged.
 pub fn written(response: Response<'_>) -> Result<(), CallError> {
     reply(response, "write_ok").map(drop)
 }
 
-/// The result of a [compare-and-set](KvClient::cas).
+/// Decodes the response to a [compare-and-set](KvClient::cas).
 ///
 /// # Errors
-/// The call failed for another reason than those of [`Swap`].
+/// Fails if the call failed for a reason that [`Swap`] does not cover.
 pub fn swapped(response: Response<'_>) -> Result<Swap, CallError> {
     match reply(response, "cas_ok") {
         Ok(_) => Ok(Swap::Done),
@@ -210,10 +211,10 @@ pub fn swapped(response: Response<'_>) -> Result<Swap, CallError> {
     }
 }
 
-/// The timestamp returned by lin-tso.
+/// Decodes the response to [`request_timestamp`].
 ///
 /// # Errors
-/// The call failed.
+/// Fails if the call failed or the reply contains no timestamp.
 pub fn timestamp(response: Response<'_>) -> Result<u64, CallError> {
     reply(response, "ts_ok")?.get("ts").and_then(Json::as_u64).ok_or(CallError::Unexpected)
 }
@@ -228,23 +229,23 @@ fn reply<'a>(response: Response<'a>, expected: &str) -> Result<Json<'a>, CallErr
 }
 
 /// The former name of [`KvClient`].
-#[deprecated(note = "it is called `KvClient`")]
+#[deprecated(note = "renamed to `KvClient`")]
 pub type Store = KvClient;
 
 /// The former name of [`CallError`].
-#[deprecated(note = "it is called `CallError`")]
+#[deprecated(note = "renamed to `CallError`")]
 pub type Failure = CallError;
 
 /// The former name of [`IfMissing`].
-#[deprecated(note = "it is called `IfMissing`")]
+#[deprecated(note = "renamed to `IfMissing`")]
 pub type Absent = IfMissing;
 
 /// The former name of [`DEFAULT_POLICY`].
-#[deprecated(note = "it is called `DEFAULT_POLICY`")]
+#[deprecated(note = "renamed to `DEFAULT_POLICY`")]
 pub const PATIENT: Policy = DEFAULT_POLICY;
 
 /// The former name of [`request_timestamp`].
-#[deprecated(note = "it is called `request_timestamp`")]
+#[deprecated(note = "renamed to `request_timestamp`")]
 pub fn ask_timestamp<N: Node>(policy: Policy, call: N::Call, out: &mut Outbox<N>) {
     request_timestamp(policy, call, out);
 }

@@ -1,19 +1,19 @@
-//! The runtime of gossip-gloomers, and its nodes. Programs use them by the names of `gossip_gloomers`, whose
-//! documentation shows how.
+//! The gossip-gloomers runtime and the built-in nodes. Programs use this crate through its re-exports in
+//! `gossip_gloomers`, which also has the introductory documentation.
 //!
-//! A module depends on those above it in this list.
+//! The modules below are grouped in layers. A module depends only on its own group and on the groups above it.
 
 pub mod storage;
 pub mod time;
+pub mod wheel;
 pub mod wire;
 
 pub mod node;
 pub mod outbox;
-pub mod wheel;
 
 pub mod engine;
 pub mod event_loop;
-#[deprecated(note = "it is called `event_loop`")]
+#[deprecated(note = "renamed to `event_loop`")]
 pub mod shell {
     //! The former name of [`event_loop`](crate::event_loop).
 

@@ -1,7 +1,7 @@
-//! The interface of a node: a state machine that handles requests.
+//! The [`Node`] trait: a state machine that handles requests.
 //!
-//! A node does no I/O; its host does. Time and randomness come in as arguments, every message it sends goes into the
-//! [`Outbox`], and no handler blocks, reads a clock or touches a file descriptor.
+//! A node leaves all I/O to its host. It receives the time and a random seed as inputs, and sends every message through
+//! the [`Outbox`]. Handlers never block, read a clock or use a file descriptor.
 
 pub(crate) mod options;
 
@@ -15,24 +15,24 @@ use crate::wire::{Decode, ErrorCode, Json, Quote};
 
 /// A Maelstrom node.
 pub trait Node: Sized + fmt::Debug {
-    /// Its requests, from clients and from peers; see [`requests!`](crate::requests).
+    /// The requests that the node accepts from clients and peers. See [`requests!`](crate::requests).
     type Request<'a>: Decode<'a>;
-    /// Identifies a timer when it fires; [`Infallible`](std::convert::Infallible) if the node sets none.
+    /// Identifies a timer when it fires. Use [`Infallible`](std::convert::Infallible) if the node has no timers.
     type Timer: Copy + fmt::Debug;
-    /// Identifies a call when its response arrives; [`Infallible`](std::convert::Infallible) if the node makes none.
+    /// Identifies a call when it completes. Use [`Infallible`](std::convert::Infallible) if the node makes no calls.
     type Call: Copy + fmt::Debug;
-    /// Its parsed command line; `()` takes no arguments.
+    /// The node's command-line options. Use `()` if it takes no arguments.
     type Options: Options;
 
-    /// Whether it supports `--data-dir`: it stores what must survive a restart ([`Outbox::persist`]), and continues
-    /// from that ([`NodeContext::stored`]).
+    /// Whether the node supports `--data-dir`. Such a node saves its state with [`Outbox::persist`] and recovers it
+    /// from [`NodeContext::stored`] after a restart.
     const STORES: bool = false;
 
-    /// What kind of node it is, such as `broadcast`. A directory of one kind is refused by another.
+    /// The kind of node, such as `broadcast`. A node refuses to use a data directory written by a different kind.
     const KIND: &'static str = "";
 
-    /// Whether a node of this kind can have stored this. Otherwise, a directory is refused of which nobody has written
-    /// down whose it is, as in earlier releases.
+    /// Returns whether this kind of node could have written `stored`. Directories from earlier releases do not record
+    /// their owner, and are refused if this returns `false`.
     #[doc(hidden)]
     #[must_use]
     fn can_have_stored(stored: &Stored) -> bool {
@@ -43,48 +43,51 @@ pub trait Node: Sized + fmt::Debug {
     /// Creates the node when `init` arrives.
     fn start(context: &NodeContext<'_, Self::Options>, out: &mut Outbox<Self>) -> Self;
 
-    /// Called once, when all peers and services are certain to be registered. Messages sent to them earlier are held
-    /// back until then ([`SETTLE`](crate::engine::SETTLE)).
+    /// Called once, as soon as all peers and services are known to be registered. Messages sent to them before that are
+    /// held back (see [`SETTLE`](crate::engine::SETTLE)).
     fn on_settled(&mut self, out: &mut Outbox<Self>) {
         let _ = out;
     }
 
-    /// Handles a request. Its sender waits for an [`Outbox::reply`] or [`Outbox::reply_error`], now or later.
+    /// Handles a request. The node should call [`Outbox::reply`] or [`Outbox::reply_error`], either now or later.
     fn on_request(&mut self, from: ReplyTo, request: Self::Request<'_>, out: &mut Outbox<Self>);
 
-    /// Handles the response to an [`Outbox::call`]: exactly one for each call. A node that has a
-    /// [`Call`](Self::Call) does not compile without it.
+    /// Handles the outcome of an [`Outbox::call`], exactly once per call. A node with a [`Call`](Self::Call) type must
+    /// implement this method, or it will not compile.
     fn on_response(&mut self, call: Self::Call, response: Response<'_>, out: &mut Outbox<Self>) {
-        #[expect(deprecated, reason = "nodes that were written for the former name have only that")]
+        #[expect(deprecated, reason = "older nodes implement only `on_answer`")]
         self.on_answer(call, response, out);
     }
 
     /// The former name of [`on_response`](Self::on_response).
-    #[deprecated(note = "it is called `on_response`")]
+    #[deprecated(note = "renamed to `on_response`")]
     fn on_answer(&mut self, call: Self::Call, response: Response<'_>, out: &mut Outbox<Self>) {
         const { assert!(is_empty::<Self::Call>(), "a node that makes calls needs `fn on_response`") }
         let _ = (call, response, out);
     }
 
-    /// Handles a timer set by [`Outbox::arm`]. A node that has a [`Timer`](Self::Timer) does not compile without it.
+    /// Handles a timer set by [`Outbox::arm`]. A node with a [`Timer`](Self::Timer) type must implement this method, or
+    /// it will not compile.
     fn on_timer(&mut self, timer: Self::Timer, out: &mut Outbox<Self>) {
         const { assert!(is_empty::<Self::Timer>(), "a node that sets timers needs `fn on_timer`") }
         let _ = (timer, out);
     }
 
-    /// Called when the disk has failed: the process ends after this. Clients whose reply depended on what could not be
-    /// stored get an error instead; others that still wait for one can be told here. Nothing else must be sent.
+    /// Called when the storage has failed, just before the process exits. Clients whose replies depended on the lost
+    /// write receive an error automatically. The node may send errors to other waiting clients here, but must not send
+    /// anything else.
     fn on_unstored(&mut self, out: &mut Outbox<Self>) {
         let _ = out;
     }
 }
 
-/// Whether a type has no values, as `Infallible`: then its `Option` has only one, which takes no memory.
+/// Returns whether `T` is uninhabited, like `Infallible`. In that case `Option<T>` can only be `None` and is
+/// zero-sized.
 const fn is_empty<T>() -> bool {
     size_of::<Option<T>>() == 0
 }
 
-/// A node's command line.
+/// A node's command-line options.
 ///
 /// ```
 /// use gossip_gloomers::node::Options;
@@ -97,7 +100,7 @@ const fn is_empty<T>() -> bool {
 ///         match (arguments.next().as_deref(), arguments.next()) {
 ///             (None, _) => Ok(Self("hello".to_owned())),
 ///             (Some("--greeting"), Some(text)) => Ok(Self(text)),
-///             (Some(other), _) => Err(format!("{other} is not --greeting TEXT")),
+///             (Some(other), _) => Err(format!("expected --greeting TEXT, found {other}")),
 ///         }
 ///     }
 /// }
@@ -106,10 +109,10 @@ const fn is_empty<T>() -> bool {
 /// assert_eq!(greeting.map(|greeting| greeting.0), Ok("hi".to_owned()));
 /// ```
 pub trait Options: Sized {
-    /// Parses the arguments after the program's name.
+    /// Parses the arguments that follow the program name.
     ///
     /// # Errors
-    /// An argument is unknown or has an invalid value; the message names it, and what is allowed.
+    /// Fails if an argument is unknown or has an invalid value. The message should name it and say what is allowed.
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String>;
 }
 
@@ -122,54 +125,55 @@ impl Options for () {
     }
 }
 
-/// The context of a node at its start.
+/// The information that a node receives at startup.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct NodeContext<'a, O> {
-    /// The node itself.
+    /// This node.
     pub me: Peer,
-    /// The ids of all nodes, itself included, in the same order at every node; a [`Peer`] is an index into it.
+    /// The IDs of all nodes, including this one, in the same order on every node. A [`Peer`] is an index into this
+    /// list.
     pub nodes: &'a [Box<str>],
-    /// Increases with each restart of the node: the host's wall clock at the start, in microseconds.
+    /// The wall-clock time at startup, in microseconds. It increases with each restart of the node.
     pub incarnation: u64,
     /// A seed for the node's random choices.
     pub seed: u64,
     /// The parsed command line.
     pub options: &'a O,
-    /// What the node had stored before its last end.
+    /// The data that the node persisted before it last stopped.
     pub stored: &'a Stored,
 }
 
 impl<O> NodeContext<'_, O> {
-    /// All other nodes.
+    /// Returns all nodes except this one.
     pub fn others(&self) -> impl Iterator<Item = Peer> + use<O> {
         self.me.others(self.nodes.len())
     }
 }
 
-/// A node of the cluster, as its index in `node_ids`.
-// One more is stored, so that an `Option<Peer>` is no longer: logs have many.
+/// A node in the cluster, identified by its index in `node_ids`.
+// Stores the index plus one, so that `Option<Peer>` takes no extra space. Logs contain many of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer(NonZeroU32);
 
 impl Peer {
-    /// The peer at an index.
+    /// Returns the peer with the given index.
     ///
     /// # Panics
-    /// The index does not fit in 32 bits.
+    /// Panics if the index is `u32::MAX` or greater.
     #[must_use]
     pub fn at(index: usize) -> Self {
         let number = u32::try_from(index + 1).ok().and_then(NonZeroU32::new);
         Self(number.expect("a cluster has fewer than four billion nodes"))
     }
 
-    /// Its index.
+    /// Returns the peer's index in `node_ids`.
     #[must_use]
     pub const fn index(self) -> usize {
         self.0.get() as usize - 1
     }
 
-    /// All other nodes of a cluster of `count`.
+    /// Returns all other nodes in a cluster of `count` nodes.
     pub(crate) fn others(self, count: usize) -> impl Iterator<Item = Self> {
         (0..count).map(Self::at).filter(move |peer| *peer != self)
     }
@@ -188,7 +192,7 @@ pub enum Service {
     SeqKv,
     /// A linearizable key-value store.
     LinKv,
-    /// An eventually consistent key-value store; the last write wins.
+    /// An eventually consistent, last-write-wins key-value store.
     LwwKv,
     /// A linearizable timestamp oracle.
     LinTso,
@@ -197,9 +201,9 @@ pub enum Service {
 /// The destination of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Target {
-    /// A node.
+    /// A node in the cluster.
     Peer(Peer),
-    /// A service.
+    /// A Maelstrom service.
     Service(Service),
 }
 
@@ -215,11 +219,11 @@ impl From<Service> for Target {
     }
 }
 
-/// The longest client id, in bytes of JSON text, that a [`ReplyTo`] can hold (Maelstrom's are `c0`, `c1`, ...). A
-/// request from a longer id is dropped, with a message on stderr.
+/// Maximum length of a JSON-escaped client ID in a [`ReplyTo`], in bytes. Maelstrom's IDs are `c0`, `c1` and so on. A
+/// request from a client with a longer ID is dropped and logged to stderr.
 pub const MAX_CLIENT_ID: usize = 30;
 
-/// The address of one reply: the sender of the request and its `msg_id`. Copy it, store it, reply later.
+/// The address for a reply: the request's sender and `msg_id`. It can be copied and stored in order to reply later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ReplyTo {
     pub(crate) sender: Addressee,
@@ -230,7 +234,7 @@ pub struct ReplyTo {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Addressee {
     Peer(Peer),
-    /// Not a node: its id as JSON text without the quotes.
+    /// A sender outside the cluster, identified by its JSON-escaped ID without quotes.
     Client {
         len: u8,
         id: [u8; MAX_CLIENT_ID],
@@ -238,7 +242,7 @@ pub(crate) enum Addressee {
 }
 
 impl ReplyTo {
-    /// The peer that sent the request, if it was one.
+    /// Returns the peer that sent the request, or `None` if a client sent it.
     #[must_use]
     pub const fn peer(&self) -> Option<Peer> {
         match self.sender {
@@ -247,14 +251,14 @@ impl ReplyTo {
         }
     }
 
-    /// The earliest time at which the request may have arrived: when the host last polled its input, if the node has
-    /// timers, else when it read the request.
+    /// Returns the earliest time at which the request may have arrived. For a node with timers, this is when the host
+    /// last polled its input. Otherwise, it is when the host read the request.
     #[must_use]
     pub const fn received(&self) -> Time {
         self.received
     }
 
-    /// Whether a reply is expected: the request had a `msg_id`.
+    /// Returns whether the sender expects a reply, which is the case if the request had a `msg_id`.
     #[must_use]
     pub const fn expects_reply(&self) -> bool {
         self.msg_id.is_some()
@@ -264,32 +268,32 @@ impl ReplyTo {
 /// The outcome of a call.
 #[derive(Debug, Clone, Copy)]
 pub enum Response<'a> {
-    /// A reply.
+    /// A successful reply.
     Reply {
-        /// Its `type`.
+        /// The reply's `type`.
         kind: &'a str,
-        /// Its body.
+        /// The reply's body.
         body: Json<'a>,
     },
     /// A reply of type `error`.
     Error {
-        /// Its code.
+        /// The error code.
         code: ErrorCode,
-        /// Its message; often empty.
+        /// The error message, which is often empty.
         text: &'a str,
     },
-    /// No reply before the call's deadline: the request may or may not take effect. A later reply is ignored.
+    /// The call timed out, so the request may or may not take effect. A reply that arrives later is ignored.
     Expired,
 }
 
 /// The former name of [`NodeContext`].
-#[deprecated(note = "it is called `NodeContext`")]
+#[deprecated(note = "renamed to `NodeContext`")]
 pub type Life<'a, O> = NodeContext<'a, O>;
 
 /// The former name of [`ReplyTo`].
-#[deprecated(note = "it is called `ReplyTo`")]
+#[deprecated(note = "renamed to `ReplyTo`")]
 pub type Sender = ReplyTo;
 
 /// The former name of [`Response`].
-#[deprecated(note = "it is called `Response`")]
+#[deprecated(note = "renamed to `Response`")]
 pub type Answer<'a> = Response<'a>;

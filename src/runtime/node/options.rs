@@ -1,15 +1,17 @@
-//! A command line with one option, a duration.
+//! Parses the command line of a node whose only option is a duration.
 
 use crate::time::Duration;
 use crate::wire::Quote;
 
-/// Reads the last value of `name`, written `--name 20ms` or `--name=20ms`, up to `most`; `None` if it is not given.
+/// Parses the option `name`, written as `--name 20ms` or `--name=20ms`. Returns its last value, or `None` if it is
+/// absent.
 ///
 /// # Errors
-/// There is something else on the command line, or a value is none.
+/// Fails on any other argument, and on a value that is missing, invalid or greater than `max`. The error is a string
+/// because callers return it from [`Options::parse`](super::Options::parse).
 pub(crate) fn duration(
     name: &str,
-    most: Duration,
+    max: Duration,
     arguments: &mut dyn Iterator<Item = String>,
 ) -> Result<Option<Duration>, String> {
     let mut duration = None;
@@ -19,21 +21,21 @@ pub(crate) fn duration(
             None => (&*argument, None),
         };
         if given != name {
-            return Err(format!("unknown argument {}: this node knows {name} DURATION", Quote::of(given)));
+            return Err(format!("unknown argument {}: the only option is {name} DURATION", Quote::of(given)));
         }
         let value = value.or_else(|| arguments.next());
-        let value = value.ok_or_else(|| format!("{name} needs a duration: write 20ms, 1.7s or 0"))?;
+        let value = value.ok_or_else(|| format!("{name} needs a duration, such as 20ms, 1.7s or 0"))?;
         let read =
-            read(&value).ok_or_else(|| format!("{} is not a duration: write 20ms, 1.7s or 0", Quote::of(&value)))?;
-        if read > most {
-            return Err(format!("{} is longer than the maximum, {} ms", Quote::of(&value), most.as_millis()));
+            read(&value).ok_or_else(|| format!("{} is not a duration: try 20ms, 1.7s or 0", Quote::of(&value)))?;
+        if read > max {
+            return Err(format!("{} is longer than the maximum, {} ms", Quote::of(&value), max.as_millis()));
         }
         duration = Some(read);
     }
     Ok(duration)
 }
 
-/// Reads `1700ms`, `1.7s` or `0`.
+/// Parses a duration such as `1700ms`, `1.7s` or `0`.
 fn read(text: &str) -> Option<Duration> {
     let units = [("ms", 1e-3), ("s", 1.0)];
     let (number, unit) = units
@@ -47,20 +49,20 @@ fn read(text: &str) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    const MOST: Duration = Duration::from_secs(2);
+    const MAX: Duration = Duration::from_secs(2);
 
     fn parse(arguments: &[&str]) -> Result<Option<Duration>, String> {
-        duration("--delay", MOST, &mut arguments.iter().map(ToString::to_string))
+        duration("--delay", MAX, &mut arguments.iter().map(ToString::to_string))
     }
 
     #[test]
-    fn a_duration_is_read_in_either_form_and_unit() {
+    fn durations_are_parsed_in_both_forms_and_units() {
         for (arguments, expected) in [
             (&["--delay", "1700ms"][..], Some(Duration::from_millis(1700))),
             (&["--delay=1.7s"], Some(Duration::from_millis(1700))),
             (&["--delay", "20.5ms"], Some(Duration::from_micros(20_500))),
             (&["--delay=1s", "--delay", "0"], Some(Duration::ZERO)),
-            (&["--delay=2s"], Some(MOST)),
+            (&["--delay=2s"], Some(MAX)),
             (&[], None),
         ] {
             assert_eq!(parse(arguments), Ok(expected), "{arguments:?}");
@@ -68,14 +70,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_command_line_is_said() {
+    fn invalid_arguments_are_explained() {
         for (arguments, why) in [
             (&["--delay"][..], "--delay needs a duration"),
             (&["--delay", "5"], "\"5\" is not a duration"),
             (&["--delay", "-1s"], "\"-1s\" is not a duration"),
             (&["--delay", "1e300s"], "\"1e300s\" is not a duration"),
             (&["--delay=2.001s"], "\"2.001s\" is longer than the maximum, 2000 ms"),
-            (&["--fast"], "unknown argument \"--fast\": this node knows --delay DURATION"),
+            (&["--fast"], "unknown argument \"--fast\": the only option is --delay DURATION"),
         ] {
             let error = parse(arguments).expect_err(why);
             assert!(error.contains(why), "{error}");
