@@ -1,4 +1,4 @@
-//! Follows every message of every log (protocol §13.6): kafka.
+//! Checks the logs of the kafka workload (protocol §13.6).
 //!
 //! The offsets in completed sends and polls determine the order of each log, against which all polls and sends are
 //! checked. [`commits`] checks the committed offsets, which Maelstrom ignores.
@@ -17,24 +17,24 @@ use super::{CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 use commits::{CommitAnomaly, WrongOffset};
-use orders::Orders;
-use record::Record;
-use sequences::Sequences;
+use orders::LogOrders;
+use record::LogHistory;
+use sequences::SequenceChecker;
 
 pub use anomaly::{LogAnomaly, LogCase, Sequence, UnseenMessages};
 pub use lag::Lag;
 
-/// The maximum number of errors of a kind that are explained in words.
+/// The maximum number of errors per anomaly that get an explanation.
 const MAX_EXPLAINED: usize = 3;
 
 const COMMIT_ANOMALIES: [CommitAnomaly; 2] = [CommitAnomaly::Forgotten, CommitAnomaly::Invented];
 
-/// The anomalies of the logs.
+/// The result of checking a kafka history.
 #[derive(Debug, Clone, PartialEq)]
 pub struct KafkaReport {
-    /// The greatest lag of a poll; none if nobody polled.
+    /// The worst lag of any poll, or `None` if there was no poll.
     pub worst_lag: Option<Lag>,
-    /// The errors of each kind.
+    /// The errors found, grouped by anomaly.
     pub errors: BTreeMap<LogAnomaly, LogErrors>,
     /// The distinct errors of indeterminate operations.
     pub info_causes: Vec<Value>,
@@ -42,33 +42,33 @@ pub struct KafkaReport {
     pub wrong_offsets: Vec<WrongOffset>,
 }
 
-/// The errors of one kind.
+/// The occurrences of one anomaly.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogErrors {
-    /// Their number.
+    /// The total number of occurrences, which may exceed the length of `cases`.
     pub count: usize,
-    /// The first or gravest of them.
+    /// The occurrences selected for the results.
     pub cases: Vec<LogCase>,
 }
 
-/// All errors, by kind.
-type Errors = BTreeMap<LogAnomaly, Vec<LogCase>>;
+/// Every error found so far, grouped by anomaly.
+type CasesByAnomaly = BTreeMap<LogAnomaly, Vec<LogCase>>;
 
-/// Checks logs: invalid if there is any error that is not allowed.
+/// Checks a kafka history, which is invalid if it has any anomaly that Jepsen does not allow.
 ///
 /// # Errors
-/// If a poll returned a message that was never sent, or an offset is not a natural number.
+/// Fails if a poll returned a message that was never sent, or if an offset is not a non-negative integer.
 pub fn check(history: &History) -> Result<KafkaReport, CheckError> {
-    let record = Record::of(history)?;
-    let orders = Orders::of(&record);
-    let mut errors = Errors::new();
+    let record = LogHistory::of(history)?;
+    let orders = LogOrders::of(&record);
+    let mut errors = CasesByAnomaly::new();
     record.aborted_reads(&mut errors);
     record.precommitted_reads(&mut errors);
     cycles::find(&record, history, &mut errors);
     orders.inconsistent_offsets(&record, &mut errors)?;
     orders.duplicates(&record, &mut errors);
     orders.lost_writes(&record, &mut errors);
-    let mut sequences = Sequences { record: &record, orders: &orders, errors: &mut errors };
+    let mut sequences = SequenceChecker { record: &record, orders: &orders, errors: &mut errors };
     sequences.within_operations();
     sequences.between_operations();
     if let Some(unseen) = record.unseen()? {
@@ -76,14 +76,14 @@ pub fn check(history: &History) -> Result<KafkaReport, CheckError> {
     }
     Ok(KafkaReport {
         worst_lag: lag::worst(&record, history),
-        errors: errors.into_iter().map(|(anomaly, cases)| (anomaly, condensed(anomaly, cases))).collect(),
+        errors: errors.into_iter().map(|(anomaly, cases)| (anomaly, summarize(anomaly, cases))).collect(),
         info_causes: causes(history),
         wrong_offsets: commits::check(history),
     })
 }
 
-/// Counts the errors of a kind, and selects those to show.
-fn condensed(anomaly: LogAnomaly, mut cases: Vec<LogCase>) -> LogErrors {
+/// Counts the cases of an anomaly and selects the ones to show in the results.
+fn summarize(anomaly: LogAnomaly, mut cases: Vec<LogCase>) -> LogErrors {
     let count = cases.iter().map(LogCase::count).sum();
     if let Some(shown) = anomaly.shown() {
         cases.sort_by_key(LogCase::rank);
@@ -95,7 +95,7 @@ fn condensed(anomaly: LogAnomaly, mut cases: Vec<LogCase>) -> LogErrors {
     LogErrors { count, cases }
 }
 
-/// The distinct errors of indeterminate operations.
+/// Returns the distinct errors of indeterminate operations.
 fn causes(history: &History) -> Vec<Value> {
     let mut causes: Vec<Value> = Vec::new();
     for op in history.ops().iter().filter(|op| op.kind == OpKind::Info && matches!(&*op.f, "txn" | "send" | "poll")) {
@@ -108,7 +108,8 @@ fn causes(history: &History) -> Vec<Value> {
 }
 
 impl KafkaReport {
-    /// The report if requests outside the history contained these values: a map may have committed offsets of its keys.
+    /// Drops wrong offsets that a request outside the history may explain. Any map in `sent` may have committed offsets
+    /// for its keys.
     #[must_use]
     pub fn without_outside_commits(mut self, sent: &[Value]) -> Self {
         self.wrong_offsets.retain(|wrong| sent.iter().all(|offsets| offsets.entry(&wrong.key).is_none()));
@@ -119,7 +120,7 @@ impl KafkaReport {
         self.wrong_offsets.iter().filter(move |wrong| wrong.anomaly() == anomaly)
     }
 
-    /// The kinds of errors found, in the order of their names.
+    /// Returns the anomalies that were found, sorted by name.
     pub fn anomalies(&self) -> impl Iterator<Item = LogAnomaly> + '_ {
         self.errors.keys().copied()
     }
@@ -128,7 +129,7 @@ impl KafkaReport {
         self.anomalies().filter(|anomaly| !anomaly.is_allowed())
     }
 
-    /// A sentence for each of the first errors of a kind.
+    /// Describes the first few cases of an anomaly, one sentence each.
     fn sentences(&self, anomaly: LogAnomaly) -> Vec<String> {
         let cases = self.errors.get(&anomaly).into_iter().flat_map(|errors| &errors.cases);
         cases.flat_map(|case| case.sentences(anomaly)).take(MAX_EXPLAINED).collect()
@@ -140,7 +141,7 @@ impl CheckReport for KafkaReport {
         Verdict::from(self.bad().next().is_none())
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "all others are alike")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other anomalies have the same format")]
     fn to_edn(&self) -> Value {
         let names = |anomalies: &mut dyn Iterator<Item = LogAnomaly>| {
             Value::List(anomalies.map(|anomaly| Value::keyword(anomaly.name())).collect())

@@ -1,4 +1,4 @@
-//! The anomalies of a log, as results in Maelstrom's format and as sentences.
+//! The anomalies of the kafka workload, with their results in Maelstrom's format and their descriptions.
 
 use crate::check::quoted;
 use crate::edn::Value;
@@ -9,35 +9,35 @@ use crate::quote::quote;
 const MAX_LISTED: usize = 8;
 
 anomalies! {
-    /// A kind of error.
+    /// An anomaly that Jepsen's kafka checker reports.
     LogAnomaly {
         /// A poll returned a message whose send failed.
         AbortedRead = "G1a",
         /// A poll completed before the send of its message was invoked.
         RealtimeCycle = "G1c-realtime",
-        /// A message is at several offsets.
+        /// A message appears at more than one offset.
         Duplicate = "duplicate",
         /// The dependency graph is empty.
         EmptyGraph = "empty-transaction-graph",
-        /// Several messages are at one offset.
+        /// An offset holds more than one message.
         InconsistentOffsets = "inconsistent-offsets",
-        /// One operation polled backwards.
+        /// A single operation polled messages out of log order.
         IntNonmonotonicPoll = "int-nonmonotonic-poll",
-        /// One operation sent backwards.
+        /// The sends of a single transaction appear out of order in the log.
         IntNonmonotonicSend = "int-nonmonotonic-send",
         /// One operation skipped messages in its polls.
         IntPollSkip = "int-poll-skip",
-        /// Other messages are between those that one operation sent.
+        /// Other messages were interleaved with the sends of a single transaction.
         IntSendSkip = "int-send-skip",
         /// A message was never polled, although a later one was.
         LostWrite = "lost-write",
-        /// A process polled backwards.
+        /// A poll went back to or before the last message of the same process's previous poll.
         NonmonotonicPoll = "nonmonotonic-poll",
-        /// A process sent backwards.
+        /// Two consecutive sends by one process appear out of order in the log.
         NonmonotonicSend = "nonmonotonic-send",
         /// A process skipped messages from one poll to the next.
         PollSkip = "poll-skip",
-        /// A transaction polled what it sends itself.
+        /// A transaction polled a message that it sent itself.
         PrecommittedRead = "precommitted-read",
         /// A [`Self::RealtimeCycle`] exists.
         CycleExists = "strong-PL-2-cycle-exists",
@@ -47,17 +47,19 @@ anomalies! {
 }
 
 impl LogAnomaly {
-    /// Whether it does not make a run invalid; Jepsen allows cycles of writes as well, which are not looked for here.
+    /// Returns whether a valid history may have this anomaly. Jepsen also allows write cycles, which this checker does
+    /// not search for.
     pub(super) const fn is_allowed(self) -> bool {
         matches!(self, Self::IntSendSkip)
     }
 
-    /// Whether messages were skipped; the gravest of those errors are shown, the first of others.
+    /// Returns whether the anomaly is about skipped messages. For these anomalies, the results show the largest skips.
     pub(super) const fn is_skip(self) -> bool {
         matches!(self, Self::IntPollSkip | Self::IntSendSkip | Self::PollSkip)
     }
 
-    /// How many errors of the kind a result shows, sorted by [`LogCase::rank`]; of some, all as they were found.
+    /// Returns how many cases the results show after sorting by [`LogCase::rank`], or `None` to show all cases
+    /// unsorted.
     pub(super) fn shown(self) -> Option<usize> {
         let as_found = [
             Self::AbortedRead,
@@ -74,21 +76,21 @@ impl LogAnomaly {
     }
 }
 
-/// One error, with the operations that show it.
-#[allow(missing_docs, reason = "each variant says what it holds, under the names of the results")]
+/// One occurrence of an anomaly, with the operations that prove it.
+#[allow(missing_docs, reason = "the fields are described on the variants and named after the keys in the results")]
 #[derive(Debug, Clone, PartialEq)]
 pub enum LogCase {
-    /// A message of a failed send, and who polled it.
+    /// A message whose send failed, and the poll that returned it.
     AbortedRead { key: Value, value: Value, writer: Op, reader: Op },
     /// A message that was polled before it was sent.
     RealtimeCycle { key: Value, value: Value, sent: Op, polled: Op },
     /// The indices of the operations that depend on each other.
     CycleExists { indices: Vec<u64> },
-    /// There is nothing to show.
+    /// The dependency graph has no edges.
     EmptyGraph,
     /// A message and its offsets.
     Duplicate { key: Value, value: Value, offsets: Vec<i64> },
-    /// An offset, its place among those of the log, and the messages there.
+    /// An offset, its position among the log's known offsets, and the messages reported at that offset.
     InconsistentOffsets { key: Value, offset: i64, index: usize, values: Vec<Value> },
     /// A message that was never polled, its position in the log, and the last message that was polled.
     LostWrite { key: Value, value: Value, index: usize, max_read_index: usize, writer: Op, max_read: Option<Op> },
@@ -103,24 +105,24 @@ pub enum LogCase {
 /// Two messages that should be adjacent, or in order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Sequence {
-    /// The log.
+    /// The key of the log.
     pub key: Value,
-    /// The messages, or nil.
+    /// The two messages. A message is nil if its poll returned nothing.
     pub values: [Value; 2],
-    /// The distance from the first to the second; 1 is correct.
+    /// The distance in the log from the first message to the second. It should be 1.
     pub delta: i64,
-    /// The messages between them.
+    /// The messages that lie between the two in the log.
     pub skipped: Vec<Value>,
-    /// The operation with both messages, or the two operations.
+    /// The operation that contains both messages, or one operation for each message.
     pub ops: Vec<Op>,
 }
 
 /// Messages that were acknowledged but not polled by the time of the last successful send or poll.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UnseenMessages {
-    /// The time of that operation in nanoseconds.
+    /// The time of the last successful send or poll, in nanoseconds.
     pub time: i64,
-    /// For each log the number of messages, and the first of them.
+    /// For each log: its key, the number of unseen messages, and the first few of those messages.
     pub by_key: Vec<(Value, usize, Vec<Value>)>,
 }
 
@@ -203,35 +205,37 @@ impl LogCase {
         let sentence = match self {
             Self::AbortedRead { key, value, writer, reader } => {
                 let (key, value, writer, reader) = (plain(key), plain(value), of(writer), of(reader));
-                format!("key {key}: process {reader} polled {value}, which process {writer} had failed to send")
+                format!(
+                    "key {key}: process {reader} polled message {value}, although its send by process {writer} failed"
+                )
             }
             Self::RealtimeCycle { key, value, .. } => {
                 let (key, value) = (plain(key), plain(value));
-                format!("key {key}: a poll that brought {value} was over before the send of it began")
+                format!("key {key}: a poll returned message {value} before its send was invoked")
             }
             Self::CycleExists { indices } => {
                 let count = indices.len();
-                format!("{count} operations depend on each other in a circle, as they may not under {MODEL}")
+                format!("{count} operations form a dependency cycle, which {MODEL} prohibits")
             }
-            Self::EmptyGraph => "no poll brought anything, so that nothing depends on anything".to_owned(),
+            Self::EmptyGraph => "no poll returned a message, so there are no dependencies to check".to_owned(),
             Self::Duplicate { key, value, offsets } => {
                 let offsets: Vec<_> = offsets.iter().copied().map(Value::Int).collect();
-                format!("key {}: {} is at offsets {}", plain(key), plain(value), list(&offsets))
+                format!("key {}: message {} appears at offsets {}", plain(key), plain(value), list(&offsets))
             }
             Self::InconsistentOffsets { key, offset, values, .. } => {
                 let both = if values.len() == 2 { "both " } else { "" };
-                format!("key {}, offset {offset} is {both}{}", plain(key), list(values))
+                format!("key {}: offset {offset} holds {both}messages {}", plain(key), list(values))
             }
             Self::LostWrite { key, value, writer, .. } => {
                 let (key, value, writer) = (plain(key), plain(value), of(writer));
                 format!(
-                    "key {key}: process {writer} sent {value}, but no poll brought it, though polls brought later \
-                     messages"
+                    "key {key}: process {writer} sent message {value}, but no poll returned it, although later \
+                     messages were polled"
                 )
             }
             Self::PrecommittedRead { key, value, op } => {
                 let (key, value, op) = (plain(key), plain(value), of(op));
-                format!("key {key}: process {op} polled {value} in the transaction that sends it")
+                format!("key {key}: process {op} polled message {value} in the same transaction that sent it")
             }
             Self::Sequence(sequence) => sequence.sentence(anomaly),
             Self::Unseen(unseen) => return unseen.sentences().collect(),
@@ -240,7 +244,7 @@ impl LogCase {
     }
 }
 
-/// The model that a cycle in time rules out.
+/// The consistency model that a real-time cycle rules out.
 const MODEL: &str = "strong-read-committed";
 
 impl Sequence {
@@ -260,7 +264,7 @@ impl Sequence {
         Value::record(entries)
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "no other anomaly is of a sequence")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other anomaly has a `Sequence` as its case")]
     fn sentence(&self, anomaly: LogAnomaly) -> String {
         let key = plain(&self.key);
         let process = self.ops.first().map_or(Value::Nil, |op| op.process.to_value());
@@ -268,28 +272,30 @@ impl Sequence {
         let skipped = || list(&self.skipped);
         match anomaly {
             LogAnomaly::IntPollSkip => format!(
-                "key {key}: one poll of process {process} brought {first} and {second}, but not {} between them",
+                "key {key}: a poll by process {process} returned messages {first} and {second}, but skipped {}",
                 skipped()
             ),
             LogAnomaly::IntNonmonotonicPoll => format!(
-                "key {key}: one poll of process {process} brought {first} and then {second}, which is not after it"
+                "key {key}: a poll by process {process} returned message {first} and then {second}, out of log order"
             ),
             LogAnomaly::IntSendSkip => format!(
-                "key {key}: {} came between {first} and {second}, which process {process} sent in one transaction",
+                "key {key}: the log has {} between messages {first} and {second}, which process {process} sent \
+                 in one transaction",
                 skipped()
             ),
             LogAnomaly::IntNonmonotonicSend => format!(
-                "key {key}: process {process} sent {first} and then {second} in one transaction, but {second} is not \
-                 after it"
+                "key {key}: process {process} sent message {first} and then {second} in one transaction, but \
+                 the log does not have them in that order"
             ),
             LogAnomaly::PollSkip => {
-                format!("key {key}: from one poll to its next, process {process} went past {}", skipped())
+                format!("key {key}: process {process} skipped {} between two consecutive polls", skipped())
             }
-            LogAnomaly::NonmonotonicPoll => format!(
-                "key {key}: process {process} polled {first} and in its next poll {second}, which is not after it"
-            ),
+            LogAnomaly::NonmonotonicPoll => {
+                format!("key {key}: process {process} polled message {first}, but its next poll went back to {second}")
+            }
             _ => format!(
-                "key {key}: process {process} sent {first} and later {second}, but {second} is not after {first}"
+                "key {key}: process {process} sent message {first} before {second}, but the log does not have \
+                 them in that order"
             ),
         }
     }
@@ -307,18 +313,19 @@ impl UnseenMessages {
     }
 
     fn sentences(&self) -> impl Iterator<Item = String> + '_ {
-        self.by_key
-            .iter()
-            .map(|(key, _, first)| format!("key {}: acknowledged, but brought by no poll: {}", plain(key), list(first)))
+        self.by_key.iter().map(|(key, count, first)| {
+            let noun = if *count == 1 { "message" } else { "messages" };
+            format!("key {}: no poll returned the acknowledged {noun} {}", plain(key), list(first))
+        })
     }
 }
 
-/// A value as text, strings without quotes.
+/// Formats a value for a sentence, omitting the quotes around strings.
 fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| quoted(value), quote)
 }
 
-/// `1, 2 and 3`
+/// Formats values as an English list, such as `1, 2 and 3`.
 fn list(values: &[Value]) -> String {
     let all: Vec<String> = values.iter().map(plain).collect();
     match all.split_last() {

@@ -1,9 +1,9 @@
-//! Checks the offsets that `list_committed_offsets` returned against the commits of the clients. Maelstrom ignores
-//! them.
+//! Checks the offsets returned by `list_committed_offsets` against the clients' commits. Maelstrom ignores these
+//! offsets.
 //!
-//! The protocol does not say how soon a commit reaches other nodes, nor whether a lower offset replaces a higher one.
-//! Therefore only two results are wrong: an offset that no client tried to commit, and an offset that shows that a node
-//! has forgotten a commit which it acknowledged itself. An offset of 0 or less may stand for "nothing is committed".
+//! The protocol does not specify how soon a commit reaches other nodes, or whether a lower offset replaces a higher
+//! one. Only two results are therefore wrong: an offset that no client tried to commit, and an offset which shows that
+//! a node forgot a commit it had acknowledged. An offset of 0 or less may mean that nothing is committed.
 
 use std::collections::HashMap;
 
@@ -11,17 +11,18 @@ use crate::check::quoted;
 use crate::edn::{Identity, Value};
 use crate::history::{History, Op, OpKind, Process};
 
-/// The field of a successful `assign` with the offsets that the node listed.
+/// The field of a successful `assign` that holds the offsets listed by the node.
 pub const LISTED: &str = "committed";
-/// The field of a successful `assign` with the index of the client's node.
+/// The field of a successful `assign` that holds the index of the client's node.
 pub const NODE: &str = "node-index";
-/// The field of a completed `poll` with the offsets that its client asked to commit, with or without success.
+/// The field of a completed `poll` that holds the offsets its client tried to commit, whether or not it succeeded.
 pub const ATTEMPTED: &str = "commit";
 
 anomalies! {
-    /// A kind of wrong committed offset.
+    /// An anomaly in the committed offsets.
     CommitAnomaly {
-        /// A node listed less than a commit that it had acknowledged, and no other commit explains that.
+        /// A node listed an offset below a commit that it had acknowledged, and no other commit explains the lower
+        /// offset.
         Forgotten = "forgotten-commit",
         /// A node listed an offset that no client had tried to commit.
         Invented = "invented-commit",
@@ -31,18 +32,18 @@ anomalies! {
 /// A wrong entry in a reply to `list_committed_offsets`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WrongOffset {
-    /// The log.
+    /// The key of the log.
     pub key: Value,
     /// The offset that the node listed, if any.
     pub listed: Option<i64>,
-    /// The index of the `assign` that asked.
+    /// The index of the `assign` operation that listed the offsets.
     pub index: u64,
     /// The forgotten offset and the index of the `poll` that committed it; `None` if the listed offset is invented.
     pub forgotten: Option<(i64, u64)>,
 }
 
 impl WrongOffset {
-    /// The kind of the error.
+    /// Returns the anomaly that this entry shows.
     #[must_use]
     pub const fn anomaly(&self) -> CommitAnomaly {
         if self.forgotten.is_some() { CommitAnomaly::Forgotten } else { CommitAnomaly::Invented }
@@ -66,14 +67,14 @@ struct Commit {
     offset: i64,
     node: Option<i64>,
     begin: usize,
-    /// The completion of its `poll`, if the commit was acknowledged.
+    /// The position of the `poll`'s completion, if the commit was acknowledged.
     acknowledged: Option<usize>,
 }
 
-/// The commits of a history, and the events that excuse an unexpected offset.
+/// The commits in a history, and the events that can explain an unexpected offset.
 #[derive(Default)]
 struct Commits {
-    /// The commits of each log, in the order of their completions.
+    /// The commits for each log, in completion order.
     by_key: HashMap<Identity, Vec<Commit>>,
     /// The invocation of the first `poll` that never completed, and so may have committed anything.
     first_unfinished: Option<usize>,
@@ -81,7 +82,7 @@ struct Commits {
     restarts: Vec<usize>,
 }
 
-/// The wrong offsets, in the order of the history.
+/// Returns the wrong offsets in history order.
 pub(super) fn check(history: &History) -> Vec<WrongOffset> {
     if !history.client_ops().any(|(_, op)| op.extra(LISTED).is_some()) {
         return Vec::new();
@@ -131,7 +132,7 @@ impl Commits {
     }
 }
 
-/// The entry of one log in a reply to `list_committed_offsets`.
+/// The entry for one log in a reply to `list_committed_offsets`.
 struct Listing<'a> {
     /// All commits of the log.
     commits: &'a [Commit],
@@ -146,12 +147,13 @@ impl Listing<'_> {
         self.listed.unwrap_or_default().max(0)
     }
 
-    /// The commits from which the listed offset may come.
+    /// Returns the commits that could have produced the listed offset.
     fn sources(&self) -> impl Iterator<Item = &Commit> {
         self.commits.iter().filter(|commit| commit.offset == self.offset() && commit.begin < self.end)
     }
 
-    /// A higher offset that the node had acknowledged and that no source can have replaced, with its acknowledgement.
+    /// Returns a higher offset that this node acknowledged and that no other commit could have replaced, along with the
+    /// position of the acknowledgment.
     fn forgotten(&self, restarts: &[usize]) -> Option<(i64, usize)> {
         let is_local = |commit: &Commit| self.node.is_some() && commit.node == self.node;
         let is_before = |commit: &Commit, position| commit.acknowledged.is_some_and(|end| end < position);
@@ -169,7 +171,7 @@ fn node_of(assign: &Op) -> Option<i64> {
     assign.extra(NODE)?.as_int()
 }
 
-/// The offset that a completed `poll` asked to commit for each log.
+/// Returns the offset that a completed `poll` tried to commit for each log.
 fn committed_by(poll: &Op) -> impl Iterator<Item = (Identity, i64)> {
     let attempted = poll.extra(ATTEMPTED).and_then(Value::entries).unwrap_or_default();
     attempted.iter().filter_map(|(key, offset)| Some((key.identity(), offset.as_int()?)))
@@ -180,7 +182,7 @@ mod tests {
     use super::*;
     use crate::check::tests::run;
 
-    /// An `assign` of key 9 by a process on a node, which lists these offsets.
+    /// Returns the history line for an `assign` of key 9 in which `node` lists `offsets`.
     fn list(process: u64, node: u64, offsets: &str) -> String {
         format!("{process} ok assign [9], :committed {offsets}, :node-index {node}")
     }
@@ -189,14 +191,14 @@ mod tests {
         format!("{process} {kind} poll [[:poll]], :commit {{9 {offset}}}")
     }
 
-    /// The anomalies after processes 0 and 1 have begun on node 0, and process 2 on node 1.
+    /// Returns the anomalies in `lines`, with processes 0 and 1 connected to node 0 and process 2 to node 1.
     fn found(lines: &[String]) -> Vec<&'static str> {
         let lines = [&[list(0, 0, "{}"), list(1, 0, "{}"), list(2, 1, "{}")], lines].concat();
         check(&run(&lines)).iter().map(|wrong| wrong.anomaly().name()).collect()
     }
 
     #[test]
-    fn an_offset_above_zero_must_come_from_a_commit_that_had_begun() {
+    fn a_positive_offset_must_come_from_an_invoked_commit() {
         assert_eq!(found(&[list(0, 0, "{9 5}"), commit(2, "ok", 5)]), ["invented-commit"]);
         assert_eq!(found(&[commit(2, "ok", 7), list(0, 0, "{9 5}")]), ["invented-commit"]);
         for kind in ["ok", "info", "fail", "invoke"] {

@@ -1,27 +1,28 @@
-//! Cycles among sends and polls.
+//! Finds dependency cycles among sends and polls.
 //!
-//! Sends depend only on time, and polls on sends and time, so each cycle contains a send and a poll of its message that
-//! completed before the send was invoked. Overlapping spans between such polls and sends belong to one strongly
-//! connected component, of which Elle shows one cycle; no search of a graph is needed.
+//! A send has only real-time dependencies, and a poll also depends on the sends of its messages. Every cycle therefore
+//! contains a poll that completed before the send of one of its messages was invoked. If the spans between such polls
+//! and sends overlap, they belong to the same strongly connected component, for which Elle reports one cycle. No graph
+//! search is needed.
 
-use super::record::{MessageId, Record, Step};
-use super::{Errors, LogAnomaly, LogCase};
+use super::record::{LogHistory, LogOp, MessageId};
+use super::{CasesByAnomaly, LogAnomaly, LogCase};
 use crate::history::{History, OpKind};
 
-/// From the completion of a poll to the invocation of the send of its message, as positions in the history; of
-/// overlapping ones, from the first completion to the last invocation.
+/// The history positions from a poll's completion to the later invocation of the send of its message. Overlapping spans
+/// are merged into one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Span {
     start: usize,
     end: usize,
-    /// The message with which it starts, and the steps that polled and sent it.
+    /// The message that starts the span. `reader` and `writer` index the operations that polled and sent it.
     id: MessageId,
     reader: usize,
     writer: usize,
 }
 
-/// The cycles; and whether the dependency graph is empty.
-pub(super) fn find(record: &Record<'_>, history: &History, errors: &mut Errors) {
+/// Adds the real-time cycles to `errors`, and reports an empty dependency graph.
+pub(super) fn find(record: &LogHistory<'_>, history: &History, errors: &mut CasesByAnomaly) {
     for span in spans(record) {
         errors.entry(LogAnomaly::RealtimeCycle).or_default().push(LogCase::RealtimeCycle {
             key: record.keys[span.id.0].clone(),
@@ -41,9 +42,9 @@ pub(super) fn find(record: &Record<'_>, history: &History, errors: &mut Errors) 
     }
 }
 
-/// The spans that contradict real time, merged where they overlap, in order. A failed send counts as well, since Elle
-/// orders it after the operations that completed before it.
-fn spans(record: &Record<'_>) -> Vec<Span> {
+/// Returns the spans that contradict real-time order, sorted and merged. Failed sends count too, because Elle orders
+/// them after the operations that completed earlier.
+fn spans(record: &LogHistory<'_>) -> Vec<Span> {
     let mut spans = Vec::new();
     for (id, readers) in &record.readers {
         let Some(writer) = record.writers.get(id) else { continue };
@@ -65,17 +66,17 @@ fn spans(record: &Record<'_>) -> Vec<Span> {
     merged
 }
 
-/// The strongly connected component of a span: the steps after its start that, by the contradiction, are also before
+/// Returns the strongly connected component of a span: the operations that are ordered both after its start and before
 /// its end.
-fn component<'r, 'a>(record: &'r Record<'a>, span: Span) -> Vec<&'r Step<'a>> {
-    let is_before = |step: &Step<'_>| step.is_txn && step.is(OpKind::Ok) && step.span.1 < span.end;
-    let is_after = |step: &Step<'_>| step.is_txn && step.span.0 > span.start;
-    let is_polled_before = |step: &Step<'_>| {
+fn component<'r, 'a>(record: &'r LogHistory<'a>, span: Span) -> Vec<&'r LogOp<'a>> {
+    let is_before = |step: &LogOp<'_>| step.is_txn && step.is(OpKind::Ok) && step.span.1 < span.end;
+    let is_after = |step: &LogOp<'_>| step.is_txn && step.span.0 > span.start;
+    let is_polled_before = |step: &LogOp<'_>| {
         let mut readers = step.writes().filter_map(|id| record.readers.get(&id)).flatten();
         readers.any(|reader| is_before(&record.steps[*reader]))
     };
-    let polls_after = |step: &Step<'_>| step.reads().filter_map(|id| record.writer(id)).any(is_after);
+    let polls_after = |step: &LogOp<'_>| step.reads().filter_map(|id| record.writer(id)).any(is_after);
     let belongs =
-        |step: &&Step<'_>| (is_after(step) || polls_after(step)) && (is_before(step) || is_polled_before(step));
+        |step: &&LogOp<'_>| (is_after(step) || polls_after(step)) && (is_before(step) || is_polled_before(step));
     record.steps.iter().filter(belongs).collect()
 }

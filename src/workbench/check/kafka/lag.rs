@@ -1,13 +1,12 @@
-//! How far polls lagged behind: how long before a poll began the message after the last one that its process had seen
-//! must have been there.
+//! Measures consumer lag: how long a process's next unseen message had been in the log when its poll was invoked.
 
 use std::collections::BTreeMap;
 
-use super::record::Record;
+use super::record::LogHistory;
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
-/// The increasing highest known offsets of one log, each with the time from which it was known.
+/// The growth of a log's highest known offset, as `(offset, time first observed)` pairs in ascending order.
 #[derive(Default)]
 struct OffsetGrowth(Vec<(i64, i64)>);
 
@@ -18,7 +17,7 @@ impl OffsetGrowth {
         }
     }
 
-    /// When an offset, or a higher one, was first known.
+    /// Returns the time at which `offset` or a higher offset was first observed.
     fn time_of(&self, offset: i64) -> Option<i64> {
         self.0.get(self.0.partition_point(|(highest, _)| *highest < offset)).map(|(_, time)| *time)
     }
@@ -27,18 +26,18 @@ impl OffsetGrowth {
 /// The lag of a poll.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Lag {
-    /// When the poll began.
+    /// The time at which the poll was invoked.
     pub time_ns: i64,
-    /// Its process.
+    /// The process that polled.
     pub process: u64,
-    /// The log.
+    /// The key of the log.
     pub key: Value,
-    /// By how much.
+    /// How long the next unseen message had already been in the log.
     pub behind_ns: i64,
 }
 
 impl Lag {
-    /// As Maelstrom writes it, in seconds.
+    /// Converts the lag to Maelstrom's format, which uses seconds.
     pub(super) fn to_edn(&self) -> Value {
         Value::record([
             ("time", seconds(self.time_ns)),
@@ -48,14 +47,14 @@ impl Lag {
         ])
     }
 
-    /// The lag where nobody polled.
+    /// Returns the lag that Maelstrom reports for a history without polls.
     pub(super) fn none_to_edn() -> Value {
         Value::record([("time", seconds(0)), ("lag", seconds(0))])
     }
 }
 
-/// The greatest lag; of equal ones the last.
-pub(super) fn worst(record: &Record<'_>, history: &History) -> Option<Lag> {
+/// Returns the greatest lag. Ties go to the latest poll.
+pub(super) fn worst(record: &LogHistory<'_>, history: &History) -> Option<Lag> {
     let mut growth: BTreeMap<usize, OffsetGrowth> = BTreeMap::new();
     for step in record.steps.iter().filter(|step| step.is_txn && !step.is(OpKind::Fail)) {
         for (key, offset) in step.highest() {
@@ -94,7 +93,7 @@ pub(super) fn worst(record: &Record<'_>, history: &History) -> Option<Lag> {
     Some(Lag { time_ns: time, process, key: record.keys[key].clone(), behind_ns: lag })
 }
 
-#[expect(clippy::cast_precision_loss, reason = "seconds of a test")]
+#[expect(clippy::cast_precision_loss, reason = "test times in nanoseconds are far below 2^53")]
 fn seconds(ns: i64) -> Value {
     Value::Float(ns as f64 / 1e9)
 }

@@ -1,29 +1,29 @@
-//! The order of the messages in each log, from the offsets in sends and polls, and its contradictions.
+//! Infers the message order of each log from the offsets in sends and polls, and finds contradictions in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::record::Record;
-use super::{CheckError, Errors, LogAnomaly, LogCase};
+use super::record::LogHistory;
+use super::{CasesByAnomaly, CheckError, LogAnomaly, LogCase};
 use crate::edn::Value;
 
-/// One log.
+/// The inferred order of one log.
 #[derive(Debug, Default)]
-pub(super) struct Order {
-    /// The messages reported at each offset; there should be one.
+pub(super) struct LogOrder {
+    /// The messages reported at each offset. A correct log has exactly one per offset.
     offsets: BTreeMap<i64, BTreeSet<usize>>,
-    /// The messages in order, without unknown offsets.
+    /// The messages in offset order, with gaps in the offsets removed.
     messages: Vec<usize>,
     positions: BTreeMap<usize, usize>,
 }
 
-/// All logs.
+/// The inferred order of every log, indexed by key ID.
 #[derive(Debug, Default)]
-pub(super) struct Orders(BTreeMap<usize, Order>);
+pub(super) struct LogOrders(BTreeMap<usize, LogOrder>);
 
-impl Orders {
-    /// Offsets in polls always count, those in sends only if the send took effect.
-    pub(super) fn of(record: &Record<'_>) -> Self {
-        let mut orders: BTreeMap<usize, Order> = BTreeMap::new();
+impl LogOrders {
+    /// Infers the orders from all polls, and from the sends that are known to have taken effect.
+    pub(super) fn of(record: &LogHistory<'_>) -> Self {
+        let mut orders: BTreeMap<usize, LogOrder> = BTreeMap::new();
         for step in &record.steps {
             let sends = Some(&step.sends).filter(|_| record.has_taken_effect(step));
             for (key, pairs) in sends.into_iter().flatten().chain(&step.polls) {
@@ -41,8 +41,8 @@ impl Orders {
         Self(orders)
     }
 
-    /// The messages between two, and the distance from the first to the second: 1, the correct one, if either position
-    /// is unknown.
+    /// Returns the messages between the two in `pair`, and the distance from the first to the second. If either
+    /// position is unknown, the distance is 1, so that no anomaly is reported.
     pub(super) fn between(&self, key: usize, pair: [Option<usize>; 2]) -> (&[usize], i64) {
         let position = |message: Option<usize>| self.0.get(&key)?.positions.get(&message?).copied();
         match (self.0.get(&key), pair.map(position)) {
@@ -54,8 +54,12 @@ impl Orders {
         }
     }
 
-    /// Offsets with more than one message.
-    pub(super) fn inconsistent_offsets(&self, record: &Record<'_>, errors: &mut Errors) -> Result<(), CheckError> {
+    /// Reports offsets that hold more than one message.
+    pub(super) fn inconsistent_offsets(
+        &self,
+        record: &LogHistory<'_>,
+        errors: &mut CasesByAnomaly,
+    ) -> Result<(), CheckError> {
         for (key, order) in &self.0 {
             for (index, (offset, messages)) in order.offsets.iter().enumerate() {
                 if messages.len() < 2 {
@@ -73,8 +77,8 @@ impl Orders {
         Ok(())
     }
 
-    /// Messages at more than one offset.
-    pub(super) fn duplicates(&self, record: &Record<'_>, errors: &mut Errors) {
+    /// Reports messages that appear at more than one offset.
+    pub(super) fn duplicates(&self, record: &LogHistory<'_>, errors: &mut CasesByAnomaly) {
         for (key, order) in &self.0 {
             let mut offsets_of: BTreeMap<usize, Vec<i64>> = BTreeMap::new();
             for (offset, messages) in &order.offsets {
@@ -92,9 +96,11 @@ impl Orders {
         }
     }
 
-    /// Messages that were never polled although a later one of the same log was. Of a message at several offsets, the
-    /// last one decides whether it should have been polled, and the first one which messages precede it.
-    pub(super) fn lost_writes(&self, record: &Record<'_>, errors: &mut Errors) {
+    /// Reports messages that were never polled although a later message in the same log was.
+    ///
+    /// If a message appears at several offsets, its last offset determines whether it should have been polled, and its
+    /// first offset determines which messages precede it.
+    pub(super) fn lost_writes(&self, record: &LogHistory<'_>, errors: &mut CasesByAnomaly) {
         for (key, order) in &self.0 {
             let (mut first, mut last) = (BTreeMap::new(), BTreeMap::new());
             for (index, messages) in order.offsets.values().enumerate() {

@@ -1,38 +1,38 @@
-//! The sends, polls and assignments of a history, with dense ids for logs and messages, and the errors that do not
-//! depend on the order of a log.
+//! Parses the sends, polls and assignments of a history, interning keys and messages. Also finds the anomalies that do
+//! not depend on log order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CheckError, Errors, LogAnomaly, LogCase, UnseenMessages};
+use super::{CasesByAnomaly, CheckError, LogAnomaly, LogCase, UnseenMessages};
 use crate::check::interner::Interner;
 use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
 
-/// The maximum number of unseen messages of a log in the results.
+/// The maximum number of unseen messages per log that the results list.
 const MAX_UNSEEN: usize = 32;
 
-/// A log and a message in it, by their ids.
+/// Identifies a message as `(key ID, value ID)`.
 pub(super) type MessageId = (usize, usize);
 
-/// Messages with their offsets, by log, in the order in which an operation first names the logs.
+/// The `(offset, message)` pairs of an operation, grouped by key in order of first appearance.
 pub(super) type Pairs = Vec<(usize, Vec<(Option<i64>, usize)>)>;
 
 /// A completed operation.
 #[derive(Debug)]
-pub(super) struct Step<'a> {
+pub(super) struct LogOp<'a> {
     pub(super) op: &'a Op,
     pub(super) process: u64,
-    /// The positions of its invocation and of its completion.
+    /// The history positions of the invocation and the completion.
     pub(super) span: (usize, usize),
-    /// Whether it sends or polls, or both; else it assigns.
+    /// True if the operation sends or polls, and false if it assigns or subscribes.
     pub(super) is_txn: bool,
     pub(super) sends: Pairs,
     pub(super) polls: Pairs,
     pub(super) assigned: Vec<usize>,
 }
 
-impl Step<'_> {
+impl LogOp<'_> {
     pub(super) fn is(&self, kind: OpKind) -> bool {
         self.op.kind == kind
     }
@@ -43,7 +43,7 @@ impl Step<'_> {
         message_ids(&self.sends)
     }
 
-    /// The highest offset that it returned for each log; -1 for a log that it polled and got nothing from.
+    /// Returns the highest offset that the operation saw in each log, or -1 for a log that it polled without result.
     pub(super) fn highest(&self) -> impl Iterator<Item = (usize, i64)> {
         let highest = |pairs: &[(Option<i64>, usize)]| pairs.iter().filter_map(|(offset, _)| *offset).max();
         let polled = self.polls.iter().map(move |(key, pairs)| (*key, highest(pairs).unwrap_or(-1)));
@@ -55,21 +55,21 @@ fn message_ids(pairs: &Pairs) -> impl Iterator<Item = MessageId> {
     pairs.iter().flat_map(|(key, pairs)| pairs.iter().map(|(_, message)| (*key, *message)))
 }
 
-/// The operations of a history, and its messages by id.
+/// The completed operations of a history, indexed by the messages that they sent and polled.
 #[derive(Default)]
-pub(super) struct Record<'a> {
-    pub(super) steps: Vec<Step<'a>>,
+pub(super) struct LogHistory<'a> {
+    pub(super) steps: Vec<LogOp<'a>>,
     pub(super) keys: Interner,
     pub(super) messages: Interner,
-    /// The step that sent each message.
+    /// The index in `steps` of the operation that sent each message.
     pub(super) writers: BTreeMap<MessageId, usize>,
-    /// The steps that polled it.
+    /// The indices in `steps` of the operations that polled each message.
     pub(super) readers: BTreeMap<MessageId, Vec<usize>>,
     /// The messages returned by successful polls.
     pub(super) seen: BTreeSet<MessageId>,
 }
 
-impl<'a> Record<'a> {
+impl<'a> LogHistory<'a> {
     pub(super) fn of(history: &'a History) -> Result<Self, CheckError> {
         let mut record = Self::default();
         for (position, op) in history.client_ops().filter(|(_, op)| op.kind != OpKind::Invoke) {
@@ -80,7 +80,7 @@ impl<'a> Record<'a> {
             if !is_txn && !matches!(&*op.f, "assign" | "subscribe") {
                 continue;
             }
-            let mut step = Step {
+            let mut step = LogOp {
                 op,
                 process,
                 span: (invocation, position),
@@ -102,14 +102,14 @@ impl<'a> Record<'a> {
         Ok(record)
     }
 
-    fn micro_op(&mut self, part: &Value, step: &mut Step<'a>) -> Result<(), CheckError> {
+    fn micro_op(&mut self, part: &Value, step: &mut LogOp<'a>) -> Result<(), CheckError> {
         let parts: Vec<_> = part.items().into_iter().flatten().collect();
         match (parts.first().and_then(|name| name.as_keyword()), &parts[..]) {
             (Some("send"), [_, key, sent]) => {
                 let key = self.keys.intern(key);
                 let pair: Vec<_> = sent.items().into_iter().flatten().collect();
                 let (offset, message) = match &pair[..] {
-                    [offset, message] => (natural(offset, step.op)?, &**message),
+                    [offset, message] => (parse_offset(offset, step.op)?, &**message),
                     _ => (None, &**sent),
                 };
                 add(&mut step.sends, key, vec![(offset, self.messages.intern(message))]);
@@ -122,7 +122,7 @@ impl<'a> Record<'a> {
                         let pair: Vec<_> = pair.items().into_iter().flatten().collect();
                         let [offset, message] = &pair[..] else { continue };
                         let message = self.messages.intern(message);
-                        read.push((natural(offset, step.op)?, message));
+                        read.push((parse_offset(offset, step.op)?, message));
                     }
                     add(&mut step.polls, key, read);
                 }
@@ -147,28 +147,30 @@ impl<'a> Record<'a> {
             None => Ok(()),
             Some((key, message)) => {
                 let (key, message) = (quoted(&self.keys[*key]), quoted(&self.messages[*message]));
-                let problem = format!("{message} was polled from the log {key}, but was never sent to it");
+                let problem =
+                    format!("a poll of key {key} returned message {message}, which was never sent to that key");
                 Err(CheckError::Invalid(problem))
             }
         }
     }
 
-    pub(super) fn writer(&self, id: MessageId) -> Option<&Step<'a>> {
+    pub(super) fn writer(&self, id: MessageId) -> Option<&LogOp<'a>> {
         self.writers.get(&id).map(|index| &self.steps[*index])
     }
-    pub(super) fn first_reader(&self, id: MessageId) -> Option<&Step<'a>> {
+    pub(super) fn first_reader(&self, id: MessageId) -> Option<&LogOp<'a>> {
         self.readers.get(&id).and_then(|readers| readers.first()).map(|index| &self.steps[*index])
     }
 
-    /// Whether its messages certainly are in their logs: it succeeded, or one of them was polled.
-    pub(super) fn has_taken_effect(&self, step: &Step<'_>) -> bool {
+    /// Returns whether an operation's sends are known to be in the log: either it succeeded, or it is indeterminate and
+    /// one of its messages was polled.
+    pub(super) fn has_taken_effect(&self, step: &LogOp<'_>) -> bool {
         step.is(OpKind::Ok) || step.is(OpKind::Info) && step.writes().any(|id| self.seen.contains(&id))
     }
 
-    /// Messages that were polled although their sends failed.
-    pub(super) fn aborted_reads(&self, errors: &mut Errors) {
+    /// Reports messages that were polled although their send failed.
+    pub(super) fn aborted_reads(&self, errors: &mut CasesByAnomaly) {
         let failed = self.steps.iter().filter(|step| step.is(OpKind::Fail));
-        let failed: BTreeSet<MessageId> = failed.flat_map(Step::writes).collect();
+        let failed: BTreeSet<MessageId> = failed.flat_map(LogOp::writes).collect();
         for step in self.steps.iter().filter(|step| step.is(OpKind::Ok)) {
             for id in step.reads().filter(|id| failed.contains(id)) {
                 let Some(writer) = self.writer(id) else { continue };
@@ -182,8 +184,8 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Transactions that polled messages that they send.
-    pub(super) fn precommitted_reads(&self, errors: &mut Errors) {
+    /// Reports transactions that polled their own sends.
+    pub(super) fn precommitted_reads(&self, errors: &mut CasesByAnomaly) {
         for step in &self.steps {
             if let Some((key, message)) = step.reads().find(|id| step.writes().any(|sent| sent == *id)) {
                 errors.entry(LogAnomaly::PrecommittedRead).or_default().push(LogCase::PrecommittedRead {
@@ -195,20 +197,20 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Messages that were acknowledged but not polled by the time of the last successful send or poll.
+    /// Returns the messages that were acknowledged but not polled by the time of the last successful send or poll.
     pub(super) fn unseen(&self) -> Result<Option<UnseenMessages>, CheckError> {
         let oks = || self.steps.iter().filter(|step| step.is_txn && step.is(OpKind::Ok));
         let mut unseen: BTreeMap<usize, BTreeSet<usize>> = BTreeMap::new();
-        for (key, message) in oks().flat_map(Step::writes) {
+        for (key, message) in oks().flat_map(LogOp::writes) {
             if !self.seen.contains(&(key, message)) {
                 unseen.entry(key).or_default().insert(message);
             }
         }
         let Some(last) = oks().next_back() else { return Ok(None) };
-        // Jepsen subtracts the polled from the sent messages log by log. It thus also keeps what the last successful
-        // operation is the first to poll from a log without a successful send.
+        // Jepsen computes sent minus polled for each log. As a side effect, if the last successful operation is the
+        // first to poll a log that has no successful send, the messages it polled count as unseen.
         for (key, pairs) in &last.polls {
-            let touches = |step: &Step<'_>| step.polls.iter().chain(&step.sends).any(|(other, _)| other == key);
+            let touches = |step: &LogOp<'_>| step.polls.iter().chain(&step.sends).any(|(other, _)| other == key);
             if oks().filter(|step| touches(step)).count() == 1 && !pairs.is_empty() {
                 unseen.entry(*key).or_default().extend(pairs.iter().map(|(_, message)| *message));
             }
@@ -236,7 +238,7 @@ fn add(of: &mut Pairs, key: usize, pairs: Vec<(Option<i64>, usize)>) {
     }
 }
 
-fn natural(offset: &Value, op: &Op) -> Result<Option<i64>, CheckError> {
+fn parse_offset(offset: &Value, op: &Op) -> Result<Option<i64>, CheckError> {
     if offset.is_nil() {
         return Ok(None);
     }
@@ -244,7 +246,7 @@ fn natural(offset: &Value, op: &Op) -> Result<Option<i64>, CheckError> {
     offset.map(Some).ok_or_else(|| {
         let index = op.index;
         let problem =
-            format!("the operation completed at index {index} has an offset that is not a natural number of 64 bits");
+            format!("the operation completed at index {index} has an offset that is not a non-negative 64-bit integer");
         CheckError::Invalid(problem)
     })
 }

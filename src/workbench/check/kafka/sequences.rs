@@ -3,30 +3,31 @@
 
 use std::collections::BTreeMap;
 
-use super::orders::Orders;
-use super::record::{Pairs, Record, Step};
-use super::{Errors, LogAnomaly, LogCase, Sequence};
+use super::orders::LogOrders;
+use super::record::{LogHistory, LogOp, Pairs};
+use super::{CasesByAnomaly, LogAnomaly, LogCase, Sequence};
 use crate::edn::Value;
 use crate::history::OpKind;
 
-/// The anomaly of two messages with others between them, if that is one, and of two that are not in order.
+/// The anomaly to report when messages are skipped (if skipping is an error), and the anomaly to report when they are
+/// out of order.
 type SequenceAnomalies = (Option<LogAnomaly>, LogAnomaly);
 
-/// The messages of each log in the order in which a step sent or polled them.
+/// Returns the messages for each log, in the order in which the operation sent or polled them.
 fn runs(pairs: &Pairs) -> impl Iterator<Item = (usize, Vec<usize>)> {
     pairs.iter().map(|(key, pairs)| (*key, pairs.iter().map(|(_, message)| *message).collect()))
 }
 
-/// The order of messages in operations, as it should be and as it is.
-pub(super) struct Sequences<'r, 'a> {
-    pub(super) record: &'r Record<'a>,
-    pub(super) orders: &'r Orders,
-    pub(super) errors: &'r mut Errors,
+/// Compares the order of messages in operations with the inferred log order.
+pub(super) struct SequenceChecker<'r, 'a> {
+    pub(super) record: &'r LogHistory<'a>,
+    pub(super) orders: &'r LogOrders,
+    pub(super) errors: &'r mut CasesByAnomaly,
 }
 
-impl Sequences<'_, '_> {
-    /// Compares two messages of a log, of which these steps tell, with its order.
-    fn compare(&mut self, key: usize, pair: [Option<usize>; 2], steps: &[&Step<'_>], (skip, back): SequenceAnomalies) {
+impl SequenceChecker<'_, '_> {
+    /// Reports an anomaly unless the two messages in `pair`, taken from `steps`, are consecutive in the log.
+    fn compare(&mut self, key: usize, pair: [Option<usize>; 2], steps: &[&LogOp<'_>], (skip, back): SequenceAnomalies) {
         let (between, delta) = self.orders.between(key, pair);
         let anomaly = match delta {
             1 => None,
@@ -44,7 +45,7 @@ impl Sequences<'_, '_> {
         }));
     }
 
-    /// Within a transaction, the polls of a log must return adjacent messages in order, and the sends must be in order.
+    /// Checks that, within a transaction, polls return consecutive messages and sends appear in order.
     pub(super) fn within_operations(&mut self) {
         const POLLS: SequenceAnomalies = (Some(LogAnomaly::IntPollSkip), LogAnomaly::IntNonmonotonicPoll);
         const SENDS: SequenceAnomalies = (Some(LogAnomaly::IntSendSkip), LogAnomaly::IntNonmonotonicSend);
@@ -59,16 +60,16 @@ impl Sequences<'_, '_> {
         }
     }
 
-    /// A process must continue polling at the message after the last one, as long as the log is assigned to it. A poll
-    /// that returns nothing of a log does not change the position. Its own messages must be in the log in the order in
-    /// which it sent them.
+    /// Checks consecutive operations of each process. While a log stays assigned, each poll must resume right after the
+    /// last polled message; a poll that omits the log does not move that position. A process's sends must appear in the
+    /// log in the order in which they were sent.
     pub(super) fn between_operations(&mut self) {
         const POLLS: SequenceAnomalies = (Some(LogAnomaly::PollSkip), LogAnomaly::NonmonotonicPoll);
         const SENDS: SequenceAnomalies = (None, LogAnomaly::NonmonotonicSend);
         for (steps, anomalies) in by_process(self.record).iter().flat_map(|steps| [(steps, POLLS), (steps, SENDS)]) {
             let is_poll = anomalies == POLLS;
-            // The step in which the process last touched each log, and the last message there.
-            let mut latest: BTreeMap<usize, (&Step<'_>, Option<usize>)> = BTreeMap::new();
+            // For each log, the process's most recent operation on it and the last message in that operation.
+            let mut latest: BTreeMap<usize, (&LogOp<'_>, Option<usize>)> = BTreeMap::new();
             for step in steps.iter().filter(|step| is_poll || !step.is(OpKind::Fail)) {
                 if !step.is_txn && !step.is(OpKind::Fail) {
                     latest.retain(|key, _| step.assigned.contains(key));
@@ -86,10 +87,10 @@ impl Sequences<'_, '_> {
     }
 }
 
-/// The steps of each process in order. Processes are in the order of Clojure's maps, so that of equally severe errors
-/// the same ones are listed.
-fn by_process<'r, 'a>(record: &'r Record<'a>) -> Vec<Vec<&'r Step<'a>>> {
-    let mut processes: Vec<(u64, Vec<&Step<'_>>)> = Vec::new();
+/// Groups operations by process. Processes follow the iteration order of a Clojure map, so that ties between errors are
+/// broken as in Maelstrom.
+fn by_process<'r, 'a>(record: &'r LogHistory<'a>) -> Vec<Vec<&'r LogOp<'a>>> {
+    let mut processes: Vec<(u64, Vec<&LogOp<'_>>)> = Vec::new();
     let mut indices: BTreeMap<u64, usize> = BTreeMap::new();
     for step in &record.steps {
         let index = *indices.entry(step.process).or_insert_with(|| {
@@ -98,7 +99,7 @@ fn by_process<'r, 'a>(record: &'r Record<'a>) -> Vec<Vec<&'r Step<'a>>> {
         });
         processes[index].1.push(step);
     }
-    if processes.len() > IN_ORDER {
+    if processes.len() > MAX_ARRAY_MAP_SIZE {
         processes
             .sort_by_key(|(process, _)| (0..7).map(|digit| hash(*process) >> (5 * digit) & 31).collect::<Vec<_>>());
     }
@@ -106,13 +107,14 @@ fn by_process<'r, 'a>(record: &'r Record<'a>) -> Vec<Vec<&'r Step<'a>>> {
 }
 
 /// The maximum size of a Clojure map that keeps its entries in insertion order.
-const IN_ORDER: usize = 8;
+const MAX_ARRAY_MAP_SIZE: usize = 8;
 
-/// The hash of an integer in Clojure: 32 bits of Murmur3, here with room to be shifted.
+/// Computes Clojure's 32-bit Murmur3 hash of an integer, widened to `u64` for the caller's shifts.
 fn hash(number: u64) -> u64 {
     let mixed = |key: u32| key.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
     let add = |hash: u32, key: u32| (hash ^ mixed(key)).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64);
-    let halves = [number & u64::from(u32::MAX), number >> 32].map(|half| u32::try_from(half).unwrap_or_default());
+    let halves =
+        [number & u64::from(u32::MAX), number >> 32].map(|half| u32::try_from(half).expect("each half has 32 bits"));
     if number == 0 {
         return 0;
     }
