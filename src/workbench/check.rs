@@ -1,9 +1,9 @@
-//! Checks a history as Maelstrom does: the same statistics, the same verdicts, the same map of results.
+//! Checkers that produce the same statistics, verdicts and results map as Maelstrom.
 //!
-//! A checker is a pure function of the history; protocol §12 and §13 specify each. One that cannot decide
-//! returns `:unknown` with a reason, which outranks `true` and is outranked by `false`.
+//! Each checker is a pure function of the history, specified in protocol §12 and §13. A checker that cannot decide
+//! returns `:unknown` with a reason. When verdicts are merged, `false` overrides `:unknown`, which overrides `true`.
 
-/// An enum of anomalies, each with its name in the results.
+/// Defines an enum of anomalies and maps each variant to its name in the results.
 macro_rules! anomalies {
     ($(#[$attribute:meta])* $type:ident { $($(#[$doc:meta])* $variant:ident = $name:literal,)* }) => {
         $(#[$attribute])*
@@ -13,12 +13,12 @@ macro_rules! anomalies {
         }
 
         impl $type {
-            /// All of them.
+            /// Every variant, in declaration order.
             #[cfg(test)]
-            #[allow(dead_code, reason = "of some only")]
+            #[allow(dead_code, reason = "only some of the enums have a test that needs it")]
             pub(in crate::check) const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
-            /// The name in the results.
+            /// Returns the name of the anomaly as it appears in the results.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -62,58 +62,59 @@ use crate::history::{Op, Unpaired};
 use crate::json;
 use crate::quote::quote;
 
-/// The settings of the checkers.
+/// Settings shared by all checkers.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// The fraction of operations that must succeed; `None` accepts any.
+    /// The fraction of operations that must succeed, or `None` for no requirement.
     pub availability: Option<Availability>,
     /// Names of the consistency models that transactions must satisfy; empty means Maelstrom's default.
     pub consistency_models: Vec<String>,
-    /// When to abandon a search that could take exponential time.
+    /// Limits the searches that can take exponential time.
     pub budget: Budget,
-    /// Values that requests outside the history contained, from [`sent_values`]: to read one is no anomaly.
+    /// Values sent in requests that the history does not record (see [`sent_values`]). Reading such a value is not an
+    /// anomaly.
     pub sent: Vec<Value>,
-    /// The value of every register of lin-kv before its first write.
+    /// The value that every lin-kv register holds before its first write.
     pub initial_value: Value,
 }
 
-/// The values in the bodies of requests.
+/// Returns the top-level field values of the given JSON request bodies.
 pub fn sent_values<'a>(bodies: impl Iterator<Item = &'a str>) -> Vec<Value> {
     let bodies = bodies.filter_map(|body| json::value(body).ok());
     bodies.flat_map(|body| body.entries().unwrap_or_default().to_vec()).map(|(_, value)| value).collect()
 }
 
-/// Why a checker cannot decide.
+/// An error that prevents a checker from reaching a verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum CheckError {
     /// Invocations and completions do not pair up; Jepsen's checkers reject such a history, too.
     #[error(transparent)]
     Unpaired(#[from] Unpaired),
-    /// The result would have to sort values of types that have no common order.
+    /// The results require sorting values whose types cannot be compared.
     #[error(transparent)]
     Incomparable(#[from] Incomparable),
     /// The dependency graph of the transactions is too large to search.
-    #[error("more than {most} dependencies between transactions; too many to search")]
+    #[error("the dependency graph has more than {limit} edges, too many to search for cycles; try a shorter test")]
     TooManyEdges {
-        /// The limit.
-        most: usize,
+        /// The maximum number of edges.
+        limit: usize,
     },
-    /// The history is not one of the workload, or contradicts itself; or there is no such workload or consistency
-    /// model.
+    /// The history is malformed for the workload or contradicts itself, or the workload or consistency model is
+    /// unknown.
     #[error("{0}")]
     Invalid(String),
 }
 
 impl CheckError {
-    /// The value of an operation does not have the shape that its workload prescribes.
+    /// Creates the error for an operation whose value does not have the shape that the workload requires.
     fn malformed(op: &Op, problem: &str) -> Self {
         let value = quote(&op.value.to_string());
-        Self::Invalid(format!("the operation at index {} is :{} {value}: {problem}", op.index, op.f))
+        Self::Invalid(format!("the operation at index {} (:{} {value}) is malformed: {problem}", op.index, op.f))
     }
 }
 
-/// A checker that cannot decide reports the reason.
+/// An error is reported as an `:unknown` verdict, with the error message as the reason.
 impl CheckReport for CheckError {
     fn verdict(&self) -> Verdict {
         Verdict::Unknown
@@ -128,15 +129,20 @@ impl CheckReport for CheckError {
     }
 }
 
-/// A value for a sentence: as JSON, in visible characters and of limited length, since a node may have written it.
+/// Formats a value as JSON for a message. A node may have produced the value, so it is escaped and truncated.
 pub fn quoted(value: &Value) -> String {
     quote(&value.to_json())
 }
 
-/// A quotient as the 32-bit float that Clojure makes of a ratio.
+/// Returns `part / whole` as a 32-bit float, the precision that Maelstrom reports.
 #[expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, reason = "Maelstrom's precision")]
-fn share(part: usize, whole: usize) -> f32 {
+fn fraction_f32(part: usize, whole: usize) -> f32 {
     (part as f64 / whole as f64) as f32
+}
+
+/// Narrows an index or count of values or transactions. The searches use 32-bit IDs to save memory.
+fn to_u32(index: usize) -> u32 {
+    u32::try_from(index).expect("a history that fits in memory has fewer than 2^32 values and transactions")
 }
 
 #[cfg(test)]
@@ -145,7 +151,7 @@ pub(crate) mod tests {
 
     use crate::history::History;
 
-    /// A history from lines written as `process type f value`, a millisecond apart.
+    /// Builds a history from lines of the form `process type f value`, spaced one millisecond apart.
     pub(crate) fn history(lines: &[&str]) -> History {
         read(lines)
     }
@@ -158,7 +164,7 @@ pub(crate) mod tests {
         ops.collect::<String>().parse().unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// The same, where a completion without an invocation follows one with the same value.
+    /// Like [`history`], but inserts an invocation with the same value before each completion that lacks one.
     pub(super) fn run<L: AsRef<str>>(lines: &[L]) -> History {
         let (mut open, mut all) = (BTreeSet::new(), Vec::new());
         for line in lines.iter().map(AsRef::as_ref) {
@@ -173,7 +179,7 @@ pub(crate) mod tests {
         read(&all)
     }
 
-    /// The lines of all paragraphs of a report.
+    /// Returns the lines of all paragraphs in a report.
     pub(super) fn lines_of(report: &impl super::CheckReport) -> Vec<String> {
         report.paragraphs().iter().flat_map(super::Paragraph::lines).collect()
     }

@@ -1,16 +1,16 @@
 //! Checks that the required fraction of the operations succeeds (protocol §12.3).
 
-use super::{CheckReport, Verdict, Violation, share};
+use super::{CheckReport, Verdict, Violation, fraction_f32};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
 /// The fraction of operations that must succeed.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Availability {
-    /// All of them.
+    /// Every operation must succeed.
     Total,
-    /// At least this fraction. The measured fraction is a 32-bit float and the wanted one is not, so that
-    /// exactly nine tenths of success do not satisfy 0.9: Maelstrom's quirk, kept (protocol §4.6).
+    /// At least this fraction must succeed. As in Maelstrom, the measured fraction is an `f32` and the threshold an
+    /// `f64`, so a success rate of exactly 9/10 does not satisfy 0.9 (protocol §4.6).
     AtLeast(f64),
 }
 
@@ -23,21 +23,21 @@ impl Availability {
     }
 }
 
-/// The measured availability, and the required one.
+/// The measured and the required availability.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct AvailabilityReport {
-    /// The fraction that succeeded.
+    /// The fraction of invoked operations that succeeded.
     pub ok_fraction: f32,
     /// The required fraction.
     pub wanted: Option<Availability>,
 }
 
-/// Checks availability: invalid if fewer operations succeeded than required.
+/// Checks availability. The history is invalid if fewer operations succeeded than required.
 #[must_use]
 pub fn check(history: &History, wanted: Option<Availability>) -> AvailabilityReport {
     let invocations = history.invocation_count();
     let oks = history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count();
-    let ok_fraction = if invocations == 0 { 1.0 } else { share(oks, invocations) };
+    let ok_fraction = if invocations == 0 { 1.0 } else { fraction_f32(oks, invocations) };
     AvailabilityReport { ok_fraction, wanted }
 }
 
@@ -55,7 +55,7 @@ impl CheckReport for AvailabilityReport {
             return Vec::new();
         }
         let percent = Value::single(self.ok_fraction).as_float().unwrap_or_default() * 100.0;
-        let sentence = format!("{percent:.1} % of the operations succeeded, less than was demanded");
+        let sentence = format!("{percent:.1} % of the operations succeeded, which is below the required availability");
         vec![Violation { anomaly: "unavailable", count: 1, sentence }]
     }
 }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use crate::check::tests;
 
-    /// The last `failures` of this many operations fail.
+    /// Builds a history of `operations` reads whose last `failures` reads are indeterminate.
     fn run(operations: usize, failures: usize) -> History {
         let outcome = |i| if i < operations - failures { "ok" } else { "info" };
         tests::run(&(0..operations).map(|i| format!("{i} {} read [1]", outcome(i))).collect::<Vec<_>>())
@@ -82,13 +82,13 @@ mod tests {
     }
 
     #[test]
-    fn total_availability_forgives_nothing() {
+    fn total_availability_allows_no_failure() {
         assert!(valid(&run(10, 0), Availability::Total));
         assert!(!valid(&run(1000, 1), Availability::Total));
     }
 
     #[test]
-    fn nine_of_ten_are_not_quite_nine_tenths() {
+    fn nine_successes_in_ten_fall_short_of_0_9_as_in_maelstrom() {
         assert!(!valid(&run(10, 1), Availability::AtLeast(0.9)));
         assert!(valid(&run(10, 1), Availability::AtLeast(0.89)));
         assert!(valid(&run(10, 5), Availability::AtLeast(0.5)));

@@ -1,25 +1,25 @@
-//! The budget of searches that can take exponential time.
+//! Limits for searches that can take exponential time.
 
 use std::fmt;
 use std::rc::Rc;
 
-/// When a checker has to give up. Checkers read no clock; a host with a clock provides the deadline.
+/// Determines when a checker gives up. Checkers never read a clock, so any deadline comes from the caller.
 #[derive(Clone, Default)]
 pub enum Budget {
-    /// After the number of steps that each search sets: deterministic on every machine.
+    /// Give up after each search's own step limit, which gives the same result on every machine.
     #[default]
     Steps,
-    /// When this function returns true; it is called now and then. The limits on memory still apply.
+    /// Give up when this function, which is polled periodically, returns true. Memory limits still apply.
     Until(Rc<dyn Fn() -> bool>),
 }
 
 impl Budget {
-    /// Until a function of the host returns true.
+    /// Creates a budget that lasts until `is_over` returns true.
     pub fn until(is_over: impl Fn() -> bool + 'static) -> Self {
         Self::Until(Rc::new(is_over))
     }
 
-    /// Whether the deadline of the host has passed.
+    /// Returns whether the caller's deadline has passed.
     #[must_use]
     pub fn is_over(&self) -> bool {
         match self {
@@ -28,7 +28,7 @@ impl Budget {
         }
     }
 
-    /// The maximum number of steps of a search with this limit.
+    /// Returns the step limit for a search whose default limit is `bound`. A deadline replaces the step limit.
     pub(super) const fn steps(&self, bound: u64) -> u64 {
         match self {
             Self::Steps => bound,

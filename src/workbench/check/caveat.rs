@@ -1,4 +1,4 @@
-//! The limits of a check: the parts of a requested property that a checker does not examine.
+//! Caveats, which tell the user which parts of a requested property were not checked.
 
 use std::fmt;
 
@@ -7,38 +7,39 @@ use super::verdict::brief_list;
 /// A part of a requested property that was not checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caveat {
-    /// A consistency model, named as the user spelled it, is checked only in part or not at all.
+    /// A consistency model is checked only partially or not at all. The name is spelled as the user gave it.
     Model(String, ModelGap),
-    /// Consistency models were requested for the workload of this name, which has no transactions.
+    /// Consistency models were requested for the named workload, which has no transactions.
     UnusedModels(&'static str),
     /// Consistency models other than linearizability were requested for registers.
     OnlyLinearizability,
-    /// A counter's adds have too many distinct sums, so that some reads were compared only with their range.
+    /// A counter's adds have too many possible sums, so some reads were only checked against the range of the sums.
     CounterRange,
-    /// A read of these keys does not identify its writer, so the guarantees were not checked for them.
+    /// Reads of these keys do not identify a unique writer, so the visibility guarantees were not checked for them.
     AmbiguousKeys(Vec<String>),
 }
 
 /// The part of a consistency model that is not checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ModelGap {
-    /// The whole model. The check of the named, stronger model covers it.
+    /// The whole model. The field names a stronger model that can be checked instead.
     Everything(&'static str),
     /// The order of writes to different keys.
     AcrossKeys,
-    /// Reads of registers whose values the history does not order.
+    /// Reads of register values whose version order cannot be inferred from the history.
     UnorderedValues,
-    /// Whether some order of all operations explains the reads of lists. The named, stronger model checks that.
+    /// Whether a single order of all operations explains the list reads. The field names a stronger model that checks
+    /// this.
     TotalOrder(&'static str),
-    /// The order of writes to registers, which even the named, stronger model checks only in part.
+    /// The order of writes to registers. The field names a stronger model, which also checks it only partially.
     RegisterOrder(&'static str),
-    /// Reads of aborted writes, because such a write was repeated.
+    /// Reads of aborted writes, because an aborted write was retried with the same value.
     AbortedReads,
     /// Causal dependencies that pass through a third process, because the history is too large.
     Transitivity,
-    /// The order in which a transaction sees different transactions.
+    /// Causal visibility: a transaction that observes another must also observe its predecessors.
     Causality,
-    /// An anomaly that the checker does not search for, by Adya's name.
+    /// An anomaly that the checker does not search for, identified by Adya's name for it.
     Anomaly(&'static str),
 }
 
@@ -47,7 +48,7 @@ impl fmt::Display for Caveat {
         match self {
             Self::Model(model, gap) => gap.describe(model, f),
             Self::UnusedModels(workload) => {
-                write!(f, "--consistency-models has no effect: the workload {workload} has no transactions")
+                write!(f, "--consistency-models has no effect: the {workload} workload has no transactions")
             }
             Self::OnlyLinearizability => {
                 f.write_str("--consistency-models has no effect: lin-kv is always checked for linearizability")
@@ -59,21 +60,21 @@ impl fmt::Display for Caveat {
                 brief_list(keys, ", ")
             ),
             Self::CounterRange => f.write_str(
-                "the adds have too many distinct sums, so some reads were only checked to lie between the least and \
-                 the greatest sum",
+                "the adds have too many possible sums, so some reads were only checked against the minimum and \
+                 maximum sum",
             ),
         }
     }
 }
 
-/// The start of the notes on the order of operations.
-const EACH_READ: &str = "each read is compared with the writes that it must or cannot see, but whether some order of \
-                         the operations on all keys explains the reads is not checked";
+/// The opening shared by the caveats about the order of operations.
+const EACH_READ: &str = "each read is checked against the writes that it must or must not see, but the checker \
+    does not search for an order of operations across all keys";
 
 impl ModelGap {
     fn describe(self, model: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !matches!(self, Self::Everything(_)) {
-            write!(f, "{model} is checked only in part: ")?;
+            write!(f, "{model} is only partially checked: ")?;
         }
         match self {
             Self::Everything(stronger) => {
@@ -81,14 +82,17 @@ impl ModelGap {
             }
             Self::AcrossKeys => f.write_str("the order of writes to different keys is not checked"),
             Self::UnorderedValues => f.write_str(
-                "an old value of a register is detected only if the history shows that it is older than the value \
-                 that the read missed",
+                "a stale read of a register is detected only if the history proves that the returned value is \
+                 older than the missed one",
             ),
-            Self::TotalOrder(stronger) => write!(f, "{EACH_READ}; the stronger model {stronger} checks that"),
+            Self::TotalOrder(stronger) => {
+                write!(f, "{EACH_READ}. Use the stronger model {stronger} to check that order")
+            }
             Self::RegisterOrder(stronger) => write!(
                 f,
-                "{EACH_READ}, and an old value is detected only if the history shows that it is older; the stronger \
-                 model {stronger} detects more violations with --strict, but for registers not all"
+                "{EACH_READ}. A stale read is detected only if the history proves the order of the values. The \
+                 stronger model {stronger} with --strict detects more violations, though still not all of them \
+                 for registers"
             ),
             Self::AbortedReads => f.write_str(
                 "a write of an aborted transaction was repeated, so reads of aborted writes are not checked",
@@ -97,9 +101,10 @@ impl ModelGap {
                 "the history is too large to follow dependencies through a third process, so those are not checked",
             ),
             Self::Causality => f.write_str(
-                "whether a transaction that sees another one also sees the transactions before that one is not checked",
+                "the checker does not verify that a transaction which observes another also observes its causal \
+                 predecessors",
             ),
-            Self::Anomaly(name) => write!(f, "Adya's anomaly {name} is not checked"),
+            Self::Anomaly(name) => write!(f, "Adya's {name} anomaly is not checked"),
         }
     }
 }

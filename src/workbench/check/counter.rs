@@ -1,8 +1,8 @@
-//! Checks the final reads of a counter against the sum of its adds (protocol §13.4): g-counter and pn-counter.
+//! Checks the final reads of a g-counter or pn-counter against the sum of its adds (protocol §13.4).
 //!
-//! An indeterminate add may count or not, so a final read may be the sum of all acknowledged adds and any subset of the
-//! indeterminate ones. The possible sums are kept as intervals, of which small deltas need few. [`reads`] checks the
-//! other reads, which Maelstrom ignores.
+//! An indeterminate add may or may not take effect, so a final read may return the sum of all acknowledged adds plus
+//! any subset of the indeterminate ones. The possible sums are stored as intervals, which is compact when the deltas
+//! are small. [`reads`] checks the non-final reads, which Maelstrom ignores.
 
 mod reads;
 
@@ -16,7 +16,7 @@ use crate::history::{History, Op, OpKind};
 /// The maximum number of impossible reads in the results.
 const MAX_LISTED: usize = 8;
 
-/// The anomaly of a read that no set of adds explains.
+/// The name of the anomaly for a read that no subset of the adds explains.
 const IMPOSSIBLE: &str = "impossible-read";
 
 /// The final reads and the possible sums.
@@ -26,16 +26,18 @@ pub struct CounterReport {
     pub final_reads: Vec<i64>,
     /// The possible sums, as sorted intervals.
     pub acceptable: Vec<(i64, i64)>,
-    /// The final reads that returned none of them.
+    /// The final reads whose value is not a possible sum.
     pub wrong: Vec<Op>,
-    /// The reads that are not final.
+    /// The result of checking the non-final reads.
     pub earlier: EarlierReads,
 }
 
-/// Checks a counter: invalid if a final read is not a possible sum. `sent` are values of requests outside the history.
+/// Checks a counter. The history is invalid if a final read is not a possible sum.
+///
+/// `sent` holds the values of requests that the history does not record.
 ///
 /// # Errors
-/// If the value of an add or of a final read is not a 64-bit integer.
+/// Fails if the value of an add or a final read is not a 64-bit integer.
 pub fn check(history: &History, sent: &[Value]) -> Result<CounterReport, CheckError> {
     let with = |kind: OpKind, f: &'static str| {
         let ops = history.client_ops().map(|(_, op)| op);
@@ -59,10 +61,10 @@ pub fn check(history: &History, sent: &[Value]) -> Result<CounterReport, CheckEr
 }
 
 fn integer(op: &Op) -> Result<i64, CheckError> {
-    op.value.as_int().ok_or_else(|| CheckError::malformed(op, "a counter knows integers of 64 bits only"))
+    op.value.as_int().ok_or_else(|| CheckError::malformed(op, "counter values must be 64-bit integers"))
 }
 
-/// The union of the sums and the sums increased by `delta`, as sorted, maximal intervals.
+/// Returns the sums that are possible after an optional add of `delta`, as sorted and merged intervals.
 fn with_or_without(sums: &[(i64, i64)], delta: i64) -> Vec<(i64, i64)> {
     let shifted = sums.iter().map(|(low, high)| (low.saturating_add(delta), high.saturating_add(delta)));
     let mut all: Vec<_> = sums.iter().copied().chain(shifted).collect();
@@ -77,10 +79,13 @@ fn with_or_without(sums: &[(i64, i64)], delta: i64) -> Vec<(i64, i64)> {
     merged
 }
 
-/// An impossible read as a sentence.
-fn in_words(read: &Op) -> String {
+/// Describes an impossible read.
+fn describe_impossible_read(read: &Op) -> String {
     let (index, value) = (read.index, quoted(&read.value));
-    format!("operation {index} read {value}, which is not the sum of any set of the adds that had begun by then")
+    format!(
+        "operation {index} read {value}, which is not the sum of any subset of the adds invoked before the read \
+         completed"
+    )
 }
 
 impl CheckReport for CounterReport {
@@ -120,7 +125,7 @@ impl CheckReport for CounterReport {
         let range = |(low, high): &(i64, i64)| if low == high { low.to_string() } else { format!("{low} to {high}") };
         let ranges: Vec<_> = self.acceptable.iter().map(range).collect();
         let (read, should) = (brief_list(&distinct, ", "), brief_list(&ranges, " or "));
-        let sentence = format!("final reads are {read}, but should be {should}");
+        let sentence = format!("the final reads returned {read}, but the counter should be {should}");
         vec![Violation { anomaly: "errors", count: self.wrong.len(), sentence }]
     }
 
@@ -132,12 +137,19 @@ impl CheckReport for CounterReport {
         let Some(first) = self.earlier.impossible.first() else { return Vec::new() };
         let count = self.earlier.impossible.len();
         vec![Violation {
-            anomaly: IMPOSSIBLE, count, sentence: format!("{count} × {IMPOSSIBLE}: {}", in_words(first))
+            anomaly: IMPOSSIBLE,
+            count,
+            sentence: format!("{count} × {IMPOSSIBLE}: {}", describe_impossible_read(first)),
         }]
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.earlier.impossible.iter().take(1).map(|read| Paragraph::labelled(IMPOSSIBLE, in_words(read))).collect()
+        self.earlier
+            .impossible
+            .iter()
+            .take(1)
+            .map(|read| Paragraph::labelled(IMPOSSIBLE, describe_impossible_read(read)))
+            .collect()
     }
 
     fn requested_violations(&self) -> Vec<Violation> {
@@ -156,7 +168,7 @@ mod tests {
     use super::super::tests::run;
     use super::*;
 
-    /// The result for adds, each as its outcome and its delta, and final reads of these values.
+    /// Returns the results for the given adds, each written as `outcome delta`, followed by the given final reads.
     fn result(adds: &[&str], reads: &[&str]) -> String {
         let adds = adds.iter().map(|add| format!("0 {}", add.replace(' ', " add ")));
         let reads = reads.iter().map(|value| format!("0 ok read {value}, :final? true"));
@@ -171,14 +183,14 @@ mod tests {
     }
 
     #[test]
-    fn another_sum_is_invalid_and_shown() {
+    fn a_wrong_final_read_is_invalid_and_listed() {
         let result = result(&["ok 5"], &["5", "4"]);
         assert!(result.starts_with("{:valid? false, :errors (#jepsen.history.Op{:index 7, "), "{result}");
         assert!(result.ends_with(":value 4, :final? true}), :final-reads (5 4), :acceptable ([5 5])}"), "{result}");
     }
 
     #[test]
-    fn an_add_of_unknown_outcome_counts_or_does_not() {
+    fn an_indeterminate_add_may_or_may_not_count() {
         assert!(result(&["ok 1", "info 2", "info 1"], &["1", "4"]).ends_with(":acceptable ([1 4])}"));
         assert!(result(&["info 3"], &["0", "3"]).ends_with(":acceptable ([0 0] [3 3])}"));
         assert!(result(&["info 3"], &["1"]).starts_with("{:valid? false"));
@@ -186,16 +198,16 @@ mod tests {
     }
 
     #[test]
-    fn without_final_reads_there_is_nothing_to_be_wrong() {
+    fn a_history_without_final_reads_is_valid() {
         assert_eq!(result(&["ok 1"], &[]), "{:valid? true, :errors nil, :final-reads (), :acceptable ([1 1])}");
     }
 
     #[test]
-    fn what_is_no_integer_cannot_be_judged_where_it_counts() {
+    fn a_non_integer_value_is_an_error_unless_its_add_failed() {
         let problem = result(&["ok 1", "info 1.5"], &["1"]);
-        assert_eq!(problem, "the operation at index 5 is :add 1.5: a counter knows integers of 64 bits only");
-        assert!(result(&["ok nil"], &[]).contains("a counter knows integers"));
-        assert!(result(&["ok 1"], &["1.0"]).contains("a counter knows integers"));
+        assert_eq!(problem, "the operation at index 5 (:add 1.5) is malformed: counter values must be 64-bit integers");
+        assert!(result(&["ok nil"], &[]).contains("counter values must be 64-bit integers"));
+        assert!(result(&["ok 1"], &["1.0"]).contains("counter values must be 64-bit integers"));
         assert!(result(&["ok 1", "fail 1.5"], &["1"]).starts_with("{:valid? true"));
     }
 
@@ -205,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_read_may_be_stale_but_must_be_a_sum_of_adds_that_had_begun() {
+    fn a_non_final_read_may_be_stale_but_must_be_a_sum_of_invoked_adds() {
         let lines = ["0 ok add 3", "0 fail add 1", "0 ok add 5", "1 ok read 0", "1 ok read 5", "1 ok read 4"];
         let lines = [&lines[..], &["1 ok read 10", "0 invoke add 2", "1 ok read 10"]].concat();
         assert_eq!(earlier(&lines, &[]), (vec!["4".to_owned(), "10".to_owned()], false));
@@ -213,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_the_bound_on_intervals_reads_are_compared_with_the_range_of_the_sums() {
+    fn too_many_intervals_fall_back_to_a_range_check() {
         let of_adds = |adds: u32| {
             let adds = (0..adds).map(|power| format!("0 ok add {}", 2_i64 << power));
             earlier(&adds.chain(["0 ok read 1", "0 ok read -1"].map(String::from)).collect::<Vec<_>>(), &[])
@@ -226,7 +238,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn intervals_hold_exactly_the_sums_of_subsets(deltas in prop::collection::vec(-9_i64..9, 0..8)) {
+        fn intervals_contain_exactly_the_subset_sums(deltas in prop::collection::vec(-9_i64..9, 0..8)) {
             let intervals = deltas.iter().fold(vec![(0, 0)], |sums, delta| with_or_without(&sums, *delta));
             let sum = |subset: u32| -> i64 {
                 let chosen = deltas.iter().enumerate().filter(|(index, _)| subset & (1 << index) != 0);

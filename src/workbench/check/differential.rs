@@ -1,12 +1,12 @@
-//! Compares the checkers with naive oracles on random histories, valid and broken.
+//! Differential tests that compare the checkers with naive oracles on random valid and invalid histories.
 //!
-//! An oracle states the definitions of protocol §12 and §13 as directly as possible, however slowly, and shares no code
-//! with its checker. Some hundred histories of each workload are tried, and more with `SEEDS=100000`. A failure prints
-//! the seed and the history; `FIRST_SEED=N SEEDS=1` repeats it.
+//! Each oracle implements the definitions in protocol §12 and §13 as directly as possible, regardless of speed, and
+//! shares no code with its checker. By default, a few hundred histories are generated per workload; set `SEEDS=100000`
+//! for more. A failure prints the seed and the history, and `FIRST_SEED=N SEEDS=1` reproduces it.
 
 mod commits;
 mod counters;
-mod draw;
+mod generate;
 mod logs;
 pub(super) mod registers;
 mod requests;
@@ -17,18 +17,20 @@ use std::collections::BTreeSet;
 
 use super::{CheckError, CheckReport, Verdict};
 use crate::history::History;
-pub(super) use draw::draw;
-use draw::{Rng, Service};
+pub(super) use generate::generate;
+use generate::{Rng, Service};
 
-/// The number of histories of each workload.
+/// The default number of histories per workload.
 const SEEDS: u64 = 400;
 
-/// With fewer, a rare kind of history may be missing.
-const ENOUGH: u64 = 5_000;
+/// Coverage is asserted only with at least this many seeds, because a shorter run may miss a rare kind of history.
+const MIN_SEEDS_FOR_COVERAGE: u64 = 5_000;
 
-/// Generates histories, each of fewer than `operations` operations. On each, `judge` compares the checker with the
-/// oracle and returns what kinds of history it is, or a difference; each of `kinds` must occur.
-fn try_all<S: Service>(
+/// Generates histories with fewer than `operations` operations and calls `judge` on each.
+///
+/// `judge` compares the checker with the oracle. It returns either coverage labels for the history or a description of
+/// the mismatch. In a long run, every label in `kinds` must occur.
+fn run_differential<S: Service>(
     operations: usize,
     service: impl Fn(&mut Rng) -> S,
     judge: impl Fn(&History) -> Result<Vec<&'static str>, String>,
@@ -38,7 +40,7 @@ fn try_all<S: Service>(
     let (first, count) = (number("FIRST_SEED", 0), number("SEEDS", SEEDS));
     let mut found = BTreeSet::new();
     for seed in first..first + count {
-        let history = draw(seed, operations, &service);
+        let history = generate(seed, operations, &service);
         match judge(&history) {
             Ok(kinds) => found.extend(kinds),
             Err(difference) => {
@@ -48,13 +50,13 @@ fn try_all<S: Service>(
             }
         }
     }
-    if count >= ENOUGH {
+    if count >= MIN_SEEDS_FOR_COVERAGE {
         let missing: Vec<_> = kinds.iter().filter(|kind| !found.contains(*kind)).collect();
-        assert!(missing.is_empty(), "no history was {missing:?}; there were {found:?}");
+        assert!(missing.is_empty(), "no history covered {missing:?}; covered: {found:?}");
     }
 }
 
-/// Compares a report and its verdict with those of an oracle: `None` if the history has no verdict.
+/// Compares a checker's report and verdict with the oracle's. `expected` is `None` if the checker should fail.
 fn compare<R: CheckReport + PartialEq>(
     found: Result<R, CheckError>,
     expected: Option<(Verdict, R)>,
@@ -66,7 +68,7 @@ fn compare<R: CheckReport + PartialEq>(
     Ok(vec![expected.map_or("error", |(verdict, _)| verdict.word())])
 }
 
-/// Between which vertices there is a path of at least one edge.
+/// Returns a matrix in which `[from][to]` is true if a non-empty path leads from `from` to `to`.
 fn transitive_closure(count: usize, edge: impl Fn(usize, usize) -> bool) -> Vec<Vec<bool>> {
     let mut paths: Vec<Vec<bool>> = (0..count).map(|from| (0..count).map(|to| edge(from, to)).collect()).collect();
     for via in 0..count {

@@ -1,23 +1,23 @@
-//! Demands that every echo come back as it was sent (protocol §13.1).
+//! Checks that every echo reply contains the payload of its request (protocol §13.1).
 //!
-//! A definite error brings no echo back, and so invalidates. A request without an answer does not: it ends as
-//! indeterminate, or not at all, and such ends are not judged.
+//! A definite error has no payload, so it makes the history invalid. A request that gets no reply is either
+//! indeterminate or never completes, and is ignored.
 
 use super::{CheckReport, Paragraph, Verdict, Violation, in_words, quoted};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
-/// The maximum number of wrong replies that are explained in words.
-const MAX_TOLD: usize = 3;
+/// The maximum number of wrong replies that get an explanation.
+const MAX_EXPLAINED: usize = 3;
 
 /// A request whose reply does not echo it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WrongEcho {
     /// The value of the request.
     pub sent: Value,
-    /// The whole reply; after an error, the value of the request.
+    /// The whole reply, or the request's value if the request failed.
     pub received: Value,
-    /// The operation that ended the request as answered, if it was.
+    /// The index of the `:ok` completion, or `None` if the request failed.
     pub answered: Option<u64>,
 }
 
@@ -25,7 +25,7 @@ pub struct WrongEcho {
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct EchoReport(pub Vec<WrongEcho>);
 
-/// Checks echoes: invalid if any reply is wrong.
+/// Checks echo replies. The history is invalid if any reply is wrong.
 #[must_use]
 pub fn check(history: &History) -> EchoReport {
     let ended = history.pairs().filter_map(|(invocation, completion)| {
@@ -47,14 +47,14 @@ impl WrongEcho {
         self.received.get("echo").unwrap_or(&Value::Nil)
     }
 
-    /// What became of the request.
+    /// Describes the wrong reply.
     #[must_use]
     pub fn sentence(&self) -> String {
         let sent = quoted(&self.sent);
         if self.answered.is_some() {
-            format!("{sent} came back as {}", quoted(self.echo()))
+            format!("{sent} was echoed as {}", quoted(self.echo()))
         } else {
-            format!("{sent} did not come back")
+            format!("{sent} received an error reply instead of an echo")
         }
     }
 }
@@ -77,13 +77,18 @@ impl CheckReport for EchoReport {
     fn violations(&self) -> Vec<Violation> {
         let violation = |first: &WrongEcho| {
             let (count, first) = (self.0.len(), first.sentence());
-            Violation { anomaly: "errors", count, sentence: format!("wrong answers ({count}), the first: {first}") }
+            let sentence = if count == 1 {
+                format!("1 echo reply was wrong: {first}")
+            } else {
+                format!("{count} echo replies were wrong; for example, {first}")
+            };
+            Violation { anomaly: "errors", count, sentence }
         };
         self.0.first().map(violation).into_iter().collect()
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.0.iter().take(MAX_TOLD).map(|wrong| Paragraph::new("errors", [wrong.sentence()])).collect()
+        self.0.iter().take(MAX_EXPLAINED).map(|wrong| Paragraph::new("errors", [wrong.sentence()])).collect()
     }
 }
 
@@ -100,16 +105,16 @@ mod tests {
     }
 
     #[test]
-    fn another_echo_is_invalid() {
+    fn a_wrong_echo_is_invalid() {
         let result = check(&history(&["0 invoke echo \"a\"", "0 ok echo {:echo \"b\"}"])).to_edn();
         let errors = result.get("errors").expect("errors").to_string();
         assert_eq!(errors, "([\"Expected a message with :echo\" \"a\" \"But received\" {:echo \"b\"}])");
-        let ours = result.get("gloomers").expect("words").to_string();
-        assert_eq!(ours, "{:in-words {:errors [[\"\\\"a\\\" came back as \\\"b\\\"\"]]}}");
+        let ours = result.get("gloomers").expect("an explanation").to_string();
+        assert_eq!(ours, "{:in-words {:errors [[\"\\\"a\\\" was echoed as \\\"b\\\"\"]]}}");
     }
 
     #[test]
-    fn an_error_is_invalid_and_a_request_without_an_answer_is_not() {
+    fn an_error_reply_is_invalid_but_a_missing_reply_is_not() {
         for (line, valid) in [("0 info echo \"a\"", true), ("0 invoke echo \"a\"", true), ("0 fail echo \"a\"", false)]
         {
             assert_eq!(check(&run(&[line])).verdict(), Verdict::from(valid), "{line}");

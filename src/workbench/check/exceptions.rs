@@ -1,7 +1,7 @@
-//! Groups the exceptions of clients by class (protocol §12.4).
+//! Groups client exceptions by class (protocol §12.4).
 //!
-//! An exception is the map that Clojure's `Throwable->map` gives, under the operation's key `:exception`;
-//! its class is the `:type` of the first entry of its `:via`.
+//! An exception is stored under an operation's `:exception` key, in the format of Clojure's `Throwable->map`. Its class
+//! is the `:type` of the first `:via` entry.
 
 use super::{CheckReport, Verdict};
 use crate::edn::Value;
@@ -10,11 +10,11 @@ use crate::history::{History, Op, OpKind};
 /// The exceptions of one class.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Exceptions {
-    /// The class.
+    /// The name of the exception class.
     pub class: Value,
-    /// Their number.
+    /// The number of exceptions of this class.
     pub count: usize,
-    /// The first operation with one.
+    /// The first operation that threw an exception of this class.
     pub example: Op,
 }
 
@@ -22,7 +22,7 @@ pub struct Exceptions {
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct ExceptionsReport(pub Vec<Exceptions>);
 
-/// Always valid.
+/// Groups the exceptions in a history. The verdict is always valid.
 #[must_use]
 pub fn check(history: &History) -> ExceptionsReport {
     let mut classes: Vec<Exceptions> = Vec::new();
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn without_exceptions_there_is_no_list() {
+    fn the_exceptions_key_is_omitted_when_there_are_none() {
         assert_eq!(check(&History::default()).to_edn().to_string(), "{:valid? true}");
     }
 }

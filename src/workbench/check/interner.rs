@@ -1,28 +1,28 @@
-//! Interns values: gives them dense ids, in the order of their first appearance.
+//! Assigns dense IDs to values, in order of first appearance.
 
 use std::collections::HashMap;
 use std::ops::Index;
 
 use crate::edn::{Identity, Value};
 
-/// Integers below this are looked up in a table instead of a hash map; the generators count up from zero,
-/// and a full table takes four megabytes.
+/// Non-negative integers below this limit are looked up in a table instead of a hash map, because the generators count
+/// up from zero. A full table uses 4 MB.
 const TABLE_SIZE: usize = 1 << 20;
 
-/// No id.
+/// Marks an unused table entry.
 const NONE: u32 = u32::MAX;
 
-/// Values by their ids.
+/// A two-way mapping between values and their IDs.
 #[derive(Debug, Default)]
 pub(super) struct Interner {
     values: Vec<Value>,
-    /// The id of each small integer, or [`NONE`].
+    /// The ID of each small integer, or [`NONE`].
     small: Vec<u32>,
     others: HashMap<Identity, usize>,
 }
 
 impl Interner {
-    /// The id of a value, which gets the next one if it is new.
+    /// Returns the ID of `value`, assigning the next free ID if the value is new.
     pub(super) fn intern(&mut self, value: &Value) -> usize {
         if let Some(id) = self.of(value) {
             return id;

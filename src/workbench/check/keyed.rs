@@ -6,7 +6,7 @@ use super::{Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, quot
 use crate::edn::Value;
 use crate::history::{History, Op};
 
-/// The report of each key.
+/// One report per key.
 #[derive(Debug)]
 struct Keyed(Vec<(Value, Box<dyn CheckReport>)>);
 
@@ -16,19 +16,19 @@ pub type Split = Vec<(Value, History)>;
 /// Splits a history with `keyed`, which returns the key of an operation and the operation for that key's history.
 /// Returns `None` if some operation has no key.
 pub(super) fn split(history: &History, keyed: impl Fn(&Op) -> Option<(Value, Op)>) -> Option<Split> {
-    let (mut keys, mut places) = (Vec::new(), HashMap::new());
+    let (mut keys, mut indices) = (Vec::new(), HashMap::new());
     for (_, op) in history.client_ops() {
         let (key, op) = keyed(op)?;
-        let place = *places.entry(key.identity()).or_insert(keys.len());
-        if place == keys.len() {
+        let index = *indices.entry(key.identity()).or_insert(keys.len());
+        if index == keys.len() {
             keys.push((key, Vec::new()));
         }
-        keys[place].1.push(op);
+        keys[index].1.push(op);
     }
     (!keys.is_empty()).then(|| keys.into_iter().map(|(key, ops)| (key, ops.into_iter().collect())).collect())
 }
 
-/// Splits a history by the `:key` field of its operations; `None` if they have none.
+/// Splits a history by the `:key` field of its operations. Returns `None` if any operation lacks that field.
 #[must_use]
 pub fn by_field(history: &History) -> Option<Split> {
     split(history, |op| Some((op.extra("key")?.clone(), op.clone())))
@@ -37,7 +37,7 @@ pub fn by_field(history: &History) -> Option<Split> {
 /// Runs a checker on the history of each key, or on the whole history if it has no keys.
 ///
 /// # Errors
-/// The first error of the checker.
+/// Returns the first error from `checker`.
 pub fn check<R: CheckReport>(
     history: &History,
     keys: Option<Split>,
@@ -50,7 +50,7 @@ pub fn check<R: CheckReport>(
 }
 
 impl Keyed {
-    /// Violations of all keys, each with its key.
+    /// Collects the violations of all keys, prefixing each sentence with its key.
     fn all(&self, of: fn(&dyn CheckReport) -> Vec<Violation>) -> Vec<Violation> {
         let named = |(key, report): &(Value, Box<dyn CheckReport>)| {
             let name = quoted(key);

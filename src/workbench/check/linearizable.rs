@@ -1,31 +1,31 @@
-//! Checks that each key is a linearizable register (protocol §13.5): lin-kv.
+//! Checks that each key of the lin-kv workload is a linearizable register (protocol §13.5).
 //!
-//! Keys are checked separately, since linearizability is local. The search and its limits are in `search`; a key on
-//! which it gives up is `:unknown`. A violation is shown, as text under `:gloomers`, by the shortest window of
-//! operations that has no linearization.
+//! Linearizability is a local property, so keys are checked independently. The `search` module contains the algorithm
+//! and its limits. If the search gives up, the key's verdict is `:unknown`. For each violation, the `:gloomers` entry
+//! shows a timeline of the shortest window of operations that cannot be linearized.
 
 mod calls;
-mod denied;
 mod export;
+mod failed_call;
 mod search;
 mod vanished;
 mod window;
 
 use std::collections::BTreeSet;
 
-use calls::Calls;
+use calls::RegisterCalls;
 pub use search::GaveUp;
-use search::{Config, Search, SearchOutcome};
+use search::{Config, LinearizationSearch, SearchOutcome};
 pub use vanished::Vanished;
 
 use super::{Budget, CheckError};
 use crate::edn::Value;
 use crate::history::{History, Op};
 
-/// The maximum number of configurations and paths of a violation, and of undecided keys, in the results.
+/// The maximum number of configurations, final paths or undecided keys that the results list.
 const MAX_LISTED: usize = 10;
 
-/// The outcome of each register.
+/// The result of checking every register in a history.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LinearizableReport {
     /// The registers, sorted by key.
@@ -34,10 +34,10 @@ pub struct LinearizableReport {
     pub vanished: Vec<Vanished>,
 }
 
-/// One register.
+/// The result for one register.
 #[derive(Debug, Clone, PartialEq)]
 pub struct KeyReport {
-    /// Its key.
+    /// The register's key.
     pub key: Value,
     /// The outcome of the search.
     pub outcome: KeyOutcome,
@@ -46,57 +46,58 @@ pub struct KeyReport {
 /// The outcome of the search for an order of the operations on a register.
 #[derive(Debug, Clone, PartialEq)]
 pub enum KeyOutcome {
-    /// Linearizable; some of the possible final configurations.
+    /// The history is linearizable. Holds a sample of the possible final configurations.
     Linearizable(Vec<Configuration>),
     /// The search gave up.
     Undecided(GaveUp),
-    /// Not linearizable.
+    /// The history is not linearizable.
     Violation(Box<RegisterViolation>),
 }
 
-/// A possible configuration.
+/// A Knossos configuration: one possible state of the register and its pending operations.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Configuration {
     /// The value of the register.
     pub value: Value,
     /// The operation that was linearized last.
     pub last: Option<Op>,
-    /// Pending operations that are not linearized.
+    /// Pending operations that have not been linearized yet.
     pub pending: Vec<Op>,
 }
 
 /// An operation that cannot be linearized before its completion.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RegisterViolation {
-    /// The operation.
+    /// The operation's completion.
     pub op: Op,
-    /// The last operation acknowledged before it.
+    /// The last operation that was acknowledged before `op`.
     pub previous_ok: Option<Op>,
-    /// Some of the configurations possible just before its completion.
+    /// A sample of the configurations that were possible just before `op` completed.
     pub before: Vec<Configuration>,
-    /// All values that the register may have had then.
+    /// Every value that the register could have held at that point.
     pub values: Vec<Value>,
-    /// Why it cannot be linearized in each of those configurations.
-    pub complaints: Vec<String>,
-    /// The end of the operation that may have set the value that `op` found, although a definite error denied it.
+    /// For each configuration in `before`, Knossos's message explaining why `op` cannot be applied.
+    pub inconsistencies: Vec<String>,
+    /// The completion of an operation that failed with a definite error, but appears to have written the value that
+    /// `op` observed.
     pub denied: Option<Op>,
-    /// A drawing of the shortest window that shows the violation.
+    /// A text timeline of the shortest window that shows the violation.
     pub window: Vec<String>,
-    /// The positions in the history at which the operations in it were invoked.
+    /// The history positions of the invocations in that window.
     pub shown: Vec<usize>,
 }
 
-/// Checks registers that hold `initial` before their first write: invalid if a key is not linearizable, else unknown if
-/// the search gave up on a key.
+/// Checks registers that start with the value `initial`. The verdict is invalid if any key is not linearizable, and
+/// otherwise unknown if the search gave up on any key.
 ///
 /// # Errors
-/// If the value of an operation is not a pair of a key and an argument.
+/// Fails if an operation's value is not a `[key argument]` pair.
 pub fn check(history: &History, initial: &Value, budget: &Budget) -> Result<LinearizableReport, CheckError> {
-    let of_key = |(key, calls): (Value, Calls)| {
+    let of_key = |(key, calls): (Value, RegisterCalls)| {
         let configurations = |configs: &[Config]| {
             configs.iter().take(MAX_LISTED).map(|config| configuration(history, &calls, config)).collect()
         };
-        let outcome = match Search::new(budget).run(&calls.all) {
+        let outcome = match LinearizationSearch::new(budget).run(&calls.all) {
             SearchOutcome::Linearizable(frontier) => KeyOutcome::Linearizable(configurations(&frontier)),
             SearchOutcome::GaveUp(end) => KeyOutcome::Undecided(end),
             SearchOutcome::Violation(violation) => {
@@ -105,15 +106,15 @@ pub fn check(history: &History, initial: &Value, budget: &Budget) -> Result<Line
                 let frontier = violation.frontier.iter().take(MAX_LISTED);
                 let states: BTreeSet<u32> = violation.frontier.iter().map(|config| config.state).collect();
                 let window = window::shortest(&calls, &violation, budget);
-                let denied = denied::cause(history, &calls, &violation, budget);
+                let failed_call = failed_call::cause(history, &calls, &violation, budget);
                 KeyOutcome::Violation(Box::new(RegisterViolation {
                     op: history.ops()[call.end()].clone(),
                     previous_ok: before.max().map(|at| history.ops()[at].clone()),
                     before: configurations(&violation.frontier),
                     values: states.into_iter().map(|state| calls.value(state).clone()).collect(),
-                    complaints: frontier.map(|config| calls.complaint(call, config.state)).collect(),
-                    window: window::draw(history, &key, &calls, &window, denied.as_ref()),
-                    denied: denied.map(|denied| history.ops()[denied.end()].clone()),
+                    inconsistencies: frontier.map(|config| calls.inconsistency(call, config.state)).collect(),
+                    window: window::render(history, &key, &calls, &window, failed_call.as_ref()),
+                    denied: failed_call.map(|failed_call| history.ops()[failed_call.end()].clone()),
                     shown: window.calls.iter().map(|call| calls.all[*call].invocation).collect(),
                 }))
             }
@@ -125,8 +126,8 @@ pub fn check(history: &History, initial: &Value, budget: &Budget) -> Result<Line
 }
 
 impl LinearizableReport {
-    /// The value that the first violating operation found, if its register may still have had no value then. The
-    /// registers of the tested system may begin with that value.
+    /// Guesses the initial value that the system under test uses. Returns the value observed by the first violating
+    /// operation whose register could still have been unwritten.
     #[must_use]
     pub fn suspected_initial_value(&self) -> Option<Value> {
         self.keys.iter().find_map(|KeyReport { outcome, .. }| {
@@ -138,8 +139,9 @@ impl LinearizableReport {
     }
 }
 
-/// The completion of an operation if it was acknowledged, else its invocation.
-fn configuration(history: &History, calls: &Calls, config: &Config) -> Configuration {
+/// Converts a search configuration for the report. Each call is represented by its completion if it was acknowledged,
+/// and otherwise by its invocation.
+fn configuration(history: &History, calls: &RegisterCalls, config: &Config) -> Configuration {
     let op = |call: usize| history.ops()[calls.all[call].end()].clone();
     Configuration {
         value: calls.value(config.state).clone(),

@@ -1,34 +1,34 @@
 //! Message statistics (protocol §7).
 
-use super::{CheckReport, Verdict, share};
+use super::{CheckReport, Verdict, fraction_f32};
 use crate::edn::Value;
 
 pub use crate::network::{Counts, Traffic};
 
-/// Numbers of messages and operations.
+/// Message and operation counts for a test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NetReport {
-    /// The messages.
+    /// The message counts, in total and split into client and server traffic.
     pub counts: Counts,
     /// The number of operations that clients invoked.
     pub invocations: usize,
 }
 
-/// Always valid; relates the messages to the number of operations that clients invoked.
+/// Creates a report of messages per client operation. The verdict is always valid.
 #[must_use]
 pub const fn check(counts: &Counts, invocations: usize) -> NetReport {
     NetReport { counts: *counts, invocations }
 }
 
 impl NetReport {
-    /// Messages between servers per operation; `None` if there was no operation.
+    /// Returns the number of inter-server messages per operation, or `None` if there were no operations.
     #[must_use]
     pub fn servers_per_op(&self) -> Option<f64> {
         self.per_op(self.counts.servers)?.as_float()
     }
 
     fn per_op(&self, traffic: Traffic) -> Option<Value> {
-        (self.invocations > 0).then(|| Value::single(share(traffic.msg, self.invocations)))
+        (self.invocations > 0).then(|| Value::single(fraction_f32(traffic.msg, self.invocations)))
     }
 }
 

@@ -1,9 +1,11 @@
-//! Follows every element of a growing set through all reads (protocol §13.3): broadcast and g-set.
+//! Jepsen's `set-full` checker, used for broadcast and g-set (protocol §13.3).
 //!
-//! An element is known once its add is acknowledged or a read returns it. It is stable if the reads invoked last
-//! return it, lost if they miss it although it was known before they began, and never-read otherwise. A read of a list
-//! that only grows costs time in proportion to its new elements (see [`tracks`]), any other read in proportion to all
-//! elements. [`extended`] finds what Maelstrom does not report.
+//! An element becomes *known* when its add is acknowledged or a read returns it. It is *stable* if the last-invoked
+//! read returns it. It is *lost* if that read misses it although it was already known when the read was invoked.
+//! Otherwise it is *never-read*.
+//!
+//! A read that extends an earlier read's list takes time proportional to its new elements (see [`tracks`]). Any other
+//! read takes time proportional to the whole set. [`extended`] finds anomalies that Maelstrom does not report.
 
 mod export;
 mod extended;
@@ -26,7 +28,7 @@ const MAX_WORST: usize = 8;
 /// The outcome of each element of a set. Lists are sorted.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SetReport {
-    /// The number of elements that clients invoked an add of.
+    /// The number of distinct elements that clients tried to add.
     pub attempts: usize,
     /// The number of stable elements.
     pub stable: usize,
@@ -36,11 +38,11 @@ pub struct SetReport {
     pub never_read: Vec<Value>,
     /// The stable elements that some read missed after they were known.
     pub stale: Vec<Value>,
-    /// The stalest of them, the worst first.
+    /// The stale elements with the highest latency, worst first.
     pub worst_stale: Vec<Stale>,
-    /// How long after they were known the stable elements were in every read.
+    /// Quantiles of the time from a stable element becoming known until every read returned it.
     pub stable_latencies: Option<Quantiles>,
-    /// How long after they were known the lost elements were last read.
+    /// Quantiles of the time from a lost element becoming known until the last read that returned it.
     pub lost_latencies: Option<Quantiles>,
     /// The violations that Maelstrom does not report.
     pub extended: Vec<SetViolation>,
@@ -49,26 +51,26 @@ pub struct SetReport {
 /// A stable element that a read missed after it was known.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stale {
-    /// The element.
+    /// The element's value.
     pub element: Value,
-    /// The time from when it was known until every read returned it.
+    /// The time from the element becoming known until every read returned it.
     pub latency_ms: i64,
-    /// The operation that made it known.
+    /// The acknowledgment or read that made the element known.
     pub known: Option<Op>,
-    /// The last read that missed it.
+    /// The last read that missed the element.
     pub last_absent: Option<Op>,
 }
 
-/// Checks a set: invalid if an element was lost, unknown if none is stable.
+/// Checks a set. The verdict is invalid if an element was lost, and otherwise unknown if no element is stable.
 ///
 /// # Errors
-/// If the value of a successful read is not a collection, or the elements cannot be sorted.
+/// Fails if a successful read did not return a collection, or if the elements cannot be sorted.
 pub fn check(history: &History) -> Result<SetReport, CheckError> {
     report(history, &Elements::of(history)?)
 }
 
 impl SetReport {
-    /// The report, if these values were added by requests that are not in the history.
+    /// Stops reporting the values in `sent` as invented, because requests outside the history added them.
     pub fn without_invented(mut self, sent: &[Value]) -> Self {
         for violation in self.extended.iter_mut().filter(|violation| violation.anomaly == SetAnomaly::Invented) {
             violation.cases.retain(|case| !sent.contains(&case.value));
@@ -78,41 +80,42 @@ impl SetReport {
     }
 }
 
-/// The stable latency of each stable element in milliseconds, and the element, the least latency first; empty where
-/// [`check`] fails.
+/// Returns each stable element with its stable latency in milliseconds, sorted by latency. Returns nothing if a read is
+/// malformed.
 #[must_use]
 pub fn stable_elements(history: &History) -> Vec<(i64, Value)> {
     let Ok(elements) = Elements::of(history) else { return Vec::new() };
-    let stable = elements.all.iter().enumerate().filter(|(_, element)| element.outcome() == Outcome::Stable);
+    let stable = elements.all.iter().enumerate().filter(|(_, element)| element.outcome() == ElementOutcome::Stable);
     let mut timed: Vec<_> = stable.map(|(id, element)| (element.latency_ms(history), id)).collect();
     timed.sort_unstable();
     timed.into_iter().map(|(latency, id)| (latency, elements.ids[id].clone())).collect()
 }
 
-/// The state of an element. Positions in the history count from one here: zero stands for never.
+/// The state of one element. Unless noted otherwise, history positions are 1-based, and 0 means never.
 #[derive(Default)]
-struct Element {
-    /// Its first acknowledgement or read.
+struct ElementState {
+    /// The position of the first acknowledgment or read of the element.
     known: usize,
-    /// The invocation of the last read that returned it, and of the last that did not.
+    /// The invocation of the last read that returned the element.
     last_present: usize,
+    /// The invocation of the last read that missed the element.
     last_absent: usize,
-    /// The number of the last read that returned it.
+    /// The sequence number of the last read that returned the element.
     seen_in: usize,
-    /// How many adds of it began, and how many of them failed.
-    begun: usize,
+    /// The number of adds that were invoked for the element. `failed` counts the adds that failed.
+    invoked: usize,
     failed: usize,
-    /// The position at which its last add was invoked, from zero.
-    begun_at: usize,
-    /// The completion of the last final read that missed it although it was known before.
+    /// The 0-based position at which the element's last add was invoked.
+    invoked_at: usize,
+    /// The completion of the last final read that missed the element after it became known.
     missed: usize,
 }
 
-/// The elements by their ids, and what else reads returned.
+/// The state of every element, plus the duplicate and invented values found in reads.
 #[derive(Default)]
 struct Elements {
     ids: Interner,
-    all: Vec<Element>,
+    all: Vec<ElementState>,
     reads: usize,
     duplicates: Duplicates,
     invented: Invented,
@@ -131,7 +134,7 @@ impl Elements {
                 ("add" | "broadcast", OpKind::Fail) => elements.fail(&op.value),
                 ("read", OpKind::Ok) => {
                     let Some(invocation) = invocation else { continue };
-                    let is_final = finals.contain(history, invocation);
+                    let is_final = finals.contains(history, invocation);
                     if is_final || !elements.follow(&op.value, position, invocation) {
                         elements.read(op, position, invocation)?;
                     }
@@ -146,16 +149,17 @@ impl Elements {
         Ok(elements)
     }
 
-    /// An add was invoked; if the element was added before, its state is reset.
+    /// Records the invocation of an add. Adding an element again resets its state.
     fn begin(&mut self, value: &Value, position: usize) {
         let id = self.ids.intern(value);
         if id == self.all.len() {
-            self.all.push(Element::default());
+            self.all.push(ElementState::default());
         } else {
             self.end_tracks();
         }
-        let Element { begun, failed, seen_in, .. } = self.all[id];
-        self.all[id] = Element { begun: begun + 1, failed, seen_in, begun_at: position, ..Element::default() };
+        let ElementState { invoked, failed, seen_in, .. } = self.all[id];
+        self.all[id] =
+            ElementState { invoked: invoked + 1, failed, seen_in, invoked_at: position, ..ElementState::default() };
     }
 
     fn fail(&mut self, value: &Value) {
@@ -180,7 +184,7 @@ impl Elements {
         }
     }
 
-    /// Records the known elements that the latest read, a final one, missed.
+    /// Records which known elements are missing from the final read that was just processed.
     fn miss(&mut self, position: usize, invocation: usize) {
         for element in &mut self.all {
             if element.seen_in != self.reads && (1..=invocation).contains(&element.known) {
@@ -189,8 +193,8 @@ impl Elements {
         }
     }
 
-    /// Handles a read, invoked at `invocation` and completed at `position`, if it continues a growing list, so that
-    /// only its new elements need to be visited; returns whether it does.
+    /// Tries the fast path for a read that extends an earlier list, visiting only the new elements. Returns false if
+    /// the caller must scan the whole read instead.
     fn follow(&mut self, value: &Value, position: usize, invocation: usize) -> bool {
         let Value::Ints(list) = value else { return false };
         let (new, ended) = self.tracks.follow(list, (position, invocation + 1), |int| self.ids.of_int(int));
@@ -209,17 +213,18 @@ impl Elements {
         }
     }
 
-    /// Updates the state of every element with the reads of a track.
+    /// Applies the reads of a finished track to every element.
     fn end_track(&mut self, track: &Track) {
         let latest = track.latest();
         for (id, element) in self.all.iter_mut().enumerate() {
-            let [with, without] = track.last(element.begun_at, id, &latest);
+            let [with, without] = track.last(element.invoked_at, id, &latest);
             element.last_present = with.max(element.last_present);
             element.last_absent = without.max(element.last_absent);
         }
     }
 
-    /// Handles a read, completed at `position`. It counts as present or absent at its invocation, as in Jepsen.
+    /// Scans a whole read that completed at `position`. As in Jepsen, elements count as present or absent at the read's
+    /// invocation.
     fn read(&mut self, op: &Op, position: usize, invocation: usize) -> Result<(), CheckError> {
         self.reads += 1;
         if let Value::Ints(ints) = &op.value {
@@ -238,7 +243,7 @@ impl Elements {
             }
         } else if !op.value.is_nil() {
             let (index, value) = (op.index, &op.value);
-            let problem = format!("the read completed at index {index} has {value} instead of a list of elements");
+            let problem = format!("the read completed at index {index} returned {value} instead of a list of elements");
             return Err(CheckError::Invalid(problem));
         }
         for element in &mut self.all {
@@ -250,37 +255,37 @@ impl Elements {
     }
 }
 
-impl Element {
-    /// It is known from its first acknowledgement or read on.
+impl ElementState {
+    /// Marks the element as known at `position`, unless it is already known.
     fn mark_known(&mut self, position: usize) {
         if self.known == 0 {
             self.known = position + 1;
         }
     }
 
-    fn outcome(&self) -> Outcome {
+    fn outcome(&self) -> ElementOutcome {
         let &Self { known, last_present: present, last_absent: absent, .. } = self;
         if present > absent {
-            Outcome::Stable
+            ElementOutcome::Stable
         } else if known > 0 && absent > present && absent > known {
-            Outcome::Lost
+            ElementOutcome::Lost
         } else {
-            Outcome::NeverRead
+            ElementOutcome::NeverRead
         }
     }
 
-    /// Milliseconds from when it was known until just after the last read that missed it, or returned it if it was
-    /// lost; zero if there was none.
+    /// Returns the milliseconds from the element becoming known until just after the last read that missed it. For a
+    /// lost element, the last read that returned it is used instead. Returns zero if there is no such read.
     fn latency_ms(&self, history: &History) -> i64 {
-        let time = |place: usize| place.checked_sub(1).map(|position| history.ops()[position].time);
-        let end = if self.outcome() == Outcome::Lost { self.last_present } else { self.last_absent };
+        let time = |one_based: usize| one_based.checked_sub(1).map(|position| history.ops()[position].time);
+        let end = if self.outcome() == ElementOutcome::Lost { self.last_present } else { self.last_absent };
         let end = time(end).map_or(0, |ns| ns + 1);
         (end - time(self.known).unwrap_or_default()).max(0) / 1_000_000
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Outcome {
+enum ElementOutcome {
     Stable,
     Lost,
     NeverRead,
@@ -289,19 +294,20 @@ enum Outcome {
 fn report(history: &History, elements: &Elements) -> Result<SetReport, CheckError> {
     let in_order = Value::sorted(elements.ids.values().to_vec())?;
     let in_order: Vec<usize> = in_order.iter().filter_map(|value| elements.ids.of(value)).collect();
-    let with = |outcome: Outcome| in_order.iter().copied().filter(move |id| elements.all[*id].outcome() == outcome);
+    let with =
+        |outcome: ElementOutcome| in_order.iter().copied().filter(move |id| elements.all[*id].outcome() == outcome);
     let timed = |outcome| with(outcome).map(|id| (elements.all[id].latency_ms(history), id)).collect::<Vec<_>>();
-    let (stable, lost) = (timed(Outcome::Stable), timed(Outcome::Lost));
+    let (stable, lost) = (timed(ElementOutcome::Stable), timed(ElementOutcome::Lost));
     let late: Vec<_> = stable.iter().copied().filter(|(latency, _)| *latency > 0).collect();
-    // Among equally late elements, the last comes first.
+    // Elements with equal latency are listed in descending order.
     let mut worst: Vec<_> = late.iter().rev().copied().collect();
     worst.sort_by_key(|(latency, _)| Reverse(*latency));
 
     let value = |id: usize| elements.ids[id].clone();
     let values = |timed: &[(i64, usize)]| timed.iter().map(|(_, id)| value(*id)).collect();
     let quantiles = |timed: &[(i64, usize)]| Quantiles::of(timed.iter().map(|(latency, _)| *latency).collect());
-    let op = |place: usize| {
-        let op = &history.ops()[place.checked_sub(1)?];
+    let op = |one_based: usize| {
+        let op = &history.ops()[one_based.checked_sub(1)?];
         Some(if op.f == "broadcast" { Op { f: "add".into(), ..op.clone() } } else { op.clone() })
     };
     let described = |(latency_ms, id): &(i64, usize)| Stale {
@@ -314,7 +320,7 @@ fn report(history: &History, elements: &Elements) -> Result<SetReport, CheckErro
         attempts: elements.all.len(),
         stable: stable.len(),
         lost: values(&lost),
-        never_read: with(Outcome::NeverRead).map(value).collect(),
+        never_read: with(ElementOutcome::NeverRead).map(value).collect(),
         stale: values(&late),
         worst_stale: worst.iter().take(MAX_WORST).map(described).collect(),
         stable_latencies: quantiles(&stable),

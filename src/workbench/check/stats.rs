@@ -6,17 +6,17 @@ use super::{CheckReport, Verdict, Violation};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
-/// Operations that need not succeed even once.
+/// Functions that are allowed to never succeed.
 const EXEMPT: [&str; 2] = ["crash", "debug-topic-partitions"];
 
-/// Numbers of operations by outcome.
+/// Operation counts by outcome.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct OutcomeCounts {
-    /// The number that succeeded.
+    /// The number of successful operations.
     pub ok: usize,
-    /// The number that failed.
+    /// The number of failed operations.
     pub fail: usize,
-    /// The number that are indeterminate.
+    /// The number of indeterminate operations.
     pub info: usize,
 }
 
@@ -30,7 +30,7 @@ impl OutcomeCounts {
         }
     }
 
-    /// The sum.
+    /// Returns the total number of completed operations.
     #[must_use]
     pub const fn all(self) -> usize {
         self.ok + self.fail + self.info
@@ -50,13 +50,13 @@ impl OutcomeCounts {
 /// Outcomes of the operations of a run.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct StatsReport {
-    /// Of all operations.
+    /// The counts over all operations.
     pub total: OutcomeCounts,
-    /// By `f`.
+    /// The counts for each function (`:f`).
     pub by_f: BTreeMap<Box<str>, OutcomeCounts>,
 }
 
-/// Counts operations: invalid if all of one `f` failed or are indeterminate.
+/// Counts operations. The history is invalid if some function never succeeded.
 #[must_use]
 pub fn check(history: &History) -> StatsReport {
     let mut report = StatsReport::default();
@@ -68,14 +68,14 @@ pub fn check(history: &History) -> StatsReport {
 }
 
 impl StatsReport {
-    /// The `f`s of which no operation succeeded, except those that need not succeed.
+    /// Returns the functions that were expected to succeed but never did.
     pub fn never_succeeded(&self) -> impl Iterator<Item = (&str, OutcomeCounts)> {
-        self.expected_to_succeed().filter(|(_, tally)| tally.ok == 0)
+        self.expected_to_succeed().filter(|(_, outcomes)| outcomes.ok == 0)
     }
 
-    /// The `f`s that must succeed.
+    /// Returns the functions that must succeed at least once.
     pub fn expected_to_succeed(&self) -> impl Iterator<Item = (&str, OutcomeCounts)> {
-        self.by_f.iter().map(|(f, tally)| (&**f, *tally)).filter(|(f, _)| !EXEMPT.contains(f))
+        self.by_f.iter().map(|(f, outcomes)| (&**f, *outcomes)).filter(|(f, _)| !EXEMPT.contains(f))
     }
 }
 
@@ -85,8 +85,8 @@ impl CheckReport for StatsReport {
     }
 
     fn to_edn(&self) -> Value {
-        let by_f = self.by_f.iter().map(|(f, tally)| {
-            let entries = Value::record(tally.to_entries(Verdict::from(tally.ok > 0)));
+        let by_f = self.by_f.iter().map(|(f, outcomes)| {
+            let entries = Value::record(outcomes.to_entries(Verdict::from(outcomes.ok > 0)));
             (Value::Keyword(f.to_string().into()), entries)
         });
         let [verdict, count, ok, fail, info] = self.total.to_entries(self.verdict());
@@ -94,9 +94,14 @@ impl CheckReport for StatsReport {
     }
 
     fn violations(&self) -> Vec<Violation> {
-        let violation = |(f, tally): (&str, OutcomeCounts)| {
-            let count = tally.all();
-            Violation { anomaly: "no-success", count, sentence: format!("not one of {count} operations {f} succeeded") }
+        let violation = |(f, outcomes): (&str, OutcomeCounts)| {
+            let count = outcomes.all();
+            let sentence = if count == 1 {
+                format!("the only {f} operation did not succeed")
+            } else {
+                format!("none of the {count} {f} operations succeeded")
+            };
+            Violation { anomaly: "no-success", count, sentence }
         };
         self.never_succeeded().map(violation).collect()
     }
@@ -119,13 +124,13 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_that_never_succeeds_invalidates() {
+    fn a_function_that_never_succeeds_is_invalid() {
         let result = check(&run(&["0 fail cas [1 2]", "0 ok read 1"]));
         assert_eq!(result.verdict(), Verdict::False);
     }
 
     #[test]
-    fn a_crash_that_never_succeeds_is_as_it_should_be() {
+    fn crash_operations_need_not_succeed() {
         let result = check(&run(&["0 info crash nil"]));
         assert_eq!(result.verdict(), Verdict::True);
         let crash = result.to_edn().get("by-f").and_then(|by_f| by_f.get("crash")).map(Verdict::of);
@@ -133,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn no_operations_at_all_are_valid() {
+    fn an_empty_history_is_valid() {
         assert_eq!(check(&History::default()).verdict(), Verdict::True);
     }
 }

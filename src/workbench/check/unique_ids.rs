@@ -1,32 +1,33 @@
-//! Checks that generated ids are unique (protocol §13.2).
+//! Checks that generated IDs are unique (protocol §13.2).
 
 use super::interner::Interner;
 use super::{CheckError, CheckReport, Verdict, Violation};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
-/// The maximum number of duplicated ids in the results.
+/// The maximum number of duplicated IDs in the results.
 const MAX_LISTED: usize = 48;
 
-/// The generated ids.
+/// The result of checking the generated IDs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UniqueIdsReport {
     /// The number of requests.
     pub attempted: usize,
     /// The number of acknowledged requests.
     pub acknowledged: usize,
-    /// The number of duplicated ids.
+    /// The number of distinct IDs that were generated more than once.
     pub duplicated_count: usize,
-    /// The most frequent of those with their counts, sorted by id.
+    /// The most frequently duplicated IDs with their counts, sorted by ID.
     pub duplicated: Vec<(Value, usize)>,
-    /// The least and the greatest id.
+    /// The minimum and maximum ID.
     pub range: Option<(Value, Value)>,
 }
 
-/// Checks ids: invalid if two acknowledged requests got the same one.
+/// Checks generated IDs. The history is invalid if two acknowledged requests received the same ID.
 ///
 /// # Errors
-/// If ids cannot be compared, such as strings with numbers, so that their range is undefined.
+/// Fails if the IDs cannot be compared (for example, a mix of strings and numbers), because their range is then
+/// undefined.
 pub fn check(history: &History) -> Result<UniqueIdsReport, CheckError> {
     let requests = || history.client_ops().filter(|(_, op)| op.f == "generate");
     let attempted = requests().filter(|(_, op)| op.kind == OpKind::Invoke).count();
@@ -41,7 +42,7 @@ pub fn check(history: &History) -> Result<UniqueIdsReport, CheckError> {
     })
 }
 
-/// The duplicated ids with their counts, in the order of their first occurrence.
+/// Returns the duplicated IDs with their counts, in order of first occurrence.
 fn duplicates(ids: &[&Value]) -> Vec<(Value, usize)> {
     let (mut distinct, mut counts) = (Interner::default(), Vec::new());
     for id in ids {
@@ -53,13 +54,13 @@ fn duplicates(ids: &[&Value]) -> Vec<(Value, usize)> {
     counted.filter(|(_, count)| *count > 1).map(|(id, count)| (id.clone(), count)).collect()
 }
 
-/// The most frequent of the duplicated ids with their counts, sorted by id.
+/// Returns the [`MAX_LISTED`] most frequently duplicated IDs with their counts, sorted by ID.
 fn most_frequent(duplicated: &[(Value, usize)]) -> Result<Vec<(Value, usize)>, CheckError> {
     let mut distinct = Interner::default();
     for (id, _) in duplicated {
         distinct.intern(id);
     }
-    let count_of = |id: &Value| distinct.of(id).map_or(0, |place| duplicated[place].1);
+    let count_of = |id: &Value| distinct.of(id).map_or(0, |index| duplicated[index].1);
     let mut ids = Value::sorted(distinct.values().to_vec())?;
     ids.reverse();
     ids.sort_by_key(|id| std::cmp::Reverse(count_of(id)));
@@ -68,7 +69,7 @@ fn most_frequent(duplicated: &[(Value, usize)]) -> Result<Vec<(Value, usize)>, C
     Ok(ids.into_iter().map(|id| (id.clone(), count_of(&id))).collect())
 }
 
-/// The least and the greatest id.
+/// Returns the minimum and maximum ID.
 fn range(ids: &[&Value]) -> Result<Option<(Value, Value)>, CheckError> {
     let Some((first, rest)) = ids.split_first() else { return Ok(None) };
     let (mut least, mut greatest) = (*first, *first);
@@ -102,7 +103,14 @@ impl CheckReport for UniqueIdsReport {
 
     fn violations(&self) -> Vec<Violation> {
         let ids = self.duplicated.iter().map(|(id, _)| id);
-        Violation::listed("duplicated", "values given more than once", self.duplicated_count, ids).into_iter().collect()
+        Violation::listed(
+            "duplicated",
+            ["ID was generated more than once", "IDs were generated more than once"],
+            self.duplicated_count,
+            ids,
+        )
+        .into_iter()
+        .collect()
     }
 }
 
@@ -125,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_given_twice_is_invalid() {
+    fn a_duplicate_id_is_invalid() {
         let result = answered(&["7", "3", "7", "3", "7"]).expect("comparable");
         assert_eq!(Verdict::of(&result), Verdict::False);
         assert_eq!(result.get("duplicated").map(ToString::to_string).as_deref(), Some("{3 2, 7 3}"));
@@ -140,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_duplicates_the_rarest_are_not_listed() {
+    fn only_the_most_frequent_duplicates_are_listed() {
         let often: Vec<_> = (0..60).flat_map(|id| vec![id.to_string(); 2 + usize::from(id >= 30)]).collect();
         let result = answered(&often.iter().map(String::as_str).collect::<Vec<_>>()).expect("comparable");
         assert_eq!(result.get("duplicated-count").and_then(Value::as_int), Some(60));
@@ -151,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_without_an_order_cannot_be_judged() {
+    fn incomparable_ids_are_an_error() {
         for ids in [["1", "\"a\""], ["{\"a\" 1}", "{\"a\" 2}"]] {
             assert!(answered(&ids).is_err(), "{ids:?}");
         }

@@ -1,4 +1,4 @@
-//! Verdicts, violations, and the interface of every checker's report.
+//! Verdicts, violations, and the trait that every checker's report implements.
 
 use std::any::Any;
 use std::fmt;
@@ -10,28 +10,28 @@ use crate::quote::cut;
 /// The outcome of a checker or of a whole run, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Verdict {
-    /// Valid.
+    /// The history is valid.
     True,
-    /// Not decided.
+    /// The checker could not decide.
     Unknown,
-    /// Invalid.
+    /// The history is invalid.
     False,
 }
 
 impl Verdict {
-    /// The worse of two.
+    /// Returns the worse of two verdicts.
     #[must_use]
     pub fn merge(self, other: Self) -> Self {
         self.max(other)
     }
 
-    /// `:valid?` of results that were read from a file; unknown if there is none.
+    /// Reads the verdict from the `:valid?` key of a results map. A missing key means unknown.
     #[must_use]
     pub fn of(result: &Value) -> Self {
         if let Some(Value::Bool(valid)) = result.get("valid?") { Self::from(*valid) } else { Self::Unknown }
     }
 
-    /// The word for the summary.
+    /// Returns the verdict as the summary prints it.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -41,7 +41,7 @@ impl Verdict {
         }
     }
 
-    /// The value of `:valid?`: `true`, `:unknown` or `false`.
+    /// Returns the value for `:valid?`: `true`, `:unknown` or `false`.
     #[must_use]
     pub const fn to_value(self) -> Value {
         match self {
@@ -58,52 +58,53 @@ impl From<bool> for Verdict {
     }
 }
 
-/// The report of one checker: all that the summary, the page, `JUnit`, `--strict` and the swarm know of it.
+/// The report of one checker. The summary, the HTML report, `JUnit` output, `--strict` and swarms all use this
+/// interface.
 pub trait CheckReport: Any + fmt::Debug + Send + Sync {
-    /// Maelstrom's verdict.
+    /// Returns the verdict under Maelstrom's rules.
     fn verdict(&self) -> Verdict;
 
-    /// The report as it is written to `results.edn`.
+    /// Returns the report as it is written to `results.edn`.
     fn to_edn(&self) -> Value;
 
-    /// The reasons for the verdict; none if it is [`Verdict::True`].
+    /// Returns the reasons for the verdict. The list is empty for [`Verdict::True`].
     fn violations(&self) -> Vec<Violation> {
         Vec::new()
     }
 
-    /// The verdict of the extended checks, if the workload has any that can differ from Maelstrom's.
+    /// Returns the verdict of the extended checks, which go beyond Maelstrom's, if the workload has any.
     fn extended_verdict(&self) -> Option<Verdict> {
         None
     }
 
-    /// Violations that Maelstrom does not report.
+    /// Returns the violations that Maelstrom does not report.
     fn extended_violations(&self) -> Vec<Violation> {
         Vec::new()
     }
 
-    /// The extended violations that contradict the very property that the user asked for, which Maelstrom accepts
-    /// without checking it. `gloomers check` counts them even without `--strict`.
+    /// Returns the extended violations of a property that the user explicitly requested and that Maelstrom accepts
+    /// without checking. `gloomers check` counts these even without `--strict`.
     fn requested_violations(&self) -> Vec<Violation> {
         Vec::new()
     }
 
-    /// The parts of the requested property that were not checked.
+    /// Returns the parts of the requested property that were not checked.
     fn caveats(&self) -> Vec<Caveat> {
         Vec::new()
     }
 
-    /// The first cases of each anomaly in words, as far as the history alone shows them.
+    /// Returns explanations of the first few cases of each anomaly, based on the history alone.
     fn paragraphs(&self) -> Vec<Paragraph> {
         Vec::new()
     }
 
-    /// The latencies until values were visible on every node, if the checker measures them.
+    /// Returns how long values took to become visible on every node, if the checker measures that.
     fn stable_latencies(&self) -> Option<&Quantiles> {
         None
     }
 }
 
-/// One case of an anomaly in words.
+/// A human-readable explanation of one case of an anomaly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Paragraph {
     /// The name of the anomaly in the results.
@@ -112,23 +113,23 @@ pub struct Paragraph {
     pub label: Option<String>,
     /// The first line.
     pub title: String,
-    /// The other lines.
+    /// The lines after the title.
     pub details: Vec<String>,
 }
 
 impl Paragraph {
-    /// A paragraph without a label, whose first line is its title.
+    /// Creates an unlabeled paragraph, using the first line as its title.
     pub(super) fn new(anomaly: &'static str, lines: impl IntoIterator<Item = String>) -> Self {
         let mut lines = lines.into_iter();
         Self { anomaly, label: None, title: lines.next().unwrap_or_default(), details: lines.collect() }
     }
 
-    /// A single sentence that is labelled with the name of the anomaly.
+    /// Creates a one-sentence paragraph labeled with the name of the anomaly.
     pub(super) fn labelled(anomaly: &'static str, sentence: String) -> Self {
         Self { label: Some(anomaly.to_owned()), ..Self::new(anomaly, [sentence]) }
     }
 
-    /// The lines as the results have them.
+    /// Returns the paragraph's lines as they appear in the results.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let first = self.label.as_ref().map_or_else(|| self.title.clone(), |label| format!("{label}: {}", self.title));
@@ -136,45 +137,49 @@ impl Paragraph {
     }
 }
 
-/// All cases of one anomaly.
+/// A summary of all cases of one anomaly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// The name of the anomaly in the results.
     pub anomaly: &'static str,
-    /// How many cases there are.
+    /// The number of cases.
     pub count: usize,
-    /// A sentence that names the first cases.
+    /// A one-line description for the summary.
     pub sentence: String,
 }
 
-/// Limits on a list of values in a sentence: how many, and how many characters of each and of all.
+/// The maximum number of values listed in a sentence.
 const MAX_VALUES: usize = 8;
+/// The maximum length of one listed value, in characters.
 const MAX_VALUE_CHARS: usize = 60;
+/// The maximum length of a whole list of values, in characters.
 const MAX_LIST_CHARS: usize = 160;
 
 impl Violation {
-    /// A violation of `count` values, of which it lists the first after a description; `None` if there are none.
+    /// Creates a violation such as "2 values were lost: 3, 7", listing the first few `values`. Returns `None` if
+    /// `count` is zero.
     pub(super) fn listed<'a>(
         anomaly: &'static str,
-        what: &str,
+        [singular, plural]: [&str; 2],
         count: usize,
         values: impl IntoIterator<Item = &'a Value>,
     ) -> Option<Self> {
         let brief = |value: &Value| cut(&quoted(value), MAX_VALUE_CHARS);
         let listed_values: Vec<_> = values.into_iter().take(MAX_VALUES).map(brief).collect();
         let more = if count > listed_values.len() { ", …" } else { "" };
-        let sentence = format!("{what} ({count}): {}{more}", cut(&listed_values.join(", "), MAX_LIST_CHARS));
+        let description = if count == 1 { singular } else { plural };
+        let sentence = format!("{count} {description}: {}{more}", cut(&listed_values.join(", "), MAX_LIST_CHARS));
         (count > 0).then_some(Self { anomaly, count, sentence })
     }
 }
 
-/// The entry `:in-words`: for each anomaly, by its name, the paragraphs that explain it.
+/// Builds the `:in-words` entry, which maps each anomaly's name to the paragraphs that explain it.
 pub(super) fn in_words(report: &impl CheckReport) -> (&'static str, Value) {
     let of_one = |all: &[Paragraph]| (all[0].anomaly, all.iter().map(|it| Value::lines(it.lines())).collect());
     ("in-words", Value::record(report.paragraphs().chunk_by(|one, next| one.anomaly == next.anomaly).map(of_one)))
 }
 
-/// Values joined by a separator, cut to [`MAX_LIST_CHARS`].
+/// Joins values with `separator` and truncates the result to [`MAX_LIST_CHARS`].
 pub(super) fn brief_list<T: AsRef<str>>(values: &[T], separator: &str) -> String {
     let values: Vec<&str> = values.iter().map(AsRef::as_ref).collect();
     cut(&values.join(separator), MAX_LIST_CHARS)
@@ -191,16 +196,16 @@ impl From<[i64; Quantiles::LEVELS.len()]> for Quantiles {
 }
 
 impl Quantiles {
-    /// The levels.
+    /// The quantile levels, from the minimum to the maximum.
     pub const LEVELS: [f64; 5] = [0.0, 0.5, 0.95, 0.99, 1.0];
 
-    /// The quantiles of latencies in milliseconds; `None` if there are none.
+    /// Computes the quantiles of latencies given in milliseconds. Returns `None` if `ms` is empty.
     #[must_use]
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_precision_loss,
         clippy::cast_sign_loss,
-        reason = "an index below the number of latencies"
+        reason = "the product is an index between 0 and the number of latencies"
     )]
     pub fn of(mut ms: Vec<i64>) -> Option<Self> {
         let last = ms.len().checked_sub(1)?;
@@ -208,18 +213,18 @@ impl Quantiles {
         Some(Self(Self::LEVELS.map(|level| ms[last.min((ms.len() as f64 * level) as usize)])))
     }
 
-    /// The quantile at a level, in milliseconds; `None` if it is not one of [`Self::LEVELS`].
+    /// Returns the latency in milliseconds at `level`, or `None` if `level` is not in [`Self::LEVELS`].
     #[must_use]
     pub fn at(&self, level: f64) -> Option<i64> {
         self.iter().find(|(known, _)| (known - level).abs() < 1e-9).map(|(_, ms)| ms)
     }
 
-    /// Each level with its milliseconds.
+    /// Iterates over `(level, milliseconds)` pairs.
     pub fn iter(&self) -> impl Iterator<Item = (f64, i64)> + '_ {
         Self::LEVELS.into_iter().zip(self.0)
     }
 
-    /// A map by level; Maelstrom writes the levels 0 and 1 as integers.
+    /// Returns a map from level to latency. Like Maelstrom, it writes the levels 0 and 1 as integers.
     pub(super) fn to_edn(self) -> Value {
         Value::Map(self.iter().map(|(level, ms)| (level_to_edn(level), Value::Int(ms))).collect())
     }
@@ -238,17 +243,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_verdict_wins_and_each_survives_the_map_that_carries_it() {
+    fn the_worst_verdict_wins_and_verdicts_round_trip_through_edn() {
         let verdicts = [Verdict::True, Verdict::Unknown, Verdict::False];
-        for (place, verdict) in verdicts.into_iter().enumerate() {
-            assert_eq!(verdicts.map(|other| verdict.merge(other)), [0, 1, 2].map(|other| verdicts[place.max(other)]));
+        for (index, verdict) in verdicts.into_iter().enumerate() {
+            assert_eq!(verdicts.map(|other| verdict.merge(other)), [0, 1, 2].map(|other| verdicts[index.max(other)]));
             assert_eq!(Verdict::of(&Value::record([("valid?", verdict.to_value())])), verdict);
         }
         assert_eq!(Verdict::of(&Value::Map(vec![])), Verdict::Unknown);
     }
 
     #[test]
-    fn quantiles_take_the_element_at_the_floor() {
+    fn quantile_indices_are_rounded_down() {
         let quantiles = Quantiles::of((0..100).rev().collect()).expect("not empty");
         assert_eq!(quantiles.to_edn().to_string(), "{0 0, 0.5 50, 0.95 95, 0.99 99, 1 99}");
         assert_eq!((quantiles.at(0.95), quantiles.at(0.9)), (Some(95), None));
@@ -256,13 +261,15 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_of_values_is_cut_and_counted() {
+    fn a_long_list_of_values_is_truncated_and_counted() {
         let values: Vec<_> = (1..10).map(Value::Int).collect();
-        let violation = Violation::listed("lost", "values lost", values.len(), &values).expect("there are some");
-        assert_eq!(violation.sentence, "values lost (9): 1, 2, 3, 4, 5, 6, 7, 8, …");
-        assert_eq!(Violation::listed("lost", "values lost", 0, &[]), None);
+        let violation = Violation::listed("lost", ["value was lost", "values were lost"], values.len(), &values)
+            .expect("the count is positive");
+        assert_eq!(violation.sentence, "9 values were lost: 1, 2, 3, 4, 5, 6, 7, 8, …");
+        assert_eq!(Violation::listed("lost", ["value was lost", "values were lost"], 0, &[]), None);
         let map = Value::Map(vec![("a".into(), Value::Nil)]);
-        let violation = Violation::listed("lost", "values lost", 1, [&map]).expect("there is one");
-        assert_eq!(violation.sentence, "values lost (1): {\"a\":null}");
+        let violation = Violation::listed("lost", ["value was lost", "values were lost"], 1, [&map])
+            .expect("the count is positive");
+        assert_eq!(violation.sentence, "1 value was lost: {\"a\":null}");
     }
 }

@@ -1,26 +1,26 @@
-//! Finds the reads of a counter that no set of adds explains. Maelstrom checks only the final reads.
+//! Finds non-final counter reads that no subset of the adds explains. Maelstrom checks only the final reads.
 //!
-//! A read may be arbitrarily stale, so it may return the sum of any subset of the adds that were invoked before it
-//! completed and that did not fail.
+//! A read may be arbitrarily stale. It may therefore return the sum of any subset of the adds that were invoked before
+//! the read completed and did not fail.
 
 use super::with_or_without;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
-/// The maximum number of intervals of sums. Each add takes time in proportion to their number, which large deltas
-/// double. Beyond the bound, only the least and the greatest sum are kept.
+/// The maximum number of intervals to track. An add takes time proportional to the number of intervals, and a large
+/// delta can double that number. Above this limit, only the minimum and maximum sum are kept.
 pub(super) const MAX_INTERVALS: usize = 1 << 12;
 
-/// The result of checking the reads that are not final.
+/// The result of checking the non-final reads.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct EarlierReads {
-    /// The reads that no set of adds explains.
+    /// The reads that no subset of the adds explains.
     pub impossible: Vec<Op>,
     /// Whether some read was compared only with the range of the sums.
     pub is_approximate: bool,
 }
 
-/// Checks the reads that are not final. The integers in `sent` may have been added outside the history.
+/// Checks the non-final reads. Each integer in `sent` counts as a possible add from outside the history.
 pub(super) fn check(history: &History, sent: &[Value]) -> EarlierReads {
     let mut sums = Sums { intervals: vec![(0, 0)], is_range: false };
     sent.iter().filter_map(Value::as_int).for_each(|delta| sums.add(delta));
@@ -33,7 +33,7 @@ pub(super) fn check(history: &History, sent: &[Value]) -> EarlierReads {
             }
         } else if op.f == "read" && op.kind == OpKind::Ok && !op.is_final() {
             reads.is_approximate |= sums.is_range;
-            if !op.value.as_int().is_some_and(|value| sums.contain(value)) {
+            if !op.value.as_int().is_some_and(|value| sums.contains(value)) {
                 reads.impossible.push(op.clone());
             }
         }
@@ -41,9 +41,9 @@ pub(super) fn check(history: &History, sent: &[Value]) -> EarlierReads {
     reads
 }
 
-/// A superset of the sums of all subsets of the adds so far; exact unless `is_range`.
+/// The subset sums of the adds so far. If `is_range` is set, this is an over-approximation by a single interval.
 struct Sums {
-    /// Sorted and disjoint.
+    /// Sorted, disjoint, inclusive intervals.
     intervals: Vec<(i64, i64)>,
     is_range: bool,
 }
@@ -57,8 +57,8 @@ impl Sums {
         }
     }
 
-    fn contain(&self, value: i64) -> bool {
-        let place = self.intervals.partition_point(|(_, high)| *high < value);
-        self.intervals.get(place).is_some_and(|(low, _)| *low <= value)
+    fn contains(&self, value: i64) -> bool {
+        let index = self.intervals.partition_point(|(_, high)| *high < value);
+        self.intervals.get(index).is_some_and(|(low, _)| *low <= value)
     }
 }

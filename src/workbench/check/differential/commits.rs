@@ -1,11 +1,12 @@
-//! kafka's committed offsets: every listed offset against every commit, and no alarm for any correct way to store them.
+//! Differential tests for kafka's committed offsets. The oracle compares every listed offset with every commit. No
+//! correct way of storing offsets may cause a false positive.
 
 use std::collections::BTreeMap;
 
 use rand::RngExt as _;
 
-use super::draw::{Rng, Service, draw, one_of};
-use super::try_all;
+use super::generate::{Rng, Service, generate, one_of};
+use super::run_differential;
 use crate::check::kafka::{self, commits};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
@@ -13,21 +14,22 @@ use crate::history::{History, Op, OpKind, Process};
 /// How two nodes store the committed offset of one log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Design {
-    /// Each node keeps the highest offset, and learns the other's late.
+    /// Each node keeps the highest offset and receives the other node's commits after a delay.
     Highest,
     /// A shared store keeps the last offset.
     LastShared,
     /// Each node keeps the last offset, and the other's commits arrive late.
     LastReplicated,
-    /// Wrong: nodes drop commits and list offsets at random.
+    /// A buggy design in which nodes drop commits and list random offsets.
     Broken,
 }
 
-/// The nodes. They return the fields of a completion as its value, which [`with_fields`] moves to their place.
+/// Two simulated nodes. They return a completion's extra fields as its value, and [`with_fields`] moves them into
+/// place.
 struct Offsets {
     design: Design,
     held: [Option<i64>; 2],
-    /// Commits on their way to each node.
+    /// The commits in flight to each node.
     in_flight: [Vec<i64>; 2],
 }
 
@@ -57,16 +59,16 @@ impl Service for Offsets {
             let offset = self.in_flight[node].remove(0);
             self.store(node, offset);
         }
-        let errs = self.design == Design::Broken && rng.random_bool(0.3);
+        let is_buggy = self.design == Design::Broken && rng.random_bool(0.3);
         if f == "assign" {
-            let listed = if errs { Some(rng.random_range(-1..6)) } else { self.held[node] };
+            let listed = if is_buggy { Some(rng.random_range(-1..6)) } else { self.held[node] };
             return (
                 OpKind::Ok,
                 Value::record([(commits::LISTED, of_key(listed)), (commits::NODE, Value::count(node))]),
             );
         }
         let (offset, is_acknowledged) = (rng.random_range(0..5), rng.random_bool(0.8));
-        if !errs && (is_acknowledged || rng.random()) {
+        if !is_buggy && (is_acknowledged || rng.random()) {
             self.store(node, offset);
             if self.design == Design::LastShared {
                 self.store(1 - node, offset);
@@ -74,13 +76,14 @@ impl Service for Offsets {
                 self.in_flight[1 - node].push(offset);
             }
         }
-        // The generator drops the value of an indeterminate operation, so `with_fields` makes those of failures.
+        // The generator discards the value of an indeterminate operation. Return a failure instead, which `with_fields`
+        // may turn into a timeout.
         let kind = if is_acknowledged { OpKind::Ok } else { OpKind::Fail };
         (kind, Value::record([(commits::ATTEMPTED, of_key(Some(offset)))]))
     }
 }
 
-/// The history as the clients would record it; every second failure becomes a timeout.
+/// Rewrites a history into the form that real clients record. Failures at even indices become timeouts.
 fn with_fields(history: &History) -> History {
     let recorded = |op: &Op| Op {
         kind: if op.kind == OpKind::Fail && op.index.is_multiple_of(2) { OpKind::Info } else { op.kind },
@@ -91,15 +94,15 @@ fn with_fields(history: &History) -> History {
     history.ops().iter().map(recorded).collect()
 }
 
-/// The anomaly of each wrong `assign`, by its index.
-type Anomalies = BTreeMap<u64, &'static str>;
+/// Maps the index of each wrong `assign` to its anomaly.
+type AnomalyByIndex = BTreeMap<u64, &'static str>;
 
-fn checked(history: &History) -> Anomalies {
+fn checked(history: &History) -> AnomalyByIndex {
     let report = kafka::check(history).expect("well formed");
     report.wrong_offsets.iter().map(|wrong| (wrong.index, wrong.anomaly().name())).collect()
 }
 
-fn oracle(history: &History) -> Anomalies {
+fn oracle(history: &History) -> AnomalyByIndex {
     let offset = |op: &Op, field| op.extra(field)?.entry(&Value::Int(9))?.as_int();
     let pairs =
         |f: &'static str| history.pairs().filter_map(move |(begin, end)| Some((begin, end.filter(|_| begin.f == f)?)));
@@ -109,7 +112,7 @@ fn oracle(history: &History) -> Anomalies {
         parity(poll) == parity(list)
             && pairs("assign").any(|(_, it)| it.process == poll.process && it.index < poll.index)
     };
-    let anomaly = |(asked, list): (&Op, &Op)| {
+    let anomaly = |(requested, list): (&Op, &Op)| {
         if history.pairs().any(|(begin, end)| begin.f == "poll" && end.is_none() && begin.index < list.index) {
             return None;
         }
@@ -126,7 +129,7 @@ fn oracle(history: &History) -> Anomalies {
             let is_older = |(_, source): (&Op, &Op)| {
                 source.kind == OpKind::Ok && source.index < begin.index && (listed.is_none() || is_local(source, list))
             };
-            let is_known = end.kind == OpKind::Ok && end.index < asked.index && is_local(end, list);
+            let is_known = end.kind == OpKind::Ok && end.index < requested.index && is_local(end, list);
             is_known && offset(end, commits::ATTEMPTED) > Some(seen) && sources().all(is_older)
         };
         pairs("poll").any(is_forgotten).then_some((list.index, "forgotten-commit"))
@@ -135,19 +138,20 @@ fn oracle(history: &History) -> Anomalies {
 }
 
 #[test]
-fn wrong_committed_offsets_are_found_as_by_comparing_every_list_with_every_commit() {
+fn the_commit_checker_agrees_with_the_oracle() {
     let judge = |history: &History| {
         let history = with_fields(history);
         let (found, expected) = (checked(&history), oracle(&history));
         if found == expected { Ok(found.into_values().collect()) } else { Err(format!("{found:?}, not {expected:?}")) }
     };
-    try_all(30, |_| Offsets::new(Design::Broken), judge, &["invented-commit", "forgotten-commit"]);
+    run_differential(30, |_| Offsets::new(Design::Broken), judge, &["invented-commit", "forgotten-commit"]);
 }
 
 #[test]
 fn only_nodes_that_drop_or_invent_commits_are_reported() {
     for design in [Design::Highest, Design::LastShared, Design::LastReplicated, Design::Broken] {
-        let is_reported = |seed: &u64| !checked(&with_fields(&draw(*seed, 60, |_| Offsets::new(design)))).is_empty();
+        let is_reported =
+            |seed: &u64| !checked(&with_fields(&generate(*seed, 60, |_| Offsets::new(design)))).is_empty();
         let reported: Vec<u64> = (0..300).filter(is_reported).collect();
         let is_right = if design == Design::Broken { reported.len() > 150 } else { reported.is_empty() };
         assert!(is_right, "{design:?}: seeds {reported:?}");

@@ -1,11 +1,11 @@
-//! g-counter and pn-counter: every subset of the adds of unknown outcome.
+//! Differential test for g-counter and pn-counter. The oracle enumerates every subset of the indeterminate adds.
 
 use std::collections::BTreeSet;
 
 use rand::RngExt as _;
 
-use super::draw::{Rng, Service, one_of};
-use super::{Verdict, compare, try_all};
+use super::generate::{Rng, Service, one_of};
+use super::{Verdict, compare, run_differential};
 use crate::check::counter::{self, CounterReport, EarlierReads};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
@@ -26,12 +26,12 @@ impl Service for Counter {
         ("add", if is_malformed { Value::Float(1.5) } else { Value::Int(rng.random_range(self.lowest..5)) })
     }
 
-    fn perform(&mut self, _: u64, f: &str, asked: &Value, rng: &mut Rng) -> (OpKind, Value) {
+    fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let kind = one_of(rng, &[OpKind::Ok, OpKind::Ok, OpKind::Ok, OpKind::Info, OpKind::Info, OpKind::Fail]);
         if f == "add" {
             let happens = kind == OpKind::Ok || kind == OpKind::Info && rng.random_bool(0.5);
-            self.sum += asked.as_int().filter(|_| happens).unwrap_or_default();
-            return (kind, asked.clone());
+            self.sum += requested.as_int().filter(|_| happens).unwrap_or_default();
+            return (kind, requested.clone());
         }
         let off = if rng.random_bool(0.1) { rng.random_range(-3..4) } else { 0 };
         let is_malformed = rng.random_bool(self.malformed);
@@ -55,7 +55,9 @@ fn oracle(history: &History) -> Option<(Verdict, CounterReport)> {
     let sums: BTreeSet<i64> =
         (0..1 << open.len()).map(|subset| certain + chosen(subset).map(|(_, delta)| delta).sum::<i64>()).collect();
     let lows = sums.iter().filter(|sum| !sums.contains(&(*sum - 1)));
-    let high = |low: i64| (low..1_000).find(|sum| !sums.contains(&(sum + 1))).expect("the highest sum ends it");
+    let high = |low: i64| {
+        (low..1_000).find(|sum| !sums.contains(&(sum + 1))).expect("the last interval ends at the highest sum")
+    };
     let acceptable: Vec<_> = lows.map(|low| (*low, high(*low))).collect();
     let final_reads = ints(&finals)?;
     let wrong: Vec<Op> =
@@ -66,7 +68,7 @@ fn oracle(history: &History) -> Option<(Verdict, CounterReport)> {
     Some((Verdict::from(wrong.is_empty()), CounterReport { final_reads, acceptable, wrong, earlier }))
 }
 
-/// Whether a read returned the sum of some adds that had begun and did not fail.
+/// Returns whether a read's value is a subset sum of the adds that were invoked before it completed and did not fail.
 fn is_possible(history: &History, read: &Op) -> bool {
     let may_count = |(add, end): &(&Op, Option<&Op>)| {
         add.f == "add" && add.index < read.index && end.is_none_or(|end| end.kind != OpKind::Fail)
@@ -79,7 +81,7 @@ fn is_possible(history: &History, read: &Op) -> bool {
 }
 
 #[test]
-fn counters_may_end_at_any_sum_of_what_happened_and_what_may_have() {
+fn the_counter_checker_agrees_with_the_oracle() {
     for lowest in [0, -5] {
         let service = |rng: &mut Rng| Counter { sum: 0, lowest, malformed: one_of(rng, &[0.0, 0.0, 0.0, 0.1]) };
         let judge = |history: &History| {
@@ -91,6 +93,6 @@ fn counters_may_end_at_any_sum_of_what_happened_and_what_may_have() {
             kinds.extend(has_gaps.then_some("with gaps"));
             Ok(kinds)
         };
-        try_all(20, service, judge, &["valid", "invalid", "error", "with gaps", "impossible read"]);
+        run_differential(20, service, judge, &["valid", "invalid", "error", "with gaps", "impossible read"]);
     }
 }

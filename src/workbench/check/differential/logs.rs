@@ -1,17 +1,17 @@
-//! kafka: every message against every other.
+//! Differential test for kafka. The oracle compares every pair of messages.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand::RngExt as _;
 
-use super::draw::{Rng, Service, one_of};
-use super::{CheckReport as _, Verdict, transitive_closure, try_all};
+use super::generate::{Rng, Service, one_of};
+use super::{CheckReport as _, Verdict, run_differential, transitive_closure};
 use crate::check::kafka::{self, KafkaReport, LogAnomaly, LogCase, Sequence};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
 
-/// Two logs that may lose, repeat, reorder and mix up messages.
+/// Two logs that may lose, duplicate, reorder or invent messages.
 struct Logs {
     last: i64,
     contents: [Vec<(i64, i64)>; 2],
@@ -22,7 +22,7 @@ struct Logs {
 
 const KEYS: [&str; 2] = ["a", "b"];
 
-/// A transaction of one micro-operation.
+/// Builds a transaction with a single micro-operation.
 fn txn(parts: Vec<Value>) -> Value {
     Value::Vector(vec![Value::Vector(parts)])
 }
@@ -77,7 +77,7 @@ impl Service for Logs {
         }
     }
 
-    fn perform(&mut self, process: u64, f: &str, asked: &Value, rng: &mut Rng) -> (OpKind, Value) {
+    fn perform(&mut self, process: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let kind = match rng.random_range(0..8) {
             0 => OpKind::Fail,
             1 => OpKind::Info,
@@ -86,9 +86,9 @@ impl Service for Logs {
         if f == "poll" && kind == OpKind::Ok {
             return (kind, self.poll(process, rng));
         } else if f != "send" {
-            return (kind, asked.clone());
+            return (kind, requested.clone());
         }
-        let sent = parts(asked);
+        let sent = parts(requested);
         let (key, message) = (&sent[0][1], sent[0][2].as_int().expect("a message"));
         let log = &mut self.contents[usize::from(key.as_str() == Some("b"))];
         let offset = log.last().map_or(-1, |(offset, _)| *offset) + one_of(rng, &[1, 1, 2]);
@@ -102,29 +102,29 @@ impl Service for Logs {
     }
 }
 
-/// The lists in a list.
+/// Converts a list of lists into nested vectors.
 fn parts(value: &Value) -> Vec<Vec<Value>> {
     let inner = |item: &Value| item.items().into_iter().flatten().map(Cow::into_owned).collect();
     value.items().into_iter().flatten().map(|item| inner(&item)).collect()
 }
 
 /// A completed operation.
-struct Done<'a> {
+struct CompletedOp<'a> {
     op: &'a Op,
     process: u64,
     invocation: &'a Op,
     sent: Option<(String, i64, Option<i64>)>,
-    /// Of each polled log the offsets and messages.
+    /// The `(offset, message)` pairs polled from each log.
     polled: Vec<(String, Vec<(i64, i64)>)>,
     assigned: Option<Vec<String>>,
 }
 
-impl Done<'_> {
+impl CompletedOp<'_> {
     fn is(&self, kind: OpKind) -> bool {
         self.op.kind == kind
     }
 
-    /// The message it sent to a log, and its offset.
+    /// Returns the message that this operation sent to `key`, and its offset if known.
     fn send(&self, key: &str) -> Option<(i64, Option<i64>)> {
         self.sent.iter().find(|(other, ..)| other == key).map(|(_, message, offset)| (*message, *offset))
     }
@@ -141,7 +141,7 @@ impl Done<'_> {
         self.pairs(key).iter().any(|(_, other)| *other == message)
     }
 
-    /// The highest offset of a log that it returned; -1 if it polled the log and got nothing.
+    /// Returns the highest offset that this operation saw for `key`, or -1 if it polled the key and got no messages.
     fn highest(&self, key: &str) -> Option<i64> {
         let polled = self.polled.iter().find(|(other, _)| other == key);
         let polled = polled.map(|(_, pairs)| pairs.iter().map(|(offset, _)| *offset).fold(-1, i64::max));
@@ -149,13 +149,14 @@ impl Done<'_> {
     }
 }
 
-fn done(history: &History) -> Vec<Done<'_>> {
+fn done(history: &History) -> Vec<CompletedOp<'_>> {
     let ops = history.ops();
     let ends = (0..ops.len()).filter_map(|end| Some((end, history.partner(end).filter(|begun| *begun < end)?)));
     let done = ends.map(|(end, begun)| {
         let op = &ops[end];
-        let Process::Client(process) = op.process else { panic!("only clients end what they began") };
-        let mut done = Done { op, process, invocation: &ops[begun], sent: None, polled: Vec::new(), assigned: None };
+        let Process::Client(process) = op.process else { panic!("only client operations have completions") };
+        let mut done =
+            CompletedOp { op, process, invocation: &ops[begun], sent: None, polled: Vec::new(), assigned: None };
         let text = |value: &Value| value.as_str().expect("a key").to_owned();
         if op.f == "assign" {
             done.assigned = Some(op.value.items().into_iter().flatten().map(|key| text(&key)).collect());
@@ -184,14 +185,14 @@ fn done(history: &History) -> Vec<Done<'_>> {
     done.collect()
 }
 
-/// One log: the messages reported at each offset, in the order of offsets.
+/// The messages reported at each offset of one log, sorted by offset.
 struct Log<'a> {
     key: &'a str,
     rows: Vec<(i64, BTreeSet<i64>)>,
 }
 
 impl Log<'_> {
-    /// The distance between two messages, each at its last offset; 1 if either has none.
+    /// Returns the distance between the last positions of two messages, or 1 if either is not in the log.
     fn distance(&self, from: Option<i64>, to: Option<i64>) -> i64 {
         let at = |message: Option<i64>| {
             let message = message?;
@@ -204,17 +205,17 @@ impl Log<'_> {
     }
 }
 
-fn is_seen(all: &[Done<'_>], key: &str, message: i64) -> bool {
+fn is_seen(all: &[CompletedOp<'_>], key: &str, message: i64) -> bool {
     all.iter().any(|done| done.is(OpKind::Ok) && done.polls(key, message))
 }
 
-/// Whether its message is certainly in the log.
-fn is_certain(all: &[Done<'_>], done: &Done<'_>) -> bool {
+/// Returns whether the operation's message is known to be in the log.
+fn is_certain(all: &[CompletedOp<'_>], done: &CompletedOp<'_>) -> bool {
     let seen = || done.sent.iter().any(|(key, message, _)| is_seen(all, key, *message));
     done.is(OpKind::Ok) || done.is(OpKind::Info) && seen()
 }
 
-fn log<'a>(all: &[Done<'_>], key: &'a str) -> Log<'a> {
+fn log<'a>(all: &[CompletedOp<'_>], key: &'a str) -> Log<'a> {
     let mut reported: Vec<(i64, i64)> = all.iter().flat_map(|done| done.pairs(key)).collect();
     for done in all.iter().filter(|done| is_certain(all, done)) {
         reported.extend(done.send(key).and_then(|(message, offset)| Some((offset?, message))));
@@ -224,11 +225,11 @@ fn log<'a>(all: &[Done<'_>], key: &'a str) -> Log<'a> {
     Log { key, rows: offsets.into_iter().map(|offset| (offset, at(offset))).collect() }
 }
 
-/// Each error: its anomaly, and a text to compare.
-type Errors = Vec<(LogAnomaly, String)>;
+/// Errors as pairs of an anomaly and a description that can be compared.
+type OracleErrors = Vec<(LogAnomaly, String)>;
 
-/// Finds errors that depend on the contents of the log only.
-fn check_contents(all: &[Done<'_>], log: &Log<'_>, errors: &mut Errors) {
+/// Finds errors that depend only on the contents of the log.
+fn check_contents(all: &[CompletedOp<'_>], log: &Log<'_>, errors: &mut OracleErrors) {
     let key = log.key;
     for (offset, messages) in log.rows.iter().filter(|(_, messages)| messages.len() > 1) {
         errors.push((LogAnomaly::InconsistentOffsets, format!("{key} {offset} {}", messages.len())));
@@ -259,9 +260,9 @@ fn check_contents(all: &[Done<'_>], log: &Log<'_>, errors: &mut Errors) {
 }
 
 /// Finds errors that depend on the order of the log.
-fn check_order(all: &[Done<'_>], log: &Log<'_>, errors: &mut Errors) {
+fn check_order(all: &[CompletedOp<'_>], log: &Log<'_>, errors: &mut OracleErrors) {
     let key = log.key;
-    let mut found = Errors::new();
+    let mut found = OracleErrors::new();
     let mut polled = |distance: i64, skip, back| {
         if distance != 1 {
             found.push((if distance > 1 { skip } else { back }, format!("{key} {distance}")));
@@ -274,26 +275,28 @@ fn check_order(all: &[Done<'_>], log: &Log<'_>, errors: &mut Errors) {
         }
     }
     for (at, later) in all.iter().enumerate() {
-        // Whether the process has kept the log assigned since.
+        // Whether the log has stayed assigned to the process since operation `since`.
         let kept = |since: usize| {
             all[since..at].iter().all(|done| {
                 let other = done.process != later.process || done.is(OpKind::Fail);
                 other || done.assigned.as_ref().is_none_or(|keys| keys.iter().any(|other| other == key))
             })
         };
-        let before = |wanted: &dyn Fn(&Done<'_>) -> bool| {
+        let before = |wanted: &dyn Fn(&CompletedOp<'_>) -> bool| {
             let before = all[..at].iter().rposition(|done| done.process == later.process && wanted(done));
             before.filter(|at| kept(*at)).map(|at| &all[at])
         };
         if later.polled.iter().any(|(other, _)| other == key) {
-            let has_polled = |done: &Done<'_>| done.is(OpKind::Ok) && done.polled.iter().any(|(other, _)| other == key);
+            let has_polled =
+                |done: &CompletedOp<'_>| done.is(OpKind::Ok) && done.polled.iter().any(|(other, _)| other == key);
             if let Some(earlier) = before(&has_polled) {
                 let [from, to] = [earlier.pairs(key).last().copied(), later.pairs(key).first().copied()];
                 let distance = log.distance(from.map(|pair| pair.1), to.map(|pair| pair.1));
                 polled(distance, LogAnomaly::PollSkip, LogAnomaly::NonmonotonicPoll);
             }
         }
-        let sent = |done: &Done<'_>| done.send(key).filter(|_| !done.is(OpKind::Fail)).map(|(message, _)| message);
+        let sent =
+            |done: &CompletedOp<'_>| done.send(key).filter(|_| !done.is(OpKind::Fail)).map(|(message, _)| message);
         if let Some(earlier) = before(&|done| sent(done).is_some()).filter(|_| sent(later).is_some()) {
             let distance = log.distance(sent(earlier), sent(later));
             if distance < 1 {
@@ -304,10 +307,10 @@ fn check_order(all: &[Done<'_>], log: &Log<'_>, errors: &mut Errors) {
     errors.extend(found);
 }
 
-/// The number of strongly connected components, and whether there is any dependency.
-fn cycles(all: &[Done<'_>]) -> (usize, bool) {
-    let txns: Vec<&Done<'_>> = all.iter().filter(|done| done.assigned.is_none()).collect();
-    let follows = |a: &Done<'_>, b: &Done<'_>| {
+/// Returns the number of strongly connected components with a cycle, and whether the graph has any edge.
+fn cycles(all: &[CompletedOp<'_>]) -> (usize, bool) {
+    let txns: Vec<&CompletedOp<'_>> = all.iter().filter(|done| done.assigned.is_none()).collect();
+    let follows = |a: &CompletedOp<'_>, b: &CompletedOp<'_>| {
         let in_time = a.is(OpKind::Ok) && a.op.index < b.invocation.index;
         in_time || a.sent.iter().any(|(key, message, _)| b.polls(key, *message))
     };
@@ -318,8 +321,8 @@ fn cycles(all: &[Done<'_>]) -> (usize, bool) {
     (groups.len(), any)
 }
 
-/// The maximum time before a poll began for which the log already had more than its process had seen.
-fn worst_lag(all: &[Done<'_>]) -> i64 {
+/// Returns the worst lag: how long an unseen message had been in the log when a poll was invoked.
+fn worst_lag(all: &[CompletedOp<'_>]) -> i64 {
     let mut worst = 0;
     for (at, poll) in all.iter().enumerate().filter(|(_, done)| done.op.f == "poll" && done.is(OpKind::Ok)) {
         for key in KEYS {
@@ -334,8 +337,9 @@ fn worst_lag(all: &[Done<'_>]) -> i64 {
                 }
             }
             let Some(position) = position else { continue };
-            let is_beyond =
-                |done: &&Done<'_>| !done.is(OpKind::Fail) && done.highest(key).is_some_and(|high| high > position);
+            let is_beyond = |done: &&CompletedOp<'_>| {
+                !done.is(OpKind::Fail) && done.highest(key).is_some_and(|high| high > position)
+            };
             let first = all.iter().find(is_beyond).map(|done| done.op.time);
             worst = worst.max(first.map_or(0, |first| poll.invocation.time - first));
         }
@@ -343,8 +347,8 @@ fn worst_lag(all: &[Done<'_>]) -> i64 {
     worst
 }
 
-/// What checker and oracle must agree on: the number of errors of each anomaly, the errors themselves where all are
-/// listed, the worst lag in nanoseconds, and the causes of indeterminate operations.
+/// The results on which the checker and the oracle must agree: the count of each anomaly, the individual errors if all
+/// are listed, the worst lag in nanoseconds, and the causes of indeterminate operations.
 #[derive(Debug, PartialEq)]
 struct Comparable {
     counts: BTreeMap<LogAnomaly, usize>,
@@ -353,14 +357,20 @@ struct Comparable {
     causes: Vec<Value>,
 }
 
-/// The checker lists all errors of an anomaly up to this number.
+/// The checker lists every error of an anomaly as long as there are at most this many.
 const MAX_SHOWN: usize = 8;
 
 impl Comparable {
-    /// If an offset has several messages, the order of the log is undefined.
-    fn new(mut counts: BTreeMap<LogAnomaly, usize>, mut details: Errors, worst_lag: i64, causes: Vec<Value>) -> Self {
+    /// Normalizes the results. Ordering anomalies are dropped if an offset holds several messages, because the log
+    /// order is then undefined.
+    fn new(
+        mut counts: BTreeMap<LogAnomaly, usize>,
+        mut details: OracleErrors,
+        worst_lag: i64,
+        causes: Vec<Value>,
+    ) -> Self {
         if counts.contains_key(&LogAnomaly::InconsistentOffsets) {
-            counts.retain(|anomaly, _| !OF_ORDER.contains(anomaly));
+            counts.retain(|anomaly, _| !ORDER_ANOMALIES.contains(anomaly));
         }
         details.retain(|(anomaly, _)| counts.get(anomaly).is_some_and(|count| *count <= MAX_SHOWN));
         details.sort();
@@ -376,7 +386,7 @@ impl Comparable {
 }
 
 /// Anomalies that depend on the order of a log.
-const OF_ORDER: [LogAnomaly; 5] = [
+const ORDER_ANOMALIES: [LogAnomaly; 5] = [
     LogAnomaly::IntPollSkip,
     LogAnomaly::IntNonmonotonicPoll,
     LogAnomaly::PollSkip,
@@ -416,7 +426,7 @@ fn oracle(history: &History) -> Option<Comparable> {
     if !polled().all(|(key, pairs)| pairs.iter().all(|(_, message)| is_sent(key, *message))) {
         return None;
     }
-    let mut errors = Errors::new();
+    let mut errors = OracleErrors::new();
     for log in KEYS.map(|key| log(&all, key)) {
         check_contents(&all, &log, &mut errors);
         check_order(&all, &log, &mut errors);
@@ -432,12 +442,12 @@ fn oracle(history: &History) -> Option<Comparable> {
     let mut unseen: BTreeSet<(&str, i64)> =
         oks.iter().filter_map(|done| done.sent.as_ref()).map(|(key, message, _)| (&**key, *message)).collect();
     unseen.retain(|(key, message)| !is_seen(&all, key, *message));
-    // Jepsen also counts as unseen what the last successful operation is the first to poll from a log without a
-    // successful send.
+    // Jepsen quirk: if the last successful operation is the first to poll a log that has no successful send, the
+    // messages it polled also count as unseen.
     if let Some((last, before)) = oks.split_last() {
         for (key, pairs) in &last.polled {
             let touches =
-                |done: &&Done<'_>| done.polled.iter().any(|(other, _)| other == key) || done.send(key).is_some();
+                |done: &&CompletedOp<'_>| done.polled.iter().any(|(other, _)| other == key) || done.send(key).is_some();
             if !before.iter().any(touches) {
                 unseen.extend(pairs.iter().map(|(_, message)| (&**key, *message)));
             }
@@ -458,7 +468,7 @@ fn oracle(history: &History) -> Option<Comparable> {
 }
 
 #[test]
-fn logs_keep_what_they_acknowledge_in_one_order() {
+fn the_kafka_checker_agrees_with_the_oracle() {
     let service = |rng: &mut Rng| Logs {
         last: 0,
         contents: [Vec::new(), Vec::new()],
@@ -469,7 +479,7 @@ fn logs_keep_what_they_acknowledge_in_one_order() {
         let report = kafka::check(history).ok();
         let verdict = report.as_ref().map(KafkaReport::verdict);
         let (found, expected) = (report.map(Comparable::of), oracle(history));
-        // None of the anomalies drawn is allowed.
+        // The generator cannot produce an allowed anomaly, so any anomaly makes the history invalid.
         let valid = expected.as_ref().map(|expected| Verdict::from(expected.counts.is_empty()));
         if (&found, verdict) != (&expected, valid) {
             return Err(format!("found {verdict:?} {found:?}, expected {valid:?} {expected:?}"));
@@ -478,6 +488,6 @@ fn logs_keep_what_they_acknowledge_in_one_order() {
         Ok(kinds.chain([valid.map_or("error", Verdict::word)]).collect())
     };
     let sent_alone = ["int-nonmonotonic-send", "int-send-skip", "precommitted-read"];
-    let drawn = LogAnomaly::ALL.iter().map(|anomaly| anomaly.name()).filter(|name| !sent_alone.contains(name));
-    try_all(20, service, judge, &drawn.chain(["valid", "invalid", "error"]).collect::<Vec<_>>());
+    let generated = LogAnomaly::ALL.iter().map(|anomaly| anomaly.name()).filter(|name| !sent_alone.contains(name));
+    run_differential(20, service, judge, &generated.chain(["valid", "invalid", "error"]).collect::<Vec<_>>());
 }

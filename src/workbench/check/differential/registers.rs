@@ -1,9 +1,9 @@
-//! lin-kv: every order of the operations on a key.
+//! Differential test for lin-kv. The oracle tries every order of the operations on a key.
 
 use rand::RngExt as _;
 
-use super::draw::{Rng, Service, one_of};
-use super::{CheckReport as _, Verdict, try_all};
+use super::generate::{Rng, Service, one_of};
+use super::{CheckReport as _, Verdict, run_differential};
 use crate::check::Budget;
 use crate::check::linearizable::{self, KeyOutcome};
 use crate::edn::Value;
@@ -15,7 +15,7 @@ pub(in super::super) struct Registers {
     stale: f64,
 }
 
-/// Registers that are stale with this probability.
+/// Creates registers that misbehave with probability `stale`.
 pub(in super::super) const fn registers(stale: f64) -> Registers {
     Registers { held: [None; 2], stale }
 }
@@ -24,7 +24,7 @@ fn pair(key: i64, value: Value) -> Value {
     Value::Vector(vec![Value::Int(key), value])
 }
 
-/// The numbers in an operation's value, first its key.
+/// Flattens an operation's value into its integers, starting with the key.
 pub(in super::super) fn numbers(value: &Value) -> Vec<Option<i64>> {
     let inner = |item: &Value| match item.items() {
         Some(items) => items.map(|item| item.as_int()).collect(),
@@ -44,50 +44,51 @@ impl Service for Registers {
         }
     }
 
-    fn perform(&mut self, _: u64, f: &str, asked: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        let numbers = numbers(asked);
+    fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
+        let numbers = numbers(requested);
         let key = numbers[0].expect("a key");
         let held = &mut self.held[usize::from(key == 1)];
-        let is_unanswered = rng.random_bool(0.1);
-        let happens = !is_unanswered || rng.random_bool(0.5);
+        let times_out = rng.random_bool(0.1);
+        let happens = !times_out || rng.random_bool(0.5);
         let fits = f != "cas" || *held == numbers[1] || rng.random_bool(self.stale);
         if happens && fits && f != "read" && !rng.random_bool(self.stale) {
             *held = *numbers.last().expect("a value");
         }
         let wrong = rng.random_bool(self.stale).then(|| rng.random_range(0..4));
         match f {
-            _ if is_unanswered => (OpKind::Info, asked.clone()),
+            _ if times_out => (OpKind::Info, requested.clone()),
             "read" => (OpKind::Ok, pair(key, wrong.or(*held).map_or(Value::Nil, Value::Int))),
-            _ if fits => (OpKind::Ok, asked.clone()),
-            _ => (OpKind::Fail, asked.clone()),
+            _ if fits => (OpKind::Ok, requested.clone()),
+            _ => (OpKind::Fail, requested.clone()),
         }
     }
 }
 
-/// A call on a key, up to some position: its completion if it succeeded by then, else its invocation.
-struct Call<'a> {
+/// A call as seen in a prefix of the history. `op` is its completion if it succeeded within the prefix, and otherwise
+/// its invocation.
+struct OracleCall<'a> {
     op: &'a Op,
     begin: usize,
     end: Option<usize>,
 }
 
-fn calls(history: &History, key: i64, until: usize) -> Vec<Call<'_>> {
+fn calls(history: &History, key: i64, until: usize) -> Vec<OracleCall<'_>> {
     let ops = history.ops();
     let begins = (0..=until).filter(|at| ops[*at].is_invocation() && numbers(&ops[*at].value)[0] == Some(key));
     let calls = begins.filter_map(|begin| match history.partner(begin).map(|end| (end, ops[end].kind)) {
         Some((_, OpKind::Fail)) => None,
-        Some((end, OpKind::Ok)) if end <= until => Some(Call { op: &ops[end], begin, end: Some(end) }),
-        Some(_) | None => Some(Call { op: &ops[begin], begin, end: None }),
+        Some((end, OpKind::Ok)) if end <= until => Some(OracleCall { op: &ops[end], begin, end: Some(end) }),
+        Some(_) | None => Some(OracleCall { op: &ops[begin], begin, end: None }),
     });
     calls.collect()
 }
 
-/// Whether some order explains the remaining calls on a register that holds `held`.
-fn explained(left: &[&Call<'_>], held: Option<i64>) -> bool {
+/// Returns whether the remaining calls can be linearized, starting from the register value `held`.
+fn explained(left: &[&OracleCall<'_>], held: Option<i64>) -> bool {
     left.iter().all(|call| call.end.is_none())
         || left.iter().enumerate().any(|(index, call)| {
-            let others: Vec<&Call<'_>> = [&left[..index], &left[index + 1..]].concat();
-            // It cannot come before what had ended when it began.
+            let others: Vec<&OracleCall<'_>> = [&left[..index], &left[index + 1..]].concat();
+            // A call cannot be ordered before a call that completed before it was invoked.
             let too_early = others.iter().any(|other| other.end.is_some_and(|end| end < call.begin));
             let values = numbers(&call.op.value);
             let then = match (&*call.op.f, &values[1..]) {
@@ -100,7 +101,7 @@ fn explained(left: &[&Call<'_>], held: Option<i64>) -> bool {
         })
 }
 
-/// The position of the first completion on a key that no order explains.
+/// Returns the position of the first completion on `key` that cannot be linearized.
 fn violation(history: &History, key: i64) -> Option<usize> {
     let ops = history.ops();
     let ends = (0..ops.len()).filter(|at| ops[*at].is_client() && ops[*at].kind == OpKind::Ok);
@@ -110,7 +111,7 @@ fn violation(history: &History, key: i64) -> Option<usize> {
     })
 }
 
-/// The keys, each with the index of the first completion that cannot be linearized.
+/// For each key, the index of the first completion that cannot be linearized, if any.
 type Violations = Vec<(Value, Option<u64>)>;
 
 fn oracle(history: &History) -> Violations {
@@ -120,7 +121,7 @@ fn oracle(history: &History) -> Violations {
 }
 
 #[test]
-fn registers_are_linearizable_if_some_order_explains_them() {
+fn the_linearizability_checker_agrees_with_the_oracle() {
     let judge = |history: &History| {
         let report =
             linearizable::check(history, &Value::Nil, &Budget::default()).map_err(|problem| problem.to_string())?;
@@ -136,5 +137,5 @@ fn registers_are_linearizable_if_some_order_explains_them() {
         }
         Err(format!("found {found:?}, expected {expected:?}"))
     };
-    try_all(18, |rng| registers(one_of(rng, &[0.0, 0.0, 0.1, 0.3])), judge, &["valid", "invalid"]);
+    run_differential(18, |rng| registers(one_of(rng, &[0.0, 0.0, 0.1, 0.3])), judge, &["valid", "invalid"]);
 }

@@ -1,9 +1,9 @@
-//! echo and unique-ids, and what is counted in every workload: one operation against another.
+//! Differential tests for the echo, unique-ids, stats and availability checkers.
 
 use rand::RngExt as _;
 
-use super::draw::{Rng, Service, one_of};
-use super::{CheckReport as _, Verdict, compare, try_all};
+use super::generate::{Rng, Service, one_of};
+use super::{CheckReport as _, Verdict, compare, run_differential};
 use crate::check::echo::{EchoReport, WrongEcho};
 use crate::check::stats::{OutcomeCounts, StatsReport};
 use crate::check::unique_ids::UniqueIdsReport;
@@ -26,13 +26,13 @@ impl Service for Replies {
         (f, if f == "echo" { Value::str(format!("Please echo {}", rng.random_range(0..9))) } else { Value::Nil })
     }
 
-    fn perform(&mut self, _: u64, f: &str, asked: &Value, rng: &mut Rng) -> (OpKind, Value) {
+    fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
         if rng.random_bool(self.fails) {
-            return (one_of(rng, &[OpKind::Fail, OpKind::Info]), asked.clone());
+            return (one_of(rng, &[OpKind::Fail, OpKind::Info]), requested.clone());
         }
         if f == "echo" {
             let wrong = [Value::str("Please echo 1"), Value::Nil, Value::Int(3)];
-            let echo = if rng.random_bool(self.wrong) { &wrong[rng.random_range(0..3)] } else { asked }.clone();
+            let echo = if rng.random_bool(self.wrong) { &wrong[rng.random_range(0..3)] } else { requested }.clone();
             return (OpKind::Ok, Value::record([("type", Value::str("echo_ok")), ("echo", echo)]));
         }
         self.last_id += 1;
@@ -51,7 +51,7 @@ fn service(functions: &'static [&'static str]) -> impl Fn(&mut Rng) -> Replies {
     }
 }
 
-/// The lines of clients of a kind.
+/// Returns the client operations of the given type.
 fn of(history: &History, kind: OpKind) -> impl Iterator<Item = &Op> {
     history.ops().iter().filter(move |op| op.is_client() && op.kind == kind)
 }
@@ -94,31 +94,31 @@ fn unique_ids(history: &History) -> Option<(Verdict, UniqueIdsReport)> {
 }
 
 fn statistics(history: &History) -> (Verdict, StatsReport) {
-    let tally = |f: Option<&str>| {
+    let outcomes = |f: Option<&str>| {
         let count = |kind| of(history, kind).filter(|op| f.is_none_or(|f| op.f == f)).count();
         OutcomeCounts { ok: count(OpKind::Ok), fail: count(OpKind::Fail), info: count(OpKind::Info) }
     };
-    let by_f = ["echo", "generate", "crash"].map(|f| (f.into(), tally(Some(f))));
-    let by_f = by_f.into_iter().filter(|(_, tally)| tally.ok + tally.fail + tally.info > 0).collect();
-    let report = StatsReport { total: tally(None), by_f };
-    let works = report.by_f.iter().all(|(f, tally)| tally.ok > 0 || &**f == "crash");
+    let by_f = ["echo", "generate", "crash"].map(|f| (f.into(), outcomes(Some(f))));
+    let by_f = by_f.into_iter().filter(|(_, outcomes)| outcomes.ok + outcomes.fail + outcomes.info > 0).collect();
+    let report = StatsReport { total: outcomes(None), by_f };
+    let works = report.by_f.iter().all(|(f, outcomes)| outcomes.ok > 0 || &**f == "crash");
     (Verdict::from(works), report)
 }
 
 #[test]
-fn echoes_come_back_as_they_were_sent() {
+fn the_echo_checker_agrees_with_the_oracle() {
     let judge = |history: &History| compare(Ok(echo::check(history)), Some(echoes(history)));
-    try_all(20, service(&["echo"]), judge, &["valid", "invalid"]);
+    run_differential(20, service(&["echo"]), judge, &["valid", "invalid"]);
 }
 
 #[test]
-fn ids_are_given_out_once() {
+fn the_unique_ids_checker_agrees_with_the_oracle() {
     let judge = |history: &History| compare(unique_ids::check(history), unique_ids(history));
-    try_all(20, service(&["generate"]), judge, &["valid", "invalid", "error"]);
+    run_differential(20, service(&["generate"]), judge, &["valid", "invalid", "error"]);
 }
 
 #[test]
-fn every_function_needs_a_success_and_all_together_a_fraction() {
+fn the_stats_and_availability_checkers_agree_with_the_oracle() {
     let judge = |history: &History| {
         let kinds = compare(Ok(stats::check(history)), Some(statistics(history)))?;
         let (begun, ok) = (of(history, OpKind::Invoke).count(), of(history, OpKind::Ok).count());
@@ -130,5 +130,5 @@ fn every_function_needs_a_success_and_all_together_a_fraction() {
         if found == expected { Ok([kinds, vec![kind]].concat()) } else { Err(format!("{found:?}, not {expected:?}")) }
     };
     let kinds = ["valid", "invalid", "available", "unavailable"];
-    try_all(20, service(&["echo", "generate", "crash"]), judge, &kinds);
+    run_differential(20, service(&["echo", "generate", "crash"]), judge, &kinds);
 }

@@ -1,23 +1,23 @@
-//! broadcast and g-set: every element against every read.
+//! Differential test for broadcast and g-set. The oracle compares every element with every read.
 
 use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 
-use super::draw::{Rng, Service, one_of};
-use super::{Verdict, compare, try_all};
+use super::generate::{Rng, Service, one_of};
+use super::{Verdict, compare, run_differential};
 use crate::check::Quantiles;
 use crate::check::set_full::{self, SetReport, Stale};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
-/// A set that may lose, forget or repeat elements.
+/// A set that may lose elements, omit them from reads, or return extra ones.
 struct Set {
     add: &'static str,
     next: i64,
     held: Vec<i64>,
-    /// How likely a read misses an element.
+    /// The probability that a read misses an element.
     misses: f64,
-    /// Whether reads list the elements in the order of their adds, as replicas that are late by a few.
+    /// Whether reads list elements in insertion order, like a replica that lags by a few elements.
     in_order: bool,
 }
 
@@ -30,12 +30,12 @@ impl Service for Set {
         (self.add, Value::Int(if rng.random_bool(0.1) { rng.random_range(-2..5) } else { self.next }))
     }
 
-    fn perform(&mut self, process: u64, f: &str, asked: &Value, rng: &mut Rng) -> (OpKind, Value) {
+    fn perform(&mut self, process: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let kind = one_of(rng, &[OpKind::Ok, OpKind::Ok, OpKind::Ok, OpKind::Ok, OpKind::Fail, OpKind::Info]);
         if f != "read" {
             let lost = rng.random_bool(self.misses) || kind != OpKind::Ok && rng.random_bool(0.5);
-            self.held.extend(asked.as_int().filter(|_| !lost));
-            return (kind, asked.clone());
+            self.held.extend(requested.as_int().filter(|_| !lost));
+            return (kind, requested.clone());
         }
         if kind != OpKind::Ok || rng.random_bool(0.02) {
             return (kind, Value::Nil);
@@ -59,7 +59,7 @@ impl Service for Set {
 }
 
 /// The outcome of one element.
-struct Outcome<'a> {
+struct OracleOutcome<'a> {
     element: Value,
     name: &'static str,
     latency_ms: i64,
@@ -67,11 +67,11 @@ struct Outcome<'a> {
     last_absent: Option<&'a Op>,
 }
 
-fn outcome<'a>(history: &'a History, element: i64, add: &str) -> Outcome<'a> {
+fn outcome<'a>(history: &'a History, element: i64, add: &str) -> OracleOutcome<'a> {
     let (ops, element) = (history.ops(), Value::Int(element));
-    // Adding an element again starts it afresh.
+    // Adding an element again resets its state.
     let is_add = |at: &usize| ops[*at].f == add && ops[*at].kind == OpKind::Invoke && ops[*at].value == element;
-    let begin = (0..ops.len()).rfind(is_add).expect("it was added");
+    let begin = (0..ops.len()).rfind(is_add).expect("the element was added");
     let oks: Vec<usize> = (begin..ops.len()).filter(|at| ops[*at].is_client() && ops[*at].kind == OpKind::Ok).collect();
     let has = |at: &usize| ops[*at].value.items().is_some_and(|mut items| items.any(|item| *item == element));
     let is_read = |at: &usize| ops[*at].f == "read";
@@ -89,13 +89,13 @@ fn outcome<'a>(history: &'a History, element: i64, add: &str) -> Outcome<'a> {
     let until = if name == "stable" { absent } else { present };
     let until = until.map_or(0, |at| ops[at].time + 1);
     let latency_ms = known.map_or(0, |known| (until - ops[known].time).max(0) / 1_000_000);
-    Outcome { element, name, latency_ms, known: known.map(|at| &ops[at]), last_absent: absent.map(|at| &ops[at]) }
+    OracleOutcome { element, name, latency_ms, known: known.map(|at| &ops[at]), last_absent: absent.map(|at| &ops[at]) }
 }
 
-fn quantiles(outcomes: &[&Outcome<'_>]) -> Option<Quantiles> {
+fn quantiles(outcomes: &[&OracleOutcome<'_>]) -> Option<Quantiles> {
     let mut all: Vec<i64> = outcomes.iter().map(|outcome| outcome.latency_ms).collect();
     all.sort_unstable();
-    // In hundredths, so that no rounding is involved: the index is n * p, rounded down.
+    // Levels are percentages to avoid floating-point error. The index is n * p, rounded down.
     let at = |hundredths: usize| all[(all.len() * hundredths / 100).min(all.len() - 1)];
     (!all.is_empty()).then(|| [0, 50, 95, 99, 100].map(at).into())
 }
@@ -107,11 +107,11 @@ fn oracle(history: &History, add: &str) -> (Verdict, SetReport) {
     elements.dedup();
     let outcomes: Vec<_> = elements.iter().map(|element| outcome(history, *element, add)).collect();
     let named = |name: &str| outcomes.iter().filter(|outcome| outcome.name == name).collect::<Vec<_>>();
-    let values = |outcomes: &[&Outcome<'_>]| outcomes.iter().map(|outcome| outcome.element.clone()).collect();
+    let values = |outcomes: &[&OracleOutcome<'_>]| outcomes.iter().map(|outcome| outcome.element.clone()).collect();
     let (stable, lost) = (named("stable"), named("lost"));
     let mut late: Vec<_> = stable.iter().copied().filter(|outcome| outcome.latency_ms > 0).collect();
     let late_values = values(&late);
-    // Ascending by latency, equals in their order, all of it reversed.
+    // A stable ascending sort that is then reversed puts ties in descending order.
     late.sort_by_key(|outcome| outcome.latency_ms);
     let op = |op: &Op| Op { f: if op.f == "broadcast" { "add".into() } else { op.f.clone() }, ..op.clone() };
     let worst = late.iter().rev().take(8).map(|outcome| Stale {
@@ -140,7 +140,7 @@ fn oracle(history: &History, add: &str) -> (Verdict, SetReport) {
 }
 
 #[test]
-fn sets_lose_what_no_later_read_shows_and_are_as_late_as_the_last_read_that_misses() {
+fn the_set_checker_agrees_with_the_oracle() {
     for add in ["broadcast", "add"] {
         let service = |rng: &mut Rng| {
             let misses = one_of(rng, &[0.0, 0.05, 0.4]);
@@ -155,6 +155,6 @@ fn sets_lose_what_no_later_read_shows_and_are_as_late_as_the_last_read_that_miss
             let named = counts.iter().filter(|(count, _)| *count > 0).map(|(_, name)| *name).collect();
             Ok([named, compare(found, Some(expected))?].concat())
         };
-        try_all(20, service, judge, &["valid", "invalid", "unknown", "stable", "lost", "unread", "stale"]);
+        run_differential(20, service, judge, &["valid", "invalid", "unknown", "stable", "lost", "unread", "stale"]);
     }
 }

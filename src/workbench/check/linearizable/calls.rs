@@ -1,25 +1,25 @@
-//! The operations on one key as calls with invocation, completion and effect, over interned values.
+//! Converts the operations on each key into calls over interned values, the input to the search.
 
 use std::borrow::Cow;
 
-use crate::check::CheckError;
 use crate::check::interner::Interner;
+use crate::check::{CheckError, to_u32};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
-/// The effect of a call on the register, over ids of values; 0 is the initial value.
+/// A register operation on interned values. ID 0 is the initial value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Effect {
-    /// Returned this value.
+pub(super) enum RegisterOp {
+    /// A read that returned this value.
     Read(u32),
-    /// Sets this value.
+    /// A write of this value.
     Write(u32),
-    /// Sets the second value if the current one is the first.
+    /// A compare-and-set from the first value to the second.
     Cas(u32, u32),
 }
 
-impl Effect {
-    /// The value after the effect on `state`; `None` if it is not possible there.
+impl RegisterOp {
+    /// Returns the register's value after this operation, or `None` if the operation is illegal in `state`.
     pub(super) fn apply(self, state: u32) -> Option<u32> {
         match self {
             Self::Read(value) => (value == state).then_some(state),
@@ -28,7 +28,7 @@ impl Effect {
         }
     }
 
-    /// The value that it sets.
+    /// Returns the value that this operation writes, if any.
     pub(super) const fn sets(self) -> Option<u32> {
         if let Self::Write(value) | Self::Cas(_, value) = self { Some(value) } else { None }
     }
@@ -40,74 +40,75 @@ impl Effect {
 
 /// An operation that took effect, or may have.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Call {
-    pub(super) effect: Effect,
+pub(super) struct RegisterCall {
+    pub(super) effect: RegisterOp,
     pub(super) invocation: usize,
-    /// The position of its acknowledgement; without one, it may take effect at any later time, or never.
+    /// The history position of the acknowledgment. An unacknowledged call may take effect at any later time, or never.
     pub(super) completion: Option<usize>,
 }
 
-impl Call {
-    /// The position of its acknowledgement, else of its invocation.
+impl RegisterCall {
+    /// Returns the position of the acknowledgment, or of the invocation if there is none.
     pub(super) fn end(&self) -> usize {
         self.completion.unwrap_or(self.invocation)
     }
 }
 
-/// The calls on one key in the order of their invocations, and the values they name.
+/// The calls on one key in invocation order, and the values that they refer to.
 #[derive(Debug)]
-pub(super) struct Calls {
-    pub(super) all: Vec<Call>,
-    /// Those that ended with a definite error, and so did not take effect.
-    pub(super) denied: Vec<Call>,
+pub(super) struct RegisterCalls {
+    pub(super) all: Vec<RegisterCall>,
+    /// The calls that failed with a definite error and therefore must not take effect.
+    pub(super) failed_calls: Vec<RegisterCall>,
     values: Interner,
 }
 
-impl Calls {
+impl RegisterCalls {
     fn new(initial: &Value) -> Self {
         let mut values = Interner::default();
         values.intern(initial);
-        Self { all: Vec::new(), denied: Vec::new(), values }
+        Self { all: Vec::new(), failed_calls: Vec::new(), values }
     }
 
     fn id(&mut self, value: &Value) -> u32 {
-        u32::try_from(self.values.intern(value)).unwrap_or(u32::MAX)
+        to_u32(self.values.intern(value))
     }
     pub(super) fn value(&self, id: u32) -> &Value {
         &self.values[id as usize]
     }
     pub(super) fn value_count(&self) -> u32 {
-        u32::try_from(self.values.values().len()).unwrap_or(u32::MAX)
+        to_u32(self.values.values().len())
     }
 
-    /// Why a call is not possible on a register with the value `state`.
-    pub(super) fn complaint(&self, call: &Call, state: u32) -> String {
+    /// Returns Knossos's message for a call that is illegal when the register holds `state`.
+    pub(super) fn inconsistency(&self, call: &RegisterCall, state: u32) -> String {
         let held = self.value(state);
         match call.effect {
-            Effect::Read(value) => format!("can't read {} from register {held}", self.value(value)),
-            Effect::Cas(from, to) => format!("can't CAS {held} from {} to {}", self.value(from), self.value(to)),
-            Effect::Write(value) => format!("can't write {}", self.value(value)),
+            RegisterOp::Read(value) => format!("can't read {} from register {held}", self.value(value)),
+            RegisterOp::Cas(from, to) => format!("can't CAS {held} from {} to {}", self.value(from), self.value(to)),
+            RegisterOp::Write(value) => format!("can't write {}", self.value(value)),
         }
     }
 
-    /// The effect of an operation; none is that of a read of nil, which is legal in every state, and of one that was
-    /// not acknowledged, which returned nothing.
-    fn effect(&mut self, op: &Op, value: &Value) -> Result<Option<Effect>, CheckError> {
+    /// Parses an operation. Returns `None` for a read that does not constrain the search: a read of nil is legal in
+    /// every state, and an unacknowledged read has no result.
+    fn effect(&mut self, op: &Op, value: &Value) -> Result<Option<RegisterOp>, CheckError> {
         Ok(Some(match &*op.f {
             "read" if value.is_nil() || op.kind != OpKind::Ok => return Ok(None),
-            "read" => Effect::Read(self.id(value)),
-            "write" => Effect::Write(self.id(value)),
+            "read" => RegisterOp::Read(self.id(value)),
+            "write" => RegisterOp::Write(self.id(value)),
             "cas" => {
-                let (from, to) = pair(value).ok_or_else(|| CheckError::malformed(op, "a cas needs two values"))?;
-                Effect::Cas(self.id(&from), self.id(&to))
+                let (from, to) = pair(value)
+                    .ok_or_else(|| CheckError::malformed(op, "a cas needs an expected value and a new value"))?;
+                RegisterOp::Cas(self.id(&from), self.id(&to))
             }
-            _ => return Err(CheckError::malformed(op, "a register knows read, write and cas")),
+            _ => return Err(CheckError::malformed(op, "a register supports only read, write and cas")),
         }))
     }
 }
 
-/// The calls on each key, sorted by key, or by first operation if the keys cannot be compared.
-pub(super) fn by_key(history: &History, initial: &Value) -> Result<Vec<(Value, Calls)>, CheckError> {
+/// Groups the calls by key. Keys are sorted, or left in order of first use if they cannot be compared.
+pub(super) fn by_key(history: &History, initial: &Value) -> Result<Vec<(Value, RegisterCalls)>, CheckError> {
     let (mut keys, mut all) = (Interner::default(), Vec::new());
     for (position, op) in history.client_ops() {
         if op.kind != OpKind::Invoke {
@@ -116,19 +117,19 @@ pub(super) fn by_key(history: &History, initial: &Value) -> Result<Vec<(Value, C
         let completion = history.partner(position).map(|at| (at, &history.ops()[at]));
         let seen = completion.filter(|(_, completion)| completion.kind == OpKind::Ok);
         let line = seen.map_or(op, |(_, completion)| completion);
-        let malformed = || CheckError::malformed(line, "its value is not a pair of a key and a value");
+        let malformed = || CheckError::malformed(line, "its value must be a [key value] pair");
         let (key, value) = pair(&line.value).ok_or_else(malformed)?;
         let id = keys.intern(&key);
         if id == all.len() {
-            all.push(Calls::new(initial));
+            all.push(RegisterCalls::new(initial));
         }
         let calls = &mut all[id];
         let failed = completion.filter(|(_, completion)| completion.kind == OpKind::Fail);
         let effect = calls.effect(line, &value);
         if let Some(effect) = if failed.is_some() { effect.unwrap_or_default() } else { effect? } {
             let completion = seen.or(failed).map(|(at, _)| at);
-            let of_its_kind = if failed.is_some() { &mut calls.denied } else { &mut calls.all };
-            of_its_kind.push(Call { effect, invocation: position, completion });
+            let destination = if failed.is_some() { &mut calls.failed_calls } else { &mut calls.all };
+            destination.push(RegisterCall { effect, invocation: position, completion });
         }
     }
     let mut by_key: Vec<_> = keys.values().iter().cloned().zip(all).collect();
@@ -142,7 +143,7 @@ pub(super) fn by_key(history: &History, initial: &Value) -> Result<Vec<(Value, C
     Ok(by_key)
 }
 
-/// The elements of a pair.
+/// Returns the elements of a two-element collection.
 pub(super) fn pair(value: &Value) -> Option<(Cow<'_, Value>, Cow<'_, Value>)> {
     let mut pair = value.items().filter(|pair| pair.len() == 2)?;
     Some((pair.next()?, pair.next()?))

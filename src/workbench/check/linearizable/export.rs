@@ -1,4 +1,4 @@
-//! The report of the registers as results and violations.
+//! Converts a linearizability report into Knossos-style results and violation summaries.
 
 use std::borrow::Cow;
 
@@ -14,8 +14,8 @@ impl LinearizableReport {
         })
     }
 
-    /// The number of undecided keys, and the progress of the search on them.
-    fn in_doubt(&self) -> (usize, String) {
+    /// Returns the number of undecided keys and a sentence describing how far the search got on each.
+    fn undecided_summary(&self) -> (usize, String) {
         let undecided = self.keys.iter().filter_map(|KeyReport { key, outcome }| {
             if let KeyOutcome::Undecided(end) = outcome { Some(format!("key {}: {end}", quoted(key))) } else { None }
         });
@@ -24,7 +24,8 @@ impl LinearizableReport {
         let more = if count > MAX_LISTED { "; …" } else { "" };
         undecided.truncate(MAX_LISTED);
         let keys = self.keys.len();
-        (count, format!("{count} of {keys} keys could not be decided: {}{more}", undecided.join("; ")))
+        let noun = if keys == 1 { "key" } else { "keys" };
+        (count, format!("the search gave up on {count} of {keys} {noun}: {}{more}", undecided.join("; ")))
     }
 }
 
@@ -45,7 +46,7 @@ impl CheckReport for LinearizableReport {
             ("failures", Value::Vector(failures.collect())),
         ];
         if verdict == Verdict::Unknown {
-            result.push(("error", Value::str(self.in_doubt().1)));
+            result.push(("error", Value::str(self.undecided_summary().1)));
         }
         let windows = (!windows.is_empty()).then_some(("windows", Value::Map(windows)));
         let vanished = self.vanished.iter().map(|of| (of.key.clone(), Value::count(of.missing.len())));
@@ -58,13 +59,17 @@ impl CheckReport for LinearizableReport {
 
     fn violations(&self) -> Vec<Violation> {
         if self.verdict() == Verdict::Unknown {
-            let (count, sentence) = self.in_doubt();
+            let (count, sentence) = self.undecided_summary();
             return vec![Violation { anomaly: "undecided", count, sentence }];
         }
         let keys: Vec<_> = self.violating().map(|(key, _)| key).collect();
         let first = self.violating().next().and_then(|(_, violation)| violation.window.first());
-        let mut failures =
-            Violation::listed("failures", "keys that are not linearizable", keys.len(), keys.iter().copied());
+        let mut failures = Violation::listed(
+            "failures",
+            ["key is not linearizable", "keys are not linearizable"],
+            keys.len(),
+            keys.iter().copied(),
+        );
         if let (Some(failures), Some(first)) = (&mut failures, first) {
             failures.sentence.extend(["; ", first]);
         }
@@ -79,9 +84,10 @@ impl CheckReport for LinearizableReport {
         let count = self.vanished.iter().map(|of| of.missing.len()).sum();
         let violation = |first: &Vanished| {
             let (key, written, found) = (quoted(&first.key), first.written, first.missing[0]);
+            let noun = if count == 1 { "operation" } else { "operations" };
             let sentence = format!(
-                "keys found missing after a write to them was acknowledged ({count}), the first: key {key}, \
-                 written by operation {written}, missing for operation {found}"
+                "{count} {noun} found a key missing after an acknowledged write: key {key} was written by \
+                 operation {written}, but operation {found} did not find it"
             );
             Violation { anomaly: "vanished", count, sentence }
         };
@@ -117,9 +123,9 @@ impl KeyReport {
                 let last = before.first().and_then(|config| config.last.as_ref());
                 Value::record([
                     valid,
-                    ("op", bare(op)),
-                    ("previous-ok", previous_ok.as_ref().map_or(Value::Nil, bare)),
-                    ("last-op", last.map_or(Value::Nil, bare)),
+                    ("op", without_key(op)),
+                    ("previous-ok", previous_ok.as_ref().map_or(Value::Nil, without_key)),
+                    ("last-op", last.map_or(Value::Nil, without_key)),
                     ("final-paths", Value::Set(violation.paths().collect())),
                     configs(before),
                 ])
@@ -131,13 +137,14 @@ impl KeyReport {
 }
 
 impl RegisterViolation {
-    /// For each configuration, the operation linearized last, and why the violating operation cannot follow it.
+    /// Returns Knossos's final paths: for each configuration, the last linearized operation and the reason why the
+    /// violating operation cannot follow it.
     fn paths(&self) -> impl Iterator<Item = Value> + '_ {
-        let step = |op: &Op, model| Value::record([("op", bare(op)), ("model", model)]);
-        self.before.iter().zip(&self.complaints).map(move |(config, complaint)| {
+        let step = |op: &Op, model| Value::record([("op", without_key(op)), ("model", model)]);
+        self.before.iter().zip(&self.inconsistencies).map(move |(config, inconsistency)| {
             let last = config.last.as_ref().map(|last| step(last, config.model()));
-            let complaint = Value::record([("msg", Value::str(complaint.as_str()))]);
-            let inconsistent = Value::Tagged("knossos.model.Inconsistent".into(), Box::new(complaint));
+            let inconsistency = Value::record([("msg", Value::str(inconsistency.as_str()))]);
+            let inconsistent = Value::Tagged("knossos.model.Inconsistent".into(), Box::new(inconsistency));
             Value::Vector(last.into_iter().chain([step(&self.op, inconsistent)]).collect())
         })
     }
@@ -152,14 +159,14 @@ impl Configuration {
     fn to_edn(&self) -> Value {
         Value::record([
             ("model", self.model()),
-            ("last-op", self.last.as_ref().map_or(Value::Nil, bare)),
-            ("pending", Value::Vector(self.pending.iter().map(bare).collect())),
+            ("last-op", self.last.as_ref().map_or(Value::Nil, without_key)),
+            ("pending", Value::Vector(self.pending.iter().map(without_key).collect())),
         ])
     }
 }
 
-/// An operation without its key, as Knossos prints it.
-fn bare(op: &Op) -> Value {
+/// Converts an operation to EDN without its key, as Knossos prints it.
+fn without_key(op: &Op) -> Value {
     let value = op.value.items().and_then(|mut pair| pair.nth(1)).map_or(Value::Nil, Cow::into_owned);
     Value::record([
         ("process", op.process.to_value()),

@@ -1,59 +1,67 @@
-//! Searches for an order of the calls, each between its invocation and its completion, that explains their results.
+//! Searches for a linearization: an order of the calls that respects real time and explains their results.
 //!
-//! Just-in-time linearization (Lowe, *Testing for linearizability*, 2017): walks through invocations and completions
-//! with the set of all possible configurations, each of which is the value of the register and the set of open calls
-//! that are linearized; a call needs to be linearized only at its completion. Complete, and exponential only in the
-//! number of open calls. Three rules prune configurations: an open read is linearized as soon as its value is current;
-//! of equal unacknowledged calls the earliest is linearized first; and a configuration that has linearized more
-//! unacknowledged calls than an otherwise equal one is dropped. If there are still too many configurations, a search in
-//! depth tries them one by one, which is fast if an order exists.
+//! The algorithm is just-in-time linearization (Lowe, *Testing for linearizability*, 2017). It walks through the
+//! invocations and completions while maintaining the set of possible configurations. A configuration consists of the
+//! register's value and the set of open calls that are already linearized. A call does not have to be linearized until
+//! it completes. The search is complete, and exponential only in the number of open calls.
+//!
+//! Three rules prune configurations:
+//!
+//! - An open read is linearized as soon as the register holds its value.
+//! - Among identical unacknowledged calls, the earliest is linearized first.
+//! - A configuration is dropped if an otherwise equal one has linearized only a subset of its unacknowledged calls.
+//!
+//! If there are still too many configurations, a depth-first search tries them one at a time, which is fast when a
+//! linearization exists.
 
-mod deep;
+mod depth_first;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt::{self, Display};
 
 use thiserror::Error;
 
-use super::calls::{Call, Effect};
+use super::calls::{RegisterCall, RegisterOp};
 use crate::check::Budget;
 
-/// The maximum number of open calls on one key, the bits of a mask. Maelstrom retires a key after 20 processes.
+/// The maximum number of open calls on one key, limited by the width of the `u128` masks. Maelstrom retires a key after
+/// 20 processes.
 pub(super) const MAX_OPEN: usize = 128;
-/// The maximum number of configurations in memory: some 100 MB.
+/// The maximum number of configurations in memory, about 100 MB.
 pub(super) const MAX_CONFIGS: usize = 1 << 20;
-/// The maximum number of steps of the search of one key, in breadth and then again in depth, if no host sets a time
-/// limit: some ten seconds. The search in breadth is always limited, since the one in depth often succeeds where it
-/// does not.
+/// The step limit per key, about ten seconds of work. The breadth-first and depth-first searches each get this many
+/// steps. A deadline lifts the limit only for the depth-first search, which often succeeds where the breadth-first
+/// search does not.
 pub(super) const MAX_STEPS: u64 = 8_000_000;
-/// Steps between two checks of the deadline: a millisecond.
-const STEPS_A_LOOK: u64 = 1 << 10;
-/// The maximum number of steps for the configurations before a value without an origin; the verdict does not need them.
-const MAX_STEPS_BEFORE: u64 = 200_000;
+/// The number of steps between deadline checks, about one millisecond of work.
+const STEPS_PER_DEADLINE_CHECK: u64 = 1 << 10;
+/// The step limit for computing the configurations that precede a read of an unwritten value. They only add detail to
+/// the report and do not affect the verdict.
+const MAX_PREFIX_STEPS: u64 = 200_000;
 
 /// The limit that ended a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum SearchLimit {
-    /// The limit on open operations.
-    #[error("more than {MAX_OPEN} operations on this key are open at once; too many to order")]
+    /// Too many operations were open at once.
+    #[error("more than {MAX_OPEN} operations on this key are concurrent, too many to search")]
     Open,
-    /// The limit on configurations.
-    #[error("more than {MAX_CONFIGS} states are possible at once; too many to follow")]
+    /// Too many configurations were possible at once.
+    #[error("more than {MAX_CONFIGS} configurations are possible at once, too many to search")]
     Configs,
-    /// The limit on steps.
-    #[error("no answer after {MAX_STEPS} steps of search")]
+    /// The step limit was reached.
+    #[error("the search did not finish within {MAX_STEPS} steps")]
     Steps,
-    /// The deadline of the host.
-    #[error("no answer within the time limit (--check-timeout SECONDS)")]
+    /// The caller's deadline passed.
+    #[error("the search timed out (raise the limit with --check-timeout SECONDS)")]
     Time,
 }
 
 /// The progress of a search that gave up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GaveUp {
-    /// Why it gave up.
+    /// The limit that stopped the search.
     pub bound: SearchLimit,
-    /// The number of acknowledged operations, from the first on, for which an order is known.
+    /// The number of acknowledged operations in the longest prefix that was linearized.
     pub done: usize,
     /// The number of acknowledged operations.
     pub all: usize,
@@ -64,7 +72,7 @@ impl Display for GaveUp {
         let Self { bound, done, all } = self;
         write!(f, "{bound}")?;
         if *done > 0 {
-            write!(f, "; an order is known of the first {done} of {all} acknowledged operations")?;
+            write!(f, "; it had linearized the first {done} of {all} acknowledged operations")?;
         }
         Ok(())
     }
@@ -76,23 +84,27 @@ impl GaveUp {
         Self { bound, done: ends(&events[..at]), all: ends(events) }
     }
 
-    /// The greater progress of two searches of the same calls.
+    /// Combines two searches of the same calls, keeping the greater progress and the limit that stopped `other`.
     fn and(self, other: Self) -> Self {
         Self { done: self.done.max(other.done), ..other }
     }
 }
 
-/// The remaining limits of a search.
+/// The steps and time that a search has left.
 #[derive(Debug)]
-struct Steps<'a> {
+struct StepBudget<'a> {
     left: u64,
     budget: &'a Budget,
 }
 
-impl Steps<'_> {
+impl StepBudget<'_> {
     fn spend(&mut self) -> Result<(), SearchLimit> {
         self.left = self.left.checked_sub(1).ok_or(SearchLimit::Steps)?;
-        if self.left.is_multiple_of(STEPS_A_LOOK) && self.budget.is_over() { Err(SearchLimit::Time) } else { Ok(()) }
+        if self.left.is_multiple_of(STEPS_PER_DEADLINE_CHECK) && self.budget.is_over() {
+            Err(SearchLimit::Time)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -101,26 +113,27 @@ impl Steps<'_> {
 pub(super) struct Config {
     pub(super) state: u32,
     pub(super) last: Option<usize>,
-    /// Open calls that are not linearized.
+    /// Open calls that have not been linearized yet.
     pub(super) pending: Vec<usize>,
 }
 
 /// A call that cannot be linearized before its completion.
 #[derive(Debug)]
-pub(super) struct Violation {
+pub(super) struct Unlinearizable {
     pub(super) call: usize,
-    /// The configurations possible just before; empty if a value has no origin and the search for them gave up.
+    /// The configurations possible just before the call completed. Empty if the call observed an unwritten value and
+    /// the search of the preceding history gave up.
     pub(super) frontier: Vec<Config>,
-    /// Whether the call found a value that no call invoked by then could have set.
-    pub(super) from_nowhere: bool,
+    /// Whether the call observed a value that no call invoked by then could have written.
+    pub(super) has_unwritten_value: bool,
 }
 
 /// The outcome of a search.
 #[derive(Debug)]
 pub(super) enum SearchOutcome {
-    /// The final configurations.
+    /// A linearization exists. Holds the final configurations.
     Linearizable(Vec<Config>),
-    Violation(Violation),
+    Violation(Unlinearizable),
     GaveUp(GaveUp),
 }
 
@@ -139,8 +152,8 @@ impl Event {
     }
 }
 
-/// Invocations and completions in the order of the history.
-pub(super) fn events(calls: &[Call]) -> Vec<Event> {
+/// Returns the invocations and completions of `calls` in history order.
+pub(super) fn events(calls: &[RegisterCall]) -> Vec<Event> {
     let mut events: Vec<(usize, Event)> = Vec::with_capacity(2 * calls.len());
     for (index, call) in calls.iter().enumerate() {
         events.push((call.invocation, Event::Begin(index)));
@@ -150,124 +163,131 @@ pub(super) fn events(calls: &[Call]) -> Vec<Event> {
     events.into_iter().map(|(_, event)| event).collect()
 }
 
-/// The first completion of a call that found a value which no call invoked by then could have set.
-fn from_nowhere(calls: &[Call], events: &[Event]) -> Option<usize> {
-    let mut left = HashSet::from([0]);
+/// Returns the index of the first completion that observed a value which no call invoked by then could have written.
+fn first_unwritten_value(calls: &[RegisterCall], events: &[Event]) -> Option<usize> {
+    let mut written = HashSet::from([0]);
     events.iter().position(|event| match (*event, calls[event.call()].effect) {
-        (Event::Begin(_), Effect::Write(value)) => {
-            left.insert(value);
+        (Event::Begin(_), RegisterOp::Write(value)) => {
+            written.insert(value);
             false
         }
-        (Event::Begin(_), Effect::Cas(from, to)) => {
-            // A call that sets the value that it found is not its origin.
+        (Event::Begin(_), RegisterOp::Cas(from, to)) => {
+            // A cas from a value to itself cannot be the origin of that value.
             if from != to {
-                left.insert(to);
+                written.insert(to);
             }
             false
         }
-        (Event::End(_), Effect::Read(met) | Effect::Cas(met, _)) => !left.contains(&met),
-        (Event::Begin(_), Effect::Read(_)) | (Event::End(_), Effect::Write(_)) => false,
+        (Event::End(_), RegisterOp::Read(observed) | RegisterOp::Cas(observed, _)) => !written.contains(&observed),
+        (Event::Begin(_), RegisterOp::Read(_)) | (Event::End(_), RegisterOp::Write(_)) => false,
     })
 }
 
 /// The value of the register, the mask of linearized open calls, and the call that was linearized last.
 #[derive(Debug, Clone, Copy)]
-struct State {
+struct SearchState {
     value: u32,
     done: u128,
     last: Option<usize>,
 }
 
-/// A set of states without those that another dominates.
+/// A set of states with dominated states removed. A state dominates an otherwise equal state that has linearized a
+/// superset of its unacknowledged calls.
 #[derive(Debug, Default)]
 struct Frontier {
-    states: Vec<State>,
+    states: Vec<SearchState>,
     used: HashMap<(u32, u128), Vec<u128>>,
 }
 
 impl Frontier {
     /// Adds a state unless it is dominated. `indeterminate` is the mask of unacknowledged calls.
-    fn insert(&mut self, state: State, indeterminate: u128) -> bool {
+    fn insert(&mut self, state: SearchState, indeterminate: u128) -> bool {
         let used = state.done & indeterminate;
-        let rivals = self.used.entry((state.value, state.done & !indeterminate)).or_default();
-        if rivals.iter().any(|rival| rival & used == *rival) {
+        let competitors = self.used.entry((state.value, state.done & !indeterminate)).or_default();
+        if competitors.iter().any(|competitor| competitor & used == *competitor) {
             return false;
         }
-        rivals.retain(|rival| used & rival != used);
-        rivals.push(used);
+        competitors.retain(|competitor| used & competitor != used);
+        competitors.push(used);
         self.states.push(state);
         true
     }
 
-    /// The states that are not dominated.
-    fn into_states(mut self, indeterminate: u128) -> Vec<State> {
+    /// Returns the states that are not dominated.
+    fn into_states(mut self, indeterminate: u128) -> Vec<SearchState> {
         let used = &self.used;
         self.states.retain(|state| {
-            let rivals = used.get(&(state.value, state.done & !indeterminate));
-            rivals.is_some_and(|rivals| rivals.contains(&(state.done & indeterminate)))
+            let competitors = used.get(&(state.value, state.done & !indeterminate));
+            competitors.is_some_and(|competitors| competitors.contains(&(state.done & indeterminate)))
         });
         self.states
     }
 }
 
-/// The open calls, each in a slot, the index of its bit in the masks.
+/// The open calls. Each occupies a slot, whose index is the call's bit in the masks.
 #[derive(Debug, Clone, Default)]
 struct Open {
     slots: Vec<Option<usize>>,
-    /// The slots of unacknowledged calls.
+    /// The mask of slots that hold unacknowledged calls.
     indeterminate: u128,
 }
 
-/// A search for an order.
-pub(super) struct Search<'a> {
+/// A breadth-first search for a linearization of one register's calls.
+pub(super) struct LinearizationSearch<'a> {
     open: Open,
-    steps: Steps<'a>,
+    steps: StepBudget<'a>,
 }
 
-impl<'a> Search<'a> {
-    /// A search that gives up after [`MAX_STEPS`], or when the budget is spent.
+impl<'a> LinearizationSearch<'a> {
+    /// Creates a search that gives up after [`MAX_STEPS`] steps or at the deadline.
     pub(super) fn new(budget: &'a Budget) -> Self {
         Self::within(MAX_STEPS, budget)
     }
 
-    /// A search that gives up after `steps`, or when the budget is spent.
+    /// Creates a search that gives up after `left` steps or at the deadline.
     pub(super) fn within(left: u64, budget: &'a Budget) -> Self {
-        Self { open: Open::default(), steps: Steps { left, budget } }
+        Self { open: Open::default(), steps: StepBudget { left, budget } }
     }
 
-    /// Searches for an order of all calls on a register that is initially nil.
-    pub(super) fn run(mut self, calls: &[Call]) -> SearchOutcome {
+    /// Searches for a linearization of all calls, starting from the register's initial value.
+    pub(super) fn run(mut self, calls: &[RegisterCall]) -> SearchOutcome {
         let events = events(calls);
-        // Without this shortcut, the search would have to try all orders to exclude such a value.
-        let Some(at) = from_nowhere(calls, &events) else { return self.run_from_nil(calls, &events) };
-        self.steps.left = self.steps.left.min(MAX_STEPS_BEFORE);
-        let frontier = match self.run_from_nil(calls, &events[..at]) {
+        // Without this shortcut, the search would have to try every order to rule out an unwritten value.
+        let Some(at) = first_unwritten_value(calls, &events) else {
+            return self.run_from_initial_value(calls, &events);
+        };
+        self.steps.left = self.steps.left.min(MAX_PREFIX_STEPS);
+        let frontier = match self.run_from_initial_value(calls, &events[..at]) {
             SearchOutcome::Linearizable(frontier) => frontier,
             SearchOutcome::GaveUp(_) => Vec::new(),
             earlier @ SearchOutcome::Violation(_) => return earlier,
         };
-        SearchOutcome::Violation(Violation { call: events[at].call(), frontier, from_nowhere: true })
+        SearchOutcome::Violation(Unlinearizable { call: events[at].call(), frontier, has_unwritten_value: true })
     }
 
-    fn run_from_nil(mut self, calls: &[Call], events: &[Event]) -> SearchOutcome {
-        let start = State { value: 0, done: 0, last: None };
-        let broad = match self.walk(calls, events, vec![start]) {
-            SearchOutcome::GaveUp(broad) if matches!(broad.bound, SearchLimit::Configs | SearchLimit::Steps) => broad,
+    fn run_from_initial_value(mut self, calls: &[RegisterCall], events: &[Event]) -> SearchOutcome {
+        let start = SearchState { value: 0, done: 0, last: None };
+        let breadth_first = match self.walk(calls, events, vec![start]) {
+            SearchOutcome::GaveUp(breadth_first)
+                if matches!(breadth_first.bound, SearchLimit::Configs | SearchLimit::Steps) =>
+            {
+                breadth_first
+            }
             found @ (SearchOutcome::Linearizable(_) | SearchOutcome::Violation(_) | SearchOutcome::GaveUp(_)) => {
                 return found;
             }
         };
-        match deep::search(calls, events, start, self.steps.budget) {
-            SearchOutcome::GaveUp(deep) => SearchOutcome::GaveUp(broad.and(deep)),
+        match depth_first::search(calls, events, start, self.steps.budget) {
+            SearchOutcome::GaveUp(depth_first) => SearchOutcome::GaveUp(breadth_first.and(depth_first)),
             found @ (SearchOutcome::Linearizable(_) | SearchOutcome::Violation(_)) => found,
         }
     }
 
-    /// Searches for an order of `events` on a register whose initial value may be any of `values`, where each of the
-    /// calls `open` may be linearized already.
-    pub(super) fn run_from_anywhere(
+    /// Searches for a linearization of `events` from an unknown starting state. The register may hold any value ID
+    /// below `values`, and each call in `open` may already be linearized.
+    pub(super) fn run_from_any_state(
         mut self,
-        calls: &[Call],
+        calls: &[RegisterCall],
         events: &[Event],
         values: u32,
         open: &[usize],
@@ -289,19 +309,19 @@ impl<'a> Search<'a> {
             }
         }
         let start =
-            (0..values).flat_map(|value| masks.iter().map(move |done| State { value, done: *done, last: None }));
+            (0..values).flat_map(|value| masks.iter().map(move |done| SearchState { value, done: *done, last: None }));
         let start = start.collect();
         self.walk(calls, events, start)
     }
 
-    fn walk(&mut self, calls: &[Call], events: &[Event], start: Vec<State>) -> SearchOutcome {
+    fn walk(&mut self, calls: &[RegisterCall], events: &[Event], start: Vec<SearchState>) -> SearchOutcome {
         let mut states = start;
         for (at, event) in events.iter().enumerate() {
             let gave_up = |bound| SearchOutcome::GaveUp(GaveUp::at(events, at, bound));
             match *event {
                 Event::Begin(call) => {
                     let Some(bit) = self.open.begin(calls, call) else { return gave_up(SearchLimit::Open) };
-                    if let Effect::Read(value) = calls[call].effect {
+                    if let RegisterOp::Read(value) = calls[call].effect {
                         for state in states.iter_mut().filter(|state| state.value == value) {
                             state.done |= bit;
                             state.last = Some(call);
@@ -314,7 +334,11 @@ impl<'a> Search<'a> {
                     match self.end(calls, &states, bit) {
                         Ok(next) if next.is_empty() => {
                             let frontier = self.open.configs(&states);
-                            return SearchOutcome::Violation(Violation { call, frontier, from_nowhere: false });
+                            return SearchOutcome::Violation(Unlinearizable {
+                                call,
+                                frontier,
+                                has_unwritten_value: false,
+                            });
                         }
                         Ok(next) => states = next,
                         Err(bound) => return gave_up(bound),
@@ -326,13 +350,19 @@ impl<'a> Search<'a> {
         SearchOutcome::Linearizable(self.open.configs(&states))
     }
 
-    /// The states in which the call of `bit` is linearized, with as few others as possible.
-    fn end(&mut self, calls: &[Call], states: &[State], bit: u128) -> Result<Vec<State>, SearchLimit> {
+    /// Returns the successor states in which the call at `bit` is linearized, linearizing as few other calls as
+    /// possible.
+    fn end(
+        &mut self,
+        calls: &[RegisterCall],
+        states: &[SearchState],
+        bit: u128,
+    ) -> Result<Vec<SearchState>, SearchLimit> {
         let (mut explored, mut ended) = (Frontier::default(), Frontier::default());
         let mut queue = VecDeque::new();
         for state in states {
             if state.done & bit != 0 {
-                ended.insert(State { done: state.done & !bit, ..*state }, self.open.indeterminate);
+                ended.insert(SearchState { done: state.done & !bit, ..*state }, self.open.indeterminate);
             } else if explored.insert(*state, self.open.indeterminate) {
                 queue.push_back(*state);
             }
@@ -342,7 +372,7 @@ impl<'a> Search<'a> {
                 let Some(next) = self.open.step(calls, state, slot) else { continue };
                 self.steps.spend()?;
                 if next.done & bit != 0 {
-                    ended.insert(State { done: next.done & !bit, ..next }, self.open.indeterminate);
+                    ended.insert(SearchState { done: next.done & !bit, ..next }, self.open.indeterminate);
                 } else if explored.insert(next, self.open.indeterminate) {
                     queue.push_back(next);
                 }
@@ -356,7 +386,7 @@ impl<'a> Search<'a> {
 }
 
 impl Open {
-    fn begin(&mut self, calls: &[Call], call: usize) -> Option<u128> {
+    fn begin(&mut self, calls: &[RegisterCall], call: usize) -> Option<u128> {
         let slot = self.slots.iter().position(Option::is_none).unwrap_or(self.slots.len());
         if slot == MAX_OPEN {
             return None;
@@ -377,8 +407,9 @@ impl Open {
         self.slots.iter().position(|open| *open == Some(call)).expect("a call completes after its invocation")
     }
 
-    /// The state after linearizing the call in a slot, and every read that this satisfies.
-    fn step(&self, calls: &[Call], state: State, slot: usize) -> Option<State> {
+    /// Linearizes the call in `slot`, followed by every open read that it satisfies. Returns `None` if the step is
+    /// illegal or pruned.
+    fn step(&self, calls: &[RegisterCall], state: SearchState, slot: usize) -> Option<SearchState> {
         let call = self.slots[slot].filter(|_| state.done & (1 << slot) == 0)?;
         let effect = calls[call].effect;
         if effect.is_read() {
@@ -386,15 +417,16 @@ impl Open {
         }
         let value = effect.apply(state.value)?;
         let is_indeterminate = self.indeterminate & (1 << slot) != 0;
-        let mut next = State { value, done: state.done | (1 << slot), last: Some(call) };
+        let mut next = SearchState { value, done: state.done | (1 << slot), last: Some(call) };
         for (other_slot, other) in self.slots.iter().enumerate() {
             let Some(other) = other.filter(|_| next.done & (1 << other_slot) == 0) else { continue };
-            if calls[other].effect == Effect::Read(value) {
+            if calls[other].effect == RegisterOp::Read(value) {
                 next.done |= 1 << other_slot;
                 next.last = Some(other);
             }
-            let twin = is_indeterminate && other < call && self.indeterminate & (1 << other_slot) != 0;
-            if twin && calls[other].effect == effect {
+            let is_earlier_indeterminate =
+                is_indeterminate && other < call && self.indeterminate & (1 << other_slot) != 0;
+            if is_earlier_indeterminate && calls[other].effect == effect {
                 return None;
             }
         }
@@ -402,8 +434,8 @@ impl Open {
         (!useless).then_some(next)
     }
 
-    fn configs(&self, states: &[State]) -> Vec<Config> {
-        let config = |state: &State| {
+    fn configs(&self, states: &[SearchState]) -> Vec<Config> {
+        let config = |state: &SearchState| {
             let open = self.slots.iter().enumerate().filter(|(slot, _)| state.done & (1 << slot) == 0);
             Config { state: state.value, last: state.last, pending: open.filter_map(|(_, call)| *call).collect() }
         };

@@ -1,18 +1,18 @@
-//! Small histories with known verdicts, and many drawn at random.
+//! Tests the linearizability checker on small fixed histories and on random ones.
 
-use super::super::differential::draw;
+use super::super::differential::generate;
 use super::super::differential::registers::{numbers, registers};
 use super::super::tests::run;
 use super::*;
 use crate::check::{CheckReport, Verdict};
 use crate::history::OpKind;
 
-fn judged<L: AsRef<str>>(lines: &[L]) -> Value {
+fn results<L: AsRef<str>>(lines: &[L]) -> Value {
     check(&run(lines), &Value::Nil, &Budget::default()).unwrap_or_else(|error| panic!("{error}")).to_edn()
 }
 
 #[test]
-fn registers_begin_with_the_initial_value_and_a_first_read_of_another_value_suggests_it() {
+fn the_initial_value_is_configurable_and_suggested_from_the_first_read() {
     let report = |lines: &[&str], initial| check(&run(lines), &initial, &Budget::default()).expect("well formed");
     for lines in [["0 ok read [7 0]", "0 ok cas [7 [0 2]]"], ["0 ok cas [7 [0 2]]", "0 ok read [8 0]"]] {
         assert_eq!(report(&lines, Value::Int(0)).verdict(), Verdict::True);
@@ -25,8 +25,8 @@ fn registers_begin_with_the_initial_value_and_a_first_read_of_another_value_sugg
 }
 
 #[test]
-fn what_one_client_does_in_order_is_linearizable() {
-    let result = judged(&["0 ok write [7 1]", "0 ok cas [7 [1 2]]", "0 ok read [7 2]"]);
+fn a_correct_sequential_history_is_linearizable() {
+    let result = results(&["0 ok write [7 1]", "0 ok cas [7 [1 2]]", "0 ok read [7 2]"]);
     let expected = "{:valid? true, :results {7 {:linearizable {:valid? true, \
                     :configs ({:model #knossos.model.CASRegister{:value 2}, \
                     :last-op {:process 0, :type :ok, :f :read, :value 2, :index 5, :time 5000000}, :pending []}), \
@@ -34,8 +34,9 @@ fn what_one_client_does_in_order_is_linearizable() {
     assert_eq!(result.to_string(), expected);
 }
 
-/// Writes of as many values on a key, all at once, of which the first is read in the end: each order has to be tried.
-fn crowd(key: usize, writes: usize) -> Vec<String> {
+/// Returns concurrent writes of distinct values followed by a read of the first value, which forces the search to try
+/// many orders.
+fn concurrent_writes(key: usize, writes: usize) -> Vec<String> {
     let line = |kind: &str, process: usize| format!("{} {kind} write [{key} {process}]", 100 * key + process);
     let begun = (0..writes).map(|process| line("invoke", process));
     let ended = (0..writes).map(|process| line("ok", process));
@@ -44,34 +45,37 @@ fn crowd(key: usize, writes: usize) -> Vec<String> {
 }
 
 #[test]
-fn when_time_is_over_the_result_says_how_far_the_search_came() {
-    let lines: Vec<_> = [crowd(0, 2), crowd(1, 14)].concat();
+fn a_timeout_reports_the_undecided_keys() {
+    let lines: Vec<_> = [concurrent_writes(0, 2), concurrent_writes(1, 14)].concat();
     let history = run(&lines);
     assert_eq!(check(&history, &Value::Nil, &Budget::default()).expect("well formed").verdict(), Verdict::True);
     let result = check(&history, &Value::Nil, &Budget::until(|| true)).expect("well formed").to_edn();
-    let error = "1 of 2 keys could not be decided: key 1: no answer within the time limit (--check-timeout \
-                 SECONDS)";
+    let error =
+        "the search gave up on 1 of 2 keys: key 1: the search timed out (raise the limit with --check-timeout SECONDS)";
     assert_eq!(Verdict::of(&result), Verdict::Unknown);
     assert_eq!(result.get("error").and_then(Value::as_str), Some(error));
 }
 
 #[test]
-fn a_violation_that_was_found_stands_though_there_is_no_time_left_to_draw_it_well() {
+fn a_violation_is_reported_even_without_time_to_minimize_its_window() {
     let stale = ["0 ok write [0 1]", "1 ok write [0 2]", "2 ok read [0 1]"];
     let result = check(&run(&stale), &Value::Nil, &Budget::until(|| true)).expect("well formed").to_edn();
     assert!(Verdict::of(&result) == Verdict::False && result.get("error").is_none(), "{result}");
 }
 
 #[test]
-fn a_stale_read_is_a_violation_and_is_drawn() {
-    let result = judged(&["0 ok write [0 1]", "1 ok write [0 2]", "2 ok read [0 2]", "3 ok read [0 1]"]);
+fn a_stale_read_is_a_violation_with_a_timeline() {
+    let result = results(&["0 ok write [0 1]", "1 ok write [0 2]", "2 ok read [0 2]", "3 ok read [0 1]"]);
     assert_eq!(Verdict::of(&result), Verdict::False);
     assert_eq!(result.get("failures").map(ToString::to_string).as_deref(), Some("[0]"));
-    let windows = result.get("gloomers").and_then(|ours| ours.get("windows")?.entry(&Value::Int(0))).expect("drawn");
+    let windows = result
+        .get("gloomers")
+        .and_then(|ours| ours.get("windows")?.entry(&Value::Int(0)))
+        .expect("a violation has a window");
     let lines: Vec<_> =
         windows.items().expect("lines").map(|line| line.as_str().unwrap_or_default().to_owned()).collect();
     let expected = [
-        "key 0: no order of these operations explains process 3's read → 1, whatever the register held before",
+        "key 0: no order of these operations explains process 3's read → 1, regardless of the register's earlier value",
         "2 read → 2  ├───┤",
         "3 read → 1      ├─┤  ✗",
     ];
@@ -80,10 +84,12 @@ fn a_stale_read_is_a_violation_and_is_drawn() {
 }
 
 #[test]
-fn a_violation_says_what_could_not_be_and_what_the_register_held() {
-    let result = judged(&["0 ok write [0 4]", "1 ok read [0 3]"]);
-    let of_key =
-        result.get("results").and_then(|keys| keys.entry(&Value::Int(0))?.get("linearizable")).expect("judged");
+fn a_violation_reports_the_operation_and_the_register_value() {
+    let result = results(&["0 ok write [0 4]", "1 ok read [0 3]"]);
+    let of_key = result
+        .get("results")
+        .and_then(|keys| keys.entry(&Value::Int(0))?.get("linearizable"))
+        .expect("the history is well formed");
     assert_eq!(of_key.get("op").and_then(|op| op.get("index")?.as_int()), Some(3));
     assert_eq!(of_key.get("previous-ok").and_then(|op| op.get("index")?.as_int()), Some(1));
     let paths = of_key.get("final-paths").map(ToString::to_string).unwrap_or_default();
@@ -91,7 +97,7 @@ fn a_violation_says_what_could_not_be_and_what_the_register_held() {
 }
 
 #[test]
-fn of_two_denied_operations_that_would_explain_it_a_refused_cas_is_the_less_likely() {
+fn a_cas_with_a_failed_precondition_is_suspected_last() {
     let lines = [
         "0 ok write [0 1]",
         "1 fail cas [0 [1 2]] :error :temporarily-unavailable",
@@ -103,7 +109,7 @@ fn of_two_denied_operations_that_would_explain_it_a_refused_cas_is_the_less_like
 }
 
 #[test]
-fn a_cas_that_was_refused_does_not_happen_later() {
+fn a_rejected_cas_cannot_take_effect_after_its_completion() {
     let is_named = |error: &str| {
         let refused = format!("1 fail cas [0 [1 2]] :error :{error}");
         let lines = [&refused, "0 ok write [0 1]", "0 ok read [0 2]"];
@@ -114,30 +120,33 @@ fn a_cas_that_was_refused_does_not_happen_later() {
 }
 
 #[test]
-fn a_write_that_was_denied_is_the_cause_if_all_is_in_order_with_it() {
+fn a_failed_write_is_blamed_if_it_makes_the_history_linearizable() {
     let is_named = |lines: &[&str]| {
-        let result = judged(lines);
-        let windows = result.get("gloomers").and_then(|ours| ours.get("windows")).expect("drawn").to_string();
-        windows.contains("by process 1's write 2, but that had ended with the definite error (operation 3)")
+        let result = results(lines);
+        let windows =
+            result.get("gloomers").and_then(|ours| ours.get("windows")).expect("a violation has a window").to_string();
+        windows.contains("by process 1's write 2, but that operation failed with the definite error (operation 3)")
     };
     assert!(is_named(&["0 ok write [0 1]", "1 fail write [0 2]", "2 ok read [0 2]"]));
     let idle =
         ["0 ok write [0 1]", "1 fail write [0 2]", "3 invoke cas [0 [2 2]]", "2 ok read [0 2]", "3 ok cas [0 [2 2]]"];
     assert!(is_named(&idle), "a cas to the same value sets nothing");
-    // With the write, the first read would be right, and the second would still be wrong.
+    // The failed write explains the first read, so it is blamed even though it does not explain the second.
     assert!(is_named(&["0 ok write [0 1]", "1 fail write [0 2]", "2 ok read [0 2]", "2 ok read [0 1]"]));
     assert!(!is_named(&["0 ok write [0 1]", "1 fail write [0 2]", "2 ok read [0 3]"]));
 }
 
 #[test]
-fn a_key_that_is_missing_after_an_acknowledged_write_counts_only_if_strict() {
+fn a_key_missing_after_an_acknowledged_write_fails_only_the_extended_check() {
     let report = |lines: &[&str]| check(&run(lines), &Value::Nil, &Budget::default()).expect("well formed");
     let missing = report(&["0 ok read [0 nil]", "0 ok write [0 1]", "1 ok read [0 nil]", "1 ok read [0 1]"]);
     assert_eq!((missing.verdict(), missing.extended_verdict()), (Verdict::True, Some(Verdict::False)));
-    let [violation] = &missing.extended_violations()[..] else { panic!("one") };
-    assert!(violation.sentence.ends_with("the first: key 0, written by operation 3, missing for operation 5"));
+    let [violation] = &missing.extended_violations()[..] else { panic!("expected exactly one violation") };
+    assert!(violation.sentence.ends_with("key 0 was written by operation 3, but operation 5 did not find it"));
     let zero = report(&["0 ok write [0 1]", "0 ok write [0 0]", "1 ok read [0 nil]", "0 ok write [0 2]"]);
-    assert!(zero.extended_violations()[0].sentence.ends_with("written by operation 3, missing for operation 5"));
+    assert!(
+        zero.extended_violations()[0].sentence.ends_with("written by operation 3, but operation 5 did not find it")
+    );
     let legal: [&[&str]; 4] = [
         &["0 ok write [0 1]", "1 ok write [0 nil]", "1 ok read [0 nil]"],
         &["0 info write [0 1]", "1 ok read [0 nil]"],
@@ -148,20 +157,21 @@ fn a_key_that_is_missing_after_an_acknowledged_write_counts_only_if_strict() {
 }
 
 #[test]
-fn a_read_of_what_nobody_wrote_is_a_violation_however_many_writes_are_open() {
+fn reading_an_unwritten_value_is_a_violation_despite_many_concurrent_writes() {
     let begin = (0..30).map(|i| format!("{i} invoke write [0 {i}]"));
     let end = |range: std::ops::Range<u32>| range.map(|i| format!("{i} ok write [0 {i}]"));
     let read = ["30 ok read [0 99]".to_owned()];
-    let result = judged(&begin.chain(end(0..15)).chain(read).chain(end(15..30)).collect::<Vec<_>>());
+    let result = results(&begin.chain(end(0..15)).chain(read).chain(end(15..30)).collect::<Vec<_>>());
     assert_eq!(Verdict::of(&result), Verdict::False);
-    let windows = result.get("gloomers").and_then(|ours| ours.get("windows")).expect("drawn").to_string();
-    let expected = "{0 [\"key 0: process 30 read 99, but nothing that had begun by then could have written 99\" \
+    let windows =
+        result.get("gloomers").and_then(|ours| ours.get("windows")).expect("a violation has a window").to_string();
+    let expected = "{0 [\"key 0: process 30 read 99, but no operation invoked by then could have written 99\" \
                     \"30 read → 99  ├─┤  ✗\"]}";
     assert_eq!(windows, expected);
 }
 
 #[test]
-fn a_value_comes_from_nowhere_if_its_write_began_too_late_or_was_its_own_or_of_another() {
+fn a_value_is_unwritten_unless_another_call_invoked_in_time_could_set_it() {
     let (read, write) = ("1 ok read [0 3]", "0 ok write [0 3]");
     for (lines, nowhere) in [
         (&[read, write][..], true),
@@ -170,51 +180,51 @@ fn a_value_comes_from_nowhere_if_its_write_began_too_late_or_was_its_own_or_of_a
         (&["0 ok cas [0 [3 4]]"], true),
         (&[write, "0 ok write [0 4]", read], false),
     ] {
-        let result = judged(lines);
+        let result = results(lines);
         assert_eq!(Verdict::of(&result), Verdict::False, "{lines:?}");
-        let sentence = "nothing that had begun by then could have written";
+        let sentence = "no operation invoked by then could have written";
         assert_eq!(result.to_string().contains(sentence), nowhere, "{lines:?}");
     }
     for lines in [&["1 invoke read [0 nil]", write, read][..], &["0 info write [0 3]", read]] {
-        assert_eq!(Verdict::of(&judged(lines)), Verdict::True, "{lines:?}");
+        assert_eq!(Verdict::of(&results(lines)), Verdict::True, "{lines:?}");
     }
 }
 
 #[test]
-fn an_earlier_violation_comes_before_a_value_from_nowhere() {
-    let result = judged(&["0 ok write [0 1]", "0 ok write [0 2]", "1 ok read [0 1]", "1 ok read [0 9]"]);
+fn an_earlier_violation_takes_precedence_over_an_unwritten_value() {
+    let result = results(&["0 ok write [0 1]", "0 ok write [0 2]", "1 ok read [0 1]", "1 ok read [0 9]"]);
     let of_key = result.get("results").and_then(|keys| keys.entry(&Value::Int(0))?.get("linearizable"));
     assert_eq!(of_key.and_then(|of_key| of_key.get("op")?.get("index")?.as_int()), Some(5));
 }
 
 #[test]
-fn keys_are_judged_apart() {
-    let result = judged(&["0 ok write [1 1]", "0 ok read [0 1]"]);
+fn keys_are_checked_independently() {
+    let result = results(&["0 ok write [1 1]", "0 ok read [0 1]"]);
     assert_eq!(result.get("failures").map(ToString::to_string).as_deref(), Some("[0]"));
     let keys: Vec<_> = result.get("results").and_then(Value::entries).expect("a map").iter().map(|(k, _)| k).collect();
     assert_eq!(keys, [&Value::Int(0), &Value::Int(1)]);
 }
 
 #[test]
-fn what_is_no_operation_on_a_register_cannot_be_judged() {
+fn malformed_register_operations_are_errors() {
     for line in ["0 invoke read 7", "0 invoke write nil", "0 invoke jump [0 1]", "0 invoke cas [0 1]"] {
         assert!(check(&run(&[line]), &Value::Nil, &Budget::default()).is_err(), "{line}");
     }
 }
 
 #[test]
-fn past_its_bounds_the_search_says_that_it_gives_up() {
+fn too_many_concurrent_operations_give_an_unknown_verdict() {
     let lines: Vec<_> = (0..=search::MAX_OPEN).map(|i| format!("{i} invoke write [0 {i}]")).collect();
-    let result = judged(&lines);
+    let result = results(&lines);
     assert_eq!(Verdict::of(&result), Verdict::Unknown);
     assert!(result.to_string().contains("more than 128 operations"), "{result}");
     assert_eq!(result.get("failures").map(ToString::to_string).as_deref(), Some("[]"));
 }
 
 #[test]
-fn a_correct_register_is_linearizable_until_a_value_comes_from_nowhere() {
+fn a_correct_register_is_linearizable_until_a_read_is_corrupted() {
     for seed in 0..300 {
-        let history = draw(seed, 240, |_| registers(0.0));
+        let history = generate(seed, 240, |_| registers(0.0));
         let verdict = |history| check(history, &Value::Nil, &Budget::default()).expect("well formed").verdict();
         assert_eq!(verdict(&history), Verdict::True, "seed {seed}");
         let mut ops = history.ops().to_vec();
@@ -228,26 +238,28 @@ fn a_correct_register_is_linearizable_until_a_value_comes_from_nowhere() {
 }
 
 #[test]
-fn the_searches_in_breadth_and_in_depth_agree() {
+fn breadth_first_and_depth_first_search_agree() {
     for seed in 0..1_000 {
-        let history = draw(seed, 24, |_| registers(0.1));
+        let history = generate(seed, 24, |_| registers(0.1));
         for (_, calls) in calls::by_key(&history, &Value::Nil).expect("well formed") {
             let budget = Budget::default();
-            let [broad, deep] = [Search::new(&budget), Search::within(0, &budget)].map(|search| search.run(&calls.all));
+            let [breadth_first, depth_first] =
+                [LinearizationSearch::new(&budget), LinearizationSearch::within(0, &budget)]
+                    .map(|search| search.run(&calls.all));
             let violation = |outcome: &SearchOutcome| match outcome {
                 SearchOutcome::Violation(violation) => Some(violation.call),
                 SearchOutcome::Linearizable(_) | SearchOutcome::GaveUp(_) => None,
             };
-            assert!(!matches!(deep, SearchOutcome::GaveUp(_)), "seed {seed}");
-            assert_eq!(violation(&broad), violation(&deep), "seed {seed}");
+            assert!(!matches!(depth_first, SearchOutcome::GaveUp(_)), "seed {seed}");
+            assert_eq!(violation(&breadth_first), violation(&depth_first), "seed {seed}");
         }
     }
 }
 
 #[test]
-fn how_far_a_search_came_is_told_if_it_came_anywhere() {
+fn search_progress_is_reported_only_if_nonzero() {
     use crate::check::linearizable::search::SearchLimit;
     let end = |done| GaveUp { bound: SearchLimit::Steps, done, all: 63 }.to_string();
-    assert!(!end(0).contains("an order is known"), "{}", end(0));
-    assert!(end(5).ends_with("; an order is known of the first 5 of 63 acknowledged operations"), "{}", end(5));
+    assert!(!end(0).contains("had linearized"), "{}", end(0));
+    assert!(end(5).ends_with("; it had linearized the first 5 of 63 acknowledged operations"), "{}", end(5));
 }

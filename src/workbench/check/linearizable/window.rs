@@ -1,58 +1,60 @@
-//! The shortest window of a history that shows why a call cannot be linearized, and its drawing.
+//! Finds the shortest window of a history that proves a call cannot be linearized, and renders it as a timeline.
 //!
-//! A window shows it if no order explains its calls, whatever the value of the register at its start and whichever of
-//! the calls open there are linearized already. Reads that are not needed for that are left out.
+//! A window is a proof if its calls have no linearization, regardless of the register's value at the start and of which
+//! open calls were already linearized. Reads that the proof does not need are omitted.
 
 use std::collections::BTreeSet;
 
-use super::calls::{Call, Calls, Effect};
-use super::search::{Event, Search, SearchOutcome, Violation, events};
+use super::calls::{RegisterCall, RegisterCalls, RegisterOp};
+use super::search::{Event, LinearizationSearch, SearchOutcome, Unlinearizable, events};
 use crate::check::{Budget, quoted};
 use crate::edn::Value;
 use crate::history::History;
 use crate::quote::{cut, quote};
 
-/// The maximum number of open calls at the start of a window, of which each doubles the work.
+/// The maximum number of acknowledged writes and cas calls that may be open at the start of a window. Each one doubles
+/// the work.
 const MAX_OPEN_BEFORE: usize = 8;
-/// The maximum number of steps for one window; a drawing that needs more would not be readable.
+/// The step limit for searching one window. A window that needs more would be too complex to read.
 const MAX_STEPS: u64 = 200_000;
-/// The maximum number of events of a window.
+/// The maximum number of events in a window.
 const MAX_EVENTS: usize = 1_000;
 
-/// The maximum width of the time axis; beyond it, events share columns.
+/// The maximum width of the time axis, in columns. Longer windows put several events in one column.
 const MAX_COLUMNS: usize = 64;
 
 /// The maximum length of a quoted error in characters.
-const MAX_ERROR: usize = 80;
+const MAX_ERROR_CHARS: usize = 80;
 
 /// Why the last call of a window cannot be linearized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reason {
-    /// No order explains its calls, whatever the value before it.
-    Itself,
-    /// No order explains them together with all earlier calls.
-    Past,
-    /// The call found a value that no call invoked by then could have set.
-    Nowhere,
+enum WindowKind {
+    /// The window's calls have no linearization, regardless of the register's earlier value.
+    SelfContained,
+    /// The window's calls have no linearization given all earlier calls.
+    NeedsEarlierHistory,
+    /// The call observed a value that no call invoked by then could have written.
+    UnwrittenValue,
 }
 
 /// A window that ends with the violation.
 #[derive(Debug)]
 pub(super) struct Window {
-    /// Its calls, including the violating one, by invocation.
+    /// The calls in the window in invocation order, including the violating call.
     pub(super) calls: Vec<usize>,
     pub(super) culprit: usize,
-    /// Its first position in the history.
+    /// The history position at which the window starts.
     pub(super) begin: usize,
-    reason: Reason,
+    reason: WindowKind,
 }
 
-/// The shortest window found; the duration of the violating call if none shows it, or if the budget is spent.
-pub(super) fn shortest(calls: &Calls, violation: &Violation, budget: &Budget) -> Window {
+/// Returns the shortest window that proves the violation. If none is found before the deadline, returns the window that
+/// spans just the violating call.
+pub(super) fn shortest(calls: &RegisterCalls, violation: &Unlinearizable, budget: &Budget) -> Window {
     let all = events(&calls.all);
     let culprit = violation.call;
-    if violation.from_nowhere {
-        return window(calls, culprit, &[culprit], &[Event::Begin(culprit)], Reason::Nowhere);
+    if violation.has_unwritten_value {
+        return window(calls, culprit, &[culprit], &[Event::Begin(culprit)], WindowKind::UnwrittenValue);
     }
     let end = all.iter().position(|event| *event == Event::End(culprit)).map_or(all.len(), |at| at + 1);
     for begin in (end.saturating_sub(MAX_EVENTS)..end).rev().take_while(|_| !budget.is_over()) {
@@ -63,20 +65,20 @@ pub(super) fn shortest(calls: &Calls, violation: &Violation, budget: &Budget) ->
     }
     let own = all.iter().position(|event| *event == Event::Begin(culprit)).unwrap_or_default();
     let own = own.min(end);
-    window(calls, culprit, &open_at(&all, own), &all[own..end], Reason::Past)
+    window(calls, culprit, &open_at(&all, own), &all[own..end], WindowKind::NeedsEarlierHistory)
 }
 
-fn fails(calls: &Calls, within: &[Event], open: &[usize], budget: &Budget) -> bool {
+fn fails(calls: &RegisterCalls, within: &[Event], open: &[usize], budget: &Budget) -> bool {
     let undecided = open.iter().filter(|call| calls.all[**call].completion.is_some());
     if undecided.filter(|call| !calls.all[**call].effect.is_read()).count() > MAX_OPEN_BEFORE {
         return false;
     }
-    let search = Search::within(MAX_STEPS, budget);
-    let outcome = search.run_from_anywhere(&calls.all, within, calls.value_count(), open);
+    let search = LinearizationSearch::within(MAX_STEPS, budget);
+    let outcome = search.run_from_any_state(&calls.all, within, calls.value_count(), open);
     matches!(outcome, SearchOutcome::Violation(_))
 }
 
-/// The calls that are open before an event.
+/// Returns the calls that are open just before the event at index `begin`.
 fn open_at(all: &[Event], begin: usize) -> Vec<usize> {
     let mut open = BTreeSet::new();
     for event in &all[..begin] {
@@ -88,8 +90,15 @@ fn open_at(all: &[Event], begin: usize) -> Vec<usize> {
     open.into_iter().collect()
 }
 
-/// Removes the reads that the violation does not need: fewer reads are never harder to explain.
-fn narrowed(calls: &Calls, culprit: usize, mut open: Vec<usize>, mut within: Vec<Event>, budget: &Budget) -> Window {
+/// Removes the reads that the proof does not need. This is sound because removing a read can only make a history easier
+/// to linearize.
+fn narrowed(
+    calls: &RegisterCalls,
+    culprit: usize,
+    mut open: Vec<usize>,
+    mut within: Vec<Event>,
+    budget: &Budget,
+) -> Window {
     let mut reads: Vec<usize> = within.iter().map(|event| event.call()).chain(open.iter().copied()).collect();
     reads.sort_unstable();
     reads.dedup();
@@ -101,10 +110,10 @@ fn narrowed(calls: &Calls, culprit: usize, mut open: Vec<usize>, mut within: Vec
             (within, open) = (fewer, fewer_open);
         }
     }
-    window(calls, culprit, &open, &within, Reason::Itself)
+    window(calls, culprit, &open, &within, WindowKind::SelfContained)
 }
 
-fn window(calls: &Calls, culprit: usize, open: &[usize], within: &[Event], reason: Reason) -> Window {
+fn window(calls: &RegisterCalls, culprit: usize, open: &[usize], within: &[Event], reason: WindowKind) -> Window {
     let shown: BTreeSet<_> = within.iter().map(|event| event.call()).chain(open.iter().copied()).collect();
     let begins = within.iter().map(|event| match *event {
         Event::Begin(call) => calls.all[call].invocation,
@@ -113,34 +122,35 @@ fn window(calls: &Calls, culprit: usize, open: &[usize], within: &[Event], reaso
     Window { culprit, reason, begin: begins.min().unwrap_or_default(), calls: shown.into_iter().collect() }
 }
 
-/// A caption, and a line for each call of the window.
-pub(super) fn draw(
+/// Renders a window as a caption followed by one timeline row per call.
+pub(super) fn render(
     history: &History,
     key: &Value,
-    calls: &Calls,
+    calls: &RegisterCalls,
     window: &Window,
-    denied: Option<&Call>,
+    failed_call: Option<&RegisterCall>,
 ) -> Vec<String> {
     let culprit = &calls.all[window.culprit];
     let end = culprit.end();
-    let mut moments: Vec<usize> = vec![window.begin, end];
+    let mut positions: Vec<usize> = vec![window.begin, end];
     for call in window.calls.iter().map(|call| &calls.all[*call]) {
         let within = |at: &usize| (window.begin..=end).contains(at);
-        moments.extend([Some(call.invocation), call.completion].into_iter().flatten().filter(within));
+        positions.extend([Some(call.invocation), call.completion].into_iter().flatten().filter(within));
     }
-    moments.sort_unstable();
-    moments.dedup();
-    let columns = (2 * moments.len() - 1).min(MAX_COLUMNS);
+    positions.sort_unstable();
+    positions.dedup();
+    let columns = (2 * positions.len() - 1).min(MAX_COLUMNS);
     let column = |at: usize| {
-        let rank = moments.partition_point(|moment| *moment < at);
-        rank * (columns - 1) / (moments.len() - 1).max(1)
+        let rank = positions.partition_point(|position| *position < at);
+        rank * (columns - 1) / (positions.len() - 1).max(1)
     };
-    let name =
-        |call: &Call| format!("{} {}", history.ops()[call.invocation].process.to_value(), call_in_words(calls, call));
+    let name = |call: &RegisterCall| {
+        format!("{} {}", history.ops()[call.invocation].process.to_value(), describe_call(calls, call))
+    };
     let names: Vec<_> = window.calls.iter().map(|call| name(&calls.all[*call])).collect();
     let width = names.iter().map(|name| name.chars().count()).max().unwrap_or_default();
-    let caption = match denied {
-        Some(denied) => caption_of_denied(history, key, calls, culprit, denied),
+    let caption = match failed_call {
+        Some(failed_call) => caption_for_failed_call(history, key, calls, culprit, failed_call),
         None => caption(history, key, calls, culprit, window.reason),
     };
     let mut lines = vec![caption];
@@ -165,51 +175,65 @@ pub(super) fn draw(
     lines
 }
 
-/// What the window shows.
-fn caption(history: &History, key: &Value, calls: &Calls, culprit: &Call, reason: Reason) -> String {
+/// Returns the sentence that explains the window.
+fn caption(
+    history: &History,
+    key: &Value,
+    calls: &RegisterCalls,
+    culprit: &RegisterCall,
+    reason: WindowKind,
+) -> String {
     let (key, process) = (quoted(key), history.ops()[culprit.invocation].process.to_value());
-    let call = call_in_words(calls, culprit);
+    let call = describe_call(calls, culprit);
     let unexplained = format!("key {key}: no order of these operations explains process {process}'s {call}");
     match reason {
-        Reason::Itself => format!("{unexplained}, whatever the register held before"),
-        Reason::Past => format!("{unexplained}, given all that happened before"),
-        Reason::Nowhere => {
-            let (Effect::Read(found) | Effect::Cas(found, _) | Effect::Write(found)) = culprit.effect;
+        WindowKind::SelfContained => format!("{unexplained}, regardless of the register's earlier value"),
+        WindowKind::NeedsEarlierHistory => format!("{unexplained}, given the earlier history"),
+        WindowKind::UnwrittenValue => {
+            let (RegisterOp::Read(found) | RegisterOp::Cas(found, _) | RegisterOp::Write(found)) = culprit.effect;
             let found = quoted(calls.value(found));
-            let did = if culprit.effect.is_read() { "read" } else { "succeeded with a cas from" };
+            let did = if culprit.effect.is_read() { "read" } else { "completed a successful cas from" };
             format!(
-                "key {key}: process {process} {did} {found}, but nothing that had begun by then could have written \
+                "key {key}: process {process} {did} {found}, but no operation invoked by then could have written \
                  {found}"
             )
         }
     }
 }
 
-/// What a call found, and who may have set it.
-fn caption_of_denied(history: &History, key: &Value, calls: &Calls, culprit: &Call, denied: &Call) -> String {
-    let process = |call: &Call| history.ops()[call.invocation].process.to_value();
-    let end = &history.ops()[denied.end()];
-    let error =
-        end.error.as_ref().map_or_else(String::new, |error| format!(" {}", cut(&quote(&error.to_string()), MAX_ERROR)));
+/// Returns a caption that blames the violation on a failed call that appears to have taken effect.
+fn caption_for_failed_call(
+    history: &History,
+    key: &Value,
+    calls: &RegisterCalls,
+    culprit: &RegisterCall,
+    failed_call: &RegisterCall,
+) -> String {
+    let process = |call: &RegisterCall| history.ops()[call.invocation].process.to_value();
+    let end = &history.ops()[failed_call.end()];
+    let error = end
+        .error
+        .as_ref()
+        .map_or_else(String::new, |error| format!(" {}", cut(&quote(&error.to_string()), MAX_ERROR_CHARS)));
     format!(
-        "key {}: process {}'s {} would be explained by process {}'s {}, but that had ended with the definite \
-         error{error} (operation {}), which says that it did not happen",
+        "key {}: process {}'s {} would be explained by process {}'s {}, but that operation failed with the \
+         definite error{error} (operation {}), so it must not take effect",
         quoted(key),
         process(culprit),
-        call_in_words(calls, culprit),
-        process(denied),
-        call_in_words(calls, denied),
+        describe_call(calls, culprit),
+        process(failed_call),
+        describe_call(calls, failed_call),
         end.index
     )
 }
 
-/// A call in words.
-fn call_in_words(calls: &Calls, call: &Call) -> String {
-    let doubt = if call.completion.is_none() { " ?" } else { "" };
+/// Returns a label for a call, such as `cas 1 → 2`. A trailing `?` marks an indeterminate call.
+fn describe_call(calls: &RegisterCalls, call: &RegisterCall) -> String {
+    let suffix = if call.completion.is_none() { " ?" } else { "" };
     let value = |number: u32| quoted(calls.value(number));
     match call.effect {
-        Effect::Read(read) => format!("read → {}", value(read)),
-        Effect::Write(written) => format!("write {}{doubt}", value(written)),
-        Effect::Cas(from, to) => format!("cas {} → {}{doubt}", value(from), value(to)),
+        RegisterOp::Read(read) => format!("read → {}", value(read)),
+        RegisterOp::Write(written) => format!("write {}{suffix}", value(written)),
+        RegisterOp::Cas(from, to) => format!("cas {} → {}{suffix}", value(from), value(to)),
     }
 }

@@ -1,4 +1,4 @@
-//! The report of a set as results, violations and explanations.
+//! Converts a set report into results, violation summaries and explanations.
 
 use super::{SetReport, SetViolation, Stale};
 use crate::check::{CheckReport, Paragraph, Quantiles, Verdict, Violation, in_words};
@@ -6,7 +6,7 @@ use crate::edn::Value;
 use crate::history::Op;
 
 impl CheckReport for SetReport {
-    /// Invalid if an element was lost, unknown if none is stable.
+    /// Returns invalid if an element was lost, and otherwise unknown if no element is stable.
     fn verdict(&self) -> Verdict {
         match (self.lost.len(), self.stable) {
             (0, 0) => Verdict::Unknown,
@@ -31,7 +31,7 @@ impl CheckReport for SetReport {
             ("worst-stale", Some(Value::List(self.worst_stale.iter().map(Stale::to_edn).collect()))),
             ("stable-latencies", self.stable_latencies.map(Quantiles::to_edn)),
             ("lost-latencies", self.lost_latencies.map(Quantiles::to_edn)),
-            // Maelstrom looks for duplicates within a read with a test that never fires (protocol §13.3).
+            // Maelstrom's check for duplicates within a read never fires (protocol §13.3).
             ("duplicated-count", Some(Value::Int(0))),
             ("duplicated", Some(Value::Map(vec![]))),
             ("gloomers", Some(self.extended_to_edn())),
@@ -40,12 +40,12 @@ impl CheckReport for SetReport {
     }
 
     fn violations(&self) -> Vec<Violation> {
-        let what = "values lost, acknowledged or read but missing in later reads";
+        let what = ["acknowledged value was lost", "acknowledged values were lost"];
         let lost = Violation::listed("lost", what, self.lost.len(), &self.lost);
         let none_stable = (self.stable == 0 && self.verdict() != Verdict::True).then(|| Violation {
             anomaly: "none-stable",
             count: 1,
-            sentence: "no value is stable: none was seen by the last reads".to_owned(),
+            sentence: "no value is stable: the last reads returned none of the added values".to_owned(),
         });
         lost.into_iter().chain(none_stable).collect()
     }
@@ -58,7 +58,7 @@ impl CheckReport for SetReport {
         let listed = |violation: &SetViolation| {
             let SetViolation { anomaly, cases } = violation;
             let values = cases.iter().map(|case| &case.value);
-            Violation::listed(anomaly.name(), anomaly.in_words(), cases.len(), values)
+            Violation::listed(anomaly.name(), anomaly.summary(), cases.len(), values)
         };
         self.extended.iter().filter_map(listed).collect()
     }

@@ -1,46 +1,50 @@
-//! Extended checks of a growing set: anomalies that Maelstrom does not report (protocol §13.3).
+//! Finds anomalies of a grow-only set that Maelstrom does not report (protocol §13.3).
 //!
-//! Maelstrom's check for duplicates never fires; it ignores values that were never added and accepts those whose add
-//! failed (which by §2.4 means that it never happens; an add of unknown outcome may be read); and of the final reads
-//! only the one invoked last decides, so that a value may be missing on every other node.
+//! Maelstrom's checker has four gaps:
+//!
+//! - Its check for duplicates never fires.
+//! - It ignores values that were never added.
+//! - It accepts values whose add failed, although a failed add must not take effect (§2.4). An indeterminate add may.
+//! - Only the last-invoked final read counts, so a value may be missing on every other node.
 
 use std::collections::BTreeMap;
 
-use super::{Element, Elements, Outcome};
+use super::{ElementOutcome, ElementState, Elements};
 use crate::check::interner::Interner;
 use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::{History, Process};
 
-/// The maximum number of cases of an anomaly that are explained in words.
+/// The maximum number of cases per anomaly that get an explanation.
 const MAX_EXPLAINED: usize = 3;
 
-/// g-set does not mark its final reads, which follow ten seconds without operations; one second allows for clock skew.
+/// The quiet period after which a read counts as final. g-set does not mark its final reads, but waits ten seconds
+/// before them. One second is subtracted to allow for clock skew.
 const QUIET_NS: i64 = 9_000_000_000;
 
-/// Values that occurred more than once in a read, by their ids.
+/// Values that appeared more than once in a read, indexed by ID.
 #[derive(Default)]
 pub(super) struct Duplicates(BTreeMap<usize, Duplicate>);
 
 struct Duplicate {
-    /// The last read in which the value is duplicated, and how often it has occurred there so far.
+    /// The last read in which the value was duplicated. `times` counts its occurrences in that read so far.
     read: usize,
     times: usize,
-    /// The maximum in one read, and the position at which that read completed.
-    most: usize,
+    /// The highest count in any one read. `position` is the completion of that read.
+    max_times: usize,
     position: usize,
 }
 
 impl Duplicates {
-    /// Counts a further occurrence of a value in a read, completed at `position`.
+    /// Counts a repeated occurrence of a value in the read that completed at `position`.
     pub(super) fn add(&mut self, id: usize, read: usize, position: usize) {
-        let copied = self.0.entry(id).or_insert(Duplicate { read, times: 1, most: 0, position });
+        let copied = self.0.entry(id).or_insert(Duplicate { read, times: 1, max_times: 0, position });
         if copied.read != read {
             (copied.read, copied.times) = (read, 1);
         }
         copied.times += 1;
-        if copied.times > copied.most {
-            (copied.most, copied.position) = (copied.times, position);
+        if copied.times > copied.max_times {
+            (copied.max_times, copied.position) = (copied.times, position);
         }
     }
 }
@@ -49,7 +53,7 @@ impl Duplicates {
 #[derive(Default)]
 pub(super) struct Invented {
     ids: Interner,
-    /// For each the position of the first read that returned it, and the number of the last.
+    /// For each value, the position of the first read that returned it and the sequence number of the last such read.
     seen: Vec<(usize, usize)>,
     duplicates: Duplicates,
 }
@@ -65,11 +69,11 @@ impl Invented {
     }
 }
 
-/// Which reads return the final state of each node.
+/// Determines which reads are final reads.
 pub(super) enum FinalReads {
-    /// Those with `:final? true`.
+    /// Final reads are marked with `:final? true`.
     Marked,
-    /// Those invoked from this time on.
+    /// Every read invoked at or after this time is final.
     From(i64),
 }
 
@@ -83,7 +87,7 @@ impl FinalReads {
         Self::From(last.map_or(0, |op| op.time).saturating_add(QUIET_NS))
     }
 
-    pub(super) fn contain(&self, history: &History, invocation: usize) -> bool {
+    pub(super) fn contains(&self, history: &History, invocation: usize) -> bool {
         let op = &history.ops()[invocation];
         match self {
             Self::Marked => op.is_final(),
@@ -107,60 +111,62 @@ anomalies! {
 }
 
 impl SetAnomaly {
-    /// A description for the summary.
-    pub(super) const fn in_words(self) -> &'static str {
+    /// Returns the singular and plural description for the summary line.
+    pub(super) const fn summary(self) -> [&'static str; 2] {
         match self {
-            Self::Duplicated => "values given more than once",
-            Self::Invented => "values that nobody had added",
-            Self::Failed => "values whose adds failed, and which were read all the same",
-            Self::Missing => "values that a final read missed",
+            Self::Duplicated => ["value appeared more than once in a read", "values appeared more than once in a read"],
+            Self::Invented => {
+                ["value was read although no client had added it", "values were read although no client had added them"]
+            }
+            Self::Failed => ["value was read although its add failed", "values were read although their adds failed"],
+            Self::Missing => ["value was missing from a final read", "values were missing from a final read"],
         }
     }
 }
 
-/// The values with an anomaly, sorted if they can be.
+/// The values that show one anomaly, sorted if they are comparable.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SetViolation {
-    /// The anomaly.
+    /// The anomaly that all the cases share.
     pub anomaly: SetAnomaly,
     /// One case for each value.
     pub cases: Vec<SetCase>,
 }
 
-/// A value with an anomaly.
+/// A value that shows an anomaly.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SetCase {
-    /// The value.
+    /// The affected value.
     pub value: Value,
-    /// How often it occurs in the read.
+    /// The number of times that the value appears in the read.
     pub times: usize,
-    /// The process of the read that shows it, and the index of its completion.
+    /// The process and completion index of the read that shows the anomaly.
     pub read: (Process, u64),
 }
 
 impl SetViolation {
-    /// A sentence for each of the first cases.
+    /// Describes the first few cases, one sentence each.
     pub(super) fn sentences(&self) -> impl Iterator<Item = String> + '_ {
         self.cases.iter().take(MAX_EXPLAINED).map(|case| {
             let SetCase { value, times, read: (process, index) } = case;
             let value = quoted(value);
             let read = format!("the read that process {} completed at index {index}", process.to_value());
             match self.anomaly {
-                SetAnomaly::Duplicated => format!("{value} stands {times} times in {read}"),
+                SetAnomaly::Duplicated => format!("{value} appears {times} times in {read}"),
                 SetAnomaly::Invented => {
-                    format!("{value} is in {read}, before anyone began to add it, if anyone ever did")
+                    format!("{value} appears in {read}, but no client had tried to add it by then")
                 }
                 SetAnomaly::Failed => {
-                    format!("{value} is in {read}, but its add failed, which means that it never happens")
+                    format!("{value} appears in {read}, but its add failed and must not take effect")
                 }
                 SetAnomaly::Missing => {
-                    format!("{value} was known before the last reads began, but {read} lacks it")
+                    format!("{value} was acknowledged or read before the final reads began, but is missing from {read}")
                 }
             }
         })
     }
 
-    /// The values, of duplicates with their counts.
+    /// Returns the values as a list or, for duplicates, as a map from value to count.
     pub(super) fn to_edn(&self) -> Value {
         let values = self.cases.iter().map(|case| case.value.clone());
         if self.anomaly == SetAnomaly::Duplicated {
@@ -171,7 +177,7 @@ impl SetViolation {
     }
 }
 
-/// The violations, one for each anomaly that occurs.
+/// Returns one violation for each anomaly that occurs.
 pub(super) fn find(history: &History, elements: &Elements) -> Vec<SetViolation> {
     let Elements { ids, all, invented, duplicates, .. } = elements;
     let case = |value: &Value, position: usize, times: usize| {
@@ -179,13 +185,13 @@ pub(super) fn find(history: &History, elements: &Elements) -> Vec<SetViolation> 
         SetCase { value: value.clone(), times, read: (op.process, op.index) }
     };
     let duplicated = |ids: &Interner, duplicates: &Duplicates| {
-        let case = |(id, duplicate): (&usize, &Duplicate)| case(&ids[*id], duplicate.position, duplicate.most);
+        let case = |(id, duplicate): (&usize, &Duplicate)| case(&ids[*id], duplicate.position, duplicate.max_times);
         duplicates.0.iter().map(case).collect::<Vec<_>>()
     };
-    // Since no add was acknowledged, only a read can have made it known.
-    let failed = |element: &Element| if element.failed == element.begun { element.known } else { 0 };
-    let missed = |element: &Element| if element.outcome() == Outcome::Lost { 0 } else { element.missed };
-    let of_elements = |shown_by: &dyn Fn(&Element) -> usize| {
+    // If every add of an element failed, only a read can have made it known.
+    let failed = |element: &ElementState| if element.failed == element.invoked { element.known } else { 0 };
+    let missed = |element: &ElementState| if element.outcome() == ElementOutcome::Lost { 0 } else { element.missed };
+    let of_elements = |shown_by: &dyn Fn(&ElementState) -> usize| {
         let shown = ids
             .values()
             .iter()
@@ -207,7 +213,7 @@ pub(super) fn find(history: &History, elements: &Elements) -> Vec<SetViolation> 
     found.map(|(anomaly, cases)| SetViolation { anomaly, cases: in_order(cases) }).collect()
 }
 
-/// For each value its most frequent case, sorted by value if the values can be.
+/// Keeps the case with the highest count for each value, and sorts the cases if the values are comparable.
 fn in_order(cases: Vec<SetCase>) -> Vec<SetCase> {
     let mut ids = Interner::default();
     let mut worst: Vec<SetCase> = Vec::with_capacity(cases.len());

@@ -1,4 +1,4 @@
-//! Small histories with every outcome of an element.
+//! Tests each possible outcome of an element with a small history.
 
 mod extended;
 
@@ -36,13 +36,13 @@ fn each_element_has_one_outcome() {
     let reads = ["0 ok add 7", "1 invoke read nil", "2 invoke read nil"];
     for (lines, [lost, never_read, stale], why) in [
         (&["0 fail add 7", "1 ok read [7]", "1 ok read []"][..], ["(7)", "()", "()"], "a read made it known"),
-        (&["0 fail add 7", "1 ok read []"], ["()", "(7)", "()"], "nobody confirmed or saw it"),
-        (&["0 info add 7", "1 ok read []"], ["()", "(7)", "()"], "nobody confirmed or saw it"),
+        (&["0 fail add 7", "1 ok read []"], ["()", "(7)", "()"], "never acknowledged or read"),
+        (&["0 info add 7", "1 ok read []"], ["()", "(7)", "()"], "never acknowledged or read"),
         (&["1 invoke read nil", "0 ok add 7", "1 ok read []"], ["()", "(7)", "()"], "the read began too early"),
-        (&[&reads[..], &["2 ok read [7]", "1 ok read []"]].concat(), ["()", "()", "(7)"], "the last invoked decides"),
-        (&[&reads[..], &["1 ok read [7]", "2 ok read []"]].concat(), ["(7)", "()", "()"], "the last invoked decides"),
-        (&["0 ok add 7", "1 ok read [7]", "0 fail add 7", "1 ok read []"], ["()", "(7)", "()"], "it starts afresh"),
-        (&["0 ok add 7", "1 ok read [9 \"x\" 7 7]", "1 fail read nil"], ["()", "()", "()"], "these do not count"),
+        (&[&reads[..], &["2 ok read [7]", "1 ok read []"]].concat(), ["()", "()", "(7)"], "latest invocation wins"),
+        (&[&reads[..], &["1 ok read [7]", "2 ok read []"]].concat(), ["(7)", "()", "()"], "latest invocation wins"),
+        (&["0 ok add 7", "1 ok read [7]", "0 fail add 7", "1 ok read []"], ["()", "(7)", "()"], "a new add resets it"),
+        (&["0 ok add 7", "1 ok read [9 \"x\" 7 7]", "1 fail read nil"], ["()", "()", "()"], "extra values are ignored"),
         (&["0 ok add [1 \"a\"]", "0 ok add [2 {}]", "1 ok read [[2 {}]]"], ["([1 \"a\"])", "()", "()"], "any value"),
     ] {
         let result = result(lines);
@@ -64,7 +64,7 @@ fn staleness_lasts_until_the_invocation_of_the_last_read_that_missed_the_element
 }
 
 #[test]
-fn the_worst_eight_are_described_and_the_greater_of_equals_comes_first() {
+fn the_eight_stalest_elements_are_listed_with_ties_in_descending_order() {
     let adds = (0..10).rev().map(|i| format!("{i} invoke add {i}"));
     let oks = (0..10).map(|i| format!("{i} ok add {i}"));
     let reads = ["20 ok read []", "20 ok read [0 1 2 3 4 5 6 7 8 9]"].map(str::to_owned);
@@ -72,14 +72,14 @@ fn the_worst_eight_are_described_and_the_greater_of_equals_comes_first() {
     for op in &mut ops[10..20] {
         op.time = 15_000_000;
     }
-    let result = check(&ops.into_iter().collect()).expect("judged");
+    let result = check(&ops.into_iter().collect()).expect("the history is well formed");
     let elements: Vec<_> = result.worst_stale.iter().filter_map(|stale| stale.element.as_int()).collect();
     assert_eq!(elements, [9, 8, 7, 6, 5, 4, 3, 2]);
 }
 
 #[test]
-fn reads_without_a_list_and_elements_without_an_order_cannot_be_judged() {
+fn non_list_reads_and_incomparable_elements_are_errors() {
     let problem = check(&run(&["0 ok read 5"])).expect_err("no list");
-    assert_eq!(problem.to_string(), "the read completed at index 1 has 5 instead of a list of elements");
+    assert_eq!(problem.to_string(), "the read completed at index 1 returned 5 instead of a list of elements");
     assert!(check(&run(&["0 ok add 7", "0 ok add \"a\"", "1 ok read [7 \"a\"]"])).is_err());
 }

@@ -1,26 +1,26 @@
-//! Sequences of reads of a growing list, of which each visits only the elements that are new.
+//! A fast path for reads that extend an earlier read's list.
 //!
-//! A replica that lists elements in the order in which it received them returns lists of which each begins with the one
-//! before. Such reads form a track. The first read that returned an element decides which reads of the track had it, so
-//! that the state of the elements is updated once for all reads, when the track ends.
+//! If a replica lists elements in the order in which it received them, each of its reads is a prefix of the next. Such
+//! a sequence of reads is called a track. An element is present in every read of a track from the first one that
+//! returned it, so element states only need to be updated once, when the track ends.
 
 use crate::edn::Ints;
 
 /// The maximum number of concurrent tracks: one for each replica of a large cluster.
 const MAX_TRACKS: usize = 128;
 
-/// Reads of which each returned the list of the one before, with more elements at its end.
+/// A sequence of reads in which each list is a prefix of the next.
 pub(super) struct Track {
     list: Ints,
-    /// For each element, by its id, the first read that returned it, counted from one; zero or absent if none did.
+    /// For each element ID, the 1-based index of the first read that returned it. Zero or absent if no read did.
     first: Vec<u32>,
-    /// The positions of the completion and of the invocation of each read, counted from one.
+    /// The history positions of each read's completion (0-based) and invocation (1-based).
     reads: Vec<(usize, usize)>,
 }
 
 impl Track {
-    /// Adds a read of a list that begins with the one before, and returns the ids of its new elements; `None` if an
-    /// element has no id or occurs twice.
+    /// Appends a read that extends the track's list, and returns the IDs of the new elements. Returns `None` if an
+    /// element has no ID or appears twice.
     fn grow(&mut self, list: &Ints, read: (usize, usize), id: impl Fn(i64) -> Option<usize>) -> Option<Vec<usize>> {
         let number = u32::try_from(self.reads.len() + 1).ok()?;
         let mut new = Vec::new();
@@ -40,10 +40,10 @@ impl Track {
         Some(new)
     }
 
-    /// The positions, counted from one, at which the last read was invoked that returned an element, and the last that
-    /// did not; among the reads that completed after its add was invoked, at `begun`.
-    pub(super) fn last(&self, begun: usize, id: usize, latest: &RangeMaxima) -> [usize; 2] {
-        let start = self.reads.partition_point(|(end, _)| *end < begun);
+    /// Returns the 1-based invocation positions of the last read that returned element `id` and the last read that
+    /// missed it. Only reads that completed after the add was invoked, at `invoked`, are considered.
+    pub(super) fn last(&self, invoked: usize, id: usize, latest: &RangeMaxima) -> [usize; 2] {
+        let start = self.reads.partition_point(|(end, _)| *end < invoked);
         let end = self.reads.len();
         let first = self.first.get(id).map_or(0, |first| *first as usize);
         let first = if first == 0 { end } else { (first - 1).max(start) };
@@ -51,11 +51,11 @@ impl Track {
     }
 
     pub(super) fn latest(&self) -> RangeMaxima {
-        RangeMaxima::of(self.reads.iter().map(|(_, begun)| *begun).collect())
+        RangeMaxima::of(self.reads.iter().map(|(_, invoked)| *invoked).collect())
     }
 }
 
-/// Range maxima in constant time: a sparse table, with a row of maxima for each window length 1, 2, 4, 8, ...
+/// A sparse table for constant-time range maximum queries. Row `i` holds the maximum of each window of length 2^i.
 pub(super) struct RangeMaxima(Vec<Vec<usize>>);
 
 impl RangeMaxima {
@@ -72,7 +72,7 @@ impl RangeMaxima {
         Self(rows)
     }
 
-    /// The maximum from `start` to before `end`; zero of an empty range.
+    /// Returns the maximum over `start..end`, or zero if the range is empty.
     fn within(&self, start: usize, end: usize) -> usize {
         let Some(row) = end.saturating_sub(start).checked_ilog2() else { return 0 };
         let (row, length) = (&self.0[row as usize], 1 << row);
@@ -80,13 +80,15 @@ impl RangeMaxima {
     }
 }
 
-/// The current tracks, the most recently read first.
+/// The active tracks, most recently extended first.
 #[derive(Default)]
 pub(super) struct Tracks(Vec<Track>);
 
 impl Tracks {
-    /// Adds a read to the track that it continues, or to a new one. Returns the ids of its new elements, or `None` if
-    /// the list must be visited as a whole; and the track that ended, if any.
+    /// Adds a read to the track that it extends, or starts a new track.
+    ///
+    /// Returns the IDs of the new elements, or `None` if the caller must scan the whole list. Also returns the track
+    /// that ended as a result, if any.
     pub(super) fn follow(
         &mut self,
         list: &Ints,

@@ -1,12 +1,12 @@
-//! Anomalies of transactions: their names, which is a special case of which, and which cycles make which.
+//! Transaction anomalies: their names, the implications between them, and the classification of cycles.
 
 use std::collections::BTreeSet;
 
 use super::graph::{PROCESS, REALTIME, RW, WR, WW};
 
 anomalies! {
-    /// An anomaly, by Elle's name; also those of [`EXTENDED`] and of broken guarantees.
-    #[allow(missing_docs, reason = "their names are defined by Adya (1999) and by Elle, in plain words below")]
+    /// An anomaly known to Elle, an [`EXTENDED`] anomaly, or a violation of a visibility guarantee.
+    #[allow(missing_docs, reason = "Adya (1999) and Elle define these names, and `DESCRIPTIONS` explains them")]
     Anomaly {
         GNonadjacent = "G-nonadjacent",
         GNonadjacentItem = "G-nonadjacent-item",
@@ -43,7 +43,7 @@ anomalies! {
         Pl3Cycle = "PL-3-cycle-exists",
         PlSiCycle = "PL-SI-cycle-exists",
         PlSsCycle = "PL-SS-cycle-exists",
-        ChangedAnswer = "changed-answer",
+        MismatchedReply = "changed-answer",
         ConflictingOrder = "conflicting-order",
         Timeout = "cycle-search-timeout",
         CyclicVersions = "cyclic-versions",
@@ -72,16 +72,16 @@ anomalies! {
     }
 }
 
-/// Anomalies that leave the verdict undecided: nothing to check, or an unfinished search for cycles.
+/// Anomalies that make the verdict unknown: there was nothing to check, or the cycle search did not finish.
 pub(super) const UNDECIDED: [Anomaly; 2] = [Anomaly::EmptyGraph, Anomaly::Timeout];
-/// Anomalies that every model prohibits and Maelstrom does not detect: a read of a value that was never written, and a
-/// reply with other steps than the request.
-pub(super) const EXTENDED: [Anomaly; 2] = [Anomaly::Invented, Anomaly::ChangedAnswer];
+/// Anomalies that every model prohibits but Maelstrom does not detect: a read of a value that was never written, and a
+/// reply whose micro-operations do not match the request.
+pub(super) const EXTENDED: [Anomaly; 2] = [Anomaly::Invented, Anomaly::MismatchedReply];
 
 /// A set of anomalies.
-pub(super) type Anomalies = BTreeSet<Anomaly>;
+pub(super) type AnomalySet = BTreeSet<Anomaly>;
 
-/// An anomaly of the dependencies alone, with the order of processes, and with that of time. Each implies the next.
+/// The plain, `-process` and `-realtime` variants of an anomaly. Each variant implies the next.
 type Family = [Anomaly; 3];
 
 const G0: Family = [Anomaly::G0, Anomaly::G0Process, Anomaly::G0Realtime];
@@ -95,7 +95,7 @@ const NONADJACENT_ITEM: Family =
 const G2: Family = [Anomaly::G2, Anomaly::G2Process, Anomaly::G2Realtime];
 const G2_ITEM: Family = [Anomaly::G2Item, Anomaly::G2ItemProcess, Anomaly::G2ItemRealtime];
 
-/// Each family with those that it implies, with the same order.
+/// Maps each family to the families that it implies, variant by variant.
 const FAMILIES: [(Family, &[Family]); 9] = [
     (G0, &[G1C]),
     (G1C, &[G1]),
@@ -108,7 +108,7 @@ const FAMILIES: [(Family, &[Family]); 9] = [
     (G2, &[]),
 ];
 
-/// Each other anomaly with those that it implies.
+/// The implications of the anomalies that do not belong to a family.
 const OTHERS: [(Anomaly, &[Anomaly]); 6] = [
     (Anomaly::G1a, &[Anomaly::G1]),
     (Anomaly::G1b, &[Anomaly::G1]),
@@ -118,7 +118,7 @@ const OTHERS: [(Anomaly, &[Anomaly]); 6] = [
     (Anomaly::LostUpdate, &[Anomaly::G2Item, Anomaly::G2]),
 ];
 
-/// The pairs of anomalies of which the first implies the second.
+/// Returns every pair `(a, b)` in which `a` directly implies `b`.
 fn implications() -> impl Iterator<Item = (Anomaly, Anomaly)> {
     let of_family = |(family, implied): (Family, &'static [Family])| {
         let with_order = (1..3).map(move |order| (family[order - 1], family[order]));
@@ -129,17 +129,17 @@ fn implications() -> impl Iterator<Item = (Anomaly, Anomaly)> {
     FAMILIES.into_iter().flat_map(of_family).chain(others)
 }
 
-/// The anomalies and all that they imply.
-pub(super) fn implied_by(anomalies: impl IntoIterator<Item = Anomaly>) -> Anomalies {
+/// Returns the given anomalies and every anomaly that they imply.
+pub(super) fn implied_by(anomalies: impl IntoIterator<Item = Anomaly>) -> AnomalySet {
     reachable(anomalies, |anomaly| implications().filter(move |(from, _)| *from == anomaly).map(|(_, to)| to))
 }
 
-/// The anomalies and all that imply one of them.
-pub(super) fn implying(anomalies: impl IntoIterator<Item = Anomaly>) -> Anomalies {
+/// Returns the given anomalies and every anomaly that implies one of them.
+pub(super) fn implying(anomalies: impl IntoIterator<Item = Anomaly>) -> AnomalySet {
     reachable(anomalies, |anomaly| implications().filter(move |(_, to)| *to == anomaly).map(|(from, _)| from))
 }
 
-/// What can be reached from some vertices, with these.
+/// Returns the vertices that are reachable from `from`, including the starting vertices.
 pub(super) fn reachable<T: Ord + Copy, I: IntoIterator<Item = T>>(
     from: impl IntoIterator<Item = T>,
     next: impl Fn(T) -> I,
@@ -154,36 +154,36 @@ pub(super) fn reachable<T: Ord + Copy, I: IntoIterator<Item = T>>(
     found
 }
 
-/// The number of read-write edges (anti-dependencies) of a cycle.
+/// The pattern of rw edges (anti-dependencies) in a cycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AntiDependencies {
     None,
     One,
-    /// Two or more, of which no two follow each other.
+    /// Two or more rw edges, no two of which are adjacent.
     Nonadjacent,
-    /// Two or more, and two of them follow each other.
+    /// At least two adjacent rw edges.
     Adjacent,
 }
 
 /// A class of cycles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Class {
+pub(super) struct CycleClass {
     pub(super) anomaly: Anomaly,
     pub(super) anti_dependencies: AntiDependencies,
-    /// The labels an edge may have.
+    /// The mask of edge labels that the cycle may contain.
     pub(super) labels: u8,
-    /// The label that some edge must have, through which to look for a cycle.
+    /// A label that the cycle must contain. The search starts from edges with this label.
     pub(super) through: u8,
 }
 
 const WW_WR: u8 = WW | WR;
 const ALL: u8 = WW | WR | RW;
 
-/// The classes in the order of the search: a class before what it implies.
-pub(super) fn classes() -> impl Iterator<Item = Class> {
-    [0, PROCESS, REALTIME].into_iter().enumerate().flat_map(|(place, order)| {
-        let class = |family: Family, anti_dependencies, labels, through| Class {
-            anomaly: family[place],
+/// Returns the cycle classes in search order, in which each class precedes the classes that it implies.
+pub(super) fn classes() -> impl Iterator<Item = CycleClass> {
+    [0, PROCESS, REALTIME].into_iter().enumerate().flat_map(|(index, order)| {
+        let class = |family: Family, anti_dependencies, labels, through| CycleClass {
+            anomaly: family[index],
             anti_dependencies,
             labels: labels | order,
             through,
@@ -198,7 +198,7 @@ pub(super) fn classes() -> impl Iterator<Item = Class> {
     })
 }
 
-/// The anomaly that a cycle with these labels is.
+/// Returns the anomaly for a cycle with the given edge labels.
 pub(super) fn classify(labels: &[u8]) -> Anomaly {
     let count = |label| labels.iter().map(|found| usize::from(*found == label)).sum::<usize>();
     let follow = labels.iter().zip(labels.iter().cycle().skip(1)).any(|pair| pair == (&RW, &RW));
@@ -212,8 +212,8 @@ pub(super) fn classify(labels: &[u8]) -> Anomaly {
     family[if count(REALTIME) > 0 { 2 } else { usize::from(count(PROCESS) > 0) }]
 }
 
-/// A model, and the labels that may not make a cycle under it; with `extended_by_rw`, read-write edges may be in that
-/// cycle too, but not follow each other.
+/// A rule that `model` prohibits cycles made of `labels`. With `extended_by_rw`, the cycle may also contain rw edges,
+/// as long as no two are adjacent.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct CycleRule {
     pub(super) anomaly: Anomaly,
@@ -226,7 +226,7 @@ const fn rule(anomaly: Anomaly, model: &'static str, labels: u8, extended_by_rw:
     CycleRule { anomaly, model, labels, extended_by_rw }
 }
 
-/// The models that a cycle alone, of whatever class, rules out.
+/// The rules behind the `-cycle-exists` anomalies, which rule out a model without classifying the cycle.
 pub(super) const CYCLE_RULES: [CycleRule; 13] = [
     rule(Anomaly::Pl1Cycle, "read-uncommitted", WW, false),
     rule(Anomaly::Pl2Cycle, "read-committed", WW_WR, false),
@@ -244,54 +244,57 @@ pub(super) const CYCLE_RULES: [CycleRule; 13] = [
 ];
 
 impl Anomaly {
-    /// The model that it rules out by itself, where it says no more than that there is some cycle.
+    /// Returns the rule behind a `-cycle-exists` anomaly, or `None` for any other anomaly.
     pub(super) fn cycle_rule(self) -> Option<&'static CycleRule> {
         CYCLE_RULES.iter().find(|rule| rule.anomaly == self)
     }
 
-    /// What it is, for people.
+    /// Returns a short description of the anomaly for users.
     pub fn in_plain_words(self) -> String {
         if let Some(rule) = self.cycle_rule() {
-            return format!("transactions depend on each other in a circle, as they may not under {}", rule.model);
+            return format!("transactions form a dependency cycle, which {} prohibits", rule.model);
         }
         let (name, order) = match self.name().strip_suffix("-process") {
-            Some(name) => (name, ", where each process does one thing after another"),
+            Some(name) => (name, ", taking process order into account"),
             None => match self.name().strip_suffix("-realtime") {
-                Some(name) => (name, ", where what ended comes before what began later"),
+                Some(name) => (name, ", taking real-time order into account"),
                 None => (self.name(), ""),
             },
         };
-        let plain = PLAIN.iter().find(|(other, _)| other.name() == name).map_or(name, |(_, plain)| plain);
+        let plain = DESCRIPTIONS.iter().find(|(other, _)| other.name() == name).map_or(name, |(_, plain)| plain);
         format!("{plain}{order}")
     }
 }
 
-const PLAIN: [(Anomaly, &str); 26] = [
-    (Anomaly::G0, "transactions overwrote each other in a circle"),
-    (Anomaly::G1a, "a read saw what an aborted transaction wrote"),
-    (Anomaly::G1b, "a read saw another transaction halfway"),
-    (Anomaly::G1c, "transactions overwrote and read each other in a circle"),
-    (Anomaly::GSingleItem, "a transaction saw some of what another wrote or followed, and missed the rest"),
-    (Anomaly::GNonadjacentItem, "transactions missed each other's writes as no order of snapshots lets them"),
-    (Anomaly::G2Item, "transactions missed each other's writes in a circle"),
-    (Anomaly::Internal, "a transaction did not see its own steps before"),
-    (Anomaly::LostUpdate, "transactions changed the same value, each as if it were alone"),
-    (Anomaly::FutureRead, "a transaction read what it wrote only later"),
-    (Anomaly::DuplicateElements, "a list has an element twice"),
-    (Anomaly::IncompatibleOrder, "two reads of a list cannot both be right"),
-    (Anomaly::DirtyUpdate, "an append stands upon one that was aborted"),
-    (Anomaly::CyclicVersions, "values of a key came after each other in a circle"),
+const DESCRIPTIONS: [(Anomaly, &str); 26] = [
+    (Anomaly::G0, "transactions overwrote each other's writes in a cycle"),
+    (Anomaly::G1a, "a read observed a write of an aborted transaction"),
+    (Anomaly::G1b, "a read observed an intermediate write of another transaction"),
+    (Anomaly::G1c, "transactions read or overwrote each other's writes in a cycle"),
+    (Anomaly::GSingleItem, "a transaction missed a write of a transaction that must precede it"),
+    (
+        Anomaly::GNonadjacentItem,
+        "transactions missed each other's writes in a way that no sequence of snapshots allows",
+    ),
+    (Anomaly::G2Item, "transactions missed each other's writes in a cycle"),
+    (Anomaly::Internal, "a read contradicts an earlier read or write in the same transaction"),
+    (Anomaly::LostUpdate, "several transactions read the same version of a key and then updated it"),
+    (Anomaly::FutureRead, "a transaction read a value before writing that value itself"),
+    (Anomaly::DuplicateElements, "a list contains duplicate elements"),
+    (Anomaly::IncompatibleOrder, "two reads of a list disagree on the order of its elements"),
+    (Anomaly::DirtyUpdate, "a committed append follows an aborted append in the same list"),
+    (Anomaly::CyclicVersions, "the version order of a key contains a cycle"),
     (Anomaly::EmptyGraph, "no transaction depends on another, so there are no cycles to find"),
-    (Anomaly::Timeout, "the search for cycles did not come to its end"),
-    (Anomaly::Invented, "a read saw what nobody ever wrote"),
-    (Anomaly::ChangedAnswer, "an answer is not of the steps that were asked for"),
+    (Anomaly::Timeout, "the search for cycles timed out"),
+    (Anomaly::Invented, "a read returned a value that was never written"),
+    (Anomaly::MismatchedReply, "the micro-operations in a reply do not match the request"),
     (Anomaly::FracturedRead, "a transaction saw only some of the writes of another transaction"),
     (Anomaly::MissedDependency, "a process saw a write and then missed a write that came before it"),
     (Anomaly::MissedOwnWrite, "a process did not read its own earlier write"),
     (Anomaly::NonmonotonicRead, "a process read an older state than it had read before"),
-    (Anomaly::ReorderedAppend, "an append took effect before another one that had to precede it"),
-    (Anomaly::ConflictingOrder, "processes saw the values of a register in orders that contradict each other"),
-    (Anomaly::PrematureRead, "a read saw a value before its write began"),
+    (Anomaly::ReorderedAppend, "an append took effect before an append that must precede it"),
+    (Anomaly::ConflictingOrder, "processes saw the values of a register in conflicting orders"),
+    (Anomaly::PrematureRead, "a read returned a value before its write was invoked"),
     (Anomaly::StaleRead, "a read missed a write that was acknowledged or read before it began"),
 ];
 
@@ -300,9 +303,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn anomalies_are_in_the_order_of_their_names_and_each_has_plain_words() {
+    fn anomalies_are_sorted_by_name_and_each_has_a_description() {
         let of = |anomaly: &Anomaly| anomaly.name();
-        let known: Vec<_> = classes().map(|class| class.anomaly).chain(PLAIN.map(|(anomaly, _)| anomaly)).collect();
+        let known: Vec<_> =
+            classes().map(|class| class.anomaly).chain(DESCRIPTIONS.map(|(anomaly, _)| anomaly)).collect();
         let (mut by_name, mut by_order) = (known.clone(), known);
         by_name.sort_by_key(of);
         by_order.sort();
@@ -311,8 +315,8 @@ mod tests {
     }
 
     #[test]
-    fn a_case_is_searched_before_what_it_is_a_case_of() {
-        let mut searched = Anomalies::new();
+    fn specific_cycle_classes_are_searched_before_general_ones() {
+        let mut searched = AnomalySet::new();
         for class in classes() {
             assert!(implied_by([class.anomaly]).is_disjoint(&searched), "{class:?} after one of {searched:?}");
             searched.insert(class.anomaly);

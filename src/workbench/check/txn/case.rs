@@ -1,103 +1,103 @@
-//! A case of an anomaly, as results in Elle's format and in words.
+//! Individual cases of transaction anomalies, with their results in Elle's format and their explanations.
 
 use std::borrow::Cow;
 
 use super::anomaly::{Anomaly, CycleRule};
 use super::cycles::Unsearched;
 use super::graph::{PROCESS, REALTIME, RW, WR, WW};
-use super::transactions::{Dialect, Transactions};
+use super::transactions::{Transactions, TxnWorkload};
 use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
 
-/// The maximum number of changed steps of a reply that are listed.
+/// The maximum number of mismatched steps that are listed for one reply.
 const MAX_STEPS_LISTED: usize = 4;
 
-/// A case of an anomaly, with the transactions that show it, each as the history records its end. Steps of a
-/// transaction are counted from 0.
-#[allow(missing_docs, reason = "each variant says what it holds, under the names of the results")]
+/// One case of an anomaly. Transactions are represented by their completions, and steps (micro-operations) are indexed
+/// from 0.
+#[allow(missing_docs, reason = "the fields are described on the variants and named after the keys in the results")]
 #[derive(Debug, Clone, PartialEq)]
 pub enum TxnCase {
     /// No transaction depends on another.
     EmptyGraph,
     /// The progress of the unfinished search for cycles.
     Unsearched(Unsearched),
-    /// Transactions of which each must precede the next, and the last the first.
-    Cycle(Cycle),
-    /// Transactions that all depend on each other, so that there is some cycle among them.
+    /// A dependency cycle.
+    Cycle(TxnCycle),
+    /// A strongly connected component, which must contain a cycle.
     Component(Component),
-    /// A read that cannot be right.
+    /// A read that returned an illegal value.
     Read { op: Op, place: usize, fault: ReadFault },
-    /// Two lists that were read, of which neither begins the other.
+    /// Two reads of a key in which neither list is a prefix of the other.
     IncompatibleOrder { key: Value, values: [Value; 2] },
-    /// An acknowledged append to a list that an aborted one had changed.
+    /// An acknowledged append that follows an aborted append in the same list.
     DirtyUpdate { key: Value, values: Value, aborted: Op, writer: Op },
     /// Transactions that read the same value and overwrote it.
     LostUpdate { key: Value, value: Value, txns: Vec<Op> },
-    /// Values that were each written over another of them, or that processes saw in a cycle.
+    /// Values of a key whose version order is cyclic, as inferred from overwrites or from what processes observed.
     CyclicVersions { key: Value, values: Vec<Value> },
-    /// A reply and what was asked for, with the steps that differ.
-    Changed { op: Op, asked: Value, wrong: Vec<usize> },
+    /// A reply that does not match its request. `wrong` holds the indices of the steps that differ.
+    Changed { op: Op, requested: Value, wrong: Vec<usize> },
 }
 
-/// What is wrong with a read.
-#[allow(missing_docs, reason = "each variant says what it holds, under the names of the results")]
+/// The reason why a read is illegal.
+#[allow(missing_docs, reason = "the fields are described on the variants and named after the keys in the results")]
 #[derive(Debug, Clone, PartialEq)]
 pub enum ReadFault {
-    /// Its writer undid the value or had not finished; `own` if that is what the reader itself was asked for.
+    /// The value is an aborted or intermediate write. `own` is set if the write is in the reader's own request.
     Dirty { writer: Op, element: Option<Value>, own: bool },
-    /// The list has elements more than once.
+    /// The list contains duplicate elements, given here with their counts.
     Duplicates(Vec<(Value, usize)>),
-    /// It disagrees with the steps before it, which leave this value, or, if that is not the `whole` of it, a list that
-    /// ends with these elements.
+    /// The read contradicts earlier steps of its transaction, which imply the value `expected`. Unless `whole` is set,
+    /// `expected` is only a suffix of the list.
     Internal { expected: Value, whole: bool },
-    /// The transaction appends this element only later.
+    /// The list contains an element that the same transaction only appends later.
     Future(Value),
-    /// Nobody wrote the value.
+    /// The value was never written.
     Invented { key: Value, value: Value },
     /// The transaction's previous step on the key read nil.
     AfterNil,
     /// The read misses a value that it must see, which the transaction `source` wrote or read.
     Missed { value: Value, source: Op },
-    /// The write of the value began only after the read.
+    /// The value's write was invoked only after the read.
     Premature { value: Value, writer: Op },
 }
 
 /// A cycle of transactions.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Cycle {
-    /// Each comes before the next, and the last before the first.
+pub struct TxnCycle {
+    /// Each transaction must precede the next, and the last must precede the first.
     pub transactions: Vec<Op>,
-    /// Why, one for each transaction.
+    /// The edge from each transaction to the next.
     pub edges: Vec<CycleEdge>,
 }
 
 /// The edge from a transaction to the next one in a cycle.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CycleEdge {
-    /// The kind of dependency, as the label of an edge.
+    /// The dependency type, such as [`RW`] or [`REALTIME`].
     pub label: u8,
-    /// The evidence; `None` for process and real-time order.
-    pub reason: Option<Reason>,
+    /// The evidence for a data dependency, or `None` for a process or real-time edge.
+    pub reason: Option<EdgeEvidence>,
     /// The invocation of the later transaction.
     pub began: Op,
 }
 
-/// The evidence for a dependency, in the versions of a key.
+/// The key, versions and steps that prove a data dependency.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Reason {
-    /// The key.
+pub struct EdgeEvidence {
+    /// The key that both transactions accessed.
     pub key: Value,
-    /// The value that both know; none is the initial state.
+    /// The version that the earlier transaction read or wrote, or `None` for the initial state.
     pub value: Option<Value>,
-    /// The value that took its place.
+    /// The version that the later transaction replaced it with, if any.
     pub next: Option<Value>,
-    /// The steps of either that show it.
+    /// The index of the relevant step in the earlier and in the later transaction.
     pub steps: [Option<usize>; 2],
 }
 
-impl Reason {
-    /// A reason in options of ids.
+impl EdgeEvidence {
+    /// Creates evidence from interned key and value IDs.
     pub(super) fn new(
         transactions: &Transactions,
         key: u32,
@@ -112,11 +112,11 @@ impl Reason {
 /// A strongly connected component of transactions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Component {
-    /// What its rule violates.
+    /// The rule that the component violates.
     pub(super) rule: &'static CycleRule,
-    /// The indices of their ends in the history, sorted.
+    /// The history indices of the transactions' completions, sorted.
     pub indices: Vec<u64>,
-    /// The first of the transactions.
+    /// The first few transactions, as examples.
     pub first: Vec<Op>,
 }
 
@@ -131,15 +131,15 @@ const fn name_of(label: u8) -> &'static str {
 }
 
 impl TxnCase {
-    pub(super) fn to_edn(&self, anomaly: Anomaly, dialect: Dialect) -> Value {
+    pub(super) fn to_edn(&self, anomaly: Anomaly, workload: TxnWorkload) -> Value {
         let ellipsis = || Value::Symbol("...".into());
         let entries = match self {
             Self::EmptyGraph => return true.into(),
             Self::Unsearched(unsearched) => return Value::str(unsearched.to_string()),
-            Self::Cycle(cycle) => cycle.to_edn(anomaly, dialect),
+            Self::Cycle(cycle) => cycle.to_edn(anomaly, workload),
             Self::Component(component) => component.to_edn(anomaly),
-            Self::Read { op, place, fault } => {
-                [vec![("op", op.to_value()), ("mop", step(op, *place))], fault.to_edn()].concat()
+            Self::Read { op, place: index, fault } => {
+                [vec![("op", op.to_value()), ("mop", step(op, *index))], fault.to_edn()].concat()
             }
             Self::IncompatibleOrder { key, values } => {
                 vec![("key", key.clone()), ("values", Value::Vector(values.to_vec()))]
@@ -156,50 +156,54 @@ impl TxnCase {
                 let sources = Value::Vector(["initial-state", "wfr-keys"].map(Value::keyword).into());
                 vec![("key", key.clone()), ("scc", Value::Set(values.clone())), ("sources", sources)]
             }
-            Self::Changed { op, asked, .. } => vec![("op", op.to_value()), ("asked", asked.clone())],
+            Self::Changed { op, requested, .. } => vec![("op", op.to_value()), ("asked", requested.clone())],
         };
         Value::record(entries)
     }
 
-    /// The case in words.
-    pub(super) fn lines(&self, anomaly: Anomaly, dialect: Dialect) -> Vec<String> {
+    /// Returns the lines that explain this case.
+    pub(super) fn lines(&self, anomaly: Anomaly, workload: TxnWorkload) -> Vec<String> {
         let line = match self {
             Self::EmptyGraph => return Vec::new(),
             Self::Unsearched(unsearched) => unsearched.to_string(),
             Self::Cycle(cycle) => return cycle.lines(),
             Self::Component(component) => return component.lines(),
-            Self::Read { op, place, fault } => {
-                let Parts { key, value, .. } = parts(&step(op, *place));
-                let what = fault.in_words(anomaly, dialect);
-                format!("{}, step {}: read key {key} as {value}, {what}", name(op), place + 1)
+            Self::Read { op, place: index, fault } => {
+                let Parts { key, value, .. } = parts(&step(op, *index));
+                let what = fault.in_words(anomaly, workload);
+                format!("{}, step {}: the read of key {key} returned {value}, {what}", name(op), index + 1)
             }
             Self::IncompatibleOrder { key, values: [one, other] } => format!(
-                "key {} was read as {} and as {}, of which neither is the beginning of the other",
+                "key {} was read as {} and as {}, and neither list is a prefix of the other",
                 quoted(key),
                 quoted(one),
                 quoted(other)
             ),
             Self::DirtyUpdate { key, aborted, writer, .. } => format!(
-                "{} appended to key {} what {} had appended to, which was aborted",
+                "{} appended to key {} on top of an append by {}, which was aborted",
                 name(writer),
                 quoted(key),
                 name(aborted)
             ),
             Self::LostUpdate { key, value, txns } => {
                 let (key, value) = (quoted(key), quoted(value));
-                let first =
-                    format!("these read key {key} as {value} and overwrote it, so that only one update has an effect:");
+                let first = format!(
+                    "these transactions all read {value} from key {key} and then updated it, so an update was lost:"
+                );
                 return std::iter::once(first).chain(txns.iter().map(|op| format!("  {}", name(op)))).collect();
             }
             Self::CyclicVersions { key, values } => {
                 let (values, key) = (quoted(&Value::Set(values.clone())), quoted(key));
                 if anomaly == Anomaly::ConflictingOrder {
-                    format!("no single order of the values {values} of key {key} agrees with what each process saw")
+                    format!(
+                        "no single order of the values {values} of key {key} is consistent with the \
+                         observations of every process"
+                    )
                 } else {
-                    format!("the values {values} of key {key} were each written over another of them")
+                    format!("the values {values} of key {key} overwrote each other in a cycle")
                 }
             }
-            Self::Changed { op, asked, wrong } => return changed(op, asked, wrong, dialect),
+            Self::Changed { op, requested, wrong } => return changed(op, requested, wrong, workload),
         };
         vec![line]
     }
@@ -230,52 +234,60 @@ impl ReadFault {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other anomalies name the writer")]
-    fn in_words(&self, anomaly: Anomaly, dialect: Dialect) -> String {
+    fn in_words(&self, anomaly: Anomaly, workload: TxnWorkload) -> String {
         match self {
             Self::Dirty { own: true, .. } => {
-                "in the middle of what it was asked for itself: its reply changed what was asked".to_owned()
+                "an intermediate write in the transaction's own request, which the reply does not match".to_owned()
             }
             Self::Dirty { writer, .. } if anomaly == Anomaly::G1b => {
-                let goes_on = if dialect.is_list() { "goes on to append" } else { "goes on to overwrite it" };
-                let goes_on = if writer.kind == OpKind::Ok { goes_on } else { "was asked to write more" };
-                format!("in the middle of {}, which {goes_on}", name(writer))
+                let later_write =
+                    if workload.is_list() { "later appended to the key again" } else { "later overwrote it" };
+                let later_write =
+                    if writer.kind == OpKind::Ok { later_write } else { "requested a later write to the key" };
+                format!("an intermediate state of {}, which {later_write}", name(writer))
             }
             Self::Dirty { writer, element, .. } => {
-                let element = element.as_ref().map(|element| format!("with the element {}", quoted(element)));
-                let element = element.unwrap_or_else(|| "the value".to_owned());
-                format!("{element} of {}, which was aborted", name(writer))
+                let element = element.as_ref().map(|element| format!("including the element {}", quoted(element)));
+                let element = element.unwrap_or_else(|| "a value".to_owned());
+                format!("{element} written by {}, which was aborted", name(writer))
             }
-            Self::Duplicates(_) => "which has an element twice".to_owned(),
+            Self::Duplicates(_) => "which contains a duplicate element".to_owned(),
             Self::Internal { expected, whole: true } => {
-                format!("but its own steps before leave {}", quoted(expected))
+                format!("but the transaction's earlier steps imply {}", quoted(expected))
             }
             Self::Internal { expected, whole: false } => {
                 let end: Vec<_> = expected.items().into_iter().flatten().map(|element| quoted(&element)).collect();
-                format!("but after its own steps before the list must end with {}", end.join(", "))
+                format!("but the transaction's earlier appends mean that the list must end with {}", end.join(", "))
             }
-            Self::Future(_) => "which has an element that it appends only later".to_owned(),
-            Self::Invented { value, .. } => format!("but nobody ever wrote {} to it", quoted(value)),
-            Self::AfterNil => "but it had read the key as null before and has not written it since".to_owned(),
+            Self::Future(_) => "which contains an element that the transaction only appends later".to_owned(),
+            Self::Invented { value, .. } => format!("but {} was never written to that key", quoted(value)),
+            Self::AfterNil => {
+                "but the transaction had just read null from that key and had not written to it since".to_owned()
+            }
             Self::Premature { value, writer } => {
                 format!("but {} was written only later, by {}", quoted(value), name(writer))
             }
             Self::Missed { value, source } => {
                 let (value, source) = (quoted(value), name(source));
                 match anomaly {
-                    Anomaly::ReorderedAppend => format!("but a later append needs {value} before it, from {source}"),
-                    Anomaly::NonmonotonicRead => format!("which misses the {value} that was read by {source}"),
-                    Anomaly::StaleRead => format!("which misses {value}, known since the end of {source}"),
-                    _ => format!("which misses the {value} that was written by {source}"),
+                    Anomaly::ReorderedAppend => {
+                        format!("but one of these elements must be preceded by {value}, from {source}")
+                    }
+                    Anomaly::NonmonotonicRead => format!("which misses the value {value} read by {source}"),
+                    Anomaly::StaleRead => {
+                        format!("which misses the value {value}, already acknowledged or read by {source}")
+                    }
+                    _ => format!("which misses the value {value} written by {source}"),
                 }
             }
         }
     }
 }
 
-impl Cycle {
-    fn to_edn(&self, anomaly: Anomaly, dialect: Dialect) -> Vec<(&'static str, Value)> {
+impl TxnCycle {
+    fn to_edn(&self, anomaly: Anomaly, workload: TxnWorkload) -> Vec<(&'static str, Value)> {
         let ops = self.transactions.iter().chain(self.transactions.first()).map(Op::to_value);
-        let steps = self.transactions.iter().zip(&self.edges).map(|(op, edge)| edge.to_edn(op, dialect));
+        let steps = self.transactions.iter().zip(&self.edges).map(|(op, edge)| edge.to_edn(op, workload));
         vec![
             ("cycle", Value::Vector(ops.collect())),
             ("steps", Value::List(steps.collect())),
@@ -283,19 +295,19 @@ impl Cycle {
         ]
     }
 
-    /// The transactions by short names, and for each edge what shows it.
+    /// Explains the cycle: names the transactions T1, T2 and so on, then gives the evidence for each edge.
     fn lines(&self) -> Vec<String> {
         let count = self.transactions.len();
-        let short = |place: usize| format!("T{}", place % count.max(1) + 1);
+        let short = |index: usize| format!("T{}", index % count.max(1) + 1);
         let order: Vec<_> = (0..=count).map(short).collect();
         let size = if count == 1 { "one transaction".to_owned() } else { format!("{count} transactions") };
         let mut lines = vec![format!("{}, a cycle of {size}", order.join(" < "))];
         lines.extend(
-            self.transactions.iter().enumerate().map(|(place, op)| format!("{} is {}", short(place), name(op))),
+            self.transactions.iter().enumerate().map(|(index, op)| format!("{} is {}", short(index), name(op))),
         );
-        lines.extend(self.edges.iter().enumerate().map(|(place, edge)| {
-            let (a, b) = (short(place), short(place + 1));
-            let ops = [place, place + 1].map(|place| &self.transactions[place % count]);
+        lines.extend(self.edges.iter().enumerate().map(|(index, edge)| {
+            let (a, b) = (short(index), short(index + 1));
+            let ops = [index, index + 1].map(|index| &self.transactions[index % count]);
             format!("{a} < {b}: {}", edge.in_words([&a, &b], ops))
         }));
         lines
@@ -303,52 +315,54 @@ impl Cycle {
 }
 
 impl CycleEdge {
-    fn to_edn(&self, from: &Op, dialect: Dialect) -> Value {
+    fn to_edn(&self, from: &Op, workload: TxnWorkload) -> Value {
         let kind = ("type", Value::keyword(name_of(self.label)));
         match (self.label, &self.reason) {
             (REALTIME, _) => Value::record([kind, ("a'", from.to_value()), ("b", self.began.to_value())]),
             (PROCESS, _) => Value::record([kind, ("process", from.process.to_value())]),
             (_, None) => Value::record([kind]),
-            (label, Some(Reason { key, value, next, steps })) => {
-                let initial = || if dialect.is_list() { Value::keyword("elle.list-append/init") } else { Value::Nil };
-                let place = |place: Option<usize>| place.map_or(Value::Nil, Value::count);
+            (label, Some(EdgeEvidence { key, value, next, steps })) => {
+                let initial = || if workload.is_list() { Value::keyword("elle.list-append/init") } else { Value::Nil };
+                let index = |index: Option<usize>| index.map_or(Value::Nil, Value::count);
                 let mut entries = vec![("key", key.clone()), ("value", value.clone().unwrap_or_else(initial))];
                 entries.extend(next.clone().map(|next| ("value'", next)));
-                let first = dialect.is_list() || label == WR;
+                let first = workload.is_list() || label == WR;
                 entries.insert(if first { 0 } else { entries.len() }, kind);
-                entries.extend([("a-mop-index", place(steps[0])), ("b-mop-index", place(steps[1]))]);
+                entries.extend([("a-mop-index", index(steps[0])), ("b-mop-index", index(steps[1]))]);
                 Value::record(entries)
             }
         }
     }
 
-    /// The kind of dependency, by its name in the results.
+    /// Returns the dependency type as it is named in the results.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         name_of(self.label)
     }
 
-    /// Why the transaction that is called `a` precedes `b`, with the steps of each that show it.
+    /// Explains why the transaction named `a` must precede the one named `b`, quoting the relevant steps from `ops`.
     pub fn in_words(&self, [a, b]: [&str; 2], ops: [&Op; 2]) -> String {
-        let Some(Reason { key, value, next, steps }) = &self.reason else {
+        let Some(EdgeEvidence { key, value, next, steps }) = &self.reason else {
             return match self.label {
-                REALTIME => format!("{a} had ended before {b} began"),
-                PROCESS => format!("One client did {a} and then {b}"),
+                REALTIME => format!("{a} completed before {b} was invoked"),
+                PROCESS => format!("The same process executed {a} before {b}"),
                 _ => format!("{b} depends on {a}"),
             };
         };
-        let shown = |of: usize| steps[of].map(|place| format!(" with {}", quoted(&step(ops[of], place))));
-        let [ours, theirs] = [0, 1].map(|of| shown(of).unwrap_or_default());
+        let shown = |of: usize| steps[of].map(|index| format!(" in step {}", quoted(&step(ops[of], index))));
+        let [a_step, b_step] = [0, 1].map(|of| shown(of).unwrap_or_default());
         let [key, old, new] = [Some(key), value.as_ref(), next.as_ref()].map(|it| it.map_or("nothing".into(), quoted));
-        let precedes = format!("the history implies that this precedes the {new} that {b} wrote{theirs}");
+        let precedes = format!("the history implies that this version precedes the value {new} that {b} wrote{b_step}");
         match self.label {
-            WW => format!("{a} wrote {old} to {key}{ours}, and {precedes}"),
-            WR => format!("{a} wrote {old} to {key}{ours}, and {b} read it{theirs}"),
-            _ if value == next => format!("{a} read {old} at {key}{ours}, which {b} read, too, before it wrote it"),
-            _ if value.is_none() => {
-                format!("{a} read {key} when it had no value{ours}, and {b} wrote {new} to it{theirs}")
+            WW => format!("{a} wrote {old} to key {key}{a_step}, and {precedes}"),
+            WR => format!("{a} wrote {old} to key {key}{a_step}, and {b} read it{b_step}"),
+            _ if value == next => {
+                format!("{a} read {old} from key {key}{a_step}, and {b} read the same value before writing it")
             }
-            _ => format!("{a} read {key} when its latest value was {old}{ours}, and {precedes}"),
+            _ if value.is_none() => {
+                format!("{a} found key {key} empty{a_step}, and {b} wrote {new} to it{b_step}")
+            }
+            _ => format!("{a} observed {old} as the latest value of key {key}{a_step}, and {precedes}"),
         }
     }
 }
@@ -374,45 +388,46 @@ impl Component {
     }
 
     fn lines(&self) -> Vec<String> {
-        let first = format!("a cycle among {} transactions, such as", self.indices.len());
+        let first = format!("there is a cycle among {} transactions, including:", self.indices.len());
         std::iter::once(first).chain(self.first.iter().map(name)).collect()
     }
 }
 
-/// How a reply differs from its request.
-fn changed(op: &Op, asked: &Value, wrong: &[usize], dialect: Dialect) -> Vec<String> {
+/// Explains how a reply differs from its request.
+fn changed(op: &Op, requested: &Value, wrong: &[usize], workload: TxnWorkload) -> Vec<String> {
     let count = |value: &Value| value.items().map_or(0, |steps| steps.len());
-    let (asked_count, answered) = (count(asked), count(&op.value));
-    let mut lines = vec![format!("{} was asked for {}", name(op), quoted(asked))];
-    if asked_count != answered {
-        let steps = if answered == 1 { "step" } else { "steps" };
-        let were = if asked_count == 1 { "was" } else { "were" };
-        lines.push(format!("answered {answered} {steps} where {asked_count} {were} asked"));
+    let (requested_count, replied) = (count(requested), count(&op.value));
+    let mut lines = vec![format!("{} is the reply to the request {}", name(op), quoted(requested))];
+    if requested_count != replied {
+        let steps = if replied == 1 { "step" } else { "steps" };
+
+        lines.push(format!("the reply has {replied} {steps}, but the request has {requested_count}"));
     }
-    // After a missing step, all later ones are shifted.
-    let listed = if asked_count == answered { MAX_STEPS_LISTED } else { 1 };
-    let difference = |place: &usize| {
-        let (request, reply) = (parts(&step_of(asked, *place)), parts(&step(op, *place)));
+    // A missing step shifts all later steps, so only the first difference is meaningful.
+    let listed = if requested_count == replied { MAX_STEPS_LISTED } else { 1 };
+    let difference = |index: &usize| {
+        let (request, reply) = (parts(&step_of(requested, *index)), parts(&step(op, *index)));
         let (is_read, was_read) = (request.is_read, reply.is_read);
-        let (verb, noun) = if dialect.is_list() { ("append", "an append") } else { ("write", "a write") };
-        let whose = if request.key == reply.key { "it".to_owned() } else { format!("key {}", reply.key) };
-        let asked = if is_read {
+        let (verb, noun) = if workload.is_list() { ("append", "an append") } else { ("write", "a write") };
+        let target = if request.key == reply.key { "it".to_owned() } else { format!("key {}", reply.key) };
+        let requested = if is_read {
             format!("read key {}", request.key)
         } else {
             format!("{verb} {} to key {}", request.value, request.key)
         };
-        let answered =
-            if was_read { format!("a read of {whose}") } else { format!("{noun} of {} to {whose}", reply.value) };
-        format!("step {}: asked to {asked}, answered {answered}", place + 1)
+        let replied =
+            if was_read { format!("a read of {target}") } else { format!("{noun} of {} to {target}", reply.value) };
+        format!("step {}: the request was to {requested}, but the reply has {replied}", index + 1)
     };
     lines.extend(wrong.iter().take(listed).map(difference));
-    if asked_count == answered && wrong.len() > listed {
-        lines.push(format!("and {} more steps", wrong.len() - listed));
+    if requested_count == replied && wrong.len() > listed {
+        let more = wrong.len() - listed;
+        lines.push(format!("and {more} more {}", if more == 1 { "step" } else { "steps" }));
     }
     lines
 }
 
-/// A step, quoted.
+/// A micro-operation with its key and value formatted for display.
 struct Parts {
     is_read: bool,
     key: String,
@@ -420,21 +435,21 @@ struct Parts {
 }
 
 fn parts(step: &Value) -> Parts {
-    let part = |place: usize| step_of(step, place);
+    let part = |index: usize| step_of(step, index);
     Parts { is_read: part(0).as_keyword() == Some("r"), key: quoted(&part(1)), value: quoted(&part(2)) }
 }
 
-/// The element of a list at a place.
-fn step_of(steps: &Value, place: usize) -> Value {
-    steps.items().and_then(|mut steps| steps.nth(place)).map_or(Value::Nil, Cow::into_owned)
+/// Returns an element of a list, or nil if the index is out of range.
+fn step_of(steps: &Value, index: usize) -> Value {
+    steps.items().and_then(|mut steps| steps.nth(index)).map_or(Value::Nil, Cow::into_owned)
 }
 
-/// A step of a transaction.
-fn step(op: &Op, place: usize) -> Value {
-    step_of(&op.value, place)
+/// Returns one micro-operation of a transaction.
+fn step(op: &Op, index: usize) -> Value {
+    step_of(&op.value, index)
 }
 
-/// A transaction in words: its process, its index in the history, and its steps.
+/// Identifies a transaction for users by its process, history index and micro-operations.
 fn name(op: &Op) -> String {
     format!("process {}'s transaction {} {}", op.process.to_value(), op.index, quoted(&op.value))
 }

@@ -1,36 +1,36 @@
-//! Searches a graph of transactions for the worst cycles of each strongly connected component.
+//! Finds the most specific cycles in each strongly connected component of a dependency graph.
 //!
-//! A class of cycles is searched through an edge that it must have. Whether there is a path back along the allowed
-//! edges is decided for 64 candidates at a time, so the search is complete; the shortest cycle through the first
-//! candidates is reported.
+//! The search for a cycle class starts from each edge with a label that the class requires, and looks for a path back
+//! along the allowed edges. Reachability is computed for 64 candidate edges at a time, which makes a complete search
+//! affordable. The shortest cycle through the first few candidates is reported.
 
 mod paths;
 
 use thiserror::Error;
 
 use super::anomaly::{
-    Anomalies, Anomaly, AntiDependencies, CYCLE_RULES, Class, CycleRule, classes, classify, implied_by,
+    Anomaly, AnomalySet, AntiDependencies, CYCLE_RULES, CycleClass, CycleRule, classes, classify, implied_by,
 };
 use super::graph::{Components, Edge, Graph, NO_VERTEX, RW};
 use super::models::{ModelNames, stronger};
 use crate::check::Budget;
 
-/// The number of cycles of a class and component among which the shortest is selected.
+/// The number of candidate edges, per class and component, that are tried in search of a shorter cycle.
 const MAX_CANDIDATES: usize = 128;
 
-/// A cycle: its transactions, the first again at its end, and the label of each edge.
+/// A cycle and its edge labels. The first transaction is repeated at the end.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Cycle {
+pub(super) struct GraphCycle {
     pub(super) anomaly: Anomaly,
     pub(super) transactions: Vec<u32>,
     pub(super) labels: Vec<u8>,
 }
 
-/// The progress of a search whose budget was spent before the last component.
+/// The progress of a cycle search that timed out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
-    "no answer within the time limit (--check-timeout SECONDS); of {all} groups of transactions that depend on each \
-     other, {done} have been searched for cycles"
+    "the cycle search timed out with {done} of {all} strongly connected components searched; raise the limit \
+     with --check-timeout SECONDS"
 )]
 pub struct Unsearched {
     /// The number of components that were searched.
@@ -41,18 +41,18 @@ pub struct Unsearched {
 
 /// The result of a search.
 #[derive(Debug, Default)]
-pub(super) struct Search {
-    /// The cycles of each component, the component with the first transaction first.
-    pub(super) cycles: Vec<Cycle>,
-    /// Transactions whose cycles, reported or not, rule out a model.
+pub(super) struct CycleSearchResult {
+    /// The cycles found, grouped by component. Components are ordered by their first transaction.
+    pub(super) cycles: Vec<GraphCycle>,
+    /// Components that violate a cycle rule, whether or not a specific cycle is reported for them.
     pub(super) components: Vec<(&'static CycleRule, Vec<u32>)>,
-    /// Why the search is not complete.
+    /// The progress made, if the search timed out.
     pub(super) unsearched: Option<Unsearched>,
 }
 
 /// Searches all components of a graph.
-pub(super) fn search(graph: &Graph, budget: &Budget) -> Search {
-    let mut search = Search::default();
+pub(super) fn search(graph: &Graph, budget: &Budget) -> CycleSearchResult {
+    let mut search = CycleSearchResult::default();
     let mut numbers = vec![NO_VERTEX; graph.len()];
     let components = Components::new(graph, |_| true).nontrivial();
     for (done, members) in components.iter().enumerate() {
@@ -72,7 +72,7 @@ pub(super) fn search(graph: &Graph, budget: &Budget) -> Search {
                 return search;
             }
         }
-        let mut redundant = Anomalies::new();
+        let mut redundant = AnomalySet::new();
         for class in classes() {
             if redundant.contains(&class.anomaly) {
                 continue;
@@ -80,7 +80,7 @@ pub(super) fn search(graph: &Graph, budget: &Budget) -> Search {
             if let Some(vertices) = cycle(&part, class, budget) {
                 redundant.extend(implied_by([class.anomaly]));
                 let (transactions, labels) = (named(&vertices), labels_of(&part, &vertices));
-                search.cycles.push(Cycle { anomaly: class.anomaly, transactions, labels });
+                search.cycles.push(GraphCycle { anomaly: class.anomaly, transactions, labels });
             }
             if budget.is_over() {
                 return search;
@@ -91,8 +91,8 @@ pub(super) fn search(graph: &Graph, budget: &Budget) -> Search {
     search
 }
 
-/// The vertices of the smallest component that the labels of an rule leave; one vertex is a component if it
-/// depends on itself.
+/// Returns the smallest strongly connected component that uses only the edges in `rule`. A single vertex counts if it
+/// has a self-loop.
 fn component(part: &Graph, rule: &CycleRule) -> Option<Vec<u32>> {
     let allowed = |edge: &Edge| edge.labels & rule.labels != 0;
     let smallest = |components: Components| components.nontrivial().into_iter().min_by_key(Vec::len);
@@ -108,18 +108,19 @@ fn component(part: &Graph, rule: &CycleRule) -> Option<Vec<u32>> {
 }
 
 fn labels_of(part: &Graph, cycle: &[u32]) -> Vec<u8> {
-    let labels = cycle.windows(2).map(|pair| part.edge(pair[0], pair[1]).map_or(0, |edge| edge.label));
+    let labels = cycle.windows(2).map(|pair| part.edge(pair[0], pair[1]).expect("a cycle follows edges").label);
     labels.collect()
 }
 
-/// A short cycle of a class, closed by its first vertex; none if there is none, or the budget is spent.
-fn cycle(part: &Graph, class: Class, budget: &Budget) -> Option<Vec<u32>> {
+/// Returns a short cycle of the given class, with the first vertex repeated at the end. Returns `None` if there is
+/// none, or if the deadline passes before one is found.
+fn cycle(part: &Graph, class: CycleClass, budget: &Budget) -> Option<Vec<u32>> {
     let allowed = |edge: &Edge| edge.label & class.labels != 0;
     let plain = |edge: &Edge| allowed(edge) && edge.label != RW;
     let is_nonadjacent = class.anti_dependencies == AntiDependencies::Nonadjacent;
     let doubled = is_nonadjacent.then(|| part.without_adjacent_anti(plain, |edge| edge.label == RW));
     let graph = doubled.as_ref().unwrap_or(part);
-    // From a state reached without an anti-dependency to the one reached by it.
+    // In the doubled graph, an rw edge leads from an even state to an odd state.
     let states = |from: u32, to: u32| if is_nonadjacent { (2 * from, 2 * to + 1) } else { (from, to) };
     let components = Components::new(graph, allowed);
     let mut candidates = Vec::new();
@@ -155,7 +156,7 @@ fn cycle(part: &Graph, class: Class, budget: &Budget) -> Option<Vec<u32>> {
     shortest
 }
 
-/// Whether a cycle visits no vertex twice.
+/// Returns whether a cycle visits each vertex only once.
 fn is_simple(cycle: &[u32]) -> bool {
     let mut visited = cycle[1..].to_vec();
     visited.sort_unstable();

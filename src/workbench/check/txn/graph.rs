@@ -1,17 +1,19 @@
-//! A graph of transactions whose edges say why one comes before the other, and its strongly connected components.
+//! The dependency graph of transactions, with labeled edges, and its strongly connected components.
 
-/// The later transaction overwrote a value of the earlier.
+use crate::check::to_u32;
+
+/// Write dependency: the target overwrote a value that the source wrote.
 pub const WW: u8 = 1;
-/// The later read a value of the earlier.
+/// Read dependency: the target read a value that the source wrote.
 pub const WR: u8 = 2;
-/// The later overwrote a value that the earlier had read.
+/// Anti-dependency: the target overwrote a value that the source read.
 pub const RW: u8 = 4;
-/// One process executed both, the earlier first.
+/// Process order: the same process executed the source and then the target.
 pub const PROCESS: u8 = 8;
-/// The earlier completed before the later was invoked.
+/// Real-time order: the source completed before the target was invoked.
 pub const REALTIME: u8 = 16;
 
-/// An edge to a transaction: all its labels, and the one to report.
+/// An outgoing edge. `labels` is the mask of all dependencies between the two transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Edge {
     pub(super) to: u32,
@@ -20,7 +22,7 @@ pub(super) struct Edge {
     pub(super) label: u8,
 }
 
-/// Transactions by number, each with its outgoing edges, sorted by target.
+/// A graph in compressed sparse row form. Each vertex's outgoing edges are sorted by target.
 #[derive(Debug, Default)]
 pub(super) struct Graph {
     starts: Vec<usize>,
@@ -28,13 +30,13 @@ pub(super) struct Graph {
     is_empty: bool,
 }
 
-/// Edges as they are found: from, to, label.
+/// An unsorted list of `(from, to, label)` edges.
 pub(super) type Edges = Vec<(u32, u32, u8)>;
 
 impl Graph {
-    /// The graph with these edges; parallel ones are merged. The label to report is the first one of `preference` that
-    /// an edge has. Of self-loops, only those labelled [`WR`] are kept, as by Elle, but the others too make a graph not
-    /// empty.
+    /// Builds a graph, merging parallel edges. Each edge reports the first of its labels that appears in `preference`.
+    ///
+    /// As in Elle, only [`WR`] self-loops are kept, but a discarded self-loop still makes the graph non-empty.
     pub(super) fn new(vertices: usize, mut edges: Edges, preference: &[u8]) -> Self {
         let is_empty = edges.is_empty();
         edges.retain(|(from, to, label)| from != to || *label == WR);
@@ -42,7 +44,7 @@ impl Graph {
         let (starts, merged) = (Vec::with_capacity(vertices + 1), Vec::with_capacity(edges.len()));
         let mut graph = Self { starts, edges: merged, is_empty };
         let mut edges = edges.into_iter().peekable();
-        for vertex in 0..u32::try_from(vertices).unwrap_or(u32::MAX) {
+        for vertex in 0..to_u32(vertices) {
             let begin = graph.edges.len();
             graph.starts.push(begin);
             while let Some((_, to, label)) = edges.next_if(|(from, ..)| *from == vertex) {
@@ -65,12 +67,12 @@ impl Graph {
         self.starts.len().saturating_sub(1)
     }
 
-    /// The number of vertices, as a vertex number.
+    /// Returns the number of vertices as a `u32`.
     pub(super) fn count(&self) -> u32 {
-        u32::try_from(self.len()).unwrap_or(u32::MAX)
+        to_u32(self.len())
     }
 
-    /// Whether it was made without any edges.
+    /// Returns whether the graph was built from an empty edge list.
     pub(super) const fn is_empty(&self) -> bool {
         self.is_empty
     }
@@ -84,7 +86,7 @@ impl Graph {
         out.binary_search_by_key(&to, |edge| edge.to).ok().map(|index| out[index])
     }
 
-    /// The graph with these outgoing edges of each vertex in turn.
+    /// Builds a graph from the outgoing edges of each vertex.
     fn of_rows<R: IntoIterator<Item = Edge>>(rows: impl Iterator<Item = R>, is_empty: bool) -> Self {
         let mut graph = Self { starts: vec![0], edges: Vec::new(), is_empty };
         for row in rows {
@@ -94,10 +96,11 @@ impl Graph {
         graph
     }
 
-    /// The subgraph of these vertices, which are renumbered in their order.
+    /// Returns the subgraph induced by `vertices`, renumbered from 0. `numbers` is scratch space that must be filled
+    /// with [`NO_VERTEX`], and is restored before returning.
     pub(super) fn subgraph(&self, vertices: &[u32], numbers: &mut [u32]) -> Self {
-        for (number, vertex) in (0..).zip(vertices) {
-            numbers[*vertex as usize] = number;
+        for (index, vertex) in (0..).zip(vertices) {
+            numbers[*vertex as usize] = index;
         }
         let renumbered = |edge: &Edge| Edge { to: numbers[edge.to as usize], ..*edge };
         let row = |vertex: &u32| self.out(*vertex).iter().map(renumbered).filter(|edge| edge.to != NO_VERTEX);
@@ -108,8 +111,8 @@ impl Graph {
         subgraph
     }
 
-    /// The graph whose paths have no two adjacent anti-dependencies: vertex 2v is v reached by another edge, 2v + 1 is
-    /// v reached by an anti-dependency.
+    /// Returns a doubled graph in which no path has two adjacent anti-dependencies. Vertex 2v + 1 stands for v reached
+    /// by an anti-dependency, and vertex 2v for v reached by any other edge.
     pub(super) fn without_adjacent_anti(&self, plain: impl Fn(&Edge) -> bool, anti: impl Fn(&Edge) -> bool) -> Self {
         let row = |state: u32| {
             let as_plain = |edge: &Edge| plain(edge).then_some(Edge { to: 2 * edge.to, ..*edge });
@@ -124,23 +127,25 @@ impl Graph {
     }
 }
 
-/// No vertex, such as one that is not in a subgraph.
+/// A sentinel for a missing vertex, such as one outside a subgraph.
 pub(super) const NO_VERTEX: u32 = u32::MAX;
 
-/// The strongly connected components of a graph (Tarjan 1972, without recursion). For 20,000
-/// transactions petgraph takes three times as long: it needs a graph of its own type, and recursion or two passes.
+/// The strongly connected components of a graph, computed by an iterative version of Tarjan's algorithm (1972).
+///
+/// petgraph takes three times as long on 20,000 transactions, because it needs its own graph type and either recursion
+/// or two passes.
 #[derive(Debug)]
 pub(super) struct Components {
-    /// The component of each vertex; an edge between components leads to a lower number.
+    /// The component ID of each vertex. An edge between components always leads to a lower ID.
     pub(super) of: Vec<u32>,
     pub(super) sizes: Vec<u32>,
 }
 
 impl Components {
-    /// The components of a graph, by the allowed edges only.
+    /// Computes the components, using only the `allowed` edges.
     pub(super) fn new(graph: &Graph, allowed: impl Fn(&Edge) -> bool) -> Self {
         let vertices = graph.len();
-        // The next successor of a vertex from a position on, and the position behind it.
+        // Finds a vertex's next allowed successor at or after `position`, and the position at which to resume.
         let next = |vertex: u32, position: usize| {
             let out = &graph.out(vertex)[position..];
             out.iter().position(&allowed).map(|found| (out[found].to, position + found + 1))
@@ -183,10 +188,10 @@ impl Components {
     }
 
     fn pop_component(&mut self, root: u32, stack: &mut Vec<u32>) {
-        let number = u32::try_from(self.sizes.len()).unwrap_or(u32::MAX);
+        let index = to_u32(self.sizes.len());
         let mut size = 0;
         while let Some(vertex) = stack.pop() {
-            self.of[vertex as usize] = number;
+            self.of[vertex as usize] = index;
             size += 1;
             if vertex == root {
                 break;
@@ -195,7 +200,7 @@ impl Components {
         self.sizes.push(size);
     }
 
-    /// The components with more than one vertex, each with its vertices, in the order of their first vertices.
+    /// Returns the vertices of each component that has more than one. Components are ordered by their first vertex.
     pub(super) fn nontrivial(&self) -> Vec<Vec<u32>> {
         let mut indices = vec![NO_VERTEX; self.sizes.len()];
         let mut nontrivial: Vec<Vec<u32>> = Vec::new();
@@ -205,7 +210,7 @@ impl Components {
                 continue;
             }
             if indices[component] == NO_VERTEX {
-                indices[component] = u32::try_from(nontrivial.len()).unwrap_or(NO_VERTEX);
+                indices[component] = to_u32(nontrivial.len());
                 nontrivial.push(Vec::new());
             }
             nontrivial[indices[component] as usize].push(vertex);
@@ -213,7 +218,7 @@ impl Components {
         nontrivial
     }
 
-    /// Whether two vertices are in the same component.
+    /// Returns whether two vertices are in the same component.
     pub(super) fn same_component(&self, a: u32, b: u32) -> bool {
         self.of[a as usize] == self.of[b as usize]
     }

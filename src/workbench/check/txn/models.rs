@@ -1,12 +1,13 @@
-//! Consistency models: which implies which, what each forbids, and what a set of anomalies rules out.
+//! Consistency models: the implications between them, the anomalies each prohibits, and the models that a set of
+//! anomalies rules out.
 //!
-//! The names and their relations are those of Elle (protocol §13.7), from Adya, Bailis, Cerone, Daudjee and others.
+//! The names and relations follow Elle (protocol §13.7), which draws on Adya, Bailis, Cerone, Daudjee and others.
 
 use std::collections::BTreeSet;
 
-use super::anomaly::{Anomalies, Anomaly as A, implied_by, implying, reachable};
+use super::anomaly::{Anomaly as A, AnomalySet, implied_by, implying, reachable};
 
-/// Other names of models.
+/// Alternative model names, as `(alias, canonical name)`.
 const ALIASES: [(&str, &str); 19] = [
     ("PL-1", "read-uncommitted"),
     ("PL-2", "read-committed"),
@@ -29,7 +30,7 @@ const ALIASES: [(&str, &str); 19] = [
     ("strong-session-PL-2", "strong-session-read-committed"),
 ];
 
-/// Each model with the weaker ones that it implies directly.
+/// Maps each model to the weaker models that it directly implies.
 const MODELS: [(&str, &[&str]); 36] = [
     ("1SR", &[]),
     ("PRAM", &["monotonic-reads", "monotonic-writes", "read-your-writes"]),
@@ -88,8 +89,9 @@ const MODELS: [(&str, &[&str]); 36] = [
     ("writes-follow-reads", &[]),
 ];
 
-/// What each model forbids beyond the weaker ones. "G1" and its like stand for everything that implies them.
-const FORBIDDEN: [(&str, &[A]); 23] = [
+/// The anomalies that each model prohibits in addition to those of weaker models. An entry such as G1 also covers every
+/// anomaly that implies it.
+const PROHIBITED: [(&str, &[A]); 23] = [
     ("causal-cerone", &[A::Internal, A::G1a]),
     ("consistent-view", &[A::G1, A::GSingle]),
     ("cursor-stability", &[A::G1, A::LostUpdate]),
@@ -118,49 +120,53 @@ const FORBIDDEN: [(&str, &[A]); 23] = [
     ("update-atomic", &[A::LostUpdate]),
 ];
 
-/// A set of names of models.
+/// A set of model names.
 pub(super) type ModelNames = BTreeSet<&'static str>;
 
-/// The model's usual name.
-pub(super) fn usual(name: &str) -> Option<&'static str> {
-    let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, usual)| *usual);
+/// A name that is neither a consistency model nor an alias of one.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct UnknownModel(pub(super) String);
+
+/// Resolves an alias to the model's canonical name. Returns `None` for an unknown name.
+pub(super) fn canonical(name: &str) -> Option<&'static str> {
+    let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, canonical)| *canonical);
     let name = alias.unwrap_or(name);
     MODELS.iter().map(|(model, _)| *model).find(|model| *model == name)
 }
 
-/// All names of models.
+/// Returns all model names, including aliases.
 pub(super) fn names() -> ModelNames {
     MODELS.iter().map(|(name, _)| *name).chain(ALIASES.iter().map(|(name, _)| *name)).collect()
 }
 
-/// The models and all weaker ones.
+/// Returns the given models and all weaker ones.
 pub(super) fn weaker(models: impl IntoIterator<Item = &'static str>) -> ModelNames {
     reachable(models, |model| {
         MODELS.iter().filter(move |(name, _)| *name == model).flat_map(|(_, weaker)| weaker.iter().copied())
     })
 }
 
-/// The models and all stronger ones.
+/// Returns the given models and all stronger ones.
 pub(super) fn stronger(models: impl IntoIterator<Item = &'static str>) -> ModelNames {
     reachable(models, |model| MODELS.iter().filter(move |(_, weaker)| weaker.contains(&model)).map(|(name, _)| *name))
 }
 
-/// The anomalies that may not occur under all of these models; the name of a model that is not known otherwise.
-pub(super) fn prohibited(models: &[String]) -> Result<Anomalies, String> {
-    let usual = models.iter().map(|name| usual(name).ok_or_else(|| name.clone()));
-    let all = weaker(usual.collect::<Result<Vec<_>, _>>()?);
-    let direct = FORBIDDEN.iter().filter(|(model, _)| all.contains(model)).flat_map(|(_, forbidden)| *forbidden);
+/// Returns the anomalies that any of `models` prohibits.
+pub(super) fn prohibited(models: &[String]) -> Result<AnomalySet, UnknownModel> {
+    let canonical = models.iter().map(|name| canonical(name).ok_or_else(|| UnknownModel(name.clone())));
+    let all = weaker(canonical.collect::<Result<Vec<_>, _>>()?);
+    let direct = PROHIBITED.iter().filter(|(model, _)| all.contains(model)).flat_map(|(_, forbidden)| *forbidden);
     Ok(implying(direct.copied()))
 }
 
-/// The models that cannot hold where these anomalies occur.
+/// Returns the models that these anomalies rule out.
 pub(super) fn ruled_out(anomalies: impl IntoIterator<Item = A>) -> ModelNames {
     let all = implied_by(anomalies);
-    let direct = FORBIDDEN.iter().filter(|(_, forbidden)| forbidden.iter().any(|anomaly| all.contains(anomaly)));
+    let direct = PROHIBITED.iter().filter(|(_, forbidden)| forbidden.iter().any(|anomaly| all.contains(anomaly)));
     stronger(direct.map(|(model, _)| *model))
 }
 
-/// The weakest of the models that are ruled out, and the rest of them.
+/// Splits the ruled-out models into the weakest ones (Elle's `:not`) and the rest (`:also-not`).
 pub(super) fn boundary(anomalies: impl IntoIterator<Item = A>) -> (ModelNames, ModelNames) {
     let all = ruled_out(anomalies);
     all.iter().partition(|model| weaker([**model]).intersection(&all).count() == 1)
@@ -180,12 +186,12 @@ mod tests {
         for (model, weaker) in MODELS {
             assert!(weaker.iter().all(|weaker| known(weaker)), "{model}");
         }
-        assert!(FORBIDDEN.iter().all(|(model, _)| known(model)));
-        assert!(ALIASES.iter().all(|(_, usual)| known(usual)));
+        assert!(PROHIBITED.iter().all(|(model, _)| known(model)));
+        assert!(ALIASES.iter().all(|(_, canonical)| known(canonical)));
     }
 
     #[test]
-    fn each_model_forbids_what_the_reference_says() {
+    fn prohibited_anomalies_match_the_protocol_reference() {
         let all = ["G0", "G1a", "G1c", "internal", "lost-update", "G-single-item", "G-nonadjacent-item", "G2-item"];
         let table = [
             ("read-uncommitted", "10000000"),
@@ -206,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_of_processes_and_of_time_belong_to_the_strong_models() {
+    fn only_strong_models_require_process_or_real_time_order() {
         for (model, process, realtime) in [
             ("serializable", false, false),
             ("strong-session-serializable", true, false),
@@ -219,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_weakest_models_ruled_out_stand_apart() {
+    fn the_weakest_ruled_out_models_are_listed_separately() {
         let (not, also) = boundary([A::LostUpdate]);
         assert_eq!(not.into_iter().collect::<Vec<_>>(), ["cursor-stability", "update-atomic"]);
         assert!(also.contains("strong-serializable") && !also.contains("read-atomic"));
@@ -227,15 +233,15 @@ mod tests {
     }
 
     #[test]
-    fn a_model_has_several_names_and_an_unknown_one_is_told() {
+    fn aliases_are_resolved_and_unknown_names_are_rejected() {
         assert_eq!(prohibited(&["PL-SS".into()]), prohibited(&["strict-serializable".into()]));
         for name in ["eventual", ":serializable", "serializable ", "Serializable", ""] {
-            assert_eq!(prohibited(&[name.into()]), Err(name.into()));
+            assert_eq!(prohibited(&[name.into()]), Err(UnknownModel(name.into())));
         }
     }
 
     #[test]
-    fn every_name_in_the_list_of_names_is_one() {
+    fn every_listed_model_name_is_accepted() {
         let names = names();
         assert_eq!(names.len(), 55);
         assert!(names.iter().all(|name| prohibited(&[(*name).into()]).is_ok()), "{names:?}");

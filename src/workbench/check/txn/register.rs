@@ -1,48 +1,49 @@
-//! Transactions on registers (protocol §13.9), of whose values only a partial order can be inferred.
+//! Analyzes read-write register transactions (protocol §13.9), for which only a partial version order can be inferred.
 //!
-//! Maelstrom infers that nil comes first, and that a value comes after the one that its writer read before. It hence
-//! hardly ever detects a dirty write (G0). The extended rules also assume that no process sees a key revert; keys for
-//! which the history contradicts that are exempt. Under models of real time, a value also comes after each one whose
-//! writer had ended before its own began.
+//! Maelstrom infers only that nil comes first, and that a write follows the version that its transaction read. It
+//! therefore rarely detects a dirty write (G0). The extended rules also assume that no process sees a key revert to an
+//! earlier version, except for keys where the history contradicts this assumption. Under real-time models, a version
+//! also follows every version whose writer completed before its own writer was invoked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::anomaly::Anomaly;
-use super::case::{ReadFault, Reason, TxnCase};
+use super::case::{EdgeEvidence, ReadFault, TxnCase};
 use super::collector::Collector;
 use super::graph::{Components, Edges, Graph, NO_VERTEX, PROCESS, REALTIME, RW, WR, WW};
 use super::steps::{dirty_reads, lost_updates};
-use super::transactions::{Action, Step, Transaction, Transactions, writes};
+use super::transactions::{MicroOp, MicroOpKind, Transactions, Txn, writes};
 use super::{CheckError, MAX_EDGES, TxnHistory, bounded, realtime, written_twice};
-use crate::check::quoted;
+use crate::check::{quoted, to_u32};
 use crate::edn::Value;
 
-/// Maelstrom labels an edge as a read if it is both a read and an overwrite, as every overwrite that it infers is.
+/// Maelstrom reports an edge that is both wr and ww as wr. Every ww edge that it infers is of that kind.
 pub(super) const MAELSTROM_PREFERENCE: [u8; 5] = [WR, WW, RW, PROCESS, REALTIME];
-/// The extended rules prefer the overwrite.
+/// The extended rules report such an edge as ww.
 pub(super) const EXTENDED_PREFERENCE: [u8; 5] = [WW, WR, RW, PROCESS, REALTIME];
 
 /// A value of a key; `None` is nil.
-type Version = Option<u32>;
+type RegisterVersion = Option<u32>;
 
 /// The external reads and writes of each version, and the inferred order of the versions.
 #[derive(Clone)]
-pub(super) struct Register {
-    /// The first value read and the last one written by each acknowledged transaction, by key.
-    reads: Vec<BTreeMap<u32, Version>>,
-    writes: Vec<BTreeMap<u32, Version>>,
-    readers: BTreeMap<(u32, Version), Vec<u32>>,
-    writers: BTreeMap<(u32, Version), Vec<u32>>,
+pub(super) struct RegisterAnalysis {
+    /// Each acknowledged transaction's external reads: the first value read from each key before writing it.
+    reads: Vec<BTreeMap<u32, RegisterVersion>>,
+    /// Each acknowledged transaction's external writes: the last value written to each key.
+    writes: Vec<BTreeMap<u32, RegisterVersion>>,
+    readers: BTreeMap<(u32, RegisterVersion), Vec<u32>>,
+    writers: BTreeMap<(u32, RegisterVersion), Vec<u32>>,
     /// The pairs of consecutive versions of each key.
-    after: BTreeMap<u32, BTreeSet<(Version, u32)>>,
-    /// Those that follow from real-time order alone. They tell what a read missed; between their writers, there is an
-    /// edge of that order anyway.
-    in_time: BTreeMap<u32, BTreeSet<(Version, u32)>>,
-    /// The versions of each key that the inferred order puts before themselves.
+    after: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>>,
+    /// Version pairs inferred from real-time order alone. They produce only rw edges, because their writers are already
+    /// connected by a real-time edge.
+    real_time_order: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>>,
+    /// The cycles in the inferred version order, as `(key, versions)`.
     cyclic: Vec<(u32, Vec<u32>)>,
 }
 
-impl Register {
+impl RegisterAnalysis {
     pub(super) fn new(transactions: &Transactions) -> Result<Self, CheckError> {
         let count = transactions.all.len();
         let mut new = Self {
@@ -51,19 +52,19 @@ impl Register {
             readers: BTreeMap::new(),
             writers: BTreeMap::new(),
             after: BTreeMap::new(),
-            in_time: BTreeMap::new(),
+            real_time_order: BTreeMap::new(),
             cyclic: Vec::new(),
         };
-        for (number, transaction) in transactions.acknowledged() {
+        for (txn_id, transaction) in transactions.acknowledged() {
             let (reads, writes) = external(transactions, transaction);
             for (key, value) in &reads {
-                new.readers.entry((*key, *value)).or_default().push(number);
+                new.readers.entry((*key, *value)).or_default().push(txn_id);
             }
             for (key, value) in &writes {
-                new.writers.entry((*key, *value)).or_default().push(number);
+                new.writers.entry((*key, *value)).or_default().push(txn_id);
             }
-            new.reads[number as usize] = reads;
-            new.writes[number as usize] = writes;
+            new.reads[txn_id as usize] = reads;
+            new.writes[txn_id as usize] = writes;
         }
         for ((key, value), writers) in &new.writers {
             if writers.len() > 1 && new.readers.contains_key(&(*key, *value)) {
@@ -76,7 +77,7 @@ impl Register {
                 new.after.entry(*key).or_default().insert((None, *value));
             }
         }
-        let mut following: BTreeMap<u32, BTreeSet<(Version, u32)>> = BTreeMap::new();
+        let mut following: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>> = BTreeMap::new();
         for (reads, writes) in new.reads.iter().zip(&new.writes) {
             for (key, read) in reads.iter().filter(|(_, read)| read.is_some()) {
                 if let Some(written) = writes.get(key).copied().flatten() {
@@ -93,20 +94,20 @@ impl Register {
         Ok(new)
     }
 
-    fn add(&mut self, pairs: BTreeMap<u32, BTreeSet<(Version, u32)>>) {
+    fn add(&mut self, pairs: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>>) {
         for (key, pairs) in pairs {
             self.after.entry(key).or_default().extend(pairs);
         }
     }
 
-    /// Also orders the values of a key as each process observed them, step by step, except for keys where these orders
-    /// contradict each other.
+    /// Returns a copy that also orders each key's versions as each process observed them. Keys with contradictory
+    /// observations are left unchanged.
     pub(super) fn with_process_order(&self, transactions: &Transactions) -> Self {
         let mut latest: BTreeMap<_, u32> = BTreeMap::new();
-        let mut pairs: BTreeMap<u32, BTreeSet<(Version, u32)>> = self.after.clone();
+        let mut pairs: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>> = self.after.clone();
         let mut reverted = BTreeSet::new();
-        for (number, transaction) in transactions.acknowledged() {
-            for (key, version) in self.observed(transactions, number) {
+        for (txn_id, transaction) in transactions.acknowledged() {
+            for (key, version) in self.observed(transactions, txn_id) {
                 let observer = (transaction.process, key);
                 let Some(value) = version else {
                     if latest.contains_key(&observer) {
@@ -125,49 +126,49 @@ impl Register {
         new
     }
 
-    /// Also orders the values of a key by the time at which their writers ran.
-    pub(super) fn order_in_time(&mut self, transactions: &Transactions) {
+    /// Adds the version order implied by the real-time order of the writers.
+    pub(super) fn add_real_time_order(&mut self, transactions: &Transactions) {
         let mut writers: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
         for ((key, _), numbers) in &self.writers {
             writers.entry(*key).or_default().extend(numbers);
         }
         for (key, numbers) in writers {
             let mut edges = Edges::new();
-            realtime(numbers.iter().map(|number| (*number, transactions.of(*number))), &mut edges);
-            let version = |number: u32| self.writes[number as usize][&key];
+            realtime(numbers.iter().map(|txn_id| (*txn_id, transactions.of(*txn_id))), &mut edges);
+            let version = |txn_id: u32| self.writes[txn_id as usize][&key];
             let pairs = edges.into_iter().filter_map(|(from, to, _)| Some((version(from), version(to)?)));
-            self.in_time.insert(key, pairs.collect());
+            self.real_time_order.insert(key, pairs.collect());
         }
     }
 
-    /// The versions that a transaction reads or leaves, in the order of its steps, without those that it overwrites
-    /// itself: no other transaction can observe them.
-    fn observed(&self, transactions: &Transactions, number: u32) -> Vec<(u32, Version)> {
-        let steps = &transactions.of(number).steps;
+    /// Returns the versions that a transaction reads or writes, in step order. Its intermediate writes are omitted,
+    /// because no other transaction may observe them.
+    fn observed(&self, transactions: &Transactions, txn_id: u32) -> Vec<(u32, RegisterVersion)> {
+        let steps = &transactions.of(txn_id).steps;
         let written: BTreeSet<(u32, u32)> = writes(steps).collect();
-        let version = |step: &Step| match &step.action {
-            Action::Read(seen) => seen.as_ref().and_then(|seen| seen.first()).copied(),
-            Action::Write(value) => version(transactions, *value),
+        let version = |step: &MicroOp| match &step.action {
+            MicroOpKind::Read(seen) => seen.as_ref().and_then(|seen| seen.first()).copied(),
+            MicroOpKind::Write(value) => version(transactions, *value),
         };
         let is_own = |key: u32, value: u32| written.contains(&(key, value));
-        let is_left = |key: u32, value: u32| self.writes[number as usize].get(&key) == Some(&Some(value));
+        let is_left = |key: u32, value: u32| self.writes[txn_id as usize].get(&key) == Some(&Some(value));
         let observed = steps.iter().map(|step| (step.key, version(step)));
         observed
             .filter(|(key, version)| version.is_none_or(|value| !is_own(*key, value) || is_left(*key, value)))
             .collect()
     }
 
-    /// The graph of these edges and of those that follow from reads and versions.
+    /// Builds the dependency graph from `edges` plus the ww, wr and rw dependencies.
     pub(super) fn graph(&self, mut edges: Edges, preference: &[u8]) -> Result<Graph, CheckError> {
         let none = Vec::new();
-        let writers = |key: u32, version: Version| self.writers.get(&(key, version)).unwrap_or(&none);
+        let writers = |key: u32, version: RegisterVersion| self.writers.get(&(key, version)).unwrap_or(&none);
         for ((key, version), readers) in &self.readers {
             for writer in writers(*key, *version) {
                 edges.extend(readers.iter().map(|reader| (*writer, *reader, WR)));
             }
         }
         let with_writes = self.after.iter().map(|order| (order, true));
-        for ((key, pairs), with_writes) in with_writes.chain(self.in_time.iter().map(|order| (order, false))) {
+        for ((key, pairs), with_writes) in with_writes.chain(self.real_time_order.iter().map(|order| (order, false))) {
             for (before, after) in pairs {
                 for writer in writers(*key, Some(*after)) {
                     let overwritten = if with_writes { writers(*key, *before) } else { &none };
@@ -183,50 +184,57 @@ impl Register {
         bounded(self.reads.len(), edges, preference)
     }
 
-    /// Explains an edge: the steps and versions that cause it.
-    pub(super) fn why(&self, transactions: &Transactions, from: u32, to: u32, label: u8) -> Option<Reason> {
+    /// Returns the steps and versions that cause an edge.
+    pub(super) fn explain_edge(
+        &self,
+        transactions: &Transactions,
+        from: u32,
+        to: u32,
+        label: u8,
+    ) -> Option<EdgeEvidence> {
         let earlier = if label == RW { &self.reads } else { &self.writes };
         let later = if label == WR { &self.reads } else { &self.writes };
         let (key, value, next) = earlier[from as usize].iter().find_map(|(key, value)| {
             let next = *later[to as usize].get(key)?;
             let follows = |next: u32| {
-                let mut orders = [&self.after, &self.in_time].into_iter().filter_map(|order| order.get(key));
+                let mut orders = [&self.after, &self.real_time_order].into_iter().filter_map(|order| order.get(key));
                 orders.any(|pairs| pairs.contains(&(*value, next)))
             };
             let depends = if label == WR { next == *value } else { follows(next?) };
             depends.then_some((*key, *value, next.filter(|_| label != WR)))
         })?;
-        let read = |number: u32| step_index(transactions, number, key, &Action::Read(value.map(|value| vec![value])));
-        let write = |number: u32, version: Version| {
+        let read =
+            |txn_id: u32| step_index(transactions, txn_id, key, &MicroOpKind::Read(value.map(|value| vec![value])));
+        let write = |txn_id: u32, version: RegisterVersion| {
             let nil = || transactions.values.of(&Value::Nil).and_then(|nil| u32::try_from(nil).ok());
-            step_index(transactions, number, key, &Action::Write(version.or_else(nil).unwrap_or(NO_VERTEX)))
+            step_index(transactions, txn_id, key, &MicroOpKind::Write(version.or_else(nil).unwrap_or(NO_VERTEX)))
         };
         let from = if label == RW { read(from) } else { write(from, value) };
         let to = if label == WR { read(to) } else { write(to, next) };
-        Some(Reason::new(transactions, key, [value, next], [from, to]))
+        Some(EdgeEvidence::new(transactions, key, [value, next], [from, to]))
     }
 }
 
-/// The index of a step in a transaction.
-fn step_index(transactions: &Transactions, number: u32, key: u32, action: &Action) -> Option<usize> {
-    transactions.of(number).steps.iter().position(|step| step.key == key && step.action == *action)
+/// Returns the index of the first step in a transaction that matches `key` and `action`.
+fn step_index(transactions: &Transactions, txn_id: u32, key: u32, action: &MicroOpKind) -> Option<usize> {
+    transactions.of(txn_id).steps.iter().position(|step| step.key == key && step.action == *action)
 }
 
-/// The first value read of each key before it is written, and the last value written; a reply may
-/// claim a write of nil, too.
+/// Returns a transaction's external reads and writes: the first value read from each key before writing it, and the
+/// last value written. A buggy reply may claim to have written nil.
 fn external(
     transactions: &Transactions,
-    transaction: &Transaction,
-) -> (BTreeMap<u32, Version>, BTreeMap<u32, Version>) {
+    transaction: &Txn,
+) -> (BTreeMap<u32, RegisterVersion>, BTreeMap<u32, RegisterVersion>) {
     let (mut reads, mut writes) = (BTreeMap::new(), BTreeMap::new());
     for step in &transaction.steps {
         match &step.action {
-            Action::Read(seen) => {
+            MicroOpKind::Read(seen) => {
                 if !writes.contains_key(&step.key) {
                     reads.entry(step.key).or_insert(seen.as_ref().and_then(|seen| seen.first()).copied());
                 }
             }
-            Action::Write(value) => {
+            MicroOpKind::Write(value) => {
                 writes.insert(step.key, version(transactions, *value));
             }
         }
@@ -234,46 +242,45 @@ fn external(
     (reads, writes)
 }
 
-/// The version that a write creates.
-fn version(transactions: &Transactions, value: u32) -> Version {
+/// Returns the version that a write of `value` creates.
+fn version(transactions: &Transactions, value: u32) -> RegisterVersion {
     Some(value).filter(|value| !transactions.value(*value).is_nil())
 }
 
-/// The cycles of an order of versions.
-pub(super) fn cycles_of(pairs: &BTreeSet<(Version, u32)>) -> Vec<Vec<u32>> {
+/// Returns the groups of versions that form a cycle in the given version order.
+pub(super) fn cycles_of(pairs: &BTreeSet<(RegisterVersion, u32)>) -> Vec<Vec<u32>> {
     let values: BTreeSet<u32> =
         pairs.iter().flat_map(|(before, after)| before.iter().copied().chain([*after])).collect();
     let values: Vec<u32> = values.into_iter().collect();
-    let number =
-        |value: u32| values.binary_search(&value).ok().and_then(|at| u32::try_from(at).ok()).unwrap_or(NO_VERTEX);
-    let edges = pairs.iter().filter_map(|(before, after)| Some((number((*before)?), number(*after), WW)));
+    let vertex = |value: u32| to_u32(values.binary_search(&value).expect("`values` contains both ends of every pair"));
+    let edges = pairs.iter().filter_map(|(before, after)| Some((vertex((*before)?), vertex(*after), WW)));
     let graph = Graph::new(values.len(), edges.filter(|(a, b, _)| a != b).collect(), &EXTENDED_PREFERENCE);
     let large = Components::new(&graph, |_| true).nontrivial();
     large.into_iter().map(|cycle| cycle.into_iter().map(|at| values[at as usize]).collect()).collect()
 }
 
-/// Adds the anomalies other than cycles.
-pub(super) fn find(register: &Register, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
+/// Adds every non-cycle anomaly to `collector`.
+pub(super) fn find(register: &RegisterAnalysis, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
     for (key, cycle) in &register.cyclic {
         let values = cycle.iter().map(|value| transactions.value(*value).clone()).collect();
         let case = TxnCase::CyclicVersions { key: transactions.key(*key).clone(), values };
         collector.add(Anomaly::CyclicVersions, case);
     }
-    for (number, transaction) in transactions.acknowledged() {
-        let mut state: BTreeMap<u32, Version> = BTreeMap::new();
+    for (txn_id, transaction) in transactions.acknowledged() {
+        let mut state: BTreeMap<u32, RegisterVersion> = BTreeMap::new();
         for (index, step) in transaction.steps.iter().enumerate() {
             let seen = match &step.action {
-                Action::Write(value) => {
+                MicroOpKind::Write(value) => {
                     state.insert(step.key, Some(*value));
                     continue;
                 }
-                Action::Read(seen) => seen.as_ref().and_then(|seen| seen.first()).copied(),
+                MicroOpKind::Read(seen) => seen.as_ref().and_then(|seen| seen.first()).copied(),
             };
-            let expected = state.insert(step.key, seen).flatten().filter(|value| !transactions.is_nothing(*value));
+            let expected = state.insert(step.key, seen).flatten().filter(|value| !transactions.is_falsy(*value));
             if let Some(expected) = expected.filter(|expected| seen != Some(*expected)) {
                 let fault = ReadFault::Internal { expected: transactions.value(expected).clone(), whole: true };
-                collector.add(Anomaly::Internal, input.read(number, index, fault));
+                collector.add(Anomaly::Internal, input.read(txn_id, index, fault));
                 break;
             }
         }

@@ -1,31 +1,32 @@
-//! The report of transactions: Maelstrom's results, and the extended ones under `:gloomers`.
+//! The report of the transaction checkers: Maelstrom's results, plus the extended results under `:gloomers`.
 
-use super::anomaly::{Anomalies, Anomaly, EXTENDED, UNDECIDED};
+use super::anomaly::{Anomaly, AnomalySet, EXTENDED, UNDECIDED};
 use super::case::{ReadFault, TxnCase};
-use super::collector::{Collector, Found, MAX_EXPLAINED};
-use super::guarantees::Additions;
+use super::collector::{CasesByAnomaly, Collector, MAX_EXPLAINED};
+use super::guarantees::ExtraChecks;
 use super::models::{ModelNames, boundary, ruled_out};
-use super::transactions::Dialect;
+use super::transactions::TxnWorkload;
 use crate::check::{Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 
-/// The anomalies of a history of transactions.
+/// The result of checking a transactional history.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TxnReport {
-    pub(super) dialect: Dialect,
-    /// Why Maelstrom's rules cannot decide.
+    pub(super) workload: TxnWorkload,
+    /// The reason why Maelstrom's rules could not reach a verdict, if they could not.
     pub(super) error: Option<String>,
     pub(super) maelstrom: AnomalyVerdict,
     /// All anomalies that Maelstrom's rules detect, prohibited or not.
-    pub(super) found: Found,
-    /// The extended judgement, and the anomalies that it adds to `found` or replaces; `None` if there is nothing to
-    /// add.
+    pub(super) found: CasesByAnomaly,
+    /// The verdict under the extended rules, or `None` if they have nothing to add.
     pub(super) extended: Option<AnomalyVerdict>,
-    pub(super) extended_found: Found,
+    /// The cases found by the extended rules. An entry here replaces the entry for the same anomaly in `found`.
+    pub(super) extended_found: CasesByAnomaly,
     /// The anomalies that the requested models prohibit although Elle does not.
-    requested: Anomalies,
+    requested: AnomalySet,
     caveats: Vec<Caveat>,
-    /// Whether a read was checked against a guarantee of the requested models, which needs no dependency graph.
+    /// Whether any read was checked against a requested guarantee. Such checks work even with an empty dependency
+    /// graph.
     pub(crate) has_checked_guarantees: bool,
 }
 
@@ -37,9 +38,12 @@ pub(super) struct AnomalyVerdict {
 }
 
 impl AnomalyVerdict {
-    /// Invalid if a prohibited anomaly was found, unknown if another one is to be reported. Reported are those that are
-    /// prohibited or leave the verdict undecided, without a `-cycle-exists` whose model another anomaly rules out.
-    pub(super) fn of(found: &Found, prohibited: &Anomalies) -> Self {
+    /// Computes the verdict: invalid if a prohibited anomaly was found, and otherwise unknown if the check was
+    /// inconclusive.
+    ///
+    /// Prohibited and inconclusive anomalies are reported. A `-cycle-exists` anomaly is omitted if a more specific
+    /// anomaly already rules out its model.
+    pub(super) fn of(found: &CasesByAnomaly, prohibited: &AnomalySet) -> Self {
         let is_violation = |anomaly: &Anomaly| prohibited.contains(anomaly) || EXTENDED.contains(anomaly);
         let all = || found.keys().copied().filter(|anomaly| is_violation(anomaly) || UNDECIDED.contains(anomaly));
         let impossible = ruled_out(all().filter(|anomaly| anomaly.cycle_rule().is_none()));
@@ -58,23 +62,23 @@ impl AnomalyVerdict {
 }
 
 impl TxnReport {
-    /// The report without extended results.
-    pub(super) fn of(collector: Collector<'_>, dialect: Dialect, prohibited: &Anomalies) -> Self {
+    /// Creates a report that has no extended results yet.
+    pub(super) fn of(collector: Collector<'_>, workload: TxnWorkload, prohibited: &AnomalySet) -> Self {
         let maelstrom = AnomalyVerdict::of(&collector.found, prohibited);
         let unsearched = collector.unsearched.filter(|_| maelstrom.verdict == Verdict::Unknown);
         let error = unsearched.map(|unsearched| unsearched.to_string());
-        Self::new(dialect, error, maelstrom, collector.found)
+        Self::new(workload, error, maelstrom, collector.found)
     }
 
-    /// The report of a history that Maelstrom's rules cannot judge.
-    pub(super) fn undecided(dialect: Dialect, problem: &CheckError) -> Self {
-        Self::new(dialect, Some(problem.to_string()), AnomalyVerdict::none(), Found::new())
+    /// Creates the report for a history that cannot be checked under Maelstrom's rules.
+    pub(super) fn undecided(workload: TxnWorkload, problem: &CheckError) -> Self {
+        Self::new(workload, Some(problem.to_string()), AnomalyVerdict::none(), CasesByAnomaly::new())
     }
 
-    fn new(dialect: Dialect, error: Option<String>, maelstrom: AnomalyVerdict, found: Found) -> Self {
+    fn new(workload: TxnWorkload, error: Option<String>, maelstrom: AnomalyVerdict, found: CasesByAnomaly) -> Self {
         let (extended_found, requested, caveats) = Default::default();
         Self {
-            dialect,
+            workload,
             error,
             maelstrom,
             found,
@@ -86,15 +90,16 @@ impl TxnReport {
         }
     }
 
-    /// Adds anomalies that Maelstrom does not detect, and makes the extended judgement.
-    pub(super) fn extend(&mut self, found: Found, prohibited: &Anomalies, additions: Additions) {
+    /// Adds the anomalies that Maelstrom does not detect, and computes the extended verdict.
+    pub(super) fn extend(&mut self, found: CasesByAnomaly, prohibited: &AnomalySet, additions: ExtraChecks) {
         for (anomaly, cases) in found {
             let known = self.found.get(&anomaly);
             self.extended_found.entry(anomaly).or_insert_with(|| known.cloned().unwrap_or_default()).extend(cases);
         }
-        // The extended rules for registers have repeated the whole search. For lists, they only add to Maelstrom's.
-        let kept = self.found.keys().filter(|_| self.dialect.is_list());
-        let mut all: Found = kept.chain(self.extended_found.keys()).map(|anomaly| (*anomaly, Vec::new())).collect();
+        // For registers, the extended rules reran the whole search. For lists, they only add to Maelstrom's findings.
+        let kept = self.found.keys().filter(|_| self.workload.is_list());
+        let mut all: CasesByAnomaly =
+            kept.chain(self.extended_found.keys()).map(|anomaly| (*anomaly, Vec::new())).collect();
         if self.has_checked_guarantees || all.keys().any(|anomaly| additions.prohibited.contains(anomaly)) {
             all.remove(&Anomaly::EmptyGraph);
         }
@@ -103,13 +108,13 @@ impl TxnReport {
         if extended.verdict != Verdict::False {
             extended = AnomalyVerdict::of(&all, &(&prohibited | &additions.implied));
         }
-        let is_empty = self.dialect.is_list() && extended.reported.is_empty() && additions.caveats.is_empty();
+        let is_empty = self.workload.is_list() && extended.reported.is_empty() && additions.caveats.is_empty();
         self.extended = (!is_empty).then_some(extended);
         (self.requested, self.caveats) = (additions.prohibited, additions.caveats);
     }
 
-    /// The only value that was read and never written, if there is exactly one. The registers of the tested system may
-    /// begin with that value.
+    /// Guesses the initial value that the system under test uses. Returns a value that was read but never written,
+    /// provided that it is the only such value.
     #[must_use]
     pub fn suspected_initial_value(&self) -> Option<Value> {
         let mut values = self.cases(Anomaly::Invented).iter().filter_map(|case| {
@@ -119,29 +124,29 @@ impl TxnReport {
         values.all(|value| value.same(first)).then(|| first.clone())
     }
 
-    /// The cases of an anomaly by the extended rules.
+    /// Returns the cases of an anomaly under the extended rules.
     pub(in crate::check) fn cases(&self, anomaly: Anomaly) -> &[TxnCase] {
         self.extended_found.get(&anomaly).or_else(|| self.found.get(&anomaly)).map_or(&[], Vec::as_slice)
     }
 
-    /// The cases of the anomalies that are reported, each in words.
+    /// Returns the first few cases of each reported anomaly, with the lines that explain them.
     pub fn reported_cases(&self) -> impl Iterator<Item = (Anomaly, &TxnCase, Vec<String>)> {
         let extended = self.extended.iter().flat_map(|extended| &extended.reported);
         let only = self.maelstrom.reported.iter().filter(|_| self.extended.is_none());
         let anomalies = extended.chain(only).copied();
         anomalies.flat_map(move |anomaly| {
             let cases = self.cases(anomaly).iter().take(MAX_EXPLAINED);
-            cases.map(move |case| (anomaly, case, case.lines(anomaly, self.dialect)))
+            cases.map(move |case| (anomaly, case, case.lines(anomaly, self.workload)))
         })
     }
 
-    /// An anomaly in words: how many cases there are and what it means, followed by the first cases.
+    /// Explains the first few cases of an anomaly. The first paragraph also gives the total count and a description.
     fn paragraphs_of(&self, anomaly: Anomaly) -> Vec<Paragraph> {
         let cases = self.cases(anomaly);
-        let paragraph = |(place, case): (usize, &TxnCase)| {
-            let heading = (place == 0).then(|| anomaly.in_plain_words());
-            let label = (place == 0).then(|| format!("{} × {}", cases.len(), anomaly.name()));
-            let lines = heading.into_iter().chain(case.lines(anomaly, self.dialect));
+        let paragraph = |(index, case): (usize, &TxnCase)| {
+            let heading = (index == 0).then(|| anomaly.in_plain_words());
+            let label = (index == 0).then(|| format!("{} × {}", cases.len(), anomaly.name()));
+            let lines = heading.into_iter().chain(case.lines(anomaly, self.workload));
             Paragraph { label, ..Paragraph::new(anomaly.name(), lines) }
         };
         cases.iter().take(MAX_EXPLAINED).enumerate().map(paragraph).collect()
@@ -172,7 +177,7 @@ impl CheckReport for TxnReport {
         let mut result = vec![("valid?", verdict.to_value())];
         if !reported.is_empty() {
             let anomalies = reported.iter().map(|anomaly| {
-                let cases = self.found[anomaly].iter().map(|case| case.to_edn(*anomaly, self.dialect));
+                let cases = self.found[anomaly].iter().map(|case| case.to_edn(*anomaly, self.workload));
                 let is_bare = *anomaly == Anomaly::EmptyGraph;
                 (anomaly.name(), if is_bare { true.into() } else { Value::Vector(cases.collect()) })
             });
@@ -184,7 +189,7 @@ impl CheckReport for TxnReport {
                 ("not", names(not)),
                 ("also-not", names(also_not)),
             ]);
-        } else if self.error.is_none() && self.dialect == Dialect::Register {
+        } else if self.error.is_none() && self.workload == TxnWorkload::Register {
             result.extend([("anomaly-types", keywords(&[])), ("anomalies", Value::Nil)]);
         }
         result.extend(self.error.as_ref().map(|error| ("error", Value::str(error.as_str()))));
@@ -221,7 +226,8 @@ impl CheckReport for TxnReport {
 
     fn paragraphs(&self) -> Vec<Paragraph> {
         let mut extended: Vec<_> = self.extended.iter().flat_map(|extended| &extended.reported).collect();
-        // A transaction that contradicts itself also makes cycles with others.
+        // List single-transaction cycles first, because a transaction that contradicts itself also causes larger
+        // cycles.
         let is_alone = |case: &TxnCase| matches!(case, TxnCase::Cycle(cycle) if cycle.transactions.len() == 1);
         extended.sort_by_key(|anomaly| !self.cases(**anomaly).iter().any(is_alone));
         extended.into_iter().flat_map(|anomaly| self.paragraphs_of(*anomaly)).collect()

@@ -1,4 +1,4 @@
-//! The anomalies that lists and registers have in common.
+//! Finds the non-cycle anomalies that apply to both lists and registers.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -6,34 +6,34 @@ use super::TxnHistory;
 use super::anomaly::Anomaly;
 use super::case::{ReadFault, TxnCase};
 use super::collector::Collector;
-use super::transactions::{Action, Step, Transaction, Transactions, writes};
+use super::transactions::{MicroOp, MicroOpKind, Transactions, Txn, writes};
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
 
 impl TxnHistory<'_> {
-    /// A transaction as the history records its end.
-    pub(super) fn op(self, number: u32) -> Op {
-        self.history.ops()[self.transactions.of(number).end].clone()
+    /// Returns a transaction's completion, or its invocation if it never completed.
+    pub(super) fn op(self, txn_id: u32) -> Op {
+        self.history.ops()[self.transactions.of(txn_id).end].clone()
     }
 
-    /// A read that cannot be right.
-    pub(super) fn read(self, number: u32, place: usize, fault: ReadFault) -> TxnCase {
-        TxnCase::Read { op: self.op(number), place, fault }
+    /// Creates the case for an illegal read.
+    pub(super) fn read(self, txn_id: u32, mop_index: usize, fault: ReadFault) -> TxnCase {
+        TxnCase::Read { op: self.op(txn_id), place: mop_index, fault }
     }
 }
 
-/// Adds the reads of values that their writers undid (G1a), or overwrote themselves (G1b).
+/// Reports aborted reads (G1a) and intermediate reads (G1b).
 pub(super) fn dirty_reads(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
     let (aborted, intermediate) = (aborted(transactions), intermediate(transactions));
-    for (number, transaction) in transactions.acknowledged() {
-        for (place, step) in transaction.steps.iter().enumerate() {
-            let Action::Read(Some(seen)) = &step.action else { continue };
+    for (txn_id, transaction) in transactions.acknowledged() {
+        for (mop_index, step) in transaction.steps.iter().enumerate() {
+            let MicroOpKind::Read(Some(seen)) = &step.action else { continue };
             let mut add = |anomaly, value: u32, writer: usize| {
                 let own = writer == transaction.begin;
                 let writer = input.history.ops()[writer].clone();
-                let element = input.dialect.is_list().then(|| transactions.value(value).clone());
-                collector.add(anomaly, input.read(number, place, ReadFault::Dirty { writer, element, own }));
+                let element = input.workload.is_list().then(|| transactions.value(value).clone());
+                collector.add(anomaly, input.read(txn_id, mop_index, ReadFault::Dirty { writer, element, own }));
             };
             for value in seen {
                 if let Some(writer) = aborted.get(&(step.key, *value)) {
@@ -48,85 +48,87 @@ pub(super) fn dirty_reads(input: TxnHistory<'_>, collector: &mut Collector<'_>) 
     }
 }
 
-/// Adds the values in acknowledged reads that are in no write of any request or reply.
+/// Reports acknowledged reads of values that no request or reply ever wrote.
 pub(super) fn invented(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
     let written: HashSet<(u32, u32)> = transactions.attempts().iter().flat_map(|(_, steps)| writes(steps)).collect();
     let mut reported = HashSet::new();
-    for (number, transaction) in transactions.acknowledged() {
-        for (place, step) in transaction.steps.iter().enumerate() {
-            let Action::Read(Some(seen)) = &step.action else { continue };
+    for (txn_id, transaction) in transactions.acknowledged() {
+        for (mop_index, step) in transaction.steps.iter().enumerate() {
+            let MicroOpKind::Read(Some(seen)) = &step.action else { continue };
             for value in seen.iter().filter(|value| !written.contains(&(step.key, **value))) {
                 if reported.insert((step.key, *value)) {
                     let (key, value) = (transactions.key(step.key).clone(), transactions.value(*value).clone());
                     let fault = ReadFault::Invented { key, value };
-                    collector.add(Anomaly::Invented, input.read(number, place, fault));
+                    collector.add(Anomaly::Invented, input.read(txn_id, mop_index, fault));
                 }
             }
         }
     }
 }
 
-/// Adds the transactions that read a key as nil and next as a value. Maelstrom's version of Elle takes nil to mean
-/// that the state of the key is unknown.
+/// Reports transactions that read a key as nil and then as a value, without writing it in between. Maelstrom's version
+/// of Elle misses these, because it treats nil as an unknown state.
 pub(super) fn reads_after_nil(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
-    for (number, transaction) in input.transactions.acknowledged() {
+    for (txn_id, transaction) in input.transactions.acknowledged() {
         let mut was_nil = HashSet::new();
-        let place = transaction.steps.iter().position(|step| match &step.action {
-            Action::Read(None) => {
+        let mop_index = transaction.steps.iter().position(|step| match &step.action {
+            MicroOpKind::Read(None) => {
                 was_nil.insert(step.key);
                 false
             }
-            Action::Read(Some(seen)) => was_nil.remove(&step.key) && !seen.is_empty(),
-            Action::Write(_) => {
+            MicroOpKind::Read(Some(seen)) => was_nil.remove(&step.key) && !seen.is_empty(),
+            MicroOpKind::Write(_) => {
                 was_nil.remove(&step.key);
                 false
             }
         });
-        if let Some(place) = place {
-            collector.add(Anomaly::Internal, input.read(number, place, ReadFault::AfterNil));
+        if let Some(mop_index) = mop_index {
+            collector.add(Anomaly::Internal, input.read(txn_id, mop_index, ReadFault::AfterNil));
         }
     }
 }
 
-/// Adds every acknowledged transaction whose reply has other steps than the request. Maelstrom ignores the request, so
-/// that a node which omits or changes writes goes undetected.
-pub(super) fn changed_answers(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
-    let begun = |transaction: &Transaction| transaction.begin != transaction.end;
-    for (number, transaction) in input.transactions.acknowledged().filter(|(_, transaction)| begun(transaction)) {
-        let pairs = transaction.asked.iter().zip(&transaction.steps).enumerate();
-        let wrong = pairs.filter_map(|(place, (asked, answered))| (!is_answer(asked, answered)).then_some(place));
+/// Reports acknowledged transactions whose reply does not match the request. Maelstrom ignores the request, so it does
+/// not notice a node that drops or alters writes.
+pub(super) fn mismatched_replies(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
+    let begun = |transaction: &Txn| transaction.begin != transaction.end;
+    for (txn_id, transaction) in input.transactions.acknowledged().filter(|(_, transaction)| begun(transaction)) {
+        let pairs = transaction.requested.iter().zip(&transaction.steps).enumerate();
+        let wrong = pairs.filter_map(|(mop_index, (requested, replied))| {
+            (!matches_request(requested, replied)).then_some(mop_index)
+        });
         let wrong: Vec<usize> = wrong.collect();
-        if !wrong.is_empty() || transaction.asked.len() != transaction.steps.len() {
-            let asked = input.history.ops()[transaction.begin].value.clone();
-            collector.add(Anomaly::ChangedAnswer, TxnCase::Changed { op: input.op(number), asked, wrong });
+        if !wrong.is_empty() || transaction.requested.len() != transaction.steps.len() {
+            let requested = input.history.ops()[transaction.begin].value.clone();
+            collector.add(Anomaly::MismatchedReply, TxnCase::Changed { op: input.op(txn_id), requested, wrong });
         }
     }
 }
 
-/// Whether a step of a reply matches that of the request: a read may have any value.
-fn is_answer(asked: &Step, answered: &Step) -> bool {
-    let same = |asked: &Action, answered: &Action| match (asked, answered) {
-        (Action::Read(_), Action::Read(_)) => true,
-        _ => asked == answered,
+/// Returns whether a step in a reply matches the requested step. A read may return any value.
+fn matches_request(requested: &MicroOp, replied: &MicroOp) -> bool {
+    let same = |requested: &MicroOpKind, replied: &MicroOpKind| match (requested, replied) {
+        (MicroOpKind::Read(_), MicroOpKind::Read(_)) => true,
+        _ => requested == replied,
     };
-    asked.key == answered.key && same(&asked.action, &answered.action)
+    requested.key == replied.key && same(&requested.action, &replied.action)
 }
 
-/// The position at which each value's transaction failed.
+/// Maps each aborted `(key, value)` write to the history position at which its transaction failed.
 fn aborted(transactions: &Transactions) -> HashMap<(u32, u32), usize> {
     let failed = transactions.all.iter().filter(|transaction| transaction.kind == OpKind::Fail);
     failed.flat_map(|failed| writes(&failed.steps).map(|write| (write, failed.end))).collect()
 }
 
-/// Where in the history a transaction wrote a value, and after it another one to the same key. What it was asked for
-/// counts as much as what its answer says, and of several the last counts.
+/// Maps each `(key, value)` that its own transaction overwrote to that transaction's history position. Both requests
+/// and replies count, and the latest occurrence wins.
 fn intermediate(transactions: &Transactions) -> HashMap<(u32, u32), usize> {
     let mut found = HashMap::new();
     for (position, steps) in transactions.attempts() {
         let mut last: HashMap<u32, u32> = HashMap::new();
         for (key, value) in writes(steps) {
-            if let Some(earlier) = last.insert(key, value).filter(|earlier| !transactions.is_nothing(*earlier)) {
+            if let Some(earlier) = last.insert(key, value).filter(|earlier| !transactions.is_falsy(*earlier)) {
                 found.insert((key, earlier), position);
             }
         }
@@ -134,23 +136,23 @@ fn intermediate(transactions: &Transactions) -> HashMap<(u32, u32), usize> {
     found
 }
 
-/// Adds the values that two or more acknowledged transactions read and then overwrote.
+/// Reports versions that two or more acknowledged transactions read and then overwrote.
 pub(super) fn lost_updates(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
     let mut groups: BTreeMap<(u32, Option<&[u32]>), Vec<u32>> = BTreeMap::new();
-    for (number, transaction) in transactions.acknowledged() {
+    for (txn_id, transaction) in transactions.acknowledged() {
         let mut reads: HashMap<u32, Option<&[u32]>> = HashMap::new();
         let mut written = HashSet::new();
         for step in &transaction.steps {
             match &step.action {
-                Action::Read(seen) => {
+                MicroOpKind::Read(seen) => {
                     reads.entry(step.key).or_insert(seen.as_deref());
                 }
-                Action::Write(_) => {
+                MicroOpKind::Write(_) => {
                     if let Some(read) = reads.get(&step.key)
                         && written.insert(step.key)
                     {
-                        groups.entry((step.key, *read)).or_default().push(number);
+                        groups.entry((step.key, *read)).or_default().push(txn_id);
                     }
                 }
             }
@@ -158,12 +160,12 @@ pub(super) fn lost_updates(input: TxnHistory<'_>, collector: &mut Collector<'_>)
     }
     for ((key, read), group) in groups.into_iter().filter(|(_, group)| group.len() > 1) {
         let key = transactions.key(key);
-        let value = match (read, input.dialect.is_list()) {
+        let value = match (read, input.workload.is_list()) {
             (None, _) => Value::Nil,
             (Some(list), true) => transactions.list(list),
             (Some(value), false) => value.first().map_or(Value::Nil, |value| transactions.value(*value).clone()),
         };
-        let txns = group.iter().map(|number| input.op(*number)).collect();
+        let txns = group.iter().map(|txn_id| input.op(*txn_id)).collect();
         collector.add(Anomaly::LostUpdate, TxnCase::LostUpdate { key: key.clone(), value, txns });
     }
 }

@@ -1,8 +1,8 @@
-//! Histories with every anomaly, and without any.
+//! Tests the transaction checkers on valid histories and on a history for each anomaly.
 
-mod answers;
 mod guarantees;
 mod registers;
+mod replies;
 
 use super::super::CheckReport as _;
 use super::super::tests::read;
@@ -11,12 +11,12 @@ use crate::check::tests::lines_of;
 
 type Checker = fn(&History, &[String], &Budget) -> Result<TxnReport, CheckError>;
 
-/// Lines of a history in which transactions, given as `process outcome value`, run one after the other.
+/// Returns the history lines for transactions that run serially. Each is written as `process outcome value`.
 fn serial(transactions: &[&str]) -> Vec<String> {
     transactions.iter().flat_map(|transaction| [begun(transaction), ended(transaction)]).collect()
 }
 
-/// The same, but all begin before any ends.
+/// Like [`serial`], but every transaction is invoked before the first one completes.
 fn concurrent(transactions: &[&str]) -> Vec<String> {
     transactions.iter().map(|transaction| begun(transaction)).chain(transactions.iter().map(|of| ended(of))).collect()
 }
@@ -30,34 +30,36 @@ fn ended(transaction: &str) -> String {
     transaction.replacen(" [", " txn [", 1)
 }
 
-fn judged<L: AsRef<str>>(checker: Checker, lines: &[L], model: &str) -> Result<TxnReport, CheckError> {
+fn try_check<L: AsRef<str>>(checker: Checker, lines: &[L], model: &str) -> Result<TxnReport, CheckError> {
     checker(&read(lines), &[model.to_owned()], &Budget::default())
 }
 
 fn append_report<L: AsRef<str>>(lines: &[L], model: &str) -> TxnReport {
-    judged(check_append, lines, model).unwrap_or_else(|error| panic!("{error}"))
+    try_check(check_append, lines, model).unwrap_or_else(|error| panic!("{error}"))
 }
 
 fn appended<L: AsRef<str>>(lines: &[L], model: &str) -> Value {
     append_report(lines, model).to_edn()
 }
 
-/// Two transactions that saw each other, which read uncommitted allows.
+/// Two transactions that read each other's writes, which read-uncommitted allows.
 const CROSSED: [&str; 2] = ["0 ok [[:append 1 1] [:r 2 [1]]]", "1 ok [[:append 2 1] [:r 1 [1]]]"];
 
 #[test]
-fn without_time_to_search_for_cycles_there_is_no_verdict_but_that_something_was_proven() {
-    let judged = |transactions: &[&str], model: &str| {
+fn a_cycle_search_timeout_is_unknown_unless_another_anomaly_was_found() {
+    let try_check = |transactions: &[&str], model: &str| {
         let history = read(&concurrent(transactions));
-        check_append(&history, &[model.to_owned()], &Budget::until(|| true)).expect("judged").to_edn()
+        check_append(&history, &[model.to_owned()], &Budget::until(|| true))
+            .expect("the history is well formed")
+            .to_edn()
     };
-    let allowed = judged(&CROSSED, "read-uncommitted");
+    let allowed = try_check(&CROSSED, "read-uncommitted");
     assert_eq!(Verdict::of(&allowed), Verdict::Unknown);
     assert_eq!(types(&allowed), ["cycle-search-timeout"]);
     let error = allowed.get("error").and_then(Value::as_str).unwrap_or_default();
-    assert!(error.contains("of 1 groups of transactions") && error.contains("--check-timeout"), "{error}");
+    assert!(error.contains("0 of 1 strongly connected components") && error.contains("--check-timeout"), "{error}");
     let aborted = ["0 fail [[:append 3 1]]", "1 ok [[:r 3 [1]]]"];
-    assert_eq!(Verdict::of(&judged(&[aborted, CROSSED].concat(), "read-committed")), Verdict::False);
+    assert_eq!(Verdict::of(&try_check(&[aborted, CROSSED].concat(), "read-committed")), Verdict::False);
 }
 
 fn types(result: &Value) -> Vec<String> {
@@ -66,20 +68,19 @@ fn types(result: &Value) -> Vec<String> {
 }
 
 #[test]
-fn transactions_in_order_are_valid_and_nothing_more_is_said() {
+fn serial_transactions_are_valid_with_no_further_results() {
     let lines = serial(&["0 ok [[:append 1 1] [:r 1 [1]]]", "1 ok [[:append 1 2]]", "2 ok [[:r 1 [1 2]] [:r 2 nil]]"]);
     assert_eq!(appended(&lines, "strict-serializable").to_string(), "{:valid? true}");
 }
 
-/// Checks cases, one a line: an anomaly, a model that forbids it, one that allows it, and the transactions that show
-/// it.
-fn each_is_found(checker: Checker, cases: &str) {
+/// Checks one case per line, in the form `anomaly | prohibiting model | allowing model | transactions`.
+fn assert_each_is_found(checker: Checker, cases: &str) {
     for case in cases.lines() {
         let [anomaly, forbids, allows, transactions] = case.split(" | ").collect::<Vec<_>>()[..] else {
             panic!("{case}");
         };
         let lines = concurrent(&transactions.split("; ").collect::<Vec<_>>());
-        let result = |model| judged(checker, &lines, model).unwrap_or_else(|error| panic!("{error}")).to_edn();
+        let result = |model| try_check(checker, &lines, model).unwrap_or_else(|error| panic!("{error}")).to_edn();
         let found = result(forbids);
         assert_eq!(Verdict::of(&found), Verdict::False, "{anomaly}: {found}");
         let cases = found.get("anomalies").and_then(|anomalies| anomalies.get(anomaly)).and_then(Value::items);
@@ -94,7 +95,7 @@ fn each_is_found(checker: Checker, cases: &str) {
 }
 
 #[test]
-fn each_anomaly_is_found_as_itself_and_forbidden_by_its_models() {
+fn each_anomaly_is_detected_under_the_models_that_prohibit_it() {
     let cases = "\
 G0 | read-uncommitted | none | 0 ok [[:append 1 1] [:append 2 2]]; 1 ok [[:append 1 2] [:append 2 1]]; \
     2 ok [[:r 1 [1 2]] [:r 2 [1 2]]]
@@ -114,11 +115,11 @@ dirty-update | read-committed | read-uncommitted | 0 fail [[:append 1 1]]; 1 ok 
 lost-update | cursor-stability | read-atomic | 0 ok [[:r 1 nil] [:append 1 1]]; 1 ok [[:r 1 nil] [:append 1 2]]
 internal | serializable | read-committed | 0 ok [[:append 1 1] [:append 1 2]]; \
     1 ok [[:r 1 [1 2]] [:append 1 3] [:r 1 [1 3]]]";
-    each_is_found(check_append, cases);
+    assert_each_is_found(check_append, cases);
 }
 
 #[test]
-fn a_stale_read_breaks_the_models_with_an_order_of_time_only() {
+fn a_stale_read_violates_only_real_time_models() {
     let lines = serial(&["0 ok [[:append 1 1]]", "1 ok [[:r 1 nil]]"]);
     assert_eq!(types(&appended(&lines, "strict-serializable")), ["G-single-item-realtime"]);
     assert_eq!(types(&appended(&lines, "strong-snapshot-isolation")), ["G-single-item-realtime"]);
@@ -134,7 +135,7 @@ fn a_process_that_misses_its_own_write_breaks_the_session_models() {
 }
 
 #[test]
-fn a_cycle_is_told_with_its_steps_and_in_words() {
+fn a_cycle_is_reported_with_its_steps_and_an_explanation() {
     let lines = serial(&["0 ok [[:append 1 7]]", "1 ok [[:r 1 nil]]"]);
     let result = appended(&lines, "strict-serializable");
     let case =
@@ -145,19 +146,19 @@ fn a_cycle_is_told_with_its_steps_and_in_words() {
     assert!(steps.starts_with(expected), "{steps}");
     let words = lines_of(&append_report(&lines, "strict-serializable"));
     let expected = [
-        "1 × G-single-item-realtime: a transaction saw some of what another wrote or followed, and missed the rest, \
-         where what ended comes before what began later",
+        "1 × G-single-item-realtime: a transaction missed a write of a transaction that must precede it, taking \
+         real-time order into account",
         "T1 < T2 < T1, a cycle of 2 transactions",
         "T1 is process 1's transaction 3 [[\"r\",1,null]]",
         "T2 is process 0's transaction 1 [[\"append\",1,7]]",
-        "T1 < T2: T1 read 1 when it had no value with [\"r\",1,null], and T2 wrote 7 to it with [\"append\",1,7]",
-        "T2 < T1: T2 had ended before T1 began",
+        "T1 < T2: T1 found key 1 empty in step [\"r\",1,null], and T2 wrote 7 to it in step [\"append\",1,7]",
+        "T2 < T1: T2 completed before T1 was invoked",
     ];
     assert_eq!(words, expected);
 }
 
 #[test]
-fn the_models_that_cannot_hold_are_named() {
+fn ruled_out_models_are_listed() {
     let lines = concurrent(&["0 fail [[:append 1 1]]", "1 ok [[:r 1 [1]]]"]);
     let result = appended(&lines, "read-committed");
     let not = result.get("not").map(ToString::to_string);
@@ -166,7 +167,7 @@ fn the_models_that_cannot_hold_are_named() {
 }
 
 #[test]
-fn a_transaction_without_an_answer_may_have_happened() {
+fn a_transaction_without_a_reply_may_have_committed() {
     let mut lines = serial(&["0 info [[:append 1 1] [:r 2 nil]]", "1 ok [[:append 2 1]]"]);
     lines.push("3 invoke txn [[:append 1 2]]".into());
     lines.extend(serial(&["2 ok [[:r 1 [1 2]] [:r 2 [1]]]"]));
@@ -174,11 +175,11 @@ fn a_transaction_without_an_answer_may_have_happened() {
 }
 
 #[test]
-fn what_cannot_be_judged_is_refused() {
-    let refused = |lines: &[&str], model: &str| judged(check_append, lines, model).expect_err("refused").to_string();
+fn malformed_histories_and_unknown_models_are_rejected() {
+    let refused = |lines: &[&str], model: &str| try_check(check_append, lines, model).expect_err("refused").to_string();
     let twice = refused(&["0 invoke txn [[:append 1 1]]", "1 invoke txn [[:append 1 1]]"], "serializable");
     assert_eq!(twice, "1 was written to key 1 more than once");
-    assert!(refused(&["0 invoke txn [[:w 1 1]]"], "serializable").contains("a step is a read or a write"));
-    assert!(refused(&["0 invoke txn 7"], "serializable").contains("not a list of steps"));
-    assert!(refused(&[], "eventual").starts_with("no consistency model is called \"eventual\""));
+    assert!(refused(&["0 invoke txn [[:w 1 1]]"], "serializable").contains("each micro-operation must be a read or"));
+    assert!(refused(&["0 invoke txn 7"], "serializable").contains("not a list of micro-operations"));
+    assert!(refused(&[], "eventual").starts_with("unknown consistency model \"eventual\""));
 }

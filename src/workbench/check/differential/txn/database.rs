@@ -1,15 +1,15 @@
-//! A database that is right, or errs in what it reads, undoes and replies.
+//! A simulated database with optional bugs in its reads, rollbacks and replies.
 
 use std::collections::BTreeMap;
 
 use rand::RngExt as _;
 
-use crate::check::differential::draw::{Rng, Service};
+use crate::check::differential::generate::{Rng, Service};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
 
-/// A micro-operation: a read with what it saw, or a write with what it wrote. `None` is nil; a register has at most one
-/// value.
+/// A micro-operation with the value that it read or wrote. `None` is nil. For a register, the vector has at most one
+/// element.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Mop {
     pub(super) write: bool,
@@ -17,25 +17,25 @@ pub(super) struct Mop {
     pub(super) value: Option<Vec<i64>>,
 }
 
-/// A transaction, with the positions in the history where it began and ended.
+/// A transaction with the history positions of its invocation and completion.
 #[derive(Debug)]
 pub(super) struct Txn {
     pub(super) process: Process,
     pub(super) kind: OpKind,
-    pub(super) asked: Vec<Mop>,
+    pub(super) requested: Vec<Mop>,
     pub(super) ended: Vec<Mop>,
     pub(super) began_at: usize,
     pub(super) ended_at: usize,
 }
 
-/// The transactions of a history in the order of their ends; last those without a reply.
+/// Returns the transactions in completion order, followed by those that never completed.
 pub(super) fn transactions(history: &History) -> Vec<Txn> {
     let txn = |(begin, end): (&Op, Option<&Op>)| {
         let [began_at, ended_at] =
-            [begin, end.unwrap_or(begin)].map(|op| usize::try_from(op.index).expect("it is short"));
+            [begin, end.unwrap_or(begin)].map(|op| usize::try_from(op.index).expect("the index fits in usize"));
         let kind = end.map_or(OpKind::Info, |end| end.kind);
-        let (asked, ended) = (mops(&begin.value), mops(&end.unwrap_or(begin).value));
-        Txn { process: begin.process, kind, asked, ended, began_at, ended_at }
+        let (requested, ended) = (mops(&begin.value), mops(&end.unwrap_or(begin).value));
+        Txn { process: begin.process, kind, requested, ended, began_at, ended_at }
     };
     let mut txns: Vec<_> = history.pairs().map(txn).collect();
     txns.sort_by_key(|txn| (txn.began_at == txn.ended_at, txn.ended_at));
@@ -57,9 +57,9 @@ pub(super) fn mops(value: &Value) -> Vec<Mop> {
 /// A database of three lists or registers.
 pub(super) struct Database {
     pub(super) is_list: bool,
-    pub(super) errs: bool,
+    pub(super) is_buggy: bool,
     pub(super) state: BTreeMap<i64, Vec<i64>>,
-    /// The last value of each key that anybody was asked to write.
+    /// The last value generated for a write to each key.
     pub(super) last: BTreeMap<i64, i64>,
 }
 
@@ -76,9 +76,9 @@ impl Service for Database {
         ("txn", self.value(&mops))
     }
 
-    fn perform(&mut self, _: u64, _: &str, asked: &Value, rng: &mut Rng) -> (OpKind, Value) {
+    fn perform(&mut self, _: u64, _: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let before = self.state.clone();
-        let mut done = mops(asked);
+        let mut done = mops(requested);
         for mop in &mut done {
             if let Some(value) = &mop.value {
                 let values = self.state.entry(mop.key).or_default();
@@ -86,7 +86,7 @@ impl Service for Database {
                     values.clear();
                 }
                 values.extend(value);
-            } else if self.errs && rng.random_bool(0.2) {
+            } else if self.is_buggy && rng.random_bool(0.2) {
                 mop.value = self.wrong(mop.key, rng);
             } else {
                 mop.value = self.state.get(&mop.key).cloned();
@@ -98,13 +98,13 @@ impl Service for Database {
             _ => OpKind::Ok,
         };
         let is_undone = kind == OpKind::Fail || kind == OpKind::Info && rng.random();
-        if is_undone && !(self.errs && rng.random_bool(0.5)) {
+        if is_undone && !(self.is_buggy && rng.random_bool(0.5)) {
             self.state = before;
         }
         if kind != OpKind::Ok {
-            return (kind, asked.clone());
+            return (kind, requested.clone());
         }
-        if self.errs && rng.random_bool(0.2) {
+        if self.is_buggy && rng.random_bool(0.2) {
             self.change(&mut done, rng);
         }
         (kind, self.value(&done))
@@ -112,7 +112,7 @@ impl Service for Database {
 }
 
 impl Database {
-    /// Micro-operations as the history records them.
+    /// Encodes micro-operations in the format of the history.
     pub(super) fn value(&self, mops: &[Mop]) -> Value {
         let write = if self.is_list { "append" } else { "w" };
         let mop = |Mop { write: is_write, key, value }: &Mop| {
@@ -125,7 +125,7 @@ impl Database {
         Value::Vector(mops.iter().map(mop).collect())
     }
 
-    /// What a read should not have seen, most of the time.
+    /// Returns a random read result for `key`, which is usually incorrect.
     fn wrong(&self, key: i64, rng: &mut Rng) -> Option<Vec<i64>> {
         let highest = self.last.get(&key).copied().unwrap_or_default();
         if rng.random_bool(0.2) {
@@ -144,14 +144,14 @@ impl Database {
         Some(list)
     }
 
-    /// Changes a micro-operation of a reply.
+    /// Corrupts or removes one micro-operation in a reply.
     fn change(&self, done: &mut Vec<Mop>, rng: &mut Rng) {
-        let place = rng.random_range(0..done.len());
+        let index = rng.random_range(0..done.len());
         match rng.random_range(0..4) {
-            0 => drop(done.remove(place)),
-            1 if done[place].write && !self.is_list => done[place].value = None,
-            2 if done[place].write => done[place].value = Some(vec![rng.random_range(1..=3)]),
-            _ => done[place].key = rng.random_range(1..4),
+            0 => drop(done.remove(index)),
+            1 if done[index].write && !self.is_list => done[index].value = None,
+            2 if done[index].write => done[index].value = Some(vec![rng.random_range(1..=3)]),
+            _ => done[index].key = rng.random_range(1..4),
         }
     }
 }

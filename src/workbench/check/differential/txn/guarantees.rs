@@ -1,5 +1,5 @@
-//! Session guarantees, atomic visibility, and reads after nil: each read against every earlier step, and no alarm for a
-//! database that keeps the guarantees.
+//! Differential tests for session guarantees, atomic visibility and reads after nil. The oracle compares each read with
+//! every earlier step. A database that provides the guarantees must not cause a false positive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,51 +8,51 @@ use rand::RngExt as _;
 use super::database::{Database, Mop, Txn, mops, transactions};
 use super::{check, database};
 use crate::check::CheckReport as _;
-use crate::check::differential::draw::{Rng, Service, draw};
-use crate::check::differential::try_all;
+use crate::check::differential::generate::{Rng, Service, generate};
+use crate::check::differential::run_differential;
 use crate::check::txn::{Anomaly, ReadFault, TxnCase, TxnReport, model_names};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
 /// A step of an acknowledged transaction.
 #[derive(Clone, Copy)]
-struct Step<'a> {
+struct AckedMop<'a> {
     txn: &'a Txn,
-    place: usize,
+    index: usize,
     mop: &'a Mop,
 }
 
-impl Step<'_> {
+impl AckedMop<'_> {
     fn values(&self) -> &[i64] {
         self.mop.value.as_deref().unwrap_or_default()
     }
 
-    /// Whether this read lacks an element that the other step appended to or read from the same list.
+    /// Returns whether this read lacks an element that `other` appended to or read from the same list.
     fn misses(&self, other: &Self) -> bool {
         self.mop.key == other.mop.key && other.values().iter().any(|value| !self.values().contains(value))
     }
 
-    /// Whether the same process performed the other step before this one.
+    /// Returns whether the same process executed `other` before this step.
     fn follows(&self, other: &Self) -> bool {
-        self.txn.process == other.txn.process && (other.txn.ended_at, other.place) < (self.txn.ended_at, self.place)
+        self.txn.process == other.txn.process && (other.txn.ended_at, other.index) < (self.txn.ended_at, self.index)
     }
 }
 
-fn steps(txns: &[Txn]) -> Vec<Step<'_>> {
+fn steps(txns: &[Txn]) -> Vec<AckedMop<'_>> {
     let acknowledged = txns.iter().filter(|txn| txn.kind == OpKind::Ok);
     acknowledged
-        .flat_map(|txn| txn.ended.iter().enumerate().map(move |(place, mop)| Step { txn, place, mop }))
+        .flat_map(|txn| txn.ended.iter().enumerate().map(move |(index, mop)| AckedMop { txn, index, mop }))
         .collect()
 }
 
-/// Whether a history of lists breaks a model, by the definition of the model.
+/// Returns whether a list-append history violates `model`, by applying the model's definition directly.
 fn breaks(txns: &[Txn], model: &str) -> bool {
     let steps = steps(txns);
-    let any = |is_it: &dyn Fn(&Step<'_>, &Step<'_>) -> bool| {
+    let any = |is_it: &dyn Fn(&AckedMop<'_>, &AckedMop<'_>) -> bool| {
         steps.iter().any(|read| !read.mop.write && steps.iter().any(|other| is_it(read, other)))
     };
-    let is_fractured = |read: &Step<'_>, other: &Step<'_>, writer: &Txn| {
-        let wrote = |step: &Step<'_>, is_seen: bool| {
+    let is_fractured = |read: &AckedMop<'_>, other: &AckedMop<'_>, writer: &Txn| {
+        let wrote = |step: &AckedMop<'_>, is_seen: bool| {
             let appends = writer.ended.iter().filter(|mop| mop.write && mop.key == step.mop.key);
             appends.flat_map(|mop| mop.value.iter().flatten()).any(|value| step.values().contains(value) == is_seen)
         };
@@ -60,7 +60,7 @@ fn breaks(txns: &[Txn], model: &str) -> bool {
     };
     let fractured = |is_in_order: bool| {
         any(&|read, other| {
-            let is_related = other.place <= read.place || !is_in_order && other.mop.key != read.mop.key;
+            let is_related = other.index <= read.index || !is_in_order && other.mop.key != read.mop.key;
             let counts = std::ptr::eq(read.txn, other.txn) && !other.mop.write && is_related;
             counts && txns.iter().any(|writer| is_fractured(read, other, writer))
         })
@@ -74,34 +74,34 @@ fn breaks(txns: &[Txn], model: &str) -> bool {
     }
 }
 
-/// Whether some reply has other writes than its request, so that an element may have several writers.
+/// Returns whether any reply's writes differ from its request's, in which case an element may have several writers.
 fn has_changed_writes(txns: &[Txn]) -> bool {
-    txns.iter().any(|txn| !txn.asked.iter().filter(|mop| mop.write).eq(txn.ended.iter().filter(|mop| mop.write)))
+    txns.iter().any(|txn| !txn.requested.iter().filter(|mop| mop.write).eq(txn.ended.iter().filter(|mop| mop.write)))
 }
 
 #[test]
-fn lists_break_a_guarantee_exactly_if_its_definition_says_so() {
+fn list_guarantee_checks_match_their_definitions() {
     const MODELS: [&str; 4] = ["read-your-writes", "monotonic-reads", "monotonic-atomic-view", "read-atomic"];
     let judge = |history: &History| {
         let (txns, mut broken) = (transactions(history), Vec::new());
         for model in MODELS.into_iter().filter(|_| !has_changed_writes(&txns)) {
             let found = check(history, true, model).is_ok_and(|report| !report.requested_violations().is_empty());
             if found != breaks(&txns, model) {
-                return Err(format!("{model}: the checker says {found}"));
+                return Err(format!("{model}: the checker returned {found}"));
             }
             broken.extend(found.then_some(model));
         }
         Ok(broken)
     };
-    try_all(9, |_| database(true, true), judge, &MODELS);
+    run_differential(9, |_| database(true, true), judge, &MODELS);
 }
 
 #[test]
-fn a_read_after_nil_is_reported_exactly_if_no_step_on_its_key_is_between_them() {
+fn a_non_nil_read_is_reported_iff_the_previous_step_on_its_key_read_nil() {
     for is_list in [true, false] {
         let judge = |history: &History| {
-            let is_after_nil = |read: &Step<'_>| {
-                let previous = read.txn.ended[..read.place].iter().rfind(|mop| mop.key == read.mop.key);
+            let is_after_nil = |read: &AckedMop<'_>| {
+                let previous = read.txn.ended[..read.index].iter().rfind(|mop| mop.key == read.mop.key);
                 !read.mop.write
                     && !read.values().is_empty()
                     && previous.is_some_and(|it| !it.write && it.value.is_none())
@@ -119,19 +119,19 @@ fn a_read_after_nil_is_reported_exactly_if_no_step_on_its_key_is_between_them() 
             }
             Ok(expected.then_some("after nil").into_iter().collect())
         };
-        try_all(9, |_| database(is_list, true), judge, &["after nil"]);
+        run_differential(9, |_| database(is_list, true), judge, &["after nil"]);
     }
 }
 
-/// A causally consistent database: each process has a replica, which now and then takes all writes of another replica.
-/// Writes are ordered by Lamport timestamps.
+/// A causally consistent database. Each process has its own replica, which occasionally merges all writes from another
+/// replica. Writes are ordered by Lamport timestamps.
 struct Replicas {
     requests: Database,
-    /// The writes that each replica has.
+    /// The writes stored on each replica.
     writes: BTreeMap<u64, BTreeSet<StampedWrite>>,
 }
 
-/// A write: timestamp, process, place in the transaction, key and value.
+/// A write as `(timestamp, process, index in the transaction, key, value)`.
 type StampedWrite = (u64, u64, usize, i64, i64);
 
 impl Service for Replicas {
@@ -139,15 +139,15 @@ impl Service for Replicas {
         self.requests.request(process, rng)
     }
 
-    fn perform(&mut self, process: u64, _: &str, asked: &Value, rng: &mut Rng) -> (OpKind, Value) {
+    fn perform(&mut self, process: u64, _: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let other = self.writes.values().nth(rng.random_range(0..8)).cloned().unwrap_or_default();
         let writes = self.writes.entry(process).or_default();
         writes.extend(other);
         let timestamp = writes.last().map_or(0, |last| last.0 + 1);
-        let mut done = mops(asked);
-        for (place, mop) in done.iter_mut().enumerate() {
+        let mut done = mops(requested);
+        for (index, mop) in done.iter_mut().enumerate() {
             if let Some(value) = &mop.value {
-                writes.insert((timestamp, process, place, mop.key, value[0]));
+                writes.insert((timestamp, process, index, mop.key, value[0]));
                 continue;
             }
             let values: Vec<i64> = writes.iter().filter(|write| write.3 == mop.key).map(|write| write.4).collect();
@@ -158,11 +158,12 @@ impl Service for Replicas {
 }
 
 #[test]
-fn a_causal_database_keeps_every_guarantee_except_real_time() {
+fn a_causal_database_satisfies_every_guarantee_except_real_time() {
     for is_list in [true, false] {
         let mut stale = 0;
         for seed in 0..100 {
-            let history = draw(seed, 40, |_| Replicas { requests: database(is_list, false), writes: BTreeMap::new() });
+            let history =
+                generate(seed, 40, |_| Replicas { requests: database(is_list, false), writes: BTreeMap::new() });
             let broken = |model| check(&history, is_list, model).expect("well formed").requested_violations();
             assert_eq!([broken("causal"), broken("read-atomic")], [[], []], "seed {seed}");
             stale += usize::from(broken("linearizable").iter().any(|violation| violation.anomaly == "stale-read"));
@@ -172,10 +173,10 @@ fn a_causal_database_keeps_every_guarantee_except_real_time() {
 }
 
 #[test]
-fn a_serial_database_keeps_every_guarantee_of_every_model() {
+fn a_serial_database_satisfies_every_model() {
     for (seed, model) in (0..).zip(model_names().repeat(2)) {
         for is_list in [true, false] {
-            let report = check(&draw(seed, 60, |_| database(is_list, false)), is_list, model).expect("well formed");
+            let report = check(&generate(seed, 60, |_| database(is_list, false)), is_list, model).expect("well formed");
             assert_eq!(report.extended_violations(), [], "seed {seed}, {model}");
         }
     }

@@ -1,4 +1,4 @@
-//! Lists, by their definitions.
+//! The oracle's rules for list-append histories.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,8 @@ use super::naive::{Graph, History, Orders, RW, WR, WW, is_write_of};
 use crate::history::OpKind;
 
 impl History<'_> {
-    /// The order of each key's elements: that of the longest list read, or the only one ever appended where nobody saw
-    /// any. None if there are two longest lists.
+    /// Infers each key's element order from its longest read. If no read saw an element and the key has exactly one
+    /// append, that append is the order. Returns `None` if two different lists tie for longest.
     pub(super) fn orders(&self) -> Option<Orders> {
         let mut orders = Orders::new();
         for key in 1..=3 {
@@ -42,7 +42,8 @@ impl History<'_> {
         Some(orders)
     }
 
-    /// Whether an element stands in an order, or alone in a question, that no end of a transaction appended.
+    /// Returns whether an element is missing from every completion's appends, although it appears in a key's order or
+    /// is the only append requested for its key.
     pub(super) fn has_unwritten(&self, orders: &Orders) -> bool {
         let ended = |key: i64, element: i64| {
             self.txns.iter().flat_map(|txn| &txn.ended).any(|mop| is_write_of(mop, key, element))
@@ -51,7 +52,7 @@ impl History<'_> {
             if let Some(order) = orders.get(&key) {
                 return order.iter().any(|element| !ended(key, *element));
             }
-            let mops = self.txns.iter().flat_map(|txn| txn.asked.iter().chain(&txn.ended));
+            let mops = self.txns.iter().flat_map(|txn| txn.requested.iter().chain(&txn.ended));
             let appends: Vec<_> = mops.filter(|mop| mop.write && mop.key == key).collect();
             appends.len() == 1 && !ended(key, appends[0].value.as_ref().map_or(0, |value| value[0]))
         })
@@ -59,16 +60,16 @@ impl History<'_> {
 
     pub(super) fn list_anomalies(&self, orders: &Orders, found: &mut BTreeSet<&'static str>) {
         let empty = Vec::new();
-        for (txn, place, read) in self.reads() {
+        for (txn, index, read) in self.reads() {
             let list = read.value.as_ref().unwrap_or(&empty);
             if list.iter().any(|element| list.iter().filter(|other| *other == element).count() > 1) {
                 found.insert("duplicate-elements");
             }
-            let later = |element: &i64| txn.ended[place..].iter().any(|mop| is_write_of(mop, read.key, *element));
+            let later = |element: &i64| txn.ended[index..].iter().any(|mop| is_write_of(mop, read.key, *element));
             if list.iter().any(later) {
                 found.insert("future-read");
             }
-            if contradicts(&txn.ended[..place], read) {
+            if contradicts(&txn.ended[..index], read) {
                 found.insert("internal");
             }
             for (.., other) in self.reads().filter(|(.., other)| other.key == read.key) {
@@ -88,7 +89,7 @@ impl History<'_> {
         }
     }
 
-    /// The last transaction of a kind that appended an element.
+    /// Returns the last transaction that satisfies `kind` and appended `element` to `key`.
     fn writer(&self, key: i64, element: i64, kind: impl Fn(&Txn) -> bool) -> Option<usize> {
         self.txns.iter().rposition(|txn| kind(txn) && txn.ended.iter().any(|mop| is_write_of(mop, key, element)))
     }
@@ -114,8 +115,8 @@ impl History<'_> {
                 }
                 let none = Vec::new();
                 let order = orders.get(&mop.key).unwrap_or(&none);
-                let place = order.iter().position(|element| Some(*element) == last).unwrap_or(order.len());
-                let previous = place.checked_sub(1).map(|place| order[place]);
+                let index = order.iter().position(|element| Some(*element) == last).unwrap_or(order.len());
+                let previous = index.checked_sub(1).map(|index| order[index]);
                 let writer = previous.and_then(|previous| self.writer(mop.key, previous, possible));
                 if let Some(writer) = writer.filter(|writer| *writer != to) {
                     graph.add(writer, to, WW);
@@ -130,8 +131,8 @@ impl History<'_> {
     }
 }
 
-/// Whether a read cannot follow the steps before it: all that a transaction appended since its last read of the key
-/// must stand at the end, behind exactly what that read saw.
+/// Returns whether a read contradicts the earlier steps of its transaction. The read must return the previous read of
+/// the key followed by the transaction's appends since then.
 fn contradicts(before: &[Mop], read: &Mop) -> bool {
     let of_key: Vec<_> = before.iter().filter(|mop| mop.key == read.key).collect();
     let last_read = of_key.iter().rposition(|mop| !mop.write);
@@ -139,7 +140,7 @@ fn contradicts(before: &[Mop], read: &Mop) -> bool {
     let appended: Vec<i64> = since.iter().flat_map(|mop| mop.value.clone().unwrap_or_default()).collect();
     match last_read.map(|at| of_key[at].value.clone()) {
         None => !read.value.clone().unwrap_or_default().ends_with(&appended),
-        // A key that was nil may have become anything, until one's own append.
+        // After a nil read, any value is accepted until the transaction itself appends to the key.
         Some(None) if appended.is_empty() => false,
         Some(known) => read.value != Some([known.unwrap_or_default(), appended].concat()),
     }

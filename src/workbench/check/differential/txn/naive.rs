@@ -1,4 +1,4 @@
-//! An oracle that follows Elle's definitions and tries everything: every pair of transactions, every cycle.
+//! A brute-force oracle that applies Elle's definitions to every pair of transactions and every cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,27 +13,28 @@ pub(super) const RW: u8 = 4;
 const PROCESS: u8 = 8;
 const REALTIME: u8 = 16;
 
-/// Anomalies other than cycles: two that every model forbids, five more that most do, and two that some do.
+/// Non-cycle anomalies. Every model prohibits the first two, and most models prohibit all seven. Only some prohibit
+/// [`INTERNAL`] and [`LOST_UPDATE`].
 const FORBIDDEN: [&str; 7] =
     ["duplicate-elements", "cyclic-versions", "G1a", "G1b", "dirty-update", "incompatible-order", "future-read"];
 const INTERNAL: &str = "internal";
 const LOST_UPDATE: &str = "lost-update";
 
-/// A consistency model: how many of [`FORBIDDEN`] it forbids and what else, the edges of forbidden cycles, and whether
-/// two read-write edges that follow each other excuse one.
+/// A consistency model. It prohibits the first `forbidden` entries of [`FORBIDDEN`], the anomalies in `others`, and
+/// cycles made of `edges`. With `allows_adjacent_rw`, a cycle with two adjacent rw edges is allowed.
 pub(super) struct Model {
     pub(super) name: &'static str,
     forbidden: usize,
     others: &'static [&'static str],
     edges: u8,
-    excuses: bool,
+    allows_adjacent_rw: bool,
 }
 
-const fn model(name: &'static str, others: &'static [&'static str], edges: u8, excuses: bool) -> Model {
-    Model { name, forbidden: FORBIDDEN.len(), others, edges, excuses }
+const fn model(name: &'static str, others: &'static [&'static str], edges: u8, allows_adjacent_rw: bool) -> Model {
+    Model { name, forbidden: FORBIDDEN.len(), others, edges, allows_adjacent_rw }
 }
 
-/// Protocol §13.7.
+/// The models as specified in protocol §13.7.
 pub(super) const MODELS: [Model; 11] = [
     Model { forbidden: 2, ..model("read-uncommitted", &[], WW, false) },
     model("read-committed", &[], WW | WR, false),
@@ -50,7 +51,7 @@ pub(super) const MODELS: [Model; 11] = [
 
 impl Model {
     pub(super) fn forbids_every_cycle(&self) -> bool {
-        self.edges & RW != 0 && !self.excuses && self.others.contains(&INTERNAL)
+        self.edges & RW != 0 && !self.allows_adjacent_rw && self.others.contains(&INTERNAL)
     }
 
     fn forbids(&self, anomaly: &str) -> bool {
@@ -58,8 +59,8 @@ impl Model {
     }
 }
 
-/// The classes of cycles: those of read-write edges by the number of these, in the order of implication, and the
-/// others; each without an order, with that of processes, and with that of time.
+/// Cycle classes in two chains, without and with rw edges. Within a chain, each class implies the next. Each class has
+/// a plain, a process and a real-time variant.
 const CLASSES: [&[[&str; 3]]; 2] = [
     &[["G0", "G0-process", "G0-realtime"], ["G1c", "G1c-process", "G1c-realtime"]],
     &[
@@ -69,25 +70,25 @@ const CLASSES: [&[[&str; 3]]; 2] = [
     ],
 ];
 
-/// Whether the first class of cycles is a case of the second.
+/// Returns whether the cycle class `case` is a special case of `general`.
 pub(super) fn implies(case: &str, general: &str) -> bool {
     let order = |names: &[&str; 3], name: &str| names.iter().position(|other| *other == name);
-    let place = |chain: &[[&str; 3]], name: &str| {
+    let index = |chain: &[[&str; 3]], name: &str| {
         chain.iter().enumerate().find_map(|(class, names)| Some((class, order(names, name)?)))
     };
-    let implies = |chain: &&[[&str; 3]]| match (place(chain, case), place(chain, general)) {
+    let implies = |chain: &&[[&str; 3]]| match (index(chain, case), index(chain, general)) {
         (Some((class, order)), Some((other_class, other_order))) => class <= other_class && order <= other_order,
         _ => false,
     };
     case != general && CLASSES.iter().any(implies)
 }
 
-/// What is wrong with a history.
+/// The oracle's findings for a history.
 pub(super) struct Naive {
     pub(super) verdict: Verdict,
-    /// Whether nothing can be said about anomalies.
+    /// Whether the history is too ambiguous to determine its anomalies.
     pub(super) is_undecidable: bool,
-    /// The anomalies to report other than cycles.
+    /// The non-cycle anomalies that the checker must report.
     pub(super) reported: BTreeSet<&'static str>,
     /// Every class of cycles that occurs.
     pub(super) cycles: BTreeSet<&'static str>,
@@ -96,7 +97,8 @@ pub(super) struct Naive {
 }
 
 impl Naive {
-    /// `None` if two longest lists of a key differ, so that either may count as its order.
+    /// Analyzes a history. Returns `None` if two different lists tie for a key's longest read, which makes its order
+    /// ambiguous.
     pub(super) fn new(txns: &[Txn], is_list: bool, model: &Model) -> Option<Self> {
         let history = History { txns };
         let mut graph = Graph::new(txns.len(), is_list);
@@ -113,7 +115,7 @@ impl Naive {
         history.anomalies(&mut others);
         history.order_edges(model.edges, &mut graph);
         others.retain(|name| model.forbids(name));
-        let is_bad = !others.is_empty() || graph.has_cycle(model.edges, model.excuses);
+        let is_bad = !others.is_empty() || graph.has_cycle(model.edges, model.allows_adjacent_rw);
         let verdict = match (is_undecidable, is_bad, graph.is_empty) {
             (false, true, _) => Verdict::False,
             (false, false, false) => Verdict::True,
@@ -146,8 +148,8 @@ impl Graph {
         }
     }
 
-    /// Whether a vertex is in a cycle with another one.
-    fn is_entangled(&self, vertex: usize) -> bool {
+    /// Returns whether `vertex` lies on a cycle that includes another vertex.
+    fn is_in_larger_cycle(&self, vertex: usize) -> bool {
         let count = self.labels.len();
         let paths = transitive_closure(count, |from, to| self.labels[from][to] != 0);
         (0..count).any(|other| other != vertex && paths[vertex][other] && paths[other][vertex])
@@ -155,18 +157,19 @@ impl Graph {
 
     fn label(&self, from: usize, to: usize, allowed: u8) -> u8 {
         let labels = self.labels[from][to] & allowed;
-        if from != to || self.is_entangled(from) { labels } else { 0 }
+        if from != to || self.is_in_larger_cycle(from) { labels } else { 0 }
     }
 
-    fn has_cycle(&self, allowed: u8, excuses: bool) -> bool {
+    fn has_cycle(&self, allowed: u8, allows_adjacent_rw: bool) -> bool {
         let count = self.labels.len();
-        // State v has a free choice, state count + v came by a read-write edge that no other may follow.
+        // State `count + v` is vertex `v` reached by an rw edge, so the next edge must not be rw. State `v` has no such
+        // restriction.
         let paths = transitive_closure(2 * count, |from, to| {
             let labels = self.label(from % count, to % count, allowed);
             if to < count {
-                labels & !(if excuses { RW } else { 0 }) != 0 && (excuses || from < count)
+                labels & !(if allows_adjacent_rw { RW } else { 0 }) != 0 && (allows_adjacent_rw || from < count)
             } else {
-                excuses && from < count && labels & RW != 0
+                allows_adjacent_rw && from < count && labels & RW != 0
             }
         });
         (0..2 * count).any(|state| paths[state][state])
@@ -180,7 +183,7 @@ impl Graph {
         found
     }
 
-    /// Adds the classes of the cycles that go on from a path and back to its beginning.
+    /// Adds the class of every simple cycle that starts with `path`.
     fn extend(&self, path: &mut Vec<usize>, labels: &mut Vec<u8>, found: &mut BTreeSet<&'static str>) {
         let from = path[path.len() - 1];
         for to in 0..self.labels.len() {
@@ -213,13 +216,13 @@ fn class(labels: &[u8]) -> Option<&'static str> {
     Some(CLASSES[chain][class][order])
 }
 
-/// What was read or written: a list, or the one value of a register; none is nil.
+/// A value that was read or written: a list, a single register value, or `None` for nil.
 pub(super) type Seen = Option<Vec<i64>>;
 
-/// Of each key its elements in the order of their appends.
+/// The elements of each key in append order.
 pub(super) type Orders = BTreeMap<i64, Vec<i64>>;
 
-/// The transactions of a history in the order of their ends.
+/// The transactions of a history in completion order.
 pub(super) struct History<'a> {
     pub(super) txns: &'a [Txn],
 }
@@ -233,11 +236,11 @@ impl<'a> History<'a> {
         self.txns.iter().enumerate().filter(move |(_, txn)| txn.kind == kind)
     }
 
-    /// Every read of an acknowledged transaction: its transaction, its place, and what it is of.
+    /// Returns every read in an acknowledged transaction as `(transaction, step index, read)`.
     pub(super) fn reads(&self) -> impl Iterator<Item = (&'a Txn, usize, &'a Mop)> {
         self.ended(OpKind::Ok).flat_map(|(_, txn)| {
             let reads = txn.ended.iter().enumerate().filter(|(_, mop)| !mop.write);
-            reads.map(move |(place, mop)| (txn, place, mop))
+            reads.map(move |(index, mop)| (txn, index, mop))
         })
     }
 
@@ -250,8 +253,8 @@ impl<'a> History<'a> {
             if seen.iter().any(failed) {
                 found.insert("G1a");
             }
-            let halfway = seen.last().and_then(|last| self.last_intermediate(read.key, *last));
-            if halfway.is_some_and(|place| place != reader.ended_at) {
+            let intermediate = seen.last().and_then(|last| self.last_intermediate(read.key, *last));
+            if intermediate.is_some_and(|index| index != reader.ended_at) {
                 found.insert("G1b");
             }
         }
@@ -265,14 +268,14 @@ impl<'a> History<'a> {
         }
     }
 
-    /// The last place of the history where a transaction writes a value, and then the key again.
+    /// Returns the last history position at which a transaction writes `value` to `key` and then writes `key` again.
     fn last_intermediate(&self, key: i64, value: i64) -> Option<usize> {
-        let attempts = self.txns.iter().flat_map(|txn| [(txn.began_at, &txn.asked), (txn.ended_at, &txn.ended)]);
+        let attempts = self.txns.iter().flat_map(|txn| [(txn.began_at, &txn.requested), (txn.ended_at, &txn.ended)]);
         let is_intermediate = |mops: &[Mop]| {
             let again = |from: usize| mops[from..].iter().any(|mop| mop.write && mop.key == key);
-            mops.iter().enumerate().any(|(place, mop)| is_write_of(mop, key, value) && again(place + 1))
+            mops.iter().enumerate().any(|(index, mop)| is_write_of(mop, key, value) && again(index + 1))
         };
-        attempts.filter(|(_, mops)| is_intermediate(mops)).map(|(place, _)| place).max()
+        attempts.filter(|(_, mops)| is_intermediate(mops)).map(|(index, _)| index).max()
     }
 
     fn order_edges(&self, allowed: u8, graph: &mut Graph) {
@@ -296,11 +299,11 @@ impl<'a> History<'a> {
         let shape = |mops: &[Mop]| -> Vec<(bool, i64, Seen)> {
             mops.iter().map(|mop| (mop.write, mop.key, mop.value.clone().filter(|_| mop.write))).collect()
         };
-        self.ended(OpKind::Ok).any(|(_, txn)| shape(&txn.asked) != shape(&txn.ended))
+        self.ended(OpKind::Ok).any(|(_, txn)| shape(&txn.requested) != shape(&txn.ended))
     }
 
     fn is_invented(&self) -> bool {
-        let mops = || self.txns.iter().flat_map(|txn| txn.asked.iter().chain(&txn.ended));
+        let mops = || self.txns.iter().flat_map(|txn| txn.requested.iter().chain(&txn.ended));
         self.reads().any(|(_, _, read)| {
             let seen = read.value.as_deref().unwrap_or_default();
             seen.iter().any(|value| !mops().any(|mop| is_write_of(mop, read.key, *value)))
@@ -308,7 +311,7 @@ impl<'a> History<'a> {
     }
 }
 
-/// What a transaction first read of a key, if it wrote the key later.
+/// Returns the transaction's first read of `key`, provided that it later writes the key.
 fn updated(txn: &Txn, key: i64) -> Option<Seen> {
     let read = txn.ended.iter().position(|mop| !mop.write && mop.key == key)?;
     let written = txn.ended[read..].iter().any(|mop| mop.write && mop.key == key);

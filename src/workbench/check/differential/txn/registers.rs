@@ -1,4 +1,4 @@
-//! Registers, by their definitions.
+//! The oracle's rules for register histories.
 
 use std::collections::BTreeSet;
 
@@ -7,26 +7,26 @@ use super::naive::{Graph, History, RW, Seen, WR, WW};
 use crate::check::differential::transitive_closure;
 use crate::history::OpKind;
 
-/// What a transaction reads of a key before it does anything else to it.
+/// Returns the transaction's external read of `key`: its first step on the key, if that step is a read.
 fn first_read(txn: &Txn, key: i64) -> Option<Seen> {
     txn.ended.iter().find(|mop| mop.key == key).filter(|mop| !mop.write).map(|mop| mop.value.clone())
 }
 
-/// What a transaction leaves at a key.
+/// Returns the last value that the transaction wrote to `key`.
 fn last_write(txn: &Txn, key: i64) -> Option<Seen> {
     txn.ended.iter().rfind(|mop| mop.write && mop.key == key).map(|mop| mop.value.clone())
 }
 
 impl History<'_> {
-    /// The pairs of values of a key of which a transaction read the first and left the second.
+    /// Returns the `(read, written)` version pairs of the transactions that read `key` and then wrote it.
     fn follows(&self, key: i64) -> BTreeSet<(Seen, Seen)> {
         let pairs = self.ended(OpKind::Ok).filter_map(|(_, txn)| Some((first_read(txn, key)?, last_write(txn, key)?)));
         pairs.filter(|(read, written)| read.is_some() && written.is_some()).collect()
     }
 
     pub(super) fn register_anomalies(&self, found: &mut BTreeSet<&'static str>) {
-        for (txn, place, read) in self.reads() {
-            let before = txn.ended[..place].iter().rfind(|mop| mop.key == read.key);
+        for (txn, index, read) in self.reads() {
+            let before = txn.ended[..index].iter().rfind(|mop| mop.key == read.key);
             if before.is_some_and(|before| before.value.is_some() && before.value != read.value) {
                 found.insert("internal");
             }
@@ -37,14 +37,14 @@ impl History<'_> {
             let paths = transitive_closure(values.len(), |a, b| {
                 values[a] == values[b] || follows.contains(&(values[a].clone(), values[b].clone()))
             });
-            let circle = |a: usize, b: usize| values[a] != values[b] && paths[a][b] && paths[b][a];
-            if (0..values.len()).any(|a| (0..values.len()).any(|b| circle(a, b))) {
+            let in_cycle = |a: usize, b: usize| values[a] != values[b] && paths[a][b] && paths[b][a];
+            if (0..values.len()).any(|a| (0..values.len()).any(|b| in_cycle(a, b))) {
                 found.insert("cyclic-versions");
             }
         }
     }
 
-    /// Adds the edges, and says whether a value that was read has two writers.
+    /// Adds the dependency edges and returns whether any value that was read has more than one writer.
     pub(super) fn register_edges(&self, ignore_follows: bool, graph: &mut Graph) -> bool {
         let mut is_ambiguous = false;
         for key in 1..=3 {

@@ -1,33 +1,33 @@
-//! Anomalies that Maelstrom does not report.
+//! Tests for the set anomalies that Maelstrom does not report.
 
 use super::*;
 use crate::check::set_full::extended::SetAnomaly;
 use crate::check::tests::lines_of;
 
-/// `:gloomers` in the results of a history of an acknowledged add of 7 and `more`.
+/// Returns the `:gloomers` results for an acknowledged add of 7 followed by `more`.
 fn extended(more: &[&str]) -> Value {
-    result(&[&["0 ok add 7"], more].concat()).get("gloomers").expect("always there").clone()
+    result(&[&["0 ok add 7"], more].concat()).get("gloomers").expect("the key is always present").clone()
 }
 
-/// The history with its final reads marked as such.
+/// Checks a history after marking the operations at the positions in `finals` as final.
 fn marked(lines: &[&str], finals: &[usize]) -> SetReport {
     let mut ops = run(lines).ops().to_vec();
     for position in finals {
         ops[*position].extra.push((Value::keyword("final?"), true.into()));
     }
-    check(&ops.into_iter().collect()).expect("judged")
+    check(&ops.into_iter().collect()).expect("the history is well formed")
 }
 
 #[test]
-fn a_value_listed_twice_in_one_read_is_duplicated_with_the_most_copies_of_a_read() {
+fn a_duplicate_is_reported_with_its_highest_count_in_one_read() {
     let extended = extended(&["1 ok read [7 7]", "1 ok read [7 7 7]", "1 ok read [7 7]"]);
     let expected = "{:valid? false, :duplicated {7 3}, :in-words {:duplicated \
-        [[\"duplicated: 7 stands 3 times in the read that process 1 completed at index 5\"]]}}";
+        [[\"duplicated: 7 appears 3 times in the read that process 1 completed at index 5\"]]}}";
     assert_eq!(extended.to_string(), expected);
 }
 
 #[test]
-fn a_value_in_two_reads_is_no_duplicate() {
+fn a_value_in_two_reads_is_not_a_duplicate() {
     assert_eq!(extended(&["1 ok read [7]", "1 ok read [7]"]).to_string(), "{:valid? true}");
 }
 
@@ -35,7 +35,7 @@ fn a_value_in_two_reads_is_no_duplicate() {
 fn values_that_are_never_added_are_invented_and_reported_once_each() {
     let extended = extended(&["1 ok read [9 7 -1]", "1 ok read [7 9 9 \"x\"]"]);
     assert_eq!(Verdict::of(&extended), Verdict::False);
-    assert_eq!(field(&extended, "invented"), "(9 -1 \"x\")", "values without an order stay as they came");
+    assert_eq!(field(&extended, "invented"), "(9 -1 \"x\")", "incomparable values keep their original order");
     assert_eq!(field(&extended, "duplicated"), "{9 2}");
 }
 
@@ -49,7 +49,7 @@ fn a_value_read_before_its_add_began_is_invented() {
 }
 
 #[test]
-fn a_value_whose_add_failed_must_not_be_read_but_one_of_unknown_outcome_may() {
+fn an_indeterminate_add_may_be_read_but_a_failed_add_may_not() {
     for (outcomes, expected) in
         [(&["fail"][..], "(8)"), (&["info"], "absent"), (&["fail", "ok"], "absent"), (&["fail", "fail"], "(8)")]
     {
@@ -68,7 +68,7 @@ fn a_value_whose_add_fails_after_a_read_returned_it_is_reported_too() {
 }
 
 #[test]
-fn a_value_that_one_final_read_misses_is_missing_though_a_later_one_has_it() {
+fn a_value_absent_from_any_final_read_is_missing() {
     let reads = ["1 invoke read nil", "2 invoke read nil", "1 ok read []", "2 ok read [7]"];
     let lines = [&["0 ok add 7"], &reads[..]].concat();
     let result = marked(&lines, &[2, 3, 4, 5]);
@@ -81,7 +81,7 @@ fn a_value_that_one_final_read_misses_is_missing_though_a_later_one_has_it() {
 }
 
 #[test]
-fn reads_after_nine_quiet_seconds_are_final_where_none_is_marked() {
+fn unmarked_reads_count_as_final_after_nine_quiet_seconds() {
     let reads = ["1 invoke read nil", "2 invoke read nil", "1 ok read []", "2 ok read [7]"];
     let at = |seconds: i64, nemesis: bool| {
         let mut ops = run(&[&["0 ok add 7", ":nemesis info stop-partition nil"], &reads[..]].concat()).ops().to_vec();
@@ -91,8 +91,8 @@ fn reads_after_nine_quiet_seconds_are_final_where_none_is_marked() {
         if nemesis {
             ops[2].time = ops[3].time;
         }
-        let result = check(&ops.into_iter().collect()).expect("judged").to_edn();
-        field(result.get("gloomers").expect("always there"), "missing")
+        let result = check(&ops.into_iter().collect()).expect("the history is well formed").to_edn();
+        field(result.get("gloomers").expect("the key is always present"), "missing")
     };
     assert_eq!(at(9, false), "(7)");
     assert_eq!(at(8, false), "absent");
@@ -100,7 +100,7 @@ fn reads_after_nine_quiet_seconds_are_final_where_none_is_marked() {
 }
 
 #[test]
-fn what_maelstrom_reports_as_lost_is_not_reported_again() {
+fn a_lost_value_is_not_also_reported_as_missing() {
     let result = marked(&["0 ok add 7", "1 ok read []"], &[2, 3]);
     assert_eq!((&result.lost[..], &result.extended[..]), (&[Value::Int(7)][..], &[][..]));
 }

@@ -1,27 +1,27 @@
-//! Anomalies of lists other than cycles: aborted and intermediate reads, and reads of incompatible lists.
+//! Finds the non-cycle anomalies of list-append histories, such as aborted reads and incompatible orders.
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::Append;
+use super::AppendAnalysis;
 use crate::check::txn::TxnHistory;
 use crate::check::txn::anomaly::Anomaly;
 use crate::check::txn::case::{ReadFault, TxnCase};
 use crate::check::txn::collector::Collector;
 use crate::check::txn::steps::{dirty_reads, lost_updates};
-use crate::check::txn::transactions::{Action, Transaction};
+use crate::check::txn::transactions::{MicroOpKind, Txn};
 use crate::history::OpKind;
 
-/// Adds all of them.
-pub(in super::super) fn find(append: &Append<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
-    for (number, transaction) in input.transactions.possible() {
-        for (place, step) in transaction.steps.iter().enumerate() {
-            if let Action::Read(Some(list)) = &step.action {
-                duplicates(input, number, place, list, collector);
+/// Adds every non-cycle anomaly to `collector`.
+pub(in super::super) fn find(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
+    for (txn_id, transaction) in input.transactions.possible() {
+        for (index, step) in transaction.steps.iter().enumerate() {
+            if let MicroOpKind::Read(Some(list)) = &step.action {
+                duplicates(input, txn_id, index, list, collector);
             }
         }
         if transaction.kind == OpKind::Ok {
-            internal(input, number, transaction, collector);
-            future_read(input, number, transaction, collector);
+            internal(input, txn_id, transaction, collector);
+            future_read(input, txn_id, transaction, collector);
         }
     }
     dirty_reads(input, collector);
@@ -30,7 +30,7 @@ pub(in super::super) fn find(append: &Append<'_>, input: TxnHistory<'_>, collect
     lost_updates(input, collector);
 }
 
-fn duplicates(input: TxnHistory<'_>, number: u32, place: usize, list: &[u32], collector: &mut Collector<'_>) {
+fn duplicates(input: TxnHistory<'_>, txn_id: u32, index: usize, list: &[u32], collector: &mut Collector<'_>) {
     let mut sorted = list.to_vec();
     sorted.sort_unstable();
     if sorted.windows(2).all(|pair| pair[0] != pair[1]) {
@@ -42,24 +42,24 @@ fn duplicates(input: TxnHistory<'_>, number: u32, place: usize, list: &[u32], co
     }
     let counts = counts.into_iter().filter(|(_, count)| *count > 1);
     let counts = counts.map(|(element, count)| (input.transactions.value(element).clone(), count)).collect();
-    collector.add(Anomaly::DuplicateElements, input.read(number, place, ReadFault::Duplicates(counts)));
+    collector.add(Anomaly::DuplicateElements, input.read(txn_id, index, ReadFault::Duplicates(counts)));
 }
 
-/// The list that a transaction must find at a key: its end, and whether that is the whole list.
-struct Known {
+/// The list that a transaction's next read of a key must return. Unless `whole` is set, only a suffix is known.
+struct ExpectedList {
     list: Vec<u32>,
     whole: bool,
 }
 
-fn internal(input: TxnHistory<'_>, number: u32, transaction: &Transaction, collector: &mut Collector<'_>) {
-    let mut state: HashMap<u32, Option<Known>> = HashMap::new();
-    for (place, step) in transaction.steps.iter().enumerate() {
+fn internal(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector: &mut Collector<'_>) {
+    let mut state: HashMap<u32, Option<ExpectedList>> = HashMap::new();
+    for (index, step) in transaction.steps.iter().enumerate() {
         match &step.action {
-            Action::Write(element) => {
-                let state = state.entry(step.key).or_insert(Some(Known { list: vec![], whole: false }));
-                state.get_or_insert(Known { list: vec![], whole: true }).list.push(*element);
+            MicroOpKind::Write(element) => {
+                let state = state.entry(step.key).or_insert(Some(ExpectedList { list: vec![], whole: false }));
+                state.get_or_insert(ExpectedList { list: vec![], whole: true }).list.push(*element);
             }
-            Action::Read(seen) => {
+            MicroOpKind::Read(seen) => {
                 let list = seen.as_deref().unwrap_or_default();
                 if let Some(Some(expected)) = state.get(&step.key) {
                     let nil = seen.is_none() && expected.whole;
@@ -67,32 +67,32 @@ fn internal(input: TxnHistory<'_>, number: u32, transaction: &Transaction, colle
                     if !agrees || nil {
                         let (whole, expected) = (expected.whole, input.transactions.list(&expected.list));
                         let fault = ReadFault::Internal { expected, whole };
-                        collector.add(Anomaly::Internal, input.read(number, place, fault));
+                        collector.add(Anomaly::Internal, input.read(txn_id, index, fault));
                         return;
                     }
                 }
-                let known = seen.as_ref().map(|list| Known { list: list.clone(), whole: true });
+                let known = seen.as_ref().map(|list| ExpectedList { list: list.clone(), whole: true });
                 state.insert(step.key, known);
             }
         }
     }
 }
 
-fn future_read(input: TxnHistory<'_>, number: u32, transaction: &Transaction, collector: &mut Collector<'_>) {
+fn future_read(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector: &mut Collector<'_>) {
     for (later, step) in transaction.steps.iter().enumerate() {
-        let Action::Write(element) = step.action else { continue };
+        let MicroOpKind::Write(element) = step.action else { continue };
         let read = transaction.steps[..later].iter().position(|read| {
-            read.key == step.key && matches!(&read.action, Action::Read(Some(list)) if list.contains(&element))
+            read.key == step.key && matches!(&read.action, MicroOpKind::Read(Some(list)) if list.contains(&element))
         });
-        if let Some(place) = read {
+        if let Some(index) = read {
             let fault = ReadFault::Future(input.transactions.value(element).clone());
-            collector.add(Anomaly::FutureRead, input.read(number, place, fault));
+            collector.add(Anomaly::FutureRead, input.read(txn_id, index, fault));
             return;
         }
     }
 }
 
-fn incompatible_orders(append: &Append<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
+fn incompatible_orders(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     for (key, lists) in &append.lists {
         let Some(pair) = lists.windows(2).find(|pair| !pair[1].starts_with(pair[0])) else { continue };
         let (transactions, key) = (input.transactions, input.transactions.key(*key));
@@ -102,8 +102,8 @@ fn incompatible_orders(append: &Append<'_>, input: TxnHistory<'_>, collector: &m
     }
 }
 
-/// Committed appends to lists that hold aborted ones.
-fn dirty_updates(append: &Append<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
+/// Reports committed appends that follow an aborted append in the same list.
+fn dirty_updates(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
     let writers: HashMap<(u32, u32), u32> =
         transactions.writes().map(|(key, value, writer)| ((key, value), writer)).collect();

@@ -1,12 +1,12 @@
-//! Paths through a part of the graph: whether there is one, and the shortest.
+//! Reachability and shortest-path queries for the cycle search.
 
 use std::collections::VecDeque;
 
 use crate::check::Budget;
 use crate::check::txn::graph::{Components, Edge, Graph};
 
-/// Those of the edges, up to a number of them, from whose end the beginning can be reached; fewer if the budget is
-/// spent.
+/// Returns the `edges` whose source is reachable from their target via `allowed` edges. Stops early once `wanted` edges
+/// are found or the deadline passes.
 pub(super) fn with_path_back(
     graph: &Graph,
     edges: &[(u32, u32)],
@@ -15,7 +15,7 @@ pub(super) fn with_path_back(
     budget: &Budget,
 ) -> Vec<(u32, u32)> {
     let components = Components::new(graph, &allowed);
-    // An edge between components leads to a lower number, so from high to low is a topological order.
+    // Edges between components lead to lower component IDs, so descending ID order is a topological order.
     let mut order: Vec<u32> = (0..graph.count()).collect();
     order.sort_by_key(|vertex| std::cmp::Reverse(components.of[*vertex as usize]));
     let mut found = Vec::new();
@@ -44,9 +44,9 @@ pub(super) fn with_path_back(
     found
 }
 
-/// Breadth-first searches that share their tables.
+/// A breadth-first search that reuses its buffers across queries.
 pub(super) struct PathSearch {
-    /// In which round a vertex was visited, and from where.
+    /// For each vertex, the round in which it was last visited and its predecessor in that round.
     visited: Vec<(u32, u32)>,
     round: u32,
     queue: VecDeque<(u32, usize)>,
@@ -57,7 +57,7 @@ impl PathSearch {
         Self { visited: vec![(0, 0); vertices], round: 0, queue: VecDeque::new() }
     }
 
-    /// The shortest path of fewer than `longest` vertices, both ends included.
+    /// Returns the shortest path, including both endpoints, if it has at most `longest` vertices.
     pub(super) fn shortest(
         &mut self,
         graph: &Graph,

@@ -1,4 +1,4 @@
-//! Cycles of every class, found where they are and only there.
+//! Tests that the search finds and classifies every class of cycle, without false positives.
 
 use proptest::prelude::{any, prop, prop_assert_eq, proptest};
 
@@ -20,7 +20,7 @@ fn names(edges: &[(u32, u32, u8)]) -> Vec<&'static str> {
 }
 
 #[test]
-fn each_class_of_cycles_is_found_as_itself() {
+fn each_cycle_class_is_identified() {
     for (edges, expected) in [
         (&[(0, 1, WW), (1, 0, WW)][..], "G0"),
         (&[(0, 1, WW), (1, 0, WR)], "G1c"),
@@ -43,13 +43,13 @@ fn each_class_of_cycles_is_found_as_itself() {
 }
 
 #[test]
-fn the_shortest_cycle_is_told() {
+fn the_shortest_cycle_is_reported() {
     let edges = [(0, 1, RW), (1, 2, WW), (2, 3, WW), (3, 0, WW), (2, 4, RW), (4, 2, WR)];
     assert_eq!(found(&edges), [("G-single-item", vec![2, 4, 2])]);
 }
 
 #[test]
-fn a_component_tells_its_worst_cycles_and_not_what_they_imply() {
+fn only_the_most_specific_cycles_of_a_component_are_reported() {
     let edges = [(0, 1, WW), (1, 0, WW), (0, 2, RW), (2, 0, RW), (1, 2, WR)];
     assert_eq!(names(&edges), ["G0", "G-single-item"]);
     let apart = [(0, 1, WW), (1, 0, WW), (2, 3, RW), (3, 2, RW)];
@@ -57,8 +57,8 @@ fn a_component_tells_its_worst_cycles_and_not_what_they_imply() {
 }
 
 #[test]
-fn a_cycle_rules_out_a_model_even_where_it_is_told_as_another() {
-    // As with registers, where whoever overwrote also read.
+fn a_cycle_rules_out_a_model_even_if_reported_as_another_class() {
+    // This happens with registers, where every inferred overwrite is also a read.
     let graph = Graph::new(2, vec![(0, 1, WW), (0, 1, WR), (1, 0, WW), (1, 0, WR)], &[WR, WW, RW]);
     let found = search(&graph, &Budget::default());
     assert_eq!(found.cycles.iter().map(|cycle| cycle.anomaly.name()).collect::<Vec<_>>(), ["G1c"]);
@@ -67,18 +67,18 @@ fn a_cycle_rules_out_a_model_even_where_it_is_told_as_another() {
 }
 
 #[test]
-fn a_search_without_time_says_how_many_components_it_left_out() {
+fn a_timed_out_search_reports_its_progress() {
     let graph = graph(&[(0, 1, WW), (1, 0, WW), (2, 3, RW), (3, 2, RW)]);
-    for (most, done) in [(0, 0), (1_000, 2)] {
-        let looks = std::cell::Cell::new(0);
-        let budget = Budget::until(move || looks.replace(looks.get() + 1) >= most);
+    for (max_checks, done) in [(0, 0), (1_000, 2)] {
+        let checks = std::cell::Cell::new(0);
+        let budget = Budget::until(move || checks.replace(checks.get() + 1) >= max_checks);
         let left = search(&graph, &budget).unsearched;
-        assert_eq!(left, (done < 2).then_some(Unsearched { done, all: 2 }), "{most} looks");
+        assert_eq!(left, (done < 2).then_some(Unsearched { done, all: 2 }), "{max_checks} deadline checks");
     }
 }
 
 #[test]
-fn twenty_thousand_transactions_in_one_component_are_searched_in_a_moment() {
+fn a_component_of_twenty_thousand_transactions_is_searched_quickly() {
     let n = 20_000;
     let mut edges: Vec<_> = (0..n - 1).map(|i| (i, i + 1, REALTIME)).collect();
     edges.extend((0..n - 50).map(|i| (i + 50, i, RW)));
@@ -88,12 +88,12 @@ fn twenty_thousand_transactions_in_one_component_are_searched_in_a_moment() {
 
 proptest! {
     #[test]
-    fn the_search_agrees_with_trying_every_cycle(
+    fn the_search_agrees_with_brute_force(
         edges in prop::collection::vec((0_u32..6, 0_u32..6, 0_usize..4), 1..14),
         realtime in any::<bool>(),
     ) {
         let labels = [WW, WR, RW, if realtime { REALTIME } else { PROCESS }];
-        // Orders go one way: processes and time have no cycles.
+        // Process order and real-time order are acyclic, so their edges only point forward.
         let edges = edges.into_iter().filter(|(from, to, label)| if *label == 3 { from < to } else { from != to });
         let edges: Vec<_> = edges.map(|(from, to, label)| (from, to, labels[label])).chain([(5, 6, WW)]).collect();
         let graph = graph(&edges);
@@ -116,7 +116,7 @@ proptest! {
     }
 }
 
-/// The classes of all simple cycles that extend a path and return to its beginning.
+/// Adds the class of every simple cycle that starts with `path`.
 fn collect(graph: &Graph, path: &mut Vec<u32>, found: &mut Vec<Anomaly>) {
     for edge in graph.out(path[path.len() - 1]) {
         if edge.to == path[0] {

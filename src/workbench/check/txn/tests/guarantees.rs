@@ -1,16 +1,16 @@
-//! One small history for each guarantee that Elle does not check.
+//! Tests each guarantee that Elle does not check with a small history.
 
 use super::*;
 
-/// The anomalies that only the extended checks find in transactions that run one after the other.
+/// Runs the transactions serially and returns the anomalies that only the extended checks find.
 fn found(checker: Checker, transactions: &[&str], model: &str) -> Vec<&'static str> {
-    let report = judged(checker, &serial(transactions), model).expect("well formed");
-    assert_ne!(report.verdict(), Verdict::False, "Maelstrom's verdict stays");
+    let report = try_check(checker, &serial(transactions), model).expect("well formed");
+    assert_ne!(report.verdict(), Verdict::False, "Maelstrom's verdict must not change");
     report.requested_violations().into_iter().map(|violation| violation.anomaly).collect()
 }
 
-/// Asserts that a history of lists has an anomaly under one model and none under a weaker one. The same holds for the
-/// history of registers in which each read returns the last element of its list.
+/// Asserts that a list-append history has `anomaly` under `model` but not under `weaker`. Asserts the same for the
+/// equivalent register history, in which each read returns the last element of its list.
 fn assert_needs(transactions: &[&str], anomaly: &str, [model, weaker]: [&str; 2]) {
     assert_eq!(found(check_append, transactions, model), [anomaly], "lists, {model}");
     assert_eq!(found(check_append, transactions, weaker), [""; 0], "lists, {weaker}");
@@ -33,7 +33,7 @@ fn a_process_reads_its_own_writes() {
 }
 
 #[test]
-fn the_reads_of_a_process_do_not_go_back() {
+fn the_reads_of_a_process_are_monotonic() {
     let back = ["0 ok [[:append 7 1]]", "0 ok [[:append 7 2]]", "1 ok [[:r 7 [1 2]]]", "1 ok [[:r 7 [1]]]"];
     assert_needs(&back, "nonmonotonic-read", ["monotonic-reads", "read-your-writes"]);
     let again = ["0 ok [[:w 7 1]]", "1 ok [[:w 7 2]]", "2 ok [[:r 7 1]]", "2 ok [[:r 7 2]]", "2 ok [[:r 7 1]]"];
@@ -85,7 +85,7 @@ fn sequential_lists_have_one_order() {
 fn a_register_to_which_nil_was_written_may_be_read_as_nil() {
     let cleared = ["0 ok [[:w 7 1]]", "1 ok [[:w 7 nil]]", "0 ok [[:r 7 nil]]"];
     assert_eq!(found(check_register, &cleared, "read-your-writes"), [""; 0]);
-    let report = judged(check_register, &serial(&cleared), "read-your-writes").expect("well formed");
+    let report = try_check(check_register, &serial(&cleared), "read-your-writes").expect("well formed");
     assert!(report.caveats().contains(&Caveat::AmbiguousKeys(vec!["7".to_owned()])));
 }
 
@@ -94,7 +94,7 @@ fn a_read_of_nil_and_then_of_a_value_is_an_internal_anomaly_that_maelstrom_misse
     let lists = ["1 ok [[:append 7 1]]", "0 ok [[:r 7 nil] [:r 7 [1]]]"];
     let registers = ["1 ok [[:w 7 1]]", "0 ok [[:r 7 nil] [:r 7 1]]"];
     for (checker, transactions) in [(check_append as Checker, lists), (check_register, registers)] {
-        let report = |model| judged(checker, &concurrent(&transactions), model).expect("well formed");
+        let report = |model| try_check(checker, &concurrent(&transactions), model).expect("well formed");
         assert_eq!(report("read-atomic").verdict(), Verdict::True);
         assert!(report("read-atomic").extended_violations().iter().any(|violation| violation.anomaly == "internal"));
         assert_ne!(report("read-committed").extended_verdict(), Some(Verdict::False));
@@ -130,7 +130,7 @@ fn registers_break_the_strong_session_models_without_a_cycle_in_the_graph() {
     let reads = ["2 ok [[:r 7 1]]", "2 ok [[:r 7 2]]", "3 ok [[:r 7 2]]", "3 ok [[:r 7 1]]"];
     let forked = [&["0 ok [[:w 7 1]]", "1 ok [[:w 7 2]]"], &reads[..]].concat();
     for (transactions, anomaly) in [(&older[..], "missed-own-write"), (&forked, "conflicting-order")] {
-        let report = |model| judged(check_register, &serial(transactions), model).expect("well formed");
+        let report = |model| try_check(check_register, &serial(transactions), model).expect("well formed");
         for model in ["strong-session-snapshot-isolation", "strong-session-serializable", "strict-serializable"] {
             assert_eq!(
                 (report(model).verdict(), report(model).extended_verdict()),
@@ -149,7 +149,7 @@ fn registers_break_the_strong_session_models_without_a_cycle_in_the_graph() {
 fn a_read_of_a_register_is_repeatable() {
     for reader in ["0 ok [[:r 7 nil] [:r 7 2]]", "0 ok [[:r 7 1] [:r 7 2]]"] {
         let lines = concurrent(&["1 ok [[:w 7 1]]", "2 ok [[:w 7 2]]", reader]);
-        let verdict = |model| judged(check_register, &lines, model).expect("well formed").extended_verdict();
+        let verdict = |model| try_check(check_register, &lines, model).expect("well formed").extended_verdict();
         assert_eq!(
             [verdict("repeatable-read"), verdict("read-committed")],
             [Some(Verdict::False), Some(Verdict::True)]

@@ -1,4 +1,4 @@
-//! Histories of clients that overlap, fail, crash and are never answered, at random.
+//! Generates random histories in which operations overlap, fail, time out or never complete.
 
 use chacha20::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -8,30 +8,30 @@ use crate::history::{History, Op, OpKind, Process};
 
 pub(in super::super) type Rng = ChaCha8Rng;
 
-/// A service that may err, and what its clients ask of it.
+/// A simulated, possibly buggy service, together with the generator of its requests.
 pub(in super::super) trait Service {
-    /// The next request of a process: its function and its value.
+    /// Returns the function and value of the next request from `process`.
     fn request(&mut self, process: u64, rng: &mut Rng) -> (&'static str, Value);
 
-    /// Performs a request, and returns its outcome.
-    fn perform(&mut self, process: u64, f: &str, asked: &Value, rng: &mut Rng) -> (OpKind, Value);
+    /// Executes a request and returns the type and value of its completion.
+    fn perform(&mut self, process: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value);
 }
 
 pub(super) fn one_of<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.random_range(0..choices.len())]
 }
 
-/// An operation that has begun, with its outcome once it has been performed.
+/// An operation in progress. `outcome` is set once the service has executed it.
 struct Running {
     f: &'static str,
-    asked: Value,
+    requested: Value,
     is_final: bool,
     outcome: Option<(OpKind, Value)>,
 }
 
-/// The history of a seed, of fewer than `operations` operations. Each is performed at some moment between its
-/// invocation and its completion. Half the reads are final ones.
-pub(in super::super) fn draw<S: Service>(seed: u64, operations: usize, service: impl Fn(&mut Rng) -> S) -> History {
+/// Generates a history with fewer than `operations` operations from `seed`. Each operation takes effect at some point
+/// between its invocation and its completion. About half of the reads are marked final.
+pub(in super::super) fn generate<S: Service>(seed: u64, operations: usize, service: impl Fn(&mut Rng) -> S) -> History {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut service = service(&mut rng);
     let threads = rng.random_range(1..5);
@@ -60,21 +60,21 @@ pub(in super::super) fn draw<S: Service>(seed: u64, operations: usize, service: 
         match running.take() {
             None if left > 0 => {
                 left -= 1;
-                let (f, asked) = service.request(*process, &mut rng);
+                let (f, requested) = service.request(*process, &mut rng);
                 let is_final = f == "read" && rng.random_bool(0.5);
-                history.push(op(OpKind::Invoke, client, f, asked.clone(), is_final, None));
-                *running = Some(Running { f, asked, is_final, outcome: None });
+                history.push(op(OpKind::Invoke, client, f, requested.clone(), is_final, None));
+                *running = Some(Running { f, requested, is_final, outcome: None });
             }
             None => {}
-            Some(_) if left == 0 && rng.random_bool(0.05) => {} // never answered
-            Some(Running { f, asked, is_final, outcome: None }) => {
-                let outcome = Some(service.perform(*process, f, &asked, &mut rng));
-                *running = Some(Running { f, asked, is_final, outcome });
+            Some(_) if left == 0 && rng.random_bool(0.05) => {} // The operation never completes.
+            Some(Running { f, requested, is_final, outcome: None }) => {
+                let outcome = Some(service.perform(*process, f, &requested, &mut rng));
+                *running = Some(Running { f, requested, is_final, outcome });
             }
-            Some(Running { f, asked, is_final, outcome: Some((OpKind::Info, _)) }) => {
+            Some(Running { f, requested, is_final, outcome: Some((OpKind::Info, _)) }) => {
                 *process += threads;
                 let error = one_of(&mut rng, &[Some("net-timeout"), Some("crash"), None]).map(Value::keyword);
-                history.push(op(OpKind::Info, client, f, asked, is_final, error));
+                history.push(op(OpKind::Info, client, f, requested, is_final, error));
             }
             Some(Running { f, is_final, outcome: Some((kind, value)), .. }) => {
                 history.push(op(kind, client, f, value, is_final, None));

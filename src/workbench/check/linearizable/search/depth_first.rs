@@ -1,10 +1,12 @@
-//! The search in depth: one configuration at a time, with memoization (Wing & Gong 1993, Lowe 2017).
+//! Depth-first search for a linearization, with memoization (Wing & Gong 1993, Lowe 2017).
 
 use std::collections::HashSet;
 
-use super::{Event, GaveUp, MAX_CONFIGS, MAX_STEPS, Open, SearchLimit, SearchOutcome, State, Steps, Violation};
+use super::{
+    Event, GaveUp, MAX_CONFIGS, MAX_STEPS, Open, SearchLimit, SearchOutcome, SearchState, StepBudget, Unlinearizable,
+};
 use crate::check::Budget;
-use crate::check::linearizable::calls::{Call, Effect};
+use crate::check::linearizable::calls::{RegisterCall, RegisterOp};
 
 /// The open calls at a completion, in the order in which to try them.
 struct OpenCalls {
@@ -13,26 +15,26 @@ struct OpenCalls {
     order: Vec<usize>,
 }
 
-/// The state of the search at an event.
+/// An event, together with the precomputed data that the search needs to process it.
 enum SearchEvent {
     Begin { read: Option<u32>, call: usize, bit: u128 },
     End(Box<OpenCalls>),
 }
 
-/// A configuration before a completion, and the number of calls that have been tried.
+/// A backtracking point: a configuration just before a completion, and how many open calls have been tried from it.
 struct Branch {
     at: usize,
-    state: State,
+    state: SearchState,
     tried: usize,
 }
 
-/// Searches for an order from a state on.
-pub(super) fn search(calls: &[Call], events: &[Event], start: State, budget: &Budget) -> SearchOutcome {
+/// Searches for a linearization that begins in `start`.
+pub(super) fn search(calls: &[RegisterCall], events: &[Event], start: SearchState, budget: &Budget) -> SearchOutcome {
     let gave_up = |at, bound| SearchOutcome::GaveUp(GaveUp::at(events, at, bound));
     let Some((search_events, last_open)) = search_events(calls, events) else { return gave_up(0, SearchLimit::Open) };
     let mut seen: HashSet<(usize, u32, u128)> = HashSet::new();
-    let mut steps = Steps { left: budget.steps(MAX_STEPS), budget };
-    let mut stuck: (usize, Vec<State>) = (0, Vec::new());
+    let mut steps = StepBudget { left: budget.steps(MAX_STEPS), budget };
+    let mut stuck: (usize, Vec<SearchState>) = (0, Vec::new());
     let mut branches = Vec::new();
     let mut next = Some((0, start));
     loop {
@@ -46,7 +48,7 @@ pub(super) fn search(calls: &[Call], events: &[Event], start: State, budget: &Bu
                     stuck = (at, Vec::new());
                 }
                 if at == stuck.0 {
-                    stuck.1.push(State { done: state.done & !ending.bit, ..state });
+                    stuck.1.push(SearchState { done: state.done & !ending.bit, ..state });
                 }
                 if seen.len() > MAX_CONFIGS {
                     return gave_up(stuck.0, SearchLimit::Configs);
@@ -55,7 +57,9 @@ pub(super) fn search(calls: &[Call], events: &[Event], start: State, budget: &Bu
             }
         }
         let Some(branch) = branches.last_mut() else { break };
-        let SearchEvent::End(ending) = &search_events[branch.at] else { break };
+        let SearchEvent::End(ending) = &search_events[branch.at] else {
+            unreachable!("the search branches only at completions")
+        };
         let Some(slot) = ending.order.get(branch.tried) else {
             branches.pop();
             continue;
@@ -68,15 +72,19 @@ pub(super) fn search(calls: &[Call], events: &[Event], start: State, budget: &Bu
     }
     let (at, states) = stuck;
     let (SearchEvent::End(ending), Event::End(call)) = (&search_events[at], events[at]) else {
-        return gave_up(at, SearchLimit::Steps);
+        unreachable!("the search can only get stuck at a completion");
     };
-    SearchOutcome::Violation(Violation { call, frontier: ending.open.configs(&states), from_nowhere: false })
+    SearchOutcome::Violation(Unlinearizable {
+        call,
+        frontier: ending.open.configs(&states),
+        has_unwritten_value: false,
+    })
 }
 
 /// Advances to the next completion of a call that is not linearized, or past the last event.
-fn advance(search_events: &[SearchEvent], mut at: usize, mut state: State) -> (usize, State) {
-    while let Some(moment) = search_events.get(at) {
-        match moment {
+fn advance(search_events: &[SearchEvent], mut at: usize, mut state: SearchState) -> (usize, SearchState) {
+    while let Some(event) = search_events.get(at) {
+        match event {
             SearchEvent::Begin { read, call, bit } => {
                 if *read == Some(state.value) {
                     state.done |= bit;
@@ -91,21 +99,22 @@ fn advance(search_events: &[SearchEvent], mut at: usize, mut state: State) -> (u
     (at, state)
 }
 
-/// The state of the search at each event, and the calls that are open after all of them.
-fn search_events(calls: &[Call], events: &[Event]) -> Option<(Vec<SearchEvent>, Open)> {
+/// Precomputes the data for each event, and returns it with the calls that are still open at the end. Returns `None` if
+/// too many calls are open at once.
+fn search_events(calls: &[RegisterCall], events: &[Event]) -> Option<(Vec<SearchEvent>, Open)> {
     let mut open = Open::default();
     let mut search_events = Vec::with_capacity(events.len());
     for event in events {
         match *event {
             Event::Begin(call) => {
                 let bit = open.begin(calls, call)?;
-                let read = if let Effect::Read(value) = calls[call].effect { Some(value) } else { None };
+                let read = if let RegisterOp::Read(value) = calls[call].effect { Some(value) } else { None };
                 search_events.push(SearchEvent::Begin { read, call, bit });
             }
             Event::End(call) => {
                 let slot = open.slot(call);
                 let mut order: Vec<usize> = (0..open.slots.len()).filter(|slot| open.slots[*slot].is_some()).collect();
-                // First the call itself, then by completion, and last the unacknowledged ones.
+                // Try the completing call first, then the others in completion order, and unacknowledged calls last.
                 let urgency = |slot: &usize| open.slots[*slot].and_then(|call| calls[call].completion);
                 order.sort_by_key(|other| (*other != slot, urgency(other).is_none(), urgency(other)));
                 search_events.push(SearchEvent::End(Box::new(OpenCalls { open: open.clone(), bit: 1 << slot, order })));
