@@ -1,27 +1,40 @@
-//! Files that another version of gloomers may have written: journals, reports of shards, corpora and scenarios.
+//! Versioning for files that another release of gloomers may have written: journals, shard reports, corpora and
+//! scenarios.
 //!
-//! Each says the version of its format. A file of a later one is refused with that reason; keys that this version does
-//! not know are left out, and named (of a journal those of its first line).
+//! Each file records its format version, and a file with a newer version is rejected. Unknown keys are ignored and
+//! reported to the user. In a journal, only the first line is checked for unknown keys.
 
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// The field of a file that says its version, of which `NEWEST` is written. With `#[serde(default)]`, a file that does
-/// not say it is of the first.
+/// The version field of a file, which is always written as `NEWEST`. With `#[serde(default)]`, a file without this
+/// field is read as version 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Version<const NEWEST: u64>;
 
 impl<const NEWEST: u64> Version<NEWEST> {
-    /// Refuses a later version.
+    /// Checks that this release can read format version `found`.
     ///
     /// # Errors
-    /// What is wrong with the file, in a sentence.
-    pub fn check(found: u64) -> Result<Self, String> {
-        if found <= NEWEST {
-            return Ok(Self);
-        }
-        Err(format!("it was written by a later version of gloomers (format {found}; this one reads {NEWEST})"))
+    /// Fails if `found` is newer than `NEWEST`.
+    pub const fn check(found: u64) -> Result<Self, NewerVersion> {
+        if found <= NEWEST { Ok(Self) } else { Err(NewerVersion { found, newest: NEWEST }) }
+    }
+}
+
+/// The error for a file whose format is newer than this release can read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("it was written by a later version of gloomers (format {found}; this version reads up to {newest})")]
+pub struct NewerVersion {
+    found: u64,
+    newest: u64,
+}
+
+/// Lets the scenario parser, whose errors are strings, use `?`.
+impl From<NewerVersion> for String {
+    fn from(error: NewerVersion) -> Self {
+        error.to_string()
     }
 }
 
@@ -37,26 +50,27 @@ impl<'de, const NEWEST: u64> Deserialize<'de> for Version<NEWEST> {
     }
 }
 
-/// A sentence with the keys of a file that are not in what was read from it, if there are any.
+/// Returns a note that lists the keys in `file` that are missing from `read`, its deserialized form. Returns `None` if
+/// there are no such keys.
 pub fn ignored(file: &Value, read: &impl Serialize) -> Option<String> {
     let mut keys = Vec::new();
     collect(file, &serde_json::to_value(read).ok()?, "", &mut keys);
-    (!keys.is_empty()).then(|| format!("ignored, since this version of gloomers does not know it: {}", keys.join(", ")))
+    (!keys.is_empty()).then(|| format!("ignoring keys unknown to this version of gloomers: {}", keys.join(", ")))
 }
 
-fn collect(file: &Value, read: &Value, place: &str, keys: &mut Vec<String>) {
+fn collect(file: &Value, read: &Value, prefix: &str, keys: &mut Vec<String>) {
     match (file, read) {
         (Value::Object(file), Value::Object(read)) => {
             for (key, value) in file {
                 match read.get(key) {
-                    Some(read) => collect(value, read, &format!("{place}{key}."), keys),
-                    None => keys.push(format!("{place}{key}")),
+                    Some(read) => collect(value, read, &format!("{prefix}{key}."), keys),
+                    None => keys.push(format!("{prefix}{key}")),
                 }
             }
         }
         (Value::Array(file), Value::Array(read)) => {
             for (number, (value, read)) in (1..).zip(file.iter().zip(read)) {
-                collect(value, read, &format!("{place}{number}."), keys);
+                collect(value, read, &format!("{prefix}{number}."), keys);
             }
         }
         _ => {}
@@ -83,22 +97,22 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_a_later_version_is_refused_and_others_are_read() {
+    fn only_files_in_a_newer_format_are_rejected() {
         let read = |text: &str| serde_json::from_str::<File>(text).map_err(|error| error.to_string());
         for text in [r#"{"steps":[]}"#, r#"{"version":1,"steps":[]}"#, r#"{"version":2,"steps":[]}"#] {
             let file = read(text).expect(text);
-            assert_eq!(serde_json::to_string(&file).expect("plain data"), r#"{"version":2,"steps":[]}"#);
+            assert_eq!(serde_json::to_string(&file).expect("the value is serializable"), r#"{"version":2,"steps":[]}"#);
         }
-        // Whatever else is new in it.
-        let why = read(r#"{"version":3,"steps":"none"}"#).expect_err("later");
-        assert!(why.contains("later version of gloomers (format 3; this one reads 2)"), "{why}");
+        // The version error takes precedence over errors in later fields.
+        let why = read(r#"{"version":3,"steps":"none"}"#).expect_err("the format is newer");
+        assert!(why.contains("later version of gloomers (format 3; this version reads up to 2)"), "{why}");
     }
 
     #[test]
-    fn unknown_keys_are_named_with_their_place() {
+    fn unknown_keys_are_reported_with_their_paths() {
         let file = json!({ "version": 2, "steps": [{ "at": 1 }, { "at": 2, "by": "n1" }], "title": 1 });
-        let read: File = serde_json::from_value(file.clone()).expect("known keys are right");
-        let sentence = ignored(&file, &read).expect("there are two");
+        let read: File = serde_json::from_value(file.clone()).expect("the known keys are valid");
+        let sentence = ignored(&file, &read).expect("two keys are unknown");
         assert!(sentence.ends_with(": steps.2.by, title"), "{sentence}");
         assert_eq!(ignored(&json!({ "steps": [] }), &File { version: Version, steps: Vec::new() }), None);
     }

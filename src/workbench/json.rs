@@ -1,7 +1,7 @@
-//! Reads JSON: the members of an object as text, or the values that a history contains.
+//! Parses JSON, either into an object's members as raw text or into the values that a history stores.
 //!
-//! Numbers keep their notation (an integer beyond 64 bits is still an integer), and a long array of integers is read
-//! without building a value for each.
+//! Numbers keep their type, so an integer that exceeds 64 bits is still an integer. An array of integers is parsed
+//! without building a separate value for each element.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -12,14 +12,14 @@ use serde_json::value::RawValue;
 
 use crate::edn::Value;
 
-/// The maximum depth of nesting, that of `serde_json`; deeper text is an error.
+/// The maximum nesting depth, which matches the limit of `serde_json`. Deeper input is an error.
 const MAX_DEPTH: usize = 128;
 
-/// Objects of at most this many members are searched for duplicate keys without a hash map.
+/// Objects with at most this many members use a linear search instead of a hash map to find duplicate keys.
 const MAX_LINEAR: usize = 16;
 
-/// The members of an object in the order written, each value as text. Of a duplicate key the last value counts, as in
-/// Maelstrom's parser.
+/// The members of an object in their original order, with each value as raw text. If a key is duplicated, the last
+/// value wins, as in Maelstrom's parser.
 pub type Members<'a> = Vec<(Cow<'a, str>, &'a RawValue)>;
 
 struct Object<'a>(Members<'a>);
@@ -42,25 +42,25 @@ impl<'de> Deserialize<'de> for Object<'de> {
                 while let Some((Key(key), value)) = map.next_entry::<Key<'de>, &'de RawValue>()? {
                     members.push((key, value));
                 }
-                Ok(Object(last_of_each(members)))
+                Ok(Object(deduplicate(members)))
             }
         }
         deserializer.deserialize_map(Collect)
     }
 }
 
-/// Each key once, at its first position, with its last value.
-fn last_of_each(members: Members<'_>) -> Members<'_> {
+/// Removes duplicate keys. Each key keeps its first position and its last value.
+fn deduplicate(members: Members<'_>) -> Members<'_> {
     let has_table = members.len() > MAX_LINEAR;
-    let mut places: HashMap<Cow<'_, str>, usize> = HashMap::new();
+    let mut indices: HashMap<Cow<'_, str>, usize> = HashMap::new();
     let mut kept: Members<'_> = Vec::with_capacity(members.len());
     for (key, value) in members {
-        let place = if has_table {
-            *places.entry(key.clone()).or_insert(kept.len())
+        let index = if has_table {
+            *indices.entry(key.clone()).or_insert(kept.len())
         } else {
             kept.iter().position(|(other, _)| *other == key).unwrap_or(kept.len())
         };
-        match kept.get_mut(place) {
+        match kept.get_mut(index) {
             Some((_, earlier)) => *earlier = value,
             None => kept.push((key, value)),
         }
@@ -68,26 +68,26 @@ fn last_of_each(members: Members<'_>) -> Members<'_> {
     kept
 }
 
-/// The members of the object that `text` begins with; what follows it is ignored.
+/// Parses the object at the start of `text` and ignores any trailing text.
 pub fn members(text: &str) -> Result<Members<'_>, serde_json::Error> {
     members_and_rest(text).map(|(members, _)| members)
 }
 
-/// The members of the object that `text` begins with, and what follows it.
+/// Parses the object at the start of `text`. Returns its members and the trailing text.
 pub fn members_and_rest(text: &str) -> Result<(Members<'_>, &str), serde_json::Error> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<Object<'_>>();
-    let object = values.next().unwrap_or_else(|| Err(serde_json::Error::custom("there is nothing")))?;
+    let object = values.next().unwrap_or_else(|| Err(serde_json::Error::custom("the input is empty")))?;
     Ok((object.0, &text[values.byte_offset()..]))
 }
 
-/// Whether `text` is the literal of an integer: `5`, but not `5.0` or `5e0`.
+/// Returns whether `text` is an integer literal: `5`, but not `5.0` or `5e0`.
 pub fn is_integer(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// The value that JSON `text` becomes in a history: strings stay strings, also as keys of objects, and an
-/// array of nothing but integers becomes [`Value::Ints`].
+/// Parses JSON into a history value. Strings remain strings, even as object keys, and an array that contains only
+/// integers becomes [`Value::Ints`].
 pub fn value(text: &str) -> Result<Value, serde_json::Error> {
     nested(text, 0)
 }
@@ -124,7 +124,7 @@ fn nested(text: &str, depth: usize) -> Result<Value, serde_json::Error> {
     }
 }
 
-/// `[1, 2, 3]` as integers, or `None` when any element is something else.
+/// Parses an array such as `[1, 2, 3]`. Returns `None` if any element is not an integer.
 fn integers(text: &str) -> Option<Vec<i64>> {
     let inner = text.strip_prefix('[')?.strip_suffix(']')?.trim();
     if inner.is_empty() {
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_key_given_twice_the_last_value_counts_at_every_level() {
+    fn the_last_value_of_a_duplicate_key_wins_at_every_level() {
         let text = r#"{"a":1,"b":{"c":"x","c":[2]},"\u0061":3}"#;
         let expected = [("a", "3"), ("b", r#"{"c":"x","c":[2]}"#)];
         let read: Vec<_> = members(text).expect("an object");

@@ -1,19 +1,20 @@
-//! Quotes untrusted text: on one line, in visible characters, and of limited length.
+//! Makes untrusted text safe to print: a single line of visible characters with a bounded length.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-/// The maximum length of a quote in characters: enough for a message of Maelstrom's workloads without long lists.
+/// The maximum length of quoted text, in characters. It fits any message of a Maelstrom workload that has no long list.
 pub const MAX_QUOTE: usize = 400;
 
-/// Quotes a text. Control characters and invisible ones are escaped; a text that is too long is cut, with its full
-/// length appended.
+/// Escapes control and invisible characters. Text longer than [`MAX_QUOTE`] is truncated and followed by its full
+/// length.
 #[must_use]
 pub fn quote(text: &str) -> String {
     let mut quote = String::with_capacity(text.len().min(MAX_QUOTE));
     for (count, c) in text.chars().enumerate() {
         if count == MAX_QUOTE {
-            write!(quote, "… ({} bytes in all)", text.len()).expect("a string takes everything");
+            // This suffix can appear in a history, as part of an `:error` value, so its wording must not change.
+            write!(quote, "… ({} bytes in all)", text.len()).expect("writing to a String cannot fail");
             break;
         }
         if is_visible(c) { quote.push(c) } else { quote.extend(c.escape_default()) }
@@ -21,8 +22,8 @@ pub fn quote(text: &str) -> String {
     quote
 }
 
-/// Keeps a text on one line: escapes line ends and all other control and invisible characters except tabs. A text
-/// that is quoted or escaped already does not change.
+/// Keeps text on one line by escaping newlines and all other control and invisible characters except tabs. Text that is
+/// already quoted or escaped is returned unchanged.
 #[must_use]
 pub fn one_line(text: &str) -> Cow<'_, str> {
     let stays = |c: char| is_visible(c) || c == '\t';
@@ -36,9 +37,10 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     Cow::Owned(line)
 }
 
-/// A word as a POSIX shell reads it back, on one line and in visible characters.
+/// Quotes a word for a POSIX shell, using one line of visible characters.
 ///
-/// Only a word with control or invisible characters needs `$'…'`, which older versions of dash lack.
+/// The `$'…'` syntax is used only for words with control or invisible characters, because older versions of dash do not
+/// support it.
 #[must_use]
 pub fn shell_word(word: &str) -> Cow<'_, str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:,=+@%".contains(&byte);
@@ -46,7 +48,7 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
         return Cow::Borrowed(word);
     }
     if word.chars().all(is_visible) {
-        // The terminal's filter would change `##[`, which is a workflow command.
+        // Split `##[`, which starts a GitHub Actions workflow command, so that the output filter does not escape it.
         return Cow::Owned(format!("'{}'", word.replace('\'', r"'\''").replace("##[", "##''[")));
     }
     let mut quoted = "$'".to_owned();
@@ -54,22 +56,22 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
         if (b' '..=b'~').contains(&byte) && !br"'\#".contains(&byte) {
             quoted.push(char::from(byte));
         } else {
-            write!(quoted, "\\{byte:03o}").expect("a string takes everything");
+            write!(quoted, "\\{byte:03o}").expect("writing to a String cannot fail");
         }
     }
     Cow::Owned(quoted + "'")
 }
 
-/// A text cut to `most` characters, with an ellipsis if any were cut.
+/// Truncates text to `max_chars` characters, and appends an ellipsis if anything was removed.
 #[must_use]
-pub fn cut(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
+pub fn cut(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }
 }
 
-/// Whether a character is visible and affects neither the terminal nor the direction of the text around it.
+/// Returns whether a character is visible and affects neither the terminal nor the direction of the surrounding text.
 #[must_use]
 pub fn is_visible(c: char) -> bool {
     let is_format = matches!(
@@ -91,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_read_back_by_a_shell_as_they_were() {
+    fn quoted_words_round_trip_through_a_shell() {
         let words = ["--loss", "a b", "", "it's", "$HOME", "`id`", "\"\\", "*", "##[a]", "é", "~", "#", "n0,n1", "a=b"];
         let invisible = ["\n", "a\x1b[31m'\\1\t\r\n", "é\u{202e}7"];
         for (shell, words) in [("/bin/sh", &words[..]), ("bash", &invisible)] {
@@ -104,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_is_cut_between_characters_and_followed_by_its_length() {
+    fn long_text_is_truncated_at_a_character_boundary_and_followed_by_its_length() {
         assert_eq!(quote(&"é".repeat(MAX_QUOTE)), "é".repeat(MAX_QUOTE));
         let long = quote(&"é".repeat(MAX_QUOTE + 1));
         assert_eq!(long, format!("{}… ({} bytes in all)", "é".repeat(MAX_QUOTE), 2 * MAX_QUOTE + 2));

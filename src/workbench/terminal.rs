@@ -1,26 +1,26 @@
-//! The last step before stdout and stderr: no text may control the terminal or the CI runner that shows it.
+//! Sanitizes output to stdout and stderr, so that no text can control the terminal or the CI runner that displays it.
 //!
-//! Code that builds a line keeps foreign text on that line with [`one_line`]. A [`Filter`] cannot know which line
-//! ends are ours, but it escapes everything else, whoever printed it.
+//! A [`Filter`] cannot tell our own newlines from those in untrusted text, so code that builds a line must escape
+//! untrusted text with [`one_line`]. The filter escapes everything else, whatever its source.
 
 use std::fmt::{Display, Write as _};
 use std::io::{self, Write};
 
 use crate::quote::{is_visible, one_line};
 
-/// Escapes control characters, invisible characters and the workflow commands of GitHub Actions in a stream.
+/// Escapes control characters, invisible characters and GitHub Actions workflow commands in a stream.
 ///
-/// An escape has the form `\u001b`, so JSON and EDN that pass through keep their meaning.
+/// Escapes have the form `\u001b`, so filtered JSON and EDN keep their meaning.
 #[derive(Debug, Default)]
 pub struct Filter {
-    /// Whether colors and links pass.
+    /// Whether color and link sequences are left unchanged.
     keeps_styles: bool,
-    recent: Recent,
+    matched: CommandMatch,
 }
 
-/// How far the text so far matches a workflow command: `::` after the indentation, or `##[` anywhere.
+/// The state of matching a workflow command, which is either `::` after a line's indentation or `##[` anywhere.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-enum Recent {
+enum CommandMatch {
     #[default]
     Indentation,
     LeadingColon,
@@ -30,13 +30,13 @@ enum Recent {
 }
 
 impl Filter {
-    /// A filter for a stream that may have colors and links, or not.
+    /// Creates a filter. If `keeps_styles` is true, color and link sequences are left unchanged.
     #[must_use]
     pub fn new(keeps_styles: bool) -> Self {
         Self { keeps_styles, ..Self::default() }
     }
 
-    /// Filters the next piece of the stream.
+    /// Filters the next chunk of the stream.
     pub fn apply(&mut self, text: &str) -> String {
         let (mut filtered, mut rest) = (String::with_capacity(text.len()), text);
         while let Some(c) = rest.chars().next() {
@@ -46,27 +46,29 @@ impl Filter {
                 continue;
             }
             rest = &rest[c.len_utf8()..];
-            let is_command = matches!((self.recent, c), (Recent::LeadingColon, ':') | (Recent::TwoHashes, '['));
+            let is_command =
+                matches!((self.matched, c), (CommandMatch::LeadingColon, ':') | (CommandMatch::TwoHashes, '['));
             if is_command || !is_visible(c) && c != '\n' && c != '\t' {
-                write!(filtered, "\\u{:04x}", u32::from(c)).expect("a string takes everything");
-                self.recent = Recent::Other;
+                write!(filtered, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail");
+                self.matched = CommandMatch::Other;
                 continue;
             }
             filtered.push(c);
-            self.recent = match (self.recent, c) {
-                (_, '\n') => Recent::Indentation,
-                (Recent::Indentation, c) if c.is_whitespace() => Recent::Indentation,
-                (Recent::Indentation, ':') => Recent::LeadingColon,
-                (Recent::Hash | Recent::TwoHashes, '#') => Recent::TwoHashes,
-                (_, '#') => Recent::Hash,
-                _ => Recent::Other,
+            self.matched = match (self.matched, c) {
+                (_, '\n') => CommandMatch::Indentation,
+                (CommandMatch::Indentation, c) if c.is_whitespace() => CommandMatch::Indentation,
+                (CommandMatch::Indentation, ':') => CommandMatch::LeadingColon,
+                (CommandMatch::Hash | CommandMatch::TwoHashes, '#') => CommandMatch::TwoHashes,
+                (_, '#') => CommandMatch::Hash,
+                _ => CommandMatch::Other,
             };
         }
         filtered
     }
 }
 
-/// The length of the color (SGR) or the end of a link to a file (OSC 8) at the start of the text.
+/// Returns the length of the color sequence (SGR), or the sequence that opens or closes a file link (OSC 8), at the
+/// start of `text`.
 fn style_length(text: &str) -> Option<usize> {
     let rest = if let Some(parameters) = text.strip_prefix("\x1b[") {
         parameters.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m')?
@@ -78,7 +80,7 @@ fn style_length(text: &str) -> Option<usize> {
     Some(text.len() - rest.len())
 }
 
-/// Stderr behind a [`Filter`].
+/// A writer to stderr that applies a [`Filter`].
 #[derive(Debug, Default)]
 pub struct Stderr(Filter);
 
@@ -93,16 +95,16 @@ impl Write for Stderr {
     }
 }
 
-/// Writes one line, even if the text has line ends.
+/// Writes `line` as exactly one line, escaping any newlines in it. The line is not wrapped.
 ///
 /// # Errors
-/// If `out` cannot be written.
+/// Fails if writing to `out` fails.
 pub fn write_line(out: &mut dyn Write, line: impl Display) -> io::Result<()> {
-    // One write, because other threads may print too.
+    // Use a single write so that output from other threads cannot interleave with the line.
     out.write_all(format!("{}\n", one_line(&line.to_string())).as_bytes())
 }
 
-/// Prints one line to stderr. A failure is ignored: there is nowhere left to report it.
+/// Prints one unwrapped line to stderr. A write error is ignored because there is nowhere left to report it.
 pub fn note(line: impl Display) {
     write_line(&mut Stderr::default(), line).ok();
 }
@@ -112,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn controls_and_workflow_commands_are_escaped_also_across_pieces() {
+    fn control_characters_and_workflow_commands_are_escaped_across_chunks() {
         let text = "\x1b[31ma\rb\u{9b}\u{202e}\tc\n  ::error::x ###[error] std::io # [é]\n";
         let expected = "\\u001b[31ma\\u000db\\u009b\\u202e\tc\n  :\\u003aerror::x ###\\u005berror] std::io # [é]\n";
         assert_eq!(Filter::default().apply(text), expected);

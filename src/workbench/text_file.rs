@@ -1,29 +1,31 @@
 //! Reads and appends to the text files that users edit: node lists, manifests, corpora, scenarios and shard reports.
 //!
-//! Editors and shells differ in encoding, byte order mark and line ends. Callers see none of these differences.
+//! Editors and shells differ in their encodings, byte order marks and line endings. This module hides those
+//! differences.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write as _};
 use std::path::Path;
 
-/// The size limit of a file. Real ones are far smaller; the limit keeps `/dev/zero` from exhausting the memory.
+/// The maximum file size in bytes. Real files are far smaller; the limit keeps `/dev/zero` from exhausting memory.
 const MAX_BYTES: u64 = 256 << 20;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// The encodings that are read. Windows PowerShell writes UTF-16 when it redirects output to a file.
+/// The supported encodings. UTF-16 is included because Windows PowerShell uses it when redirecting output to a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encoding {
     /// UTF-8, which includes ASCII.
     Utf8,
-    /// UTF-16 with the low byte first.
+    /// Little-endian UTF-16.
     Utf16Le,
-    /// UTF-16 with the high byte first.
+    /// Big-endian UTF-16.
     Utf16Be,
 }
 
 impl Encoding {
-    /// Detects the encoding from the first bytes: UTF-16 has a byte order mark, or a zero in its first character.
+    /// Detects the encoding from the first bytes. UTF-16 starts with a byte order mark or has a zero byte in its first
+    /// character.
     #[must_use]
     pub const fn of(start: &[u8]) -> Self {
         match start {
@@ -33,12 +35,12 @@ impl Encoding {
         }
     }
 
-    /// Decodes the bytes. The byte order mark and the line ends stay as they are.
+    /// Decodes the bytes, preserving any byte order mark and the line endings.
     ///
     /// # Errors
-    /// If the bytes are not text in this encoding. The message names the line.
+    /// Fails if the bytes are not valid text in this encoding. The message gives the line number.
     pub fn decode(self, bytes: &[u8]) -> io::Result<String> {
-        let (mut text, mut is_whole) = match self {
+        let (mut text, mut is_valid) = match self {
             Self::Utf8 => {
                 let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
                 (valid.to_owned(), valid.len() == bytes.len())
@@ -47,20 +49,20 @@ impl Encoding {
                 let unit = if self == Self::Utf16Le { u16::from_le_bytes } else { u16::from_be_bytes };
                 let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
                 let text: String = char::decode_utf16(units).map_while(Result::ok).collect();
-                let is_whole = 2 * text.encode_utf16().count() == bytes.len();
-                (text, is_whole)
+                let is_valid = 2 * text.encode_utf16().count() == bytes.len();
+                (text, is_valid)
             }
         };
-        // Binary files and UTF-32 often decode without an error, but they are full of zeros.
+        // Binary files and UTF-32 often decode without an error, but they contain NUL characters.
         if let Some(zero) = text.find('\0') {
             text.truncate(zero);
-            is_whole = false;
+            is_valid = false;
         }
-        if is_whole {
+        if is_valid {
             return Ok(text);
         }
         let line = normalize(&text).matches('\n').count() + 1;
-        let why = format!("line {line} is not text in UTF-8 or UTF-16; save the file as UTF-8");
+        let why = format!("line {line} is not valid UTF-8 or UTF-16 text; save the file as UTF-8");
         Err(io::Error::new(io::ErrorKind::InvalidData, why))
     }
 
@@ -73,20 +75,20 @@ impl Encoding {
     }
 }
 
-/// Reads a file as text with `\n` line ends and without byte order marks.
+/// Reads a text file, converting line endings to `\n` and removing byte order marks.
 ///
 /// # Errors
-/// If the file cannot be read, is too large, or is not text.
+/// Fails if the file cannot be read, is too large, or is not text.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     let bytes = read_at_most(File::open(path)?, MAX_BYTES)?;
     Ok(normalize(&Encoding::of(&bytes).decode(&bytes)?))
 }
 
-/// Appends `lines`, which end with `\n`, in the file's own encoding and with its line ends. A last line without a
-/// line end gets one first. A new or empty file gets `header` first.
+/// Appends `lines`, which must end with `\n`, using the file's own encoding and line endings. An unterminated last line
+/// is terminated first. If the file is new or empty, `header` is written first.
 ///
 /// # Errors
-/// If the file cannot be read or written, or is not text.
+/// Fails if the file cannot be read or written, or is not text.
 pub fn append(path: &Path, header: &str, lines: &str) -> io::Result<()> {
     let mut file = OpenOptions::new().create(true).read(true).append(true).open(path)?;
     let bytes = read_at_most(&file, MAX_BYTES)?;
@@ -98,19 +100,23 @@ pub fn append(path: &Path, header: &str, lines: &str) -> io::Result<()> {
         _ => "\n",
     };
     let line_end = ["\r\n", "\r"].into_iter().find(|end| text.contains(end)).unwrap_or("\n");
-    // One write, because other processes may append at the same time.
+    // Use a single write because other processes may append at the same time.
     file.write_all(&encoding.encode(&format!("{before}{lines}").replace('\n', line_end)))
 }
 
 fn read_at_most(from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if from.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {} MiB", limit >> 20)));
+        return Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("the file is larger than {} MiB", limit >> 20),
+        ));
     }
     Ok(bytes)
 }
 
-/// Converts line ends to `\n`, and removes the byte order mark from every line: `cat` leaves one wherever a file began.
+/// Converts line endings to `\n` and removes a byte order mark from the start of every line, because `cat` leaves one
+/// wherever a file began.
 fn normalize(text: &str) -> String {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     text.split_inclusive('\n').map(|line| line.trim_start_matches(BYTE_ORDER_MARK)).collect()
@@ -122,18 +128,18 @@ mod tests {
 
     fn file(bytes: &[u8]) -> tempfile::NamedTempFile {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
-        file.write_all(bytes).expect("written");
+        file.write_all(bytes).expect("the write succeeds");
         file
     }
 
     #[test]
-    fn every_way_to_save_a_file_reads_the_same_and_survives_an_append() {
+    fn every_encoding_and_line_ending_reads_the_same_and_is_preserved_by_append() {
         for encoding in [Encoding::Utf8, Encoding::Utf16Le, Encoding::Utf16Be] {
             for (mark, end) in ["", "\u{feff}"].into_iter().flat_map(|mark| ["\n", "\r\n", "\r"].map(|end| (mark, end)))
             {
                 for last in ["", end] {
                     let file = file(&encoding.encode(&format!("{mark}a é{end}{end}b 🦀{last}")));
-                    assert!(read(&file).expect("text").lines().eq(["a é", "", "b 🦀"]), "{encoding:?} {end:?}");
+                    assert!(read(&file).expect("valid text").lines().eq(["a é", "", "b 🦀"]), "{encoding:?} {end:?}");
                     append(file.path(), "header\n", "c\n").expect("appended");
                     let expected = encoding.encode(&format!("{mark}a é{end}{end}b 🦀{end}c{end}"));
                     assert_eq!(std::fs::read(&file).expect("a file"), expected, "{encoding:?} {end:?} {last:?}");
@@ -143,31 +149,34 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_text_gets_the_header() {
+    fn an_empty_file_gets_the_header() {
         for empty in ["", "\u{feff}"] {
             let file = file(empty.as_bytes());
             append(file.path(), "header\n", "a\n").expect("appended");
-            assert_eq!(read(&file).expect("text"), "header\na\n");
+            assert_eq!(read(&file).expect("valid text"), "header\na\n");
         }
     }
 
     #[test]
-    fn concatenated_files_lose_all_their_marks() {
-        assert_eq!(read(file("\u{feff}a\r\n\u{feff}b\n".as_bytes())).expect("text"), "a\nb\n");
+    fn byte_order_marks_are_removed_from_concatenated_files() {
+        assert_eq!(read(file("\u{feff}a\r\n\u{feff}b\n".as_bytes())).expect("valid text"), "a\nb\n");
     }
 
     #[test]
-    fn other_encodings_are_refused_with_the_line() {
+    fn other_encodings_are_rejected_with_a_line_number() {
         let (latin_1, utf_32, cut_utf_16) = (b"a\r\nb\rcaf\xe9\n", b"\xff\xfe\0\0a\0\0\0", b"\xff\xfea\0\n\0b");
         for (bytes, line) in [(&latin_1[..], 3), (utf_32, 1), (cut_utf_16, 2)] {
             let why = read(file(bytes)).expect_err("not text").to_string();
-            assert!(why.starts_with(&format!("line {line} is not text")), "{why}");
+            assert!(why.starts_with(&format!("line {line} is not valid")), "{why}");
         }
     }
 
     #[test]
-    fn a_file_beyond_the_limit_is_refused() {
+    fn a_file_over_the_size_limit_is_rejected() {
         assert!(read_at_most(&b"1234"[..], 4).is_ok());
-        assert_eq!(read_at_most(io::repeat(0), 4).expect_err("endless").kind(), io::ErrorKind::FileTooLarge);
+        assert_eq!(
+            read_at_most(io::repeat(0), 4).expect_err("the input never ends").kind(),
+            io::ErrorKind::FileTooLarge
+        );
     }
 }

@@ -3,11 +3,13 @@
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-/// Whether work is to end before all is done.
+/// A callback that returns whether work should stop early.
 pub type IsCancelled<'a> = dyn Fn() -> bool + Sync + 'a;
 
-/// The results of `work` for all items, in their order. Once `is_over` returns true no further item is begun. The
-/// results are those of the items before that, and before the first for which there is none.
+/// Applies `work` to the items in parallel and returns the results in item order.
+///
+/// No new item is started once `is_over` returns true. The results always cover a prefix of the items, which ends
+/// before the first item that was not started or for which `work` returned `None`.
 pub fn parallel_map<T, R: Send>(
     threads: usize,
     items: impl Iterator<Item = T> + Send,
@@ -27,9 +29,9 @@ pub fn parallel_map<T, R: Send>(
     };
     thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(worker))));
     let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
-    // Items are begun in order.
+    // Items start in order but may finish in any order.
     results.sort_by_key(|(index, _)| *index);
-    let is_in_place = |(place, (index, _)): &(usize, (usize, R))| place == index;
+    let is_in_place = |(position, (index, _)): &(usize, (usize, R))| position == index;
     results.into_iter().enumerate().take_while(is_in_place).map(|(_, (_, result))| result).collect()
 }
 
@@ -48,19 +50,19 @@ mod tests {
     }
 
     #[test]
-    fn what_has_begun_when_it_is_over_is_finished_and_nothing_else_begins() {
+    fn stopping_finishes_the_started_items_and_starts_no_others() {
         for threads in [1, 2, 7] {
-            let begun = AtomicUsize::new(0);
-            let is_over = || begun.load(Ordering::Relaxed) >= 10;
-            let work = |number: usize| (begun.fetch_add(1, Ordering::Relaxed), Some(number)).1;
+            let started = AtomicUsize::new(0);
+            let is_over = || started.load(Ordering::Relaxed) >= 10;
+            let work = |number: usize| (started.fetch_add(1, Ordering::Relaxed), Some(number)).1;
             let done = parallel_map(threads, 0..100, &is_over, work);
-            assert_eq!(done, (0..begun.into_inner()).collect::<Vec<_>>());
+            assert_eq!(done, (0..started.into_inner()).collect::<Vec<_>>());
             assert!((10..10 + threads).contains(&done.len()), "{}", done.len());
         }
     }
 
     #[test]
-    fn nothing_counts_after_an_item_without_a_result() {
+    fn results_end_at_the_first_item_without_a_result() {
         let done = parallel_map(2, 0..100, &|| false, |number| (number != 50).then_some(number));
         assert_eq!(done, (0..50).collect::<Vec<_>>());
     }
