@@ -1,10 +1,10 @@
-//! The workbench of gossip-gloomers: what `maelstrom test` does, without a JVM.
+//! The gossip-gloomers workbench: the equivalent of `maelstrom test`, without a JVM.
 //!
-//! A module depends on those above it in this list.
+//! Outside of tests, a module depends only on modules that are declared above it.
 
 #![forbid(unsafe_code)]
-#![expect(unreachable_pub, reason = "public among the modules of the workbench")]
-#![cfg_attr(not(feature = "command"), allow(dead_code, unused_imports, reason = "the test kit needs a part of it"))]
+#![expect(unreachable_pub, reason = "`pub` marks the items that the workbench's modules share")]
+#![cfg_attr(not(feature = "command"), allow(dead_code, unused_imports, reason = "the test kit uses only some items"))]
 
 mod edn;
 mod format;
@@ -47,12 +47,13 @@ mod experiments;
 
 mod report;
 
+pub mod simulation;
+
 #[cfg(feature = "command")]
 mod swarm;
 
 #[cfg(feature = "command")]
 mod cli;
-pub mod simulation;
 
 #[cfg(feature = "command")]
 pub use cli::main;
