@@ -1,4 +1,4 @@
-//! The commands of `gloomers`, and their exit statuses (protocol §4.7).
+//! The `gloomers` commands and their exit statuses (protocol §4.7).
 
 mod challenges;
 mod check;
@@ -14,6 +14,7 @@ mod prompt;
 mod swarm;
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -23,27 +24,30 @@ use std::sync::atomic::AtomicBool;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
 use crate::cli::options::{
-    Options, Rejection, TestArguments, did_you_mean, heading, parse, without_command, workloads,
+    Options, Rejection, TestArguments, did_you_mean, heading, parse, suggest_command, workloads,
 };
-use crate::cli::output::ReportWriter;
-use crate::cli::progress::Progress;
+use crate::cli::output::{HANGING_INDENT, ReportWriter, warn, wrap_message};
+use crate::cli::progress::TestProgress;
 use crate::cluster::Halt;
 use crate::cluster::crash_output::excerpt;
 use crate::cluster::processes::Interrupts;
 use crate::judge::Judgement;
 use crate::quote::one_line;
 use crate::report::finish::{BROKEN, Failed, INTERRUPTED, VALID, finish, report_broken};
-use crate::report::screen::{Color, Screen, hanging};
+use crate::report::screen::{Color, Screen};
 use crate::report::store::{ERROR, ROOT, RunFolder};
 use crate::runner::{Host, Outcome, Subject, TestConfig, TestError, execute};
 use crate::terminal::{self, write_line};
 use crate::workload::WorkloadKind;
 
-/// The exit status of bad arguments.
+/// The exit status for invalid arguments.
 pub const BAD_ARGUMENTS: u8 = 254;
 
-/// The exit status if a test comes out otherwise the second time.
-pub const DIFFERENT: u8 = 3;
+/// The exit status when `--check-determinism` finds that two runs of a test differ.
+pub const NONDETERMINISTIC: u8 = 3;
+
+/// The width of the label column in lines such as `seed            1`.
+const LABEL_WIDTH: usize = 16;
 
 const EXAMPLES: &str = "
   gloomers test -w broadcast --node-count 25 --rate 100 --latency 100
@@ -52,7 +56,7 @@ const EXAMPLES: &str = "
   gloomers explain store/latest
   gloomers swarm -w broadcast --seeds 1000";
 
-/// Tests the nodes of a distributed system as Maelstrom does, without a JVM
+/// Test the nodes of a distributed system the way Maelstrom does, without a JVM
 #[derive(Debug, Parser)]
 #[command(name = "gloomers", version, subcommand_required = true, arg_required_else_help = true)]
 #[command(after_help = workloads(&(heading("Examples") + EXAMPLES)))]
@@ -64,13 +68,13 @@ struct Gloomers {
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]
-    Reporting(Reporting),
+    Reporting(ReportingCommand),
     Node(NodeArguments),
 }
 
-/// The commands other than `node`, which print a report and return an exit status.
+/// The commands that print a report and return an exit status: all except `node`.
 #[derive(Debug, Subcommand)]
-enum Reporting {
+enum ReportingCommand {
     Test(Box<TestArguments>),
     #[command(alias = "analyze")]
     Check(check::CheckArguments),
@@ -79,23 +83,23 @@ enum Reporting {
     Swarm(Box<swarm::SwarmArguments>),
     Completions(completions::CompletionsArguments),
     Man(manual::ManArguments),
-    /// The store was served once; its pages need no server.
+    /// Removed: reports no longer need a web server.
     #[command(hide = true)]
     Serve(ServeArguments),
 }
 
-/// Whatever `gloomers serve` took.
+/// Accepts any arguments, so that an old `gloomers serve` command line gets an explanation instead of a parse error.
 #[derive(Debug, Args)]
 struct ServeArguments {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     ignored: Vec<String>,
 }
 
-/// Runs the built-in node for a workload, on stdin and stdout, until the end of input
+/// Run the built-in node for a workload on stdin and stdout until the input ends
 #[derive(Debug, Args)]
 #[command(after_help = workloads(""))]
 struct NodeArguments {
-    /// Whose node to be: one of those below
+    /// The workload to serve (listed below)
     #[arg(value_name = "WORKLOAD")]
     workload: String,
     /// Arguments for the node
@@ -103,39 +107,47 @@ struct NodeArguments {
     arguments: Vec<String>,
 }
 
-/// The outputs of a command.
+/// The destinations of a command's output.
 pub struct Output<'a> {
-    /// The report for people: stdout.
-    pub page: &'a mut dyn Write,
-    /// What it appears on.
+    /// The writer for the report, normally stdout.
+    pub writer: &'a mut dyn Write,
+    /// The kind of display that the report is written to, which determines its width and colors.
     pub screen: Screen,
-    /// The folder of all runs.
+    /// The folder that contains all run folders.
     pub store: &'a Path,
+}
+
+impl Output<'_> {
+    /// Prints prose, wrapped to the width of the screen. Control characters in it, including newlines, are escaped.
+    fn print(&mut self, text: impl Display) -> io::Result<()> {
+        writeln!(self.writer, "{}", self.screen.wrap(&text.to_string(), HANGING_INDENT))
+    }
 }
 
 /// Runs `gloomers` with the arguments of this process.
 #[must_use]
 pub fn main() -> ExitCode {
     let mut arguments: Vec<_> = std::env::args_os().skip(1).collect();
-    let is_node = leave_to_node(&mut arguments);
+    let is_node = separate_node_arguments(&mut arguments);
     match command(&arguments) {
         Ok(Command::Node(arguments)) => node(arguments),
         // A node must print nothing but protocol messages to stdout.
         Err(Rejection::Errors(errors)) if is_node => {
-            errors.iter().for_each(terminal::note);
+            errors.iter().for_each(warn);
             ExitCode::from(BAD_ARGUMENTS)
         }
         Ok(Command::Reporting(command)) => {
-            // What only shows something again may be cut off by `head`.
-            let is_shown_once = !matches!(command, Reporting::Explain(_));
-            reporting(is_shown_once, |output| run(command, output))
+            // `explain` can be run again at any time, so its output may be dropped when a pipe closes, as with `head`.
+            let survives_closed_pipe = !matches!(command, ReportingCommand::Explain(_));
+            with_report_output(survives_closed_pipe, |output| run(command, output))
         }
-        Err(rejection) => reporting(false, |output| reject(&rejection, output)),
+        Err(rejection) => with_report_output(false, |output| reject(&rejection, output)),
     }
 }
 
-/// Marks the arguments after `node WORKLOAD`, even --help, as those of the node; returns whether it is this command.
-fn leave_to_node(words: &mut Vec<OsString>) -> bool {
+/// Inserts `--` after `node WORKLOAD`, so that all later arguments, even `--help`, go to the node. Returns whether the
+/// command is `node`.
+fn separate_node_arguments(words: &mut Vec<OsString>) -> bool {
     let is_node = words.first().is_some_and(|first| first == "node");
     if is_node && words.len() > 2 {
         words.insert(2, "--".into());
@@ -143,29 +155,30 @@ fn leave_to_node(words: &mut Vec<OsString>) -> bool {
     is_node
 }
 
-/// Reads the words after `gloomers`.
+/// Parses the arguments that follow `gloomers`.
 fn command(words: &[OsString]) -> Result<Command, Rejection> {
     match parse(words.iter().cloned()) {
         Ok(Gloomers { command }) => Ok(command),
         Err(Rejection::Errors(errors)) => {
-            let meant = without_command(&Gloomers::command(), words);
-            Err(Rejection::Errors(meant.map_or(errors, |meant| vec![meant])))
+            let suggestion = suggest_command(&Gloomers::command(), words);
+            Err(Rejection::Errors(suggestion.map_or(errors, |suggestion| vec![suggestion])))
         }
         Err(help) => Err(help),
     }
 }
 
-/// Runs a command with its report on stdout, or on stderr once stdout fails.
-fn reporting(outlives_reader: bool, command: impl FnOnce(&mut Output<'_>) -> io::Result<u8>) -> ExitCode {
-    // A file beyond the size limit shall be a write error, as on a full disk, instead of ending this process.
+/// Runs a command that prints its report to stdout, falling back to stderr if stdout fails.
+fn with_report_output(survives_closed_pipe: bool, command: impl FnOnce(&mut Output<'_>) -> io::Result<u8>) -> ExitCode {
+    // Catching SIGXFSZ turns an exceeded file size limit into a write error, like a full disk. By default the signal
+    // would kill this process.
     signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::new(AtomicBool::new(false))).ok();
-    let mut page = ReportWriter::new(io::stdout().lock(), io::stderr(), outlives_reader).on(output::screen());
-    let mut output = Output { page: &mut page, screen: output::screen(), store: ROOT.as_ref() };
+    let mut out = ReportWriter::new(io::stdout().lock(), io::stderr(), survives_closed_pipe).on(output::screen());
+    let mut output = Output { writer: &mut out, screen: output::screen(), store: ROOT.as_ref() };
     let status = command(&mut output).unwrap_or_else(|error| {
-        terminal::note(error);
+        warn(error);
         BROKEN
     });
-    page.flush().ok();
+    out.flush().ok();
     ExitCode::from(status)
 }
 
@@ -175,44 +188,44 @@ fn node(NodeArguments { workload, arguments }: NodeArguments) -> ExitCode {
     }
     let known = WorkloadKind::ALL.map(WorkloadKind::name);
     let (names, hint) = (known.join(", "), did_you_mean(&workload, &known));
-    terminal::note(format_args!("There is no built-in node for {workload:?}, only for {names}{hint}"));
+    warn(format_args!("There is no built-in node for {workload:?}. The workloads are {names}{hint}"));
     ExitCode::from(BAD_ARGUMENTS)
 }
 
 /// Runs a command and returns its exit status.
-fn run(command: Reporting, output: &mut Output<'_>) -> io::Result<u8> {
+fn run(command: ReportingCommand, output: &mut Output<'_>) -> io::Result<u8> {
     match command {
-        Reporting::Test(arguments) => test(&arguments, output),
-        Reporting::Check(arguments) => check::check(&arguments, output),
-        Reporting::Explain(arguments) => explain::explain(&arguments, output),
-        Reporting::Challenges(arguments) => challenges::challenges(&arguments, output),
-        Reporting::Swarm(arguments) => swarm::swarm(*arguments, output),
-        Reporting::Completions(arguments) => completions::completions(&arguments, output),
-        Reporting::Man(arguments) => manual::man(&arguments, output),
-        Reporting::Serve(ServeArguments { ignored: _ }) => {
-            let why =
-                "gloomers serve has ended: the pages need no server. Open store/index.html in a browser.".to_owned();
-            reject(&Rejection::Errors(vec![why]), output)
+        ReportingCommand::Test(arguments) => test(&arguments, output),
+        ReportingCommand::Check(arguments) => check::check(&arguments, output),
+        ReportingCommand::Explain(arguments) => explain::explain(&arguments, output),
+        ReportingCommand::Challenges(arguments) => challenges::challenges(&arguments, output),
+        ReportingCommand::Swarm(arguments) => swarm::swarm(*arguments, output),
+        ReportingCommand::Completions(arguments) => completions::completions(&arguments, output),
+        ReportingCommand::Man(arguments) => manual::man(&arguments, output),
+        ReportingCommand::Serve(ServeArguments { ignored: _ }) => {
+            let message = "gloomers serve was removed because reports no longer need a server. Open store/index.html \
+                           in a browser.";
+            reject(&Rejection::error(message), output)
         }
     }
 }
 
-/// Prints the errors of a command line, or the help, and returns the exit status.
+/// Prints the help or the errors for a command line that is not executed, and returns the exit status.
 fn reject(rejection: &Rejection, output: &mut Output<'_>) -> io::Result<u8> {
     let (text, status) = match rejection {
         Rejection::Help(help) => (help, VALID),
-        Rejection::Nothing(help) => (help, BAD_ARGUMENTS),
+        Rejection::NoCommand(help) => (help, BAD_ARGUMENTS),
         Rejection::Errors(errors) => {
             for error in errors {
-                writeln!(output.page, "{}", hanging(error.trim_end()))?;
+                writeln!(output.writer, "{}", wrap_message(output.screen, error))?;
             }
             return Ok(BAD_ARGUMENTS);
         }
     };
     if matches!(output.screen, Screen::Terminal { colors: true, .. }) {
-        write!(output.page, "{}", text.ansi())?;
+        write!(output.writer, "{}", text.ansi())?;
     } else {
-        write!(output.page, "{text}")?;
+        write!(output.writer, "{text}")?;
     }
     Ok(status)
 }
@@ -223,7 +236,7 @@ fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
         Err(rejection) => return reject(&rejection, output),
     };
     for note in options.notes.iter().filter(|_| !options.report.json) {
-        write_line(output.page, note)?;
+        output.print(note)?;
     }
     let interrupts = Interrupts::new()?;
     let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
@@ -232,7 +245,7 @@ fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
         let (status, store) = run_test(&options, &interrupts, output)?;
         let repeated = store.filter(|_| options.check_determinism && status != INTERRUPTED);
         let status = match repeated {
-            Some(first) => repeat(&options, &interrupts, &first, status, output)?,
+            Some(first) => check_determinism(&options, &interrupts, &first, status, output)?,
             None => status,
         };
         if status != VALID {
@@ -242,31 +255,34 @@ fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
     Ok(VALID)
 }
 
-/// Runs a test again and compares the two; returns the exit status of the first, unless they differ.
-fn repeat(
+/// Runs a test a second time and compares the two runs. Returns `status`, the exit status of the first run, unless the
+/// runs differ or the second one does not finish.
+fn check_determinism(
     options: &Options,
     interrupts: &Interrupts,
     first: &RunFolder,
     status: u8,
     output: &mut Output<'_>,
 ) -> io::Result<u8> {
-    let mut again = Output { page: &mut io::sink(), screen: Screen::File, store: output.store };
+    let mut again = Output { writer: &mut io::sink(), screen: Screen::File, store: output.store };
     let (status_again, second) = run_test(options, interrupts, &mut again)?;
     let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
     let difference = determinism::compare([first.folder(), second.folder()])?;
     let message = match &difference {
-        None => "a second run is the same, byte for byte".to_owned(),
-        Some(difference) => {
-            format!("a second run, in {}, differs in {difference}", second.folder().display())
-        }
+        None => "a second run was identical, byte for byte".to_owned(),
+        Some(difference) => format!("a second run ({}) differs in {difference}", second.folder().display()),
     };
-    // With --json, the page has nothing but results.
-    let page: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.page };
-    format!("{:<16}{message}", "determinism").lines().try_for_each(|line| write_line(page, format_args!("{line}")))?;
-    Ok(if difference.is_some() { DIFFERENT } else { status })
+    // With --json, stdout contains only results.
+    let out: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.writer };
+    let mut lines = message.lines();
+    let summary = format!("{:<LABEL_WIDTH$}{}", "determinism", lines.next().expect("the message is not empty"));
+    writeln!(out, "{}", output.screen.wrap(&summary, LABEL_WIDTH))?;
+    // The remaining lines quote the two files, so they are not wrapped.
+    lines.try_for_each(|line| write_line(out, line))?;
+    Ok(if difference.is_some() { NONDETERMINISTIC } else { status })
 }
 
-/// Runs a test and reports on it; returns its exit status, and its files if it began.
+/// Runs a test and prints its report. Returns the exit status, and the run folder if the test was started.
 fn run_test(
     options: &Options,
     interrupts: &Interrupts,
@@ -275,24 +291,24 @@ fn run_test(
     let Options { config, report, .. } = options;
     if !report.json {
         let color = if config.subject == Subject::Builtin { Color::Yellow } else { Color::Plain };
-        name_tested(&output.screen.paint(color, &config.tested()), output.page)?;
-        writeln!(output.page, "{:<16}{}", "seed", config.seed)?;
-        output.page.flush()?;
+        print_tested(&output.screen.paint(color, &config.tested()), output.writer)?;
+        writeln!(output.writer, "{:<LABEL_WIDTH$}{}", "seed", config.seed)?;
+        output.writer.flush()?;
     }
     if let Err(why) = config.executable() {
-        stop(options, &why.to_string(), output.page)?;
+        report_aborted(options, &why.to_string(), output)?;
         return Ok((BROKEN, None));
     }
     let mut store = create_store(output, config);
     let status = match run_in_folder(options, &store, interrupts) {
         Ok(outcome) => {
             let find = |failed: &Failed<'_>| experiments::cause(options, interrupts, failed);
-            let status = finish(outcome, config, report, &mut store, (output.page, output.screen), &find)?.status;
-            // Experiments that Ctrl-C has skipped would differ from those of another run.
+            let status = finish(outcome, config, report, &mut store, (output.writer, output.screen), &find)?.status;
+            // Ctrl-C skips the remaining experiments, so a second run would differ for that reason alone.
             if options.check_determinism && interrupts.catch().is_raised() { INTERRUPTED } else { status }
         }
         Err(TestError::Halt(Halt::Interrupted)) => {
-            stop(options, "Interrupted; all nodes have been ended.", output.page)?;
+            report_aborted(options, "Interrupted. All nodes have been stopped.", output)?;
             INTERRUPTED
         }
         Err(failure) => {
@@ -305,7 +321,7 @@ fn run_test(
                 written.extend(output_tail.stderr.iter().map(|line| format!("    {line}")));
             }
             let signature = Judgement::of_error(&failure).failure().map(|failure| failure.signature);
-            report_broken(config, report, (&failure.to_string(), signature.as_ref()), &written, output.page)?;
+            report_broken(config, report, (&failure.to_string(), signature.as_ref()), &written, output.writer)?;
             if !report.json {
                 print_failure(&failure, &store, output)?;
             }
@@ -315,68 +331,66 @@ fn run_test(
     Ok((status, Some(store)))
 }
 
-/// Prints whose nodes were tested, if that is known: the first line of each result.
-fn name_tested(tested: &str, page: &mut dyn Write) -> io::Result<()> {
-    if tested.is_empty() { Ok(()) } else { writeln!(page, "{:<16}{tested}", "tested") }
+/// Prints the first line of a result, which names the program under test. Prints nothing if the program is unknown.
+fn print_tested(tested: &str, out: &mut dyn Write) -> io::Result<()> {
+    if tested.is_empty() { Ok(()) } else { writeln!(out, "{:<LABEL_WIDTH$}{tested}", "tested") }
 }
 
-/// Reports, to people or programs, that a test has no verdict and why.
-fn stop(Options { config, report, .. }: &Options, why: &str, page: &mut dyn Write) -> io::Result<()> {
-    report_broken(config, report, (why, None), &[], page)?;
-    if report.json { Ok(()) } else { write_line(page, why) }
+/// Reports, in every requested format, why a test ended without a verdict.
+fn report_aborted(Options { config, report, .. }: &Options, reason: &str, output: &mut Output<'_>) -> io::Result<()> {
+    report_broken(config, report, (reason, None), &[], output.writer)?;
+    if report.json { Ok(()) } else { output.print(reason) }
 }
 
-/// Prints why a test could not be run, after what the node to blame wrote about it.
-fn print_failure(
-    failure: &TestError,
-    store: &RunFolder,
-    Output { page, screen, .. }: &mut Output<'_>,
-) -> io::Result<()> {
+/// Prints why a test could not be run, followed by the stderr output of the node that caused the failure.
+fn print_failure(failure: &TestError, store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
+    output.print(format_args!("The test could not be run: {failure}"))?;
     if let TestError::Unready { node, output_tail, .. } = failure
         && let lines @ [_, ..] = &*excerpt(&output_tail.stderr)
     {
-        write_line(page, format_args!("{node} wrote to stderr:"))?;
-        lines.iter().try_for_each(|line| write_line(page, format_args!("    {line}")))?;
+        output.print(format_args!("{node} wrote to stderr:"))?;
+        lines.iter().try_for_each(|line| write_line(output.writer, format_args!("    {line}")))?;
     }
     let logs = store.node_logs();
     let has_text =
         |log: io::Result<std::fs::DirEntry>| log.and_then(|log| log.metadata()).is_ok_and(|file| file.len() > 0);
     if std::fs::read_dir(&logs).is_ok_and(|mut files| files.any(has_text)) {
-        write_line(page, format_args!("All that nodes wrote to stderr is in {}", logs.display()))?;
+        output.print(format_args!("The nodes' full stderr output is in {}", logs.display()))?;
     }
-    writeln!(page, "{}", screen.wrap(&format!("The test could not be run: {failure}"), 4))
+    Ok(())
 }
 
-/// Creates the folder of a run; warns at once if that fails.
+/// Creates the run folder, and warns immediately if that fails.
 fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
     let store = RunFolder::create(output.store, config.workload.name());
     for why in store.missing() {
-        terminal::note(why);
+        warn(why);
     }
     store
 }
 
-/// Runs a test with its progress shown, and with the nodes' logs and data in the folder of the run.
+/// Runs a test and shows its progress. The nodes' logs and data go into the run folder.
 fn run_in_folder(options: &Options, store: &RunFolder, interrupts: &Interrupts) -> Result<Outcome, TestError> {
     let (logs, data) = (Some(store.node_logs()), Some(store.path("data")));
     let host = Host { logs, data, log_stderr: options.log_stderr, interrupts: Some(interrupts) };
-    let mut progress = Progress::new(options);
+    let mut progress = TestProgress::new(options);
     if options.config.virtual_time {
-        // In real time the cluster itself waits for Ctrl-C.
+        // A cluster that runs in real time handles Ctrl-C itself.
         progress = progress.in_virtual_time().until(interrupts.catch());
     }
     let ran = execute(&options.config, &host, &mut progress);
-    keep(&progress, store);
+    save_scenario(&progress, store);
     ran
 }
 
-/// Writes what was done at the prompt as a scenario, next to the results.
-fn keep(progress: &Progress<'_>, store: &RunFolder) {
+/// Saves the actions entered at the prompt as a scenario file in the run folder.
+fn save_scenario(progress: &TestProgress<'_>, store: &RunFolder) {
     let Some(scenario) = progress.scenario() else { return };
     let path = store.folder().join("scenario.toml");
-    let kept = std::fs::write(&path, scenario.to_toml());
-    let how = kept.map_or_else(|why| format!("cannot be kept: {why}"), |()| format!("is in {}", path.display()));
-    terminal::note(format_args!("What was done {how}; --scenario FILE does it again"));
+    match std::fs::write(&path, scenario.to_toml()) {
+        Ok(()) => warn(format_args!("Saved this session to {}. Replay it with --scenario FILE.", path.display())),
+        Err(error) => warn(format_args!("Cannot save this session to {}: {error}", path.display())),
+    }
 }
 
 #[cfg(test)]

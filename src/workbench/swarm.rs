@@ -1,11 +1,12 @@
-//! Many tests in virtual time, each generated from a seed: faults, a heal, and a period in which the cluster must work.
+//! Runs many tests in virtual time, each generated from a seed. Every test injects faults, heals them, and then
+//! requires the cluster to make progress.
 //!
-//! Each test prints as the command line of `gloomers test` that reproduces it. The report has the failures, the first
-//! of them shrunk to smaller tests that still fail, and the worst of the valid tests. It depends only on the seeds, not
-//! on the number of threads. A swarm of programs runs one simulator on each core.
+//! The report lists the failures, shrinks the first few to smaller tests that still fail, and names the valid tests
+//! with the worst performance. Each test is shown as the `gloomers test` command that reproduces it. The report depends
+//! only on the seeds, not on the number of threads. For external programs, each core runs its own simulator.
 
 mod case;
-mod draw;
+mod generate;
 mod report;
 mod seeds;
 
@@ -19,62 +20,60 @@ use crate::workload::WorkloadKind;
 
 pub(crate) use case::print_command_on_panic;
 use case::{run_case, shrink_case};
-pub use report::{FailedCase, SwarmReport};
-pub use seeds::{Seeds, Shard};
+pub use report::{FailedCase, MergeError, SwarmReport};
+pub use seeds::{Seeds, Shard, ShardError};
 
-/// The number of seeds that a swarm runs unless it is told otherwise.
+/// The default number of seeds in a swarm.
 pub const DEFAULT_SEEDS: u64 = 1000;
 
 /// The maximum number of failures that are shrunk.
 pub const MAX_SHRUNK: usize = 3;
 
-/// A cluster is not shrunk below this, unless fewer nodes were asked for.
+/// Shrinking never reduces a cluster below this size, unless `--node-count` sets a different minimum.
 const MIN_NODES: usize = 2;
 
-/// The phases of a swarm: first it runs tests, then it shrinks the first that failed.
+/// The phases of a swarm: it runs all tests, then shrinks the first failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Phase {
-    /// Running the test of each seed.
+pub enum SwarmPhase {
+    /// Running the test for each seed.
     Tests,
     /// Running smaller tests to shrink failures.
     Shrinking,
 }
 
-/// The parameters of a swarm. One that is `None` is drawn for each seed.
+/// The parameters of a swarm. A parameter that is `None` is picked at random for each seed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Swarm {
-    /// The workload.
     pub workload: WorkloadKind,
     /// The nodes under test.
     pub subject: Subject,
     /// Arguments for the nodes.
     pub arguments: Vec<String>,
-    /// The seeds.
     pub seeds: Seeds,
-    /// The number of threads.
+    /// The number of worker threads.
     pub jobs: usize,
     /// The length of the main phase in seconds.
     pub time_limit: Option<u64>,
-    /// How many nodes a cluster may have.
+    /// The allowed cluster sizes.
     pub nodes: Option<RangeInclusive<usize>>,
-    /// The faults that may be drawn; `None` for all that suit the workload.
+    /// The faults to choose from, or `None` for all faults that apply to the workload.
     pub faults: Option<Vec<Fault>>,
-    /// The probability that a message between servers is lost.
+    /// The probability that a message between servers is dropped.
     pub loss: Option<f64>,
-    /// The probability that a message between servers arrives twice.
+    /// The probability that a message between servers is duplicated.
     pub duplication: Option<f64>,
-    /// The delays of the simulated machine.
+    /// The scheduling delays of the simulated machine.
     pub jitter: Option<Jitter>,
-    /// Whether nodes keep what they store when they are killed, and nothing acknowledged may be lost.
+    /// Whether nodes have disks that survive a kill, in which case no acknowledged write may be lost.
     pub durable: bool,
-    /// Whether a program that is killed may lose what it has written to its folder and not synced.
+    /// Whether a killed program may lose writes to its data folder that it has not synced.
     pub power_loss: bool,
-    /// How many processors programs see.
+    /// The number of CPUs that a program sees.
     pub processors: Option<u32>,
 }
 
 impl Swarm {
-    /// The swarm of the built-in nodes that draws every parameter, on one thread.
+    /// Creates a single-threaded swarm for the built-in nodes that randomizes every parameter.
     pub fn of(workload: WorkloadKind) -> Self {
         Self {
             workload,
@@ -94,7 +93,10 @@ impl Swarm {
         }
     }
 
-    /// The options that decide what a seed tests, the workload first: the same for all shards of a swarm.
+    /// Returns the workload and the options that determine which test a seed generates.
+    ///
+    /// `swarm merge` compares this text between shard reports, which may come from different releases, so its format
+    /// must not change.
     fn options(&self) -> String {
         let Self { workload, time_limit, nodes, faults, durable, processors, arguments, .. } = self;
         let mut options = workload.name().to_owned();
@@ -110,30 +112,32 @@ impl Swarm {
         option("--jitter", self.jitter.map(|jitter| jitter.name().to_owned()));
         option("--durable", durable.then(String::new));
         option("--power-loss", self.power_loss.then(String::new));
-        // The program's folder may be another one on each machine.
+        // Use only the file name, because the program may be in a different folder on each machine.
         option("--bin", self.subject.program().and_then(|bin| Some(bin.file_name()?.display().to_string())));
         option("--", (!arguments.is_empty()).then(|| arguments.join(" ")));
         options
     }
 
-    /// Runs the tests of all seeds and shrinks the first that fail. No further test of a phase begins once `ends` is
-    /// true of it; once `is_cancelled` is true, those that run are given up as well. Calls `on_outcome` for each that
-    /// is done, in any order, with its failure if it failed.
+    /// Runs the test for every seed, then shrinks the first failures.
+    ///
+    /// Once `should_stop` returns true for a phase, that phase starts no more tests. Once `is_canceled` returns true, running
+    /// tests are abandoned too. `on_outcome` is called for each finished test, in any order, with the failure if the
+    /// test failed.
     pub fn run(
         &self,
         on_outcome: &(dyn Fn(Option<&FailedCase>) + Sync),
-        ends: &(dyn Fn(Phase) -> bool + Sync),
-        is_cancelled: &IsCancelled<'_>,
+        should_stop: &(dyn Fn(SwarmPhase) -> bool + Sync),
+        is_canceled: &IsCancelled<'_>,
     ) -> SwarmReport {
-        let is_over = || ends(Phase::Tests) || is_cancelled();
+        let is_over = || should_stop(SwarmPhase::Tests) || is_canceled();
         let outcomes = parallel_map(self.jobs, self.seeds.iter(), &is_over, |seed| {
             let config = self.config(seed);
-            let outcome = run_case(&config, is_cancelled)?;
+            let outcome = run_case(&config, is_canceled)?;
             on_outcome(outcome.failure.as_ref().map(|failure| FailedCase::of(&config, failure)).as_ref());
             Some((seed, outcome))
         });
-        let is_complete = !is_cancelled();
-        let is_over = || ends(Phase::Shrinking) || is_cancelled();
+        let is_complete = !is_canceled();
+        let is_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
         let failing = outcomes.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.failure.as_ref()?)));
         let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
         let shrunk = parallel_map(self.jobs, failing.take(MAX_SHRUNK), &is_over, |(seed, failure)| {

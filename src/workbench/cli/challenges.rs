@@ -1,4 +1,5 @@
-//! `gloomers challenges`: runs every challenge and prints a table, for the nodes of this crate, a program or a class.
+//! `gloomers challenges`: runs every challenge and prints a table of results. It can test the built-in nodes, one
+//! user's programs, or the submissions of a whole class.
 
 mod names;
 mod programs;
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::options::{Rejection, jitter};
+use super::output::{warn, wrap_message};
 use super::{Output, reject};
 use crate::cluster::can_trace;
 use crate::cluster::processes::Interrupts;
@@ -17,78 +19,81 @@ use crate::network::jitter::Jitter;
 use crate::report::challenges::{ALL, Challenge, ClassTable, Table, TableFormat};
 use crate::report::finish::{BROKEN, INTERRUPTED, VALID};
 use crate::report::junit::{self, Case, Suite};
-use crate::terminal;
-use programs::{NAMES, Programs};
-use run::{Attempt, NotRun, Runner};
+use names::UnknownChallenge;
+use programs::{NAMING_HINT, Programs, ProgramsError};
+use run::{ChallengeRun, ChallengeRunner, NotRun};
 
-const AFTER: &str = "A program of a folder is found by its name: a challenge (3d), all of a number (3) or a workload \
-    (broadcast), or several of them with words of the project, as maelstrom-broadcast-3d. Extensions do not matter, \
-    and the most specific name counts. In the file, each line is NAME = COMMAND LINE, and a file named in it may lie \
-    beside it.\n\n\
-    Such programs run in virtual time where that is possible. They must be valid, keep answering, keep what is \
-    written, and be within the published limits. A challenge without a program is no failure. Of several folders, \
-    --bin-dir submissions/*/, the table has a row for each.\n\n\
-    Exit status: 0 if every challenge is met, 1 if one is not, 254 for bad arguments, 255 if one could not be run, \
-    130 for Ctrl-C.";
+const AFTER_HELP: &str = "With --bin-dir, programs are matched to challenges by file name. A name can be a \
+    challenge (3d), a challenge number (3), a workload (broadcast), or a combination such as maelstrom-broadcast-3d. \
+    Extensions are ignored, and the most specific name wins. With --manifest, each line of the file has the form \
+    NAME = COMMAND LINE, and paths may be relative to the manifest.\n\n\
+    Programs run in virtual time where possible. To meet a challenge, a program must pass the test, keep replying, \
+    retain what was written, and stay within the published limits. A challenge without a program does not count as a \
+    failure. With several folders, as in --bin-dir submissions/*/, the table has one row per folder.\n\n\
+    Exit status: 0 if every challenge was met, 1 if a challenge was not met, 254 for invalid arguments, 255 if a \
+    challenge could not be run, 130 after Ctrl-C.";
 
-/// Runs every challenge on the built-in nodes, or on programs; fails if any is not met
+/// Run every challenge against the built-in nodes or your own programs, and fail if any is not met
 #[derive(Debug, Args)]
-#[expect(clippy::doc_markdown, reason = "a help text is no Markdown")]
-#[command(after_help = AFTER)]
+#[expect(clippy::doc_markdown, reason = "help text is not Markdown")]
+#[command(after_help = AFTER_HELP)]
 pub(super) struct ChallengesArguments {
-    /// Seed of every random choice
+    /// Seed for all random choices
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Run processes in real time instead of virtual time: nine minutes
+    /// Run processes in real time instead of virtual time (takes nine minutes)
     #[arg(long)]
     real: bool,
-    /// Delays of a real machine in virtual time: none, quiet or busy [default: quiet for programs, else none]
+    /// Delay processes and timers like a real machine: none, quiet or busy [default: quiet for programs, otherwise
+    /// none]
     #[arg(long, value_name = "J", value_parser = jitter, conflicts_with = "real")]
     jitter: Option<Jitter>,
-    /// Run only these: a challenge (3d), all of a number (3) or of a workload (broadcast), separated by commas
+    /// Run only these challenges: a comma-separated list of challenges (3d), numbers (3) or workloads (broadcast)
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<String>,
     /// Print the table as Markdown
     #[arg(long)]
     markdown: bool,
-    /// Write a test case for each challenge to a file, as JUnit XML
+    /// Write JUnit XML with one test case per challenge
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
-    /// Run programs of this folder, or of each of these folders, by their names
+    /// Test the programs in these folders, matched to challenges by file name
     #[arg(long, value_name = "DIR", num_args = 1..)]
     bin_dir: Vec<PathBuf>,
-    /// Run the programs that this file lists
+    /// Test the programs listed in this file
     #[arg(long, value_name = "FILE", conflicts_with = "bin_dir")]
     manifest: Option<PathBuf>,
 }
 
-/// The programs of one person, or the built-in nodes.
-struct Entry {
+/// One user's programs, or the built-in nodes if `programs` is `None`.
+struct Submission {
     name: String,
     programs: Option<Programs>,
 }
 
-/// Runs the challenges and prints their table. If any is not met, the exit status is that of an invalid test.
+/// Runs the challenges and prints the table. An unmet challenge gives the same exit status as an invalid test.
 pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let plan = entries(arguments).and_then(|entries| Ok((entries, chosen(&arguments.only)?)));
-    let (entries, challenges) = match plan {
+    let submissions = submissions(arguments).map_err(Rejection::error);
+    let plan =
+        submissions.and_then(|submissions| Ok((submissions, chosen(&arguments.only).map_err(Rejection::error)?)));
+    let (submissions, challenges) = match plan {
         Ok(plan) => plan,
-        // The errors are plain text also with --markdown: the exit status says that there is no table.
-        Err(why) => return reject(&Rejection::Errors(vec![why]), output),
+        // Errors are plain text even with --markdown, because the exit status shows that there is no table.
+        Err(rejection) => return reject(&rejection, output),
     };
-    let has_programs = entries.iter().any(|entry| entry.programs.is_some());
+    let has_programs = submissions.iter().any(|submission| submission.programs.is_some());
     let mut real = arguments.real;
     if let (true, false, Err(why)) = (has_programs, real, can_trace()) {
-        terminal::note(format_args!("In real time: {why}"));
+        warn(format_args!("Running in real time: {why}"));
         real = true;
     }
     let interrupts = if real || has_programs { Some(Interrupts::new()?) } else { None };
-    let runner = Runner { seed: arguments.seed, real, jitter: arguments.jitter, interrupts };
+    let runner = ChallengeRunner { seed: arguments.seed, real, jitter: arguments.jitter, interrupts };
     let format = if arguments.markdown { TableFormat::Markdown } else { TableFormat::Text };
-    let ran = if entries.len() > 1 {
-        one_row_each(&runner, &entries, &challenges, format, output)?
+    let ran = if submissions.len() > 1 {
+        print_class_table(&runner, &submissions, &challenges, format, output)?
     } else {
-        one_row_a_challenge(&runner, &entries[0], &challenges, format, output)?
+        print_challenge_table(&runner, &submissions[0], &challenges, format, output)?
     };
     let Some((suites, status)) = ran else { return Ok(INTERRUPTED) };
     if let Some(why) = junit::write(&suites, arguments.junit.as_deref()) {
@@ -98,23 +103,23 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
     Ok(status)
 }
 
-/// Whose programs are to be run.
-fn entries(arguments: &ChallengesArguments) -> Result<Vec<Entry>, String> {
-    let entry = |programs| vec![Entry { name: "gloomers.challenges".to_owned(), programs }];
+/// Finds the programs to test.
+fn submissions(arguments: &ChallengesArguments) -> Result<Vec<Submission>, ProgramsError> {
+    let submission = |programs| vec![Submission { name: "gloomers.challenges".to_owned(), programs }];
     match (&*arguments.bin_dir, &arguments.manifest) {
-        ([], None) => Ok(entry(None)),
-        ([], Some(file)) => Ok(entry(Some(Programs::listed(file)?))),
-        ([folder], _) => Ok(entry(Some(Programs::in_folder(folder)?.some(folder)?))),
+        ([], None) => Ok(submission(None)),
+        ([], Some(file)) => Ok(submission(Some(Programs::from_manifest(file)?))),
+        ([folder], _) => Ok(submission(Some(Programs::in_folder(folder)?.non_empty()?))),
         (folders, _) => {
             let names = distinct_parts(folders).into_iter();
-            let entry =
-                |(name, folder): (_, &PathBuf)| Ok(Entry { name, programs: Some(Programs::in_folder(folder)?) });
-            names.zip(folders).map(entry).collect()
+            let submission =
+                |(name, folder): (_, &PathBuf)| Ok(Submission { name, programs: Some(Programs::in_folder(folder)?) });
+            names.zip(folders).map(submission).collect()
         }
     }
 }
 
-/// The paths without the folders that all of them are in.
+/// Strips the common parent folder from the paths.
 fn distinct_parts(paths: &[PathBuf]) -> Vec<String> {
     let folder = |path: &Path| path.parent().map(Path::to_owned).unwrap_or_default();
     let mut common = folder(&paths[0]);
@@ -125,46 +130,46 @@ fn distinct_parts(paths: &[PathBuf]) -> Vec<String> {
     paths.iter().map(|path| own(path).display().to_string()).collect()
 }
 
-/// The challenges of these names, or all.
-fn chosen(names: &[String]) -> Result<Vec<&'static Challenge>, String> {
+/// Returns the challenges that match any of `names`, or all challenges if `names` is empty.
+fn chosen(names: &[String]) -> Result<Vec<&'static Challenge>, UnknownChallenge> {
     let unknown = names.iter().find(|name| !ALL.iter().any(|challenge| names::names(challenge).contains(name)));
     if let Some(name) = unknown {
-        return Err(names::not_a_challenge(name));
+        return Err(UnknownChallenge(name.clone()));
     }
     let is_chosen =
         |challenge: &&Challenge| names.is_empty() || names::names(challenge).iter().any(|name| names.contains(name));
     Ok(ALL.iter().filter(is_chosen).collect())
 }
 
-/// What a table of challenges leaves: the test cases, and the exit status; `None` after Ctrl-C.
-type Ran = Option<(Vec<Suite>, u8)>;
+/// The test suites and the exit status for a finished table, or `None` after Ctrl-C.
+type TableResult = Option<(Vec<Suite>, u8)>;
 
-/// Prints a row for each challenge.
-fn one_row_a_challenge(
-    runner: &Runner,
-    entry: &Entry,
+/// Prints a table with one row per challenge.
+fn print_challenge_table(
+    runner: &ChallengeRunner,
+    submission: &Submission,
     challenges: &[&'static Challenge],
     format: TableFormat,
     output: &mut Output<'_>,
-) -> io::Result<Ran> {
+) -> io::Result<TableResult> {
     let table = Table(format);
-    write!(output.page, "{}", table.head())?;
+    write!(output.writer, "{}", table.head())?;
     let (mut met, mut missing, mut status, mut cases, mut failures) = (0, 0, VALID, Vec::new(), Vec::new());
     for challenge in challenges {
-        let attempt = runner.run(challenge, entry.programs.as_ref(), output)?;
-        let Attempt { challenge, command, result, .. } = &attempt;
-        write!(output.page, "{}", table.row(challenge, command, result.as_ref().map_err(NotRun::grade)))?;
-        output.page.flush()?;
+        let attempt = runner.run(challenge, submission.programs.as_ref(), output)?;
+        let ChallengeRun { challenge, command, result, .. } = &attempt;
+        write!(output.writer, "{}", table.row(challenge, command, result.as_ref().map_err(NotRun::grade)))?;
+        output.writer.flush()?;
         match result {
             Err(NotRun::Interrupted) => return Ok(None),
-            Err(NotRun::Failed(why)) => failures.push(format!("{} was not run to its end: {why}", challenge.name)),
+            Err(NotRun::Failed(why)) => failures.push(format!("{} did not finish: {why}", challenge.name)),
             Err(NotRun::NoProgram) => missing += 1,
             Ok(result) if challenge.is_met(result) => met += 1,
             Ok(result) if format == TableFormat::Text => {
                 failures.push(format!("{} {}", challenge.name, result.against(challenge)));
                 failures.push(format!("  {}", attempt.replay));
             }
-            // The table has the command.
+            // The Markdown table already contains the command.
             Ok(_) => {}
         }
         status = status.max(attempt.status());
@@ -173,64 +178,71 @@ fn one_row_a_challenge(
     write_notes(&failures, format, output)?;
     if format == TableFormat::Text {
         let without = if missing > 0 { format!(", {missing} without a program") } else { String::new() };
-        writeln!(output.page, "\n{met} of {} met{without}", challenges.len())?;
+        writeln!(output.writer, "\n{met} of {} met{without}", challenges.len())?;
     }
-    write_unused(entry, format, output)?;
-    Ok(Some((vec![suite(&entry.name, runner.seed, cases)], status)))
+    write_unused(submission, format, output)?;
+    Ok(Some((vec![suite(&submission.name, runner.seed, cases)], status)))
 }
 
-/// Prints a row for each of several people, with a column for each challenge.
-fn one_row_each(
-    runner: &Runner,
-    entries: &[Entry],
+/// Prints a table with one row per submission and one column per challenge.
+fn print_class_table(
+    runner: &ChallengeRunner,
+    submissions: &[Submission],
     challenges: &[&'static Challenge],
     format: TableFormat,
     output: &mut Output<'_>,
-) -> io::Result<Ran> {
-    let table = ClassTable::new(format, entries.iter().map(|entry| &*entry.name), challenges);
-    write!(output.page, "{}", table.head())?;
+) -> io::Result<TableResult> {
+    let table = ClassTable::new(format, submissions.iter().map(|submission| &*submission.name), challenges);
+    write!(output.writer, "{}", table.head())?;
     let (mut status, mut suites, mut failures) = (VALID, Vec::new(), Vec::new());
-    for entry in entries {
-        write!(output.page, "{}", table.name(&entry.name))?;
+    for submission in submissions {
+        write!(output.writer, "{}", table.name(&submission.name))?;
         let (mut met, mut cases) = (0, Vec::new());
         for challenge in challenges {
-            output.page.flush()?;
-            let attempt = runner.run(challenge, entry.programs.as_ref(), output)?;
-            let Attempt { challenge, result, .. } = &attempt;
+            output.writer.flush()?;
+            let attempt = runner.run(challenge, submission.programs.as_ref(), output)?;
+            let ChallengeRun { challenge, result, .. } = &attempt;
             if let Err(NotRun::Interrupted) = result {
-                writeln!(output.page)?;
+                writeln!(output.writer)?;
                 return Ok(None);
             }
             if let Err(NotRun::Failed(why)) = result {
-                failures.push(format!("{} of {} was not run to its end: {why}", challenge.name, entry.name));
+                failures.push(format!("{}: {} did not finish: {why}", submission.name, challenge.name));
             }
-            write!(output.page, "{}", table.cell(challenge, result.as_ref().map_err(NotRun::grade)))?;
+            write!(output.writer, "{}", table.cell(challenge, result.as_ref().map_err(NotRun::grade)))?;
             met += usize::from(result.as_ref().is_ok_and(|result| challenge.is_met(result)));
             status = status.max(attempt.status());
             cases.push(attempt.into_case());
         }
-        write!(output.page, "{}", table.end(met))?;
-        suites.push(suite(&entry.name, runner.seed, cases));
+        write!(output.writer, "{}", table.end(met))?;
+        suites.push(suite(&submission.name, runner.seed, cases));
     }
     write_notes(&failures, format, output)?;
-    for entry in entries {
-        write_unused(entry, format, output)?;
+    for submission in submissions {
+        write_unused(submission, format, output)?;
     }
     Ok(Some((suites, status)))
 }
 
-/// Says which files of the folder are not used, and how to name them.
-fn write_unused(entry: &Entry, format: TableFormat, output: &mut Output<'_>) -> io::Result<()> {
-    let unused = entry.programs.as_ref().and_then(Programs::unused);
-    unused.map_or(Ok(()), |unused| write_notes(&[unused, NAMES.to_owned()], format, output))
+/// Lists the files that matched no challenge, and explains how to name them.
+fn write_unused(submission: &Submission, format: TableFormat, output: &mut Output<'_>) -> io::Result<()> {
+    let unused = submission.programs.as_ref().and_then(Programs::unused);
+    unused.map_or(Ok(()), |unused| write_notes(&[unused, NAMING_HINT.to_owned()], format, output))
 }
 
-/// Writes a paragraph below the table, unless it has no lines.
+/// Writes a paragraph below the table, unless `lines` is empty. Indented lines are commands and are not wrapped.
 fn write_notes(lines: &[String], format: TableFormat, output: &mut Output<'_>) -> io::Result<()> {
     if !lines.is_empty() {
-        writeln!(output.page)?;
+        writeln!(output.writer)?;
     }
-    lines.iter().try_for_each(|line| writeln!(output.page, "{}", format.note(line)))
+    lines.iter().try_for_each(|line| {
+        let note = format.note(line);
+        if format == TableFormat::Text {
+            writeln!(output.writer, "{}", wrap_message(output.screen, &note))
+        } else {
+            writeln!(output.writer, "{note}")
+        }
+    })
 }
 
 fn suite(name: &str, seed: u64, cases: Vec<Case>) -> Suite {
@@ -242,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_are_named_by_the_parts_of_their_folders_that_differ() {
+    fn submissions_are_named_after_the_distinct_parts_of_their_paths() {
         let names = |paths: [&str; 2]| distinct_parts(&paths.map(PathBuf::from));
         assert_eq!(names(["submissions/ada/", "submissions/ben/"]), ["ada", "ben"]);
         assert_eq!(names(["/class/ada/bin", "/class/ben/bin"]), ["ada/bin", "ben/bin"]);
@@ -259,6 +271,6 @@ mod tests {
         assert_eq!(chosen("3c,1"), Ok(vec!["1", "3c"]));
         assert_eq!(chosen("3"), Ok(vec!["3a", "3b", "3c", "3d", "3e"]));
         assert_eq!(chosen("g-counter,unique-ids"), Ok(vec!["2", "4"]));
-        assert!(chosen("brodcast").is_err_and(|why| why.ends_with("did you mean \"broadcast\"?")));
+        assert!(chosen("brodcast").is_err_and(|error| error.to_string().ends_with("did you mean \"broadcast\"?")));
     }
 }

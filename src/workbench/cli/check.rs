@@ -1,4 +1,4 @@
-//! `gloomers check`: checks stored histories, of `gloomers`, Maelstrom or other programs.
+//! `gloomers check`: checks stored histories from gloomers, Maelstrom or other programs.
 
 use std::fs;
 use std::io::{self, BufRead};
@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::explain::messages;
-use super::{BAD_ARGUMENTS, Output, name_tested, reject};
+use super::{BAD_ARGUMENTS, Output, print_tested, reject};
 use crate::check::net::{Counts, Traffic};
 use crate::check::{self, Verdict};
-use crate::cli::options::{JudgementArguments, Rejection, judgement, workload_named, workloads};
+use crate::cli::options::{
+    ArgumentError, JudgementArguments, Rejection, ValueError, judgement, workload_named, workloads,
+};
 use crate::edn::{self, Value};
 use crate::explain::Evidence;
 use crate::history::{History, decoded, open};
@@ -20,11 +22,11 @@ use crate::report::findings::Findings;
 use crate::report::finish::{ReportOptions, print_json_error, print_report, status_of, time_limit};
 use crate::report::screen::Screen;
 use crate::report::summary::{Facts, closing, summary, warning_lines};
-use crate::terminal::write_line;
 use crate::workload::{Data, WorkloadKind, shape};
 
-/// The names of histories in a folder, the best first: `history.txt` has no times.
-const HISTORIES: [&str; 7] = [
+/// The history file names to look for in a folder, in order of preference. `history.txt` comes last because it has no
+/// timestamps.
+const HISTORY_FILES: [&str; 7] = [
     "history.edn",
     "history.edn.zst",
     "history.edn.gz",
@@ -34,36 +36,49 @@ const HISTORIES: [&str; 7] = [
     "history.txt.zst",
 ];
 
-/// The name of stdin among the histories.
+/// The history argument that stands for stdin.
 const STDIN: &str = "-";
 
-const STATUS: &str = "Exit status: 0 if every history is valid, 1 if one is not, 2 if that cannot be decided or \
-    nothing was judged, 254 for bad arguments and for a file that is not a history of the workload.";
+const AFTER_HELP: &str = "Exit status: 0 if every history is valid, 1 if a history is invalid, 2 if a history is \
+    undecided or nothing was checked, 254 for invalid arguments or a file that is not a history of the workload.";
 
-/// Checks stored histories, of gloomers or Maelstrom; also called analyze
+/// Check stored histories from gloomers or Maelstrom (alias: analyze)
 #[derive(Debug, Args)]
-#[command(after_help = workloads(STATUS))]
+#[command(after_help = workloads(AFTER_HELP))]
 pub(super) struct CheckArguments {
-    /// A history in EDN, JSON or as history.txt, packed or not; the folder it is in; or - for stdin
+    /// A history file (EDN, JSON or history.txt, optionally compressed), a folder that contains one, or - for stdin
     #[arg(required = true)]
     history: Vec<PathBuf>,
-    /// What was tested
+    /// The workload that produced the history (listed below)
     #[arg(short, long, value_name = "NAME")]
     workload: String,
     /// The value of every register before its first write, in EDN or JSON [default: nil]
     #[arg(long, value_name = "V")]
     initial_value: Option<String>,
-    /// Turn off Maelstrom's rule that every kind of operation must succeed at least once
+    /// Disable Maelstrom's rule that every kind of operation must succeed at least once
     #[arg(long)]
     no_stats: bool,
     #[command(flatten)]
     judgement: JudgementArguments,
 }
 
+/// The reason why a history cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HistoryError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The input is not a well-formed history.
+    #[error("{0}")]
+    Malformed(String),
+    /// The operations do not match the workload or its options.
+    #[error("{0}")]
+    Mismatch(String),
+}
+
 /// The validated arguments, which apply to every history.
-struct Request {
+struct CheckPlan {
     workload: WorkloadKind,
-    /// The options of the checkers, without the budget and the values that belong to one history.
+    /// The checker options. The time budget and the scenario values are filled in for each history.
     options: check::Options,
     rules: StoredRules,
     report: ReportOptions,
@@ -71,39 +86,39 @@ struct Request {
     unused: Vec<Note>,
 }
 
-/// Checks the histories and prints their reports; returns the exit status of the worst.
+/// Checks the histories and prints their reports. Returns the exit status for the worst verdict.
 pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let request = match Request::new(arguments) {
-        Ok(request) => request,
+    let plan = match CheckPlan::new(arguments) {
+        Ok(plan) => plan,
         Err(errors) => return reject(&Rejection::Errors(errors), output),
     };
-    let has_overview = arguments.history.len() > 1 && !request.report.json;
+    let has_overview = arguments.history.len() > 1 && !plan.report.json;
     let (mut verdicts, mut overview) = (Vec::new(), String::new());
     for path in &arguments.history {
         let name = quote(&path.display().to_string());
         if has_overview {
-            writeln!(output.page, "==> {name} <==")?;
+            writeln!(output.writer, "==> {name} <==")?;
         }
-        let verdict = request.check(path, output)?;
+        let verdict = plan.check(path, output)?;
         if has_overview {
-            writeln!(output.page)?;
+            writeln!(output.writer)?;
             overview.extend([name.as_str(), "\t", verdict.map_or("not checked", Verdict::word), "\n"]);
         }
         verdicts.push(verdict);
     }
-    write!(output.page, "{overview}")?;
+    write!(output.writer, "{overview}")?;
     let worst = verdicts.into_iter().try_fold(Verdict::True, |worst, verdict| Some(worst.merge(verdict?)));
     Ok(worst.map_or(BAD_ARGUMENTS, status_of))
 }
 
-impl Request {
-    /// Validates the arguments, or lists all errors.
+impl CheckPlan {
+    /// Validates the arguments, or returns all errors.
     fn new(arguments: &CheckArguments) -> Result<Self, Vec<String>> {
         let (judgement, workload) = (judgement(&arguments.judgement), workload_named(&arguments.workload));
         let initial = arguments.initial_value.as_deref().map_or(Ok(Value::Nil), initial_value);
         let is_stdin_repeated = arguments.history.iter().filter(|path| *path == Path::new(STDIN)).count() > 1;
         let repeated =
-            is_stdin_repeated.then(|| format!("\"{STDIN}\" is given twice, but stdin can be read only once"));
+            is_stdin_repeated.then(|| format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
         match (judgement, workload, initial, repeated) {
             (Ok((availability, consistency_models, report)), Ok(workload), Ok(initial_value), None) => {
                 let options = check::Options { availability, consistency_models, initial_value, ..Default::default() };
@@ -111,13 +126,14 @@ impl Request {
                 Ok(Self { workload, unused: unused_options(arguments, workload, &options), options, rules, report })
             }
             (judgement, workload, initial, repeated) => {
-                let others = workload.err().into_iter().chain(initial.err()).chain(repeated);
+                let invalid = workload.err().into_iter().chain(initial.err());
+                let others = invalid.map(|error| error.to_string()).chain(repeated);
                 Err(judgement.err().into_iter().flatten().chain(others).collect())
             }
         }
     }
 
-    /// Checks one history and prints its report; returns its verdict, or `None` if it cannot be checked.
+    /// Checks one history and prints its report. Returns the verdict, or `None` if the history cannot be checked.
     fn check(&self, path: &Path, output: &mut Output<'_>) -> io::Result<Option<Verdict>> {
         let file = (path != Path::new(STDIN)).then(|| file(path.to_owned()));
         let name = file.as_deref().unwrap_or(path).display().to_string();
@@ -126,15 +142,15 @@ impl Request {
             Err(problem) => {
                 let problem = format!("{} cannot be checked: {problem}", quote(&name));
                 if self.report.json {
-                    print_json_error(&problem, output.page)?;
+                    print_json_error(&problem, output.writer)?;
                 } else {
-                    write_line(output.page, problem)?;
+                    output.print(problem)?;
                 }
                 return Ok(None);
             }
         };
         let counts = file.as_ref().and_then(|file| counts(&file.with_file_name("results.edn")));
-        // A history of Maelstrom has no messages beside it, and no scenario.
+        // A Maelstrom run has neither a message journal nor a scenario.
         let messages = file.as_ref().and_then(|file| messages(file).ok());
         let evidence = messages.as_ref().map(|(setting, journal)| Evidence::new(setting, &history, journal));
         let sent = evidence.as_ref().map_or_else(Vec::new, Evidence::scenario_values);
@@ -144,11 +160,11 @@ impl Request {
 
         let (assessment, edn) = (&judged.assessment, judged.to_edn(&name));
         if self.report.json {
-            writeln!(output.page, "{}", edn.to_json())?;
+            writeln!(output.writer, "{}", edn.to_json())?;
             return Ok(Some(assessment.verdict));
         }
         if let Some((setting, _)) = &messages {
-            name_tested(&one_line(&setting.tested), output.page)?;
+            print_tested(&one_line(&setting.tested), output.writer)?;
         }
         let report = &*assessment.results.workload;
         let explained = match evidence.zip(file.as_deref()) {
@@ -162,46 +178,53 @@ impl Request {
         };
         let facts = Facts { notes: judged.notes.iter().map(ToString::to_string).collect(), ..Facts::default() };
         let (summary, closing) = (summary(assessment, &facts, output.screen), self.closing(&judged, output.screen));
-        print_report(output.page, output.screen, self.report.verbose.then_some(&edn), &explained, &summary, &closing)?;
+        print_report(
+            output.writer,
+            output.screen,
+            self.report.verbose.then_some(&edn),
+            &explained,
+            &summary,
+            &closing,
+        )?;
         Ok(Some(assessment.verdict))
     }
 
-    /// Reads the history in a file, or from stdin.
-    fn read(&self, file: Option<&Path>) -> Result<History, String> {
+    /// Reads the history from `file`, or from stdin if there is no file.
+    fn read(&self, file: Option<&Path>) -> Result<History, HistoryError> {
         let history = parsed(file.map_or_else(|| decoded(io::stdin()), open), self.workload)?;
         let initial = &self.options.initial_value;
         if self.workload.descriptor().data != Data::Versions || initial.is_nil() {
             return Ok(history);
         }
-        shape::with_initial_as_nil(history, initial).map_err(|error| error.to_string())
+        shape::with_initial_as_nil(history, initial).map_err(|error| HistoryError::Mismatch(error.to_string()))
     }
 
-    /// The end of a report. A failure of the statistics rule alone gets a line of its own, so that nobody takes it for
-    /// a violation of consistency.
+    /// Returns the closing lines of a report. A history that fails only the statistics rule gets its own message, so
+    /// that the failure is not mistaken for a consistency violation.
     fn closing(&self, judged: &StoredJudgement, screen: Screen) -> String {
         if !judged.fails_only_stats() {
             return closing(&judged.assessment, None, screen);
         }
-        let is_of_registers = self.workload.descriptor().data == Data::Registers;
-        let passes = if is_of_registers { "is linearizable" } else { "passes the check of its workload" };
-        format!(
-            "{}The history {passes}, but fails Maelstrom's statistics rule that every kind of operation succeeds at \
-             least once; --no-stats turns that rule off.",
-            warning_lines(&judged.assessment, screen)
-        )
+        let uses_registers = self.workload.descriptor().data == Data::Registers;
+        let passes = if uses_registers { "is linearizable" } else { "passes the workload's checker" };
+        let message = format!(
+            "The history {passes}, but it fails Maelstrom's statistics rule that every kind of operation must succeed \
+             at least once. Pass --no-stats to disable that rule."
+        );
+        format!("{}{}", warning_lines(&judged.assessment, screen), screen.wrap(&message, 0))
     }
 }
 
-/// Parses `--initial-value`. A bare word is a string, since a shell removes the quotes around it.
-fn initial_value(text: &str) -> Result<Value, String> {
+/// Parses `--initial-value`. A bare word is read as a string because the shell strips the quotes around it.
+fn initial_value(text: &str) -> Result<Value, ArgumentError> {
     match edn::read(text) {
         Ok(Value::Symbol(word)) => Ok(Value::Str(word)),
         Ok(value) => Ok(value),
-        Err(error) => Err(format!("Failed to validate \"--initial-value {}\": {error}", quote(text))),
+        Err(error) => Err(ArgumentError::invalid("initial-value", &quote(text), ValueError::parser(error))),
     }
 }
 
-/// A note for each option that was given and that the workload does not use.
+/// Returns a note for each given option that the workload does not use.
 fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &check::Options) -> Vec<Note> {
     let (data, given) = (workload.descriptor().data, &arguments.judgement);
     let unused = [
@@ -218,7 +241,7 @@ fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &
     models.map(Note::NotChecked).into_iter().chain(unused).collect()
 }
 
-/// The message counts of the results beside a history, which does not contain them.
+/// Reads the message counts from a results file, because a history does not contain them.
 fn counts(results: &Path) -> Option<Counts> {
     let results = edn::read(&fs::read_to_string(results).ok()?).ok()?;
     let net = results.get("net")?;
@@ -229,21 +252,21 @@ fn counts(results: &Path) -> Option<Counts> {
     Some(Counts { all: traffic("all")?, clients: traffic("clients")?, servers: traffic("servers")? })
 }
 
-/// The file of the history, where `path` may be its folder.
+/// Returns the history file in `path` if it is a folder, and otherwise `path` itself.
 pub(super) fn file(path: PathBuf) -> PathBuf {
     if !path.is_dir() {
         return path;
     }
-    let mut files = HISTORIES.iter().map(|name| path.join(name));
-    files.find(|file| file.exists()).unwrap_or_else(|| path.join(HISTORIES[0]))
+    let mut files = HISTORY_FILES.iter().map(|name| path.join(name));
+    files.find(|file| file.exists()).unwrap_or_else(|| path.join(HISTORY_FILES[0]))
 }
 
-/// Reads a history, whose operations must be those of the workload.
-pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, String> {
+/// Reads a history and checks that its operations belong to the workload.
+pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, HistoryError> {
     parsed(open(file), workload)
 }
 
-fn parsed(text: io::Result<Box<dyn BufRead>>, workload: WorkloadKind) -> Result<History, String> {
-    let history = History::read(text.map_err(|error| error.to_string())?).map_err(|error| error.to_string())?;
-    shape::prepared(workload, history).map_err(|foreign| foreign.to_string())
+fn parsed(text: io::Result<Box<dyn BufRead>>, workload: WorkloadKind) -> Result<History, HistoryError> {
+    let history = History::read(text?).map_err(|error| HistoryError::Malformed(error.to_string()))?;
+    shape::prepared(workload, history).map_err(|error| HistoryError::Mismatch(error.to_string()))
 }

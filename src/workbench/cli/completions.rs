@@ -1,4 +1,4 @@
-//! `gloomers completions`: scripts that complete commands, options and the names of workloads, faults and the like.
+//! `gloomers completions`: shell completion scripts for commands, options and values such as workloads and faults.
 
 use std::io;
 
@@ -13,26 +13,27 @@ use crate::report::finish::VALID;
 use crate::workload::WorkloadKind;
 use crate::workload::topology::Topology;
 
-/// Prints a script that completes commands and options, for a shell to read
+/// Print a shell completion script
 #[derive(Debug, Args)]
 pub(super) struct CompletionsArguments {
-    /// For which shell
+    /// The shell to generate the script for
     #[arg(value_name = "SHELL")]
     shell: Shell,
 }
 
-/// Prints the completions of a shell.
+/// Prints the completion script for a shell.
 pub(super) fn completions(arguments: &CompletionsArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    // The generator panics if it cannot write.
+    // Generate into memory, because clap_complete panics on a write error.
     let mut script = Vec::new();
     let mut program = Gloomers::command().mut_subcommands(|command| command.mut_args(with_values));
     clap_complete::generate(arguments.shell, &mut program, "gloomers", &mut script);
     let script = String::from_utf8_lossy(&script);
-    output.page.write_all(with_lists(arguments.shell, &script).as_bytes())?;
+    output.writer.write_all(with_lists(arguments.shell, &script).as_bytes())?;
     Ok(VALID)
 }
 
-/// An argument with the values that it takes. Commands take any text, so that they can reject it with a hint.
+/// Adds the possible values to an argument. The real parser does not declare them, because it accepts any string and
+/// validates it later with a better error message.
 fn with_values(argument: Arg) -> Arg {
     let values = match argument.get_id().as_str() {
         "workload" => WorkloadKind::ALL.map(WorkloadKind::name).to_vec(),
@@ -56,7 +57,7 @@ fn with_values(argument: Arg) -> Arg {
     argument.value_parser(values)
 }
 
-/// The script, with completions for each fault of a list such as `partition,ki`, which the generator cannot write.
+/// Patches the script to complete each fault in a list such as `partition,ki`, which `clap_complete` does not support.
 fn with_lists(shell: Shell, script: &str) -> String {
     let names = Fault::ALL.map(Fault::name).join(" ");
     match shell {
@@ -82,12 +83,12 @@ mod tests {
     use crate::report::screen::Screen;
 
     #[test]
-    fn every_shell_has_completions_of_every_command() {
+    fn every_shell_completes_every_command() {
         for shell in Shell::value_variants() {
             let mut text = Vec::new();
-            let mut output = Output { page: &mut text, screen: Screen::File, store: "".as_ref() };
-            completions(&CompletionsArguments { shell: *shell }, &mut output).expect("written");
-            let script = String::from_utf8(text).expect("text");
+            let mut output = Output { writer: &mut text, screen: Screen::File, store: "".as_ref() };
+            completions(&CompletionsArguments { shell: *shell }, &mut output).expect("the write succeeds");
+            let script = String::from_utf8(text).expect("valid text");
             for command in Gloomers::command().get_subcommands() {
                 assert!(script.contains(command.get_name()), "{shell}: {}", command.get_name());
             }
@@ -95,7 +96,7 @@ mod tests {
                 Shell::Bash => "compgen -P",
                 Shell::Zsh => "_values -s ,",
                 Shell::Fish => "__fish_complete_list ,",
-                // PowerShell and Elvish complete no values.
+                // The PowerShell and Elvish scripts do not complete values.
                 Shell::Elvish | Shell::PowerShell | _ => continue,
             };
             assert!(script.contains("txn-list-append") && script.contains(list), "{shell}: {script}");
@@ -103,10 +104,10 @@ mod tests {
     }
 
     #[test]
-    fn bash_completes_names_also_in_a_list() {
+    fn bash_completes_names_including_list_elements() {
         let mut script = Vec::new();
-        let mut output = Output { page: &mut script, screen: Screen::File, store: "".as_ref() };
-        completions(&CompletionsArguments { shell: Shell::Bash }, &mut output).expect("written");
+        let mut output = Output { writer: &mut script, screen: Screen::File, store: "".as_ref() };
+        completions(&CompletionsArguments { shell: Shell::Bash }, &mut output).expect("the write succeeds");
         for (line, expected) in [
             ("gloomers te", "test"),
             ("gloomers test -w txn-r", "txn-rw-register"),
@@ -119,7 +120,7 @@ mod tests {
                  \"${{COMP_WORDS[{last} - 1]}}\"; echo \"${{COMPREPLY[@]}}\"",
                 String::from_utf8_lossy(&script)
             );
-            let answer = std::process::Command::new("bash").args(["--norc", "-c", &ask]).output().expect("it starts");
+            let answer = std::process::Command::new("bash").args(["--norc", "-c", &ask]).output().expect("bash starts");
             assert_eq!(String::from_utf8_lossy(&answer.stdout).trim(), expected, "{line}: {answer:?}");
         }
     }

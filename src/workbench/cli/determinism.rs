@@ -1,4 +1,4 @@
-//! Whether a test comes out the same a second time, byte for byte; if not, where the two first differ.
+//! Compares two runs of a test byte for byte and finds their first difference.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,22 +13,23 @@ use crate::quote::quote;
 use crate::report::cause;
 use crate::report::store::COMPRESSED;
 
-/// How much of a line is shown before the difference, and from there on, in bytes.
-const BEFORE: usize = 60;
-const AFTER: usize = 120;
+/// The number of bytes of a line that are shown before the first difference.
+const CONTEXT_BEFORE: usize = 60;
+/// The number of bytes of a line that are shown from the first difference on.
+const CONTEXT_AFTER: usize = 120;
 
 /// The first difference between two runs.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct FirstDifference {
     file: String,
-    /// From 1.
+    /// The line number, starting at 1.
     line: usize,
-    /// The line in both runs, or what is left of it around the difference; `None` where the file has ended.
+    /// An excerpt of the line from each run, or `None` if the file ends before that line.
     lines: [Option<String>; 2],
 }
 
-/// Compares the messages, histories, results, causes and logs in the folders of two runs. The messages come first: the
-/// first difference shows there.
+/// Compares the messages, histories, results, causes and logs in two run folders. Messages are compared first because a
+/// divergence appears there earliest.
 pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>> {
     let compressed = format!("history.edn{COMPRESSED}");
     let mut files: Vec<_> =
@@ -49,7 +50,7 @@ pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>
     Ok(None)
 }
 
-/// The contents of a file, without its compression; nothing if there is no such file.
+/// Reads a file and decompresses it if necessary. A missing file is treated as empty.
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -73,7 +74,7 @@ fn first_difference(file: &str, first: &[u8], second: &[u8]) -> Option<FirstDiff
     let line = memchr::memchr_iter(b'\n', &first[..begin]).count() + 1;
     let excerpt = |bytes: &[u8]| {
         let end = memchr::memchr(b'\n', &bytes[begin..]).map_or(bytes.len(), |length| begin + length);
-        let (from, to) = (begin.max(same.saturating_sub(BEFORE)), end.min(same + AFTER));
+        let (from, to) = (begin.max(same.saturating_sub(CONTEXT_BEFORE)), end.min(same + CONTEXT_AFTER));
         let (left, right) = (if from > begin { "…" } else { "" }, if to < end { "…" } else { "" });
         let text = quote(&String::from_utf8_lossy(&bytes[from..to]));
         (begin < bytes.len()).then(|| format!("{left}{text}{right}"))
@@ -81,13 +82,13 @@ fn first_difference(file: &str, first: &[u8], second: &[u8]) -> Option<FirstDiff
     Some(FirstDifference { file: file.to_owned(), line, lines: [excerpt(first), excerpt(second)] })
 }
 
-/// Three lines for people.
+/// Formats three lines: the location, then the excerpt from each run.
 impl fmt::Display for FirstDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { file, line, lines } = self;
         write!(f, "{file}, line {line}")?;
-        for (run, line) in ["first", "again"].into_iter().zip(lines) {
-            write!(f, "\n    {run}   {}", line.as_deref().unwrap_or("(the file has ended)"))?;
+        for (run, line) in ["run 1", "run 2"].into_iter().zip(lines) {
+            write!(f, "\n    {run}   {}", line.as_deref().unwrap_or("(end of file)"))?;
         }
         Ok(())
     }
@@ -102,26 +103,26 @@ mod tests {
     }
 
     #[test]
-    fn what_is_the_same_has_no_difference() {
+    fn identical_files_have_no_difference() {
         assert_eq!(compared("a\nb\n", "a\nb\n"), None);
         assert_eq!(compared("", ""), None);
     }
 
     #[test]
-    fn the_first_line_that_differs_is_shown_as_it_is_in_both() {
-        let shown = "log, line 2\n    first   b 1\n    again   b 2";
+    fn the_first_differing_line_is_shown_for_both_runs() {
+        let shown = "log, line 2\n    run 1   b 1\n    run 2   b 2";
         assert_eq!(compared("a\nb 1\nc\n", "a\nb 2\nd\n").as_deref(), Some(shown));
-        let shown = "log, line 3\n    first   (the file has ended)\n    again   c";
+        let shown = "log, line 3\n    run 1   (end of file)\n    run 2   c";
         assert_eq!(compared("a\nb\n", "a\nb\nc\n").as_deref(), Some(shown));
-        let shown = "log, line 1\n    first   \n    again   b";
+        let shown = "log, line 1\n    run 1   \n    run 2   b";
         assert_eq!(compared("\na", "b\na").as_deref(), Some(shown));
     }
 
     #[test]
-    fn of_a_long_line_what_is_around_the_difference_is_shown() {
+    fn a_long_line_is_trimmed_around_the_difference() {
         let [first, second] = ["1", "2"].map(|middle| format!("{}{middle}{}", "x".repeat(500), "y".repeat(500)));
-        let shown = compared(&first, &second).expect("it differs");
-        let side = |middle| format!("…{}{middle}{}…", "x".repeat(BEFORE), "y".repeat(AFTER - 1));
-        assert_eq!(shown, format!("log, line 1\n    first   {}\n    again   {}", side("1"), side("2")));
+        let shown = compared(&first, &second).expect("the lines differ");
+        let side = |middle| format!("…{}{middle}{}…", "x".repeat(CONTEXT_BEFORE), "y".repeat(CONTEXT_AFTER - 1));
+        assert_eq!(shown, format!("log, line 1\n    run 1   {}\n    run 2   {}", side("1"), side("2")));
     }
 }

@@ -1,6 +1,7 @@
-//! The options of `gloomers test`: Maelstrom's (protocol §4), and further ones.
+//! The options of `gloomers test`: Maelstrom's options (protocol §4) and our additions.
 
 mod arguments;
+mod error;
 mod help;
 mod read;
 mod typo;
@@ -8,68 +9,69 @@ mod typo;
 use std::ffi::OsString;
 
 pub(super) use arguments::{JudgementArguments, TestArguments};
+pub(super) use error::{ArgumentError, ValueError};
 pub(super) use help::{heading, workloads};
 pub(super) use read::{
-    cannot_store, faults, for_builtin, invalid, jitter, judgement, options as read, probability, workload_named,
+    check_builtin_arguments, durability_error, faults, jitter, judgement, options as read, probability, workload_named,
 };
 pub use typo::Rejection;
-pub(super) use typo::{did_you_mean, parse, without_command};
+pub(super) use typo::{did_you_mean, parse, suggest_command};
 
-use crate::cli::{Command, Reporting, command};
+use crate::cli::{Command, ReportingCommand, command};
 use crate::report::finish::ReportOptions;
 use crate::runner::{TestConfig, TestError};
 use crate::simulation::Simulation;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The validated options of a command line.
+/// The validated options of `gloomers test`.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(clippy::struct_excessive_bools, reason = "flags of a command line")]
+#[expect(clippy::struct_excessive_bools, reason = "each field is a command-line flag")]
 pub struct Options {
     /// The configuration of the test.
     pub config: TestConfig,
-    /// How its results are reported.
+    /// How the results are reported.
     pub report: ReportOptions,
-    /// Whether to copy the stderr of nodes to stderr.
+    /// Whether to copy the nodes' stderr output to our stderr.
     pub log_stderr: bool,
-    /// Whether to report each message sent.
+    /// Whether to log each message when it is sent.
     pub log_net_send: bool,
-    /// Whether to report each message received.
+    /// Whether to log each message when it is received.
     pub log_net_recv: bool,
     /// The maximum number of tests to run.
     pub test_count: u64,
-    /// The seed of the first test; `None` for a random one.
+    /// The seed of the first test, or `None` to pick a seed at random.
     pub seed: Option<u64>,
     /// Whether to run each test twice and compare the runs.
     pub check_determinism: bool,
-    /// How often a failed test may be run again to find what its failure needs.
+    /// The maximum number of times that a failed test is rerun to find the faults that cause the failure.
     pub experiments: usize,
-    /// Where the test stops first.
+    /// The virtual time at which the test first stops.
     pub until: Option<Duration>,
-    /// Whether it then asks what to do.
+    /// Whether to prompt for commands when the test stops.
     pub interactive: bool,
-    /// Whether to show no progress.
+    /// Whether to hide progress output.
     pub quiet: bool,
-    /// Notes on options that have no effect.
+    /// Notes for the user about defaults that were applied and options that have no effect.
     pub notes: Vec<String>,
 }
 
 impl Options {
-    /// Parses and validates the arguments after `gloomers test`, with the parser of the whole command line.
+    /// Parses and validates the arguments that follow `gloomers test`.
     pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, Rejection> {
         let words: Vec<_> = std::iter::once("test".into()).chain(arguments).collect();
-        let Command::Reporting(Reporting::Test(arguments)) = command(&words)? else {
-            unreachable!("the first word is the command")
+        let Command::Reporting(ReportingCommand::Test(arguments)) = command(&words)? else {
+            unreachable!("the first argument is `test`")
         };
         read::options(&arguments)
     }
 }
 
 impl Simulation {
-    /// What `gloomers test --virtual-time` does with these options, on the node of this crate for their workload, which
-    /// is [`Simulation::workload`].
+    /// Creates the simulation that `gloomers test --virtual-time` runs with the options in `line`. It uses the built-in
+    /// node for the selected workload, which [`Simulation::workload`] returns.
     ///
     /// # Errors
-    /// [`TestError::InvalidConfig`] with all errors in the options.
+    /// Returns [`TestError::InvalidConfig`] listing every error in the options.
     pub fn command(line: &str) -> Result<Self, TestError> {
         let words = std::iter::once("--virtual-time").chain(line.split_whitespace());
         let options = Options::parse(words.map(Into::into));

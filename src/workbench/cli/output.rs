@@ -1,58 +1,92 @@
-//! The writer of the report for people: stdout, or stderr once stdout fails.
+//! Human-readable output: line wrapping, and a report writer that falls back from stdout to stderr.
 //!
-//! A full disk or a closed pipe must not lose the verdict of a test, so writing here never fails.
+//! A full disk or a closed pipe must not lose the verdict of a test, so the report writer never returns an error.
 
-use std::io::{self, IsTerminal as _, Write};
+use std::fmt::Display;
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
 
-use crate::report::screen::Screen;
-use crate::terminal::Filter;
+use crate::quote::one_line;
+use crate::report::screen::{Screen, hanging};
+use crate::terminal::{self, Filter};
 
-/// The width of a terminal that does not say how wide it is.
-const USUAL_WIDTH: usize = 80;
-/// In a narrower one, text is no easier to read for being broken.
-const LEAST_WIDTH: usize = 40;
+/// The width in columns assumed for a terminal that does not report its size.
+const DEFAULT_WIDTH: usize = 80;
+/// The minimum width in columns. Wrapping any narrower would not make text easier to read.
+const MIN_WIDTH: usize = 40;
 
-/// The buffer is flushed at this size, at the end of a line, and on demand.
-const BUFFER: usize = 8 << 10;
+/// The number of columns by which the continuation of a wrapped line is indented.
+pub(super) const HANGING_INDENT: usize = 4;
 
-/// What stdout appears on.
+/// The buffer is flushed when it reaches this many bytes, at the end of a line, and on request.
+const BUFFER_CAPACITY: usize = 8 << 10;
+
+/// Detects the kind of display that stdout is connected to.
 pub(super) fn screen() -> Screen {
-    let stdout = io::stdout();
-    if !stdout.is_terminal() {
+    screen_of(&io::stdout())
+}
+
+fn screen_of(stream: &(impl AsFd + IsTerminal)) -> Screen {
+    if !stream.is_terminal() {
         return Screen::File;
     }
-    let width = rustix::termios::tcgetwinsize(&stdout).map_or(0, |size| usize::from(size.ws_col));
-    let width = if width == 0 { USUAL_WIDTH } else { width.max(LEAST_WIDTH) };
+    let width = rustix::termios::tcgetwinsize(stream).map_or(0, |size| usize::from(size.ws_col));
+    let width = if width == 0 { DEFAULT_WIDTH } else { width.max(MIN_WIDTH) };
     Screen::Terminal { colors: std::env::var_os("NO_COLOR").is_none(), width }
 }
 
-/// A buffered writer to stdout that falls back to stderr. Everything passes a [`Filter`].
+/// Wraps a message that may have several lines, and indents all lines after the first.
+///
+/// Lines that are already indented hold commands or quoted input, and are never wrapped.
+pub(super) fn wrap_message(screen: Screen, message: &str) -> String {
+    let message = message.trim_end();
+    let indented = hanging(message);
+    let lines = message.split('\n').zip(indented.split('\n')).map(|(original, line)| {
+        if original.starts_with(' ') { one_line(line).into_owned() } else { screen.wrap(line, HANGING_INDENT) }
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Prints prose to stderr, wrapped. A write error is ignored because there is nowhere left to report it.
+pub(super) fn warn(text: impl Display) {
+    let wrapped = screen_of(&io::stderr()).wrap(&text.to_string(), HANGING_INDENT) + "\n";
+    terminal::Stderr::default().write_all(wrapped.as_bytes()).ok();
+}
+
+/// A buffered writer to stdout that falls back to stderr. All output passes through a [`Filter`].
 pub struct ReportWriter<O: Write, E: Write> {
     stdout: O,
     stderr: E,
     buffer: Vec<u8>,
     filter: Filter,
-    target: Target,
-    /// Whether the rest is needed although nobody reads stdout any more.
-    outlives_reader: bool,
+    destination: Destination,
+    /// Whether output continues on stderr after the reader of stdout closes the pipe.
+    survives_closed_pipe: bool,
 }
 
 #[derive(Clone, Copy)]
-enum Target {
+enum Destination {
     Stdout,
     Stderr,
-    /// Both have failed.
+    /// Output is discarded.
     Nowhere,
 }
 
 impl<O: Write, E: Write> ReportWriter<O, E> {
-    /// A writer with an empty buffer. `outlives_reader` tells whether the rest goes to stderr when the reader of a pipe
-    /// ends, as `head` does; other errors always lead there.
-    pub fn new(stdout: O, stderr: E, outlives_reader: bool) -> Self {
-        Self { stdout, stderr, buffer: Vec::new(), filter: Filter::default(), target: Target::Stdout, outlives_reader }
+    /// Creates a writer. If the reader of stdout closes the pipe, as `head` does, the remaining output goes to stderr
+    /// only if `survives_closed_pipe` is set. After any other error it always goes to stderr.
+    pub fn new(stdout: O, stderr: E, survives_closed_pipe: bool) -> Self {
+        Self {
+            stdout,
+            stderr,
+            buffer: Vec::new(),
+            filter: Filter::default(),
+            destination: Destination::Stdout,
+            survives_closed_pipe,
+        }
     }
 
-    /// Lets colors and links through if the screen shows them.
+    /// Lets colors and links through if the screen supports them.
     pub fn on(self, screen: Screen) -> Self {
         Self { filter: Filter::new(matches!(screen, Screen::Terminal { colors: true, .. })), ..self }
     }
@@ -61,7 +95,7 @@ impl<O: Write, E: Write> ReportWriter<O, E> {
 impl<O: Write, E: Write> Write for ReportWriter<O, E> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.buffer.extend_from_slice(bytes);
-        if self.buffer.len() >= BUFFER || bytes.ends_with(b"\n") {
+        if self.buffer.len() >= BUFFER_CAPACITY || bytes.ends_with(b"\n") {
             self.flush()?;
         }
         Ok(bytes.len())
@@ -69,20 +103,20 @@ impl<O: Write, E: Write> Write for ReportWriter<O, E> {
 
     fn flush(&mut self) -> io::Result<()> {
         let text = self.filter.apply(&String::from_utf8_lossy(&self.buffer));
-        if let Target::Stdout = self.target
+        if let Destination::Stdout = self.destination
             && let Err(error) = self.stdout.write_all(text.as_bytes()).and_then(|()| self.stdout.flush())
         {
-            if error.kind() == io::ErrorKind::BrokenPipe && !self.outlives_reader {
-                self.target = Target::Nowhere;
+            if error.kind() == io::ErrorKind::BrokenPipe && !self.survives_closed_pipe {
+                self.destination = Destination::Nowhere;
             } else {
-                self.target = Target::Stderr;
-                writeln!(self.stderr, "stdout cannot be written ({error}); the rest is here:").ok();
+                self.destination = Destination::Stderr;
+                writeln!(self.stderr, "Cannot write to stdout ({error}); continuing on stderr:").ok();
             }
         }
-        if let Target::Stderr = self.target
+        if let Destination::Stderr = self.destination
             && self.stderr.write_all(text.as_bytes()).and_then(|()| self.stderr.flush()).is_err()
         {
-            self.target = Target::Nowhere;
+            self.destination = Destination::Nowhere;
         }
         self.buffer.clear();
         Ok(())
@@ -96,23 +130,23 @@ mod tests {
     /// A writer with a limited capacity.
     struct Disk {
         capacity: usize,
-        taken: Vec<u8>,
+        written: Vec<u8>,
     }
 
     impl Disk {
         fn of(capacity: usize) -> Self {
-            Self { capacity, taken: Vec::new() }
+            Self { capacity, written: Vec::new() }
         }
 
         fn text(&self) -> &str {
-            std::str::from_utf8(&self.taken).expect("text")
+            std::str::from_utf8(&self.written).expect("valid text")
         }
     }
 
     impl Write for Disk {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let count = bytes.len().min(self.capacity - self.taken.len());
-            self.taken.extend_from_slice(&bytes[..count]);
+            let count = bytes.len().min(self.capacity - self.written.len());
+            self.written.extend_from_slice(&bytes[..count]);
             if count == 0 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(count) }
         }
 
@@ -122,19 +156,26 @@ mod tests {
     }
 
     #[test]
-    fn once_stdout_fails_the_rest_goes_to_stderr_from_the_line_that_failed() {
+    fn prose_is_wrapped_but_indented_commands_are_not() {
+        let screen = Screen::Terminal { colors: false, width: 20 };
+        let message = "this sentence does not fit:\n  gloomers test -w echo --rate 5\n";
+        assert_eq!(wrap_message(screen, message), "this sentence does\n    not fit:\n  gloomers test -w echo --rate 5");
+    }
+
+    #[test]
+    fn output_continues_on_stderr_from_the_line_that_stdout_rejected() {
         let mut writer = ReportWriter::new(Disk::of(10), Disk::of(1_000), false);
         for line in ["seed\n", "verdict\n", "results\n"] {
-            writer.write_all(line.as_bytes()).expect("it never fails");
+            writer.write_all(line.as_bytes()).expect("the writer never fails");
         }
         assert!(writer.stdout.text().starts_with("seed\n"));
         assert_eq!(
             writer.stderr.text(),
-            "stdout cannot be written (no storage space); the rest is here:\nverdict\nresults\n"
+            "Cannot write to stdout (no storage space); continuing on stderr:\nverdict\nresults\n"
         );
     }
 
-    /// A pipe that nobody reads any more.
+    /// A pipe whose reader has exited.
     struct ClosedPipe;
 
     impl Write for ClosedPipe {
@@ -148,12 +189,12 @@ mod tests {
     }
 
     #[test]
-    fn once_the_reader_has_ended_the_rest_goes_to_stderr_only_if_it_is_needed() {
-        for (outlives_reader, expected) in
-            [(false, ""), (true, "stdout cannot be written (broken pipe); the rest is here:\nverdict\n")]
+    fn output_continues_after_a_closed_pipe_only_if_requested() {
+        for (survives_closed_pipe, expected) in
+            [(false, ""), (true, "Cannot write to stdout (broken pipe); continuing on stderr:\nverdict\n")]
         {
-            let mut writer = ReportWriter::new(ClosedPipe, Disk::of(1_000), outlives_reader);
-            writeln!(writer, "verdict").expect("it never fails");
+            let mut writer = ReportWriter::new(ClosedPipe, Disk::of(1_000), survives_closed_pipe);
+            writeln!(writer, "verdict").expect("the writer never fails");
             assert_eq!(writer.stderr.text(), expected);
         }
     }
@@ -161,15 +202,15 @@ mod tests {
     #[test]
     fn while_stdout_works_nothing_goes_to_stderr() {
         let mut writer = ReportWriter::new(Disk::of(1_000), Disk::of(1_000), false);
-        write!(writer, "the beginning and ").expect("it never fails");
-        assert_eq!(writer.stdout.text(), "", "a line is written whole");
-        writeln!(writer, "a line").expect("it never fails");
+        write!(writer, "the beginning and ").expect("the writer never fails");
+        assert_eq!(writer.stdout.text(), "", "an incomplete line stays in the buffer");
+        writeln!(writer, "a line").expect("the writer never fails");
         assert_eq!((writer.stdout.text(), writer.stderr.text()), ("the beginning and a line\n", ""));
     }
 
     #[test]
     fn writing_does_not_fail_if_both_are_full() {
         let mut writer = ReportWriter::new(Disk::of(0), Disk::of(0), false);
-        writer.write_all(b"verdict\n").and_then(|()| writer.write_all(b"results\n")).expect("it never fails");
+        writer.write_all(b"verdict\n").and_then(|()| writer.write_all(b"results\n")).expect("the writer never fails");
     }
 }

@@ -1,7 +1,7 @@
-//! Progress of a test on stderr: a bar on a terminal, else a line every few seconds. A test in virtual time, whose
-//! duration is not known in advance, shows progress only after some seconds of real time.
+//! Shows the progress of a test on stderr: a bar on a terminal, otherwise a line every few seconds. A test in virtual
+//! time takes an unknown amount of real time, so its progress appears only after a few seconds.
 
-#![expect(clippy::disallowed_methods, reason = "progress is shown in real time, also of a test in virtual time")]
+#![expect(clippy::disallowed_methods, reason = "progress updates use the real clock, even in virtual time")]
 
 use std::io::{self, BufReader, IsTerminal as _, Read};
 use std::time::Instant;
@@ -9,6 +9,7 @@ use std::time::Instant;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
 use crate::cli::options::Options;
+use crate::cli::output::warn;
 use crate::cli::prompt::Prompt;
 use crate::cluster::OutputTail;
 use crate::cluster::crash_output::{cause, kind_of_cause};
@@ -22,60 +23,62 @@ use crate::scenario::{Scenario, in_words};
 use crate::terminal;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The interval between updates of the bar, and between lines.
-const BAR_STEP: Duration = Duration::from_millis(100);
-const LINE_STEP: Duration = Duration::from_secs(5);
-/// The maximum rate of writes to the terminal.
+/// The interval between updates of the progress bar.
+const BAR_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between progress lines when there is no bar.
+const LINE_INTERVAL: Duration = Duration::from_secs(5);
+/// The maximum rate at which the bar is redrawn.
 const DRAWS_PER_SECOND: u8 = 10;
 
 /// Shows the progress of one test on stderr.
 #[derive(Debug)]
-pub struct Progress<'a> {
-    /// Present if stderr is a terminal to which nothing else writes.
+pub struct TestProgress<'a> {
+    /// The progress bar. Present only if stderr is a terminal that nothing else writes to.
     bar: Option<ProgressBar>,
     quiet: bool,
-    /// Whether sent messages, and received ones, are shown.
+    /// Whether to log sent messages and received messages, respectively.
     messages: (bool, bool),
     phase: Phase,
     invoked: u64,
     faults: u64,
-    /// The faults that are active.
+    /// The names of the currently active faults.
     active: Vec<&'static str>,
     next_update: NextUpdate,
-    /// The causes for which nodes have ended.
-    causes: Vec<String>,
-    /// Where the test stops first, and who is asked then.
+    /// The kinds of crash that were already reported.
+    crash_kinds: Vec<String>,
+    /// The time of the first stop, and the prompt that handles stops.
     stop: Option<(Duration, Prompt)>,
-    /// What is typed at the prompt.
-    typed: BufReader<Typed<'a>>,
+    /// The input for the prompt.
+    input: BufReader<InterruptibleStdin<'a>>,
 }
 
-/// Stdin until its end, or until a signal is caught.
+/// Reads stdin, and reports the end of input once a signal is caught.
 #[derive(Debug)]
-struct Typed<'a>(Option<Caught<'a>>);
+struct InterruptibleStdin<'a>(Option<Caught<'a>>);
 
-impl Read for Typed<'_> {
+impl Read for InterruptibleStdin<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let stdin = io::stdin();
         if self.0.as_ref().is_some_and(|caught| !caught.wait_for(&stdin)) {
             return Ok(0);
         }
-        // Not through the buffer of the standard library, which would hide from the next wait what is left in it.
+        // Bypass the standard library's buffer, because the next wait would not see input left in that buffer.
         Ok(rustix::io::read(&stdin, into)?)
     }
 }
 
-/// When the display next changes.
+/// The time of the next progress update.
 #[derive(Debug)]
 enum NextUpdate {
-    /// At this time of the test, in nanoseconds.
+    /// A time on the test's clock, in nanoseconds. Used for tests in real time.
     AtTestTime(i64),
-    /// At this instant of real time, for a test in virtual time.
+    /// An instant on the real clock. Used for tests in virtual time.
     AtInstant(Instant),
 }
 
-impl<'a> Progress<'a> {
-    /// Progress of a test in real time. There is no bar if anything else writes to stderr during the test.
+impl<'a> TestProgress<'a> {
+    /// Creates the progress display for a test in real time. There is no bar if anything else writes to stderr during
+    /// the test.
     pub fn new(options: &Options) -> Self {
         let &Options { quiet, log_stderr, log_net_send, log_net_recv, .. } = options;
         let others_write = log_net_send || log_net_recv || log_stderr && !options.config.virtual_time;
@@ -96,65 +99,75 @@ impl<'a> Progress<'a> {
             faults: 0,
             active: Vec::new(),
             next_update: NextUpdate::AtTestTime(0),
-            causes: Vec::new(),
+            crash_kinds: Vec::new(),
             stop: options.until.map(|at| (at, Prompt::new(&options.config, options.interactive))),
-            typed: BufReader::new(Typed(None)),
+            input: BufReader::new(InterruptibleStdin(None)),
         }
     }
 
-    /// Interrupts the test when a signal is caught, for clusters that do not.
+    /// Interrupts the test when a signal is caught, for clusters that do not handle signals themselves.
     pub fn until(mut self, caught: Caught<'a>) -> Self {
-        self.typed = BufReader::new(Typed(Some(caught)));
+        self.input = BufReader::new(InterruptibleStdin(Some(caught)));
         self
     }
 
-    /// Progress of a test in virtual time, which is silent for the first seconds.
+    /// Adapts the display to a test in virtual time, which shows no progress for the first few seconds.
     pub fn in_virtual_time(self) -> Self {
-        Self { next_update: NextUpdate::AtInstant(Instant::now() + LINE_STEP), ..self }
+        Self { next_update: NextUpdate::AtInstant(Instant::now() + LINE_INTERVAL), ..self }
     }
 
-    /// The scenario of the test with what was done at the prompt, unless nothing was done.
+    /// Returns the test's scenario plus the actions entered at the prompt, or `None` if there is no prompt or no step.
     pub fn scenario(&self) -> Option<&Scenario> {
         self.stop.as_ref().map(|(_, prompt)| prompt.scenario()).filter(|scenario| !scenario.steps().is_empty())
     }
 
-    /// Whether to show progress at this time of the test; schedules the next update.
+    /// Returns whether an update is due at test time `time_ns`, and if so schedules the next one.
     fn is_due(&mut self, time_ns: i64) -> bool {
-        let step = if self.bar.is_some() { BAR_STEP } else { LINE_STEP };
+        let interval = if self.bar.is_some() { BAR_INTERVAL } else { LINE_INTERVAL };
         match &mut self.next_update {
             NextUpdate::AtTestTime(next) if time_ns < *next => false,
             NextUpdate::AtTestTime(next) => {
                 let first = *next == 0;
-                *next = time_ns + i64::try_from(step.as_nanos()).unwrap_or(i64::MAX);
+                *next = time_ns + i64::try_from(interval.as_nanos()).expect("the interval is a few seconds at most");
                 self.bar.is_some() || !first
             }
             NextUpdate::AtInstant(next) => {
                 let now = Instant::now();
                 let due = now >= *next;
                 if due {
-                    *next = now + step;
+                    *next = now + interval;
                 }
                 due
             }
         }
     }
 
-    /// Whether what goes wrong is told when it happens; a test in virtual time is over before anyone has read it.
-    const fn tells_at_once(&self) -> bool {
+    /// Returns whether problems are printed as they happen. A test in virtual time ends before anyone could read them.
+    const fn reports_immediately(&self) -> bool {
         !self.quiet && matches!(self.next_update, NextUpdate::AtTestTime(_))
     }
 
-    fn print(&self, line: &str) {
+    /// Prints prose, wrapped.
+    fn print(&self, text: &str) {
+        self.above_bar(|| warn(text));
+    }
+
+    /// Prints a message or a line of a node's output, which must not be wrapped.
+    fn print_verbatim(&self, line: &str) {
+        self.above_bar(|| terminal::note(line));
+    }
+
+    fn above_bar(&self, print: impl FnOnce()) {
         match &self.bar {
-            Some(bar) => bar.suspend(|| terminal::note(line)),
-            None => terminal::note(line),
+            Some(bar) => bar.suspend(print),
+            None => print(),
         }
     }
 
     fn on_fault(&mut self, op: &Op) {
         let Some(turn) = Turn::of(&op.f) else { return };
         let (fault, begins) = (turn.fault().name(), matches!(turn, Turn::Begins(_)));
-        // Each operation is in the history twice: its invocation and its completion, which has the outcome as value.
+        // Each nemesis operation appears twice in the history. Only the completion has the outcome as its value.
         let is_completion = matches!(op.value, Value::Vector(_) | Value::Map(_));
         self.faults += u64::from(begins && !is_completion);
         self.active.retain(|active| *active != fault);
@@ -163,11 +176,15 @@ impl<'a> Progress<'a> {
         }
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
+    #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
     fn state(&self, time_ns: i64) -> String {
         let rate = self.invoked as f64 / (time_ns as f64 / 1e9).max(0.001);
-        let now = if self.active.is_empty() { "none".to_owned() } else { self.active.join(", ") };
-        let faults = if self.faults == 0 { String::new() } else { format!(", {} faults, now {now}", self.faults) };
+        let active = if self.active.is_empty() { "none".to_owned() } else { self.active.join(", ") };
+        let faults = match self.faults {
+            0 => String::new(),
+            1 => format!(", 1 fault (active: {active})"),
+            count => format!(", {count} faults (active: {active})"),
+        };
         format!("{} ops, {rate:.1}/s{faults}", self.invoked)
     }
 }
@@ -178,20 +195,21 @@ fn name(phase: Phase) -> &'static str {
         Phase::SettingUp => "setting up",
         Phase::Main => "running operations",
         Phase::Recovering => "waiting for recovery (10 s)",
-        Phase::Final => "final operations",
-        Phase::Ending => "ending the nodes",
+        Phase::Final => "running final operations",
+        Phase::Ending => "stopping the nodes",
     }
 }
 
-impl Watch for Progress<'_> {
+impl Watch for TestProgress<'_> {
     fn on_phase(&mut self, phase: Phase) {
         self.phase = phase;
-        if let Some((at, _)) = self.stop.as_ref().filter(|(_, prompt)| phase == Phase::Ending && !prompt.was_asked()) {
-            self.print(&format!("the test ended before {}, where --until was to stop it", in_words(*at)));
+        if let Some((at, _)) = self.stop.as_ref().filter(|(_, prompt)| phase == Phase::Ending && !prompt.has_stopped())
+        {
+            self.print(&format!("the test ended before it reached --until {}", in_words(*at)));
         }
         match &self.bar {
             Some(bar) if phase == Phase::Ending => bar.finish_and_clear(),
-            // It may finish at once.
+            // A test in virtual time may finish almost immediately, so its phases are not announced.
             Some(_) | None if matches!(self.next_update, NextUpdate::AtInstant(_)) => {}
             Some(bar) => {
                 bar.set_message(name(phase));
@@ -211,7 +229,7 @@ impl Watch for Progress<'_> {
         if self.quiet || self.phase != Phase::Main || !self.is_due(op.time) {
             return;
         }
-        let seconds = u64::try_from(op.time / 1_000_000_000).unwrap_or_default();
+        let seconds = u64::try_from(op.time / 1_000_000_000).expect("operation times are not negative");
         match &self.bar {
             Some(bar) => {
                 bar.set_message(self.state(op.time));
@@ -222,20 +240,23 @@ impl Watch for Progress<'_> {
     }
 
     fn on_muted(&mut self, muted: &Muted) {
-        if self.tells_at_once() {
-            self.print(&format!("{} is ignored from now on: it printed {}: {}", muted.node, muted.reason, muted.line));
+        if self.reports_immediately() {
+            self.print(&format!("{} is ignored from now on because it printed {}:", muted.node, muted.reason));
+            self.print_verbatim(&format!("    {}", muted.line));
         }
     }
 
     fn on_death(&mut self, node: &str, status: &str, output_tail: &OutputTail) {
         let kind = kind_of_cause(&output_tail.stderr);
-        if !self.tells_at_once() || self.phase == Phase::Starting || self.causes.contains(&kind) {
-            // The report has them all.
+        if !self.reports_immediately() || self.phase == Phase::Starting || self.crash_kinds.contains(&kind) {
+            // The final report lists every crash.
             return;
         }
-        let cause = cause(&output_tail.stderr).unwrap_or_else(|| "it wrote nothing to stderr".to_owned());
-        self.print(&format!("{node} died ({status}): {cause}"));
-        self.causes.push(kind);
+        match cause(&output_tail.stderr) {
+            Some(cause) => self.print_verbatim(&format!("{node} crashed ({status}): {cause}")),
+            None => self.print(&format!("{node} crashed ({status}) without writing to stderr")),
+        }
+        self.crash_kinds.push(kind);
     }
 
     fn first_stop(&self) -> Option<Duration> {
@@ -244,15 +265,15 @@ impl Watch for Progress<'_> {
 
     fn on_stop(&mut self, moment: &Moment) -> Resume {
         let Some((_, prompt)) = &mut self.stop else { return Resume::Until(None) };
-        prompt.ask(moment, &mut self.typed, &mut terminal::Stderr::default())
+        prompt.ask(moment, &mut self.input, &mut terminal::Stderr::default())
     }
 
     fn on_answer(&mut self, node: &str, answer: &str) {
-        self.print(&format!("send to {node}: {answer}"));
+        self.print_verbatim(&format!("send to {node}: {answer}"));
     }
 
     fn is_interrupted(&self) -> bool {
-        self.typed.get_ref().0.as_ref().is_some_and(Caught::is_raised)
+        self.input.get_ref().0.as_ref().is_some_and(Caught::is_raised)
     }
 
     fn follows_messages(&self) -> (bool, bool) {
@@ -263,7 +284,7 @@ impl Watch for Progress<'_> {
         if let Some((_, prompt)) = &mut self.stop {
             prompt.on_message(line);
         } else {
-            self.print(line);
+            self.print_verbatim(line);
         }
     }
 }
@@ -274,12 +295,12 @@ mod tests {
     use crate::nemesis::Fault;
 
     fn options(line: &str) -> Options {
-        Options::parse(line.split(' ').map(Into::into)).expect("a good command line")
+        Options::parse(line.split(' ').map(Into::into)).expect("a valid command line")
     }
 
     #[test]
-    fn progress_follows_the_time_of_the_test_or_in_virtual_time_real_time() {
-        let progress = || Progress::new(&options("-w echo --log-stderr"));
+    fn updates_follow_the_test_clock_in_real_time_and_the_real_clock_in_virtual_time() {
+        let progress = || TestProgress::new(&options("-w echo --log-stderr"));
         let mut real = progress();
         let seconds = [0, 1, 5, 6, 10, 11];
         let due: Vec<_> = seconds.into_iter().filter(|second| real.is_due(second * 1_000_000_000 + 1)).collect();
@@ -292,7 +313,7 @@ mod tests {
 
     #[test]
     fn every_fault_is_counted_when_it_begins_and_inactive_when_it_ends() {
-        let mut progress = Progress::new(&options("-w echo --quiet"));
+        let mut progress = TestProgress::new(&options("-w echo --quiet"));
         let mut record = |f: &'static str, value: Value| {
             let (kind, process) = (OpKind::Info, Process::Nemesis);
             let op = Op { index: 0, time: 0, kind, process, f: f.into(), value, error: None, extra: Vec::new() };

@@ -1,132 +1,135 @@
-//! The prompt of `gloomers test --interactive`, and what `--until` shows.
+//! The prompt for `gloomers test --interactive`, and the state dump that `--until` prints.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, Write};
 
+use super::output::wrap_message;
 use crate::quote::one_line;
-use crate::report::screen::hanging;
+use crate::report::screen::Screen;
 use crate::runner::{Moment, Resume, TestConfig};
 use crate::scenario::{ACTIONS, Action, Scenario, ScenarioStep, duration, in_words, not_a_duration};
 
-/// The most messages that are listed.
+/// The maximum number of messages in a list.
 const MAX_MESSAGES: usize = 20;
-/// The longest line of a state or a message in a list, in characters.
+/// The maximum length of a listed node state or message, in characters.
 const MAX_WIDTH: usize = 160;
 
 const COMMANDS: &str = "\
-nodes             the state of each node, a line each
-state A           all of it, for one node
-messages          the messages under way
-step              go on until something happens
-run 100ms         go on for so long
-continue          go on to the end
-quit              end the test here
-and what can be done to it:
+nodes             show the state of each node, one per line
+state A           show the full state of node A
+messages          list the messages in flight
+step              run until the next event
+run 100ms         run for the given time
+continue          run to the end of the test
+quit              end the test now
+Faults and requests:
 ";
 
-/// Asks how a stopped test goes on, and keeps what it is told to do.
+/// Reads commands while a test is stopped, and records the actions that the user enters.
 #[derive(Debug)]
 pub(super) struct Prompt {
     nodes: Vec<String>,
-    asks: bool,
-    was_asked: bool,
-    /// The last messages since the last stop, and how many there were before them.
+    is_interactive: bool,
+    has_stopped: bool,
+    /// The most recent messages since the last stop.
     messages: VecDeque<String>,
-    missed: usize,
-    /// The scenario of the test, and what was done at the prompt.
+    /// The number of messages since the last stop that no longer fit in `messages`.
+    omitted: usize,
+    /// The test's scenario plus the actions entered at the prompt.
     scenario: Scenario,
 }
 
 impl Prompt {
-    /// A prompt for these nodes; one that does not ask shows everything once and ends the test.
-    pub(super) fn new(config: &TestConfig, asks: bool) -> Self {
+    /// Creates a prompt. If `is_interactive` is false, the first stop prints the state and ends the test.
+    pub(super) fn new(config: &TestConfig, is_interactive: bool) -> Self {
         let TestConfig { nodes, scenario, .. } = config.clone();
-        Self { nodes, asks, was_asked: false, messages: VecDeque::new(), missed: 0, scenario }
+        Self { nodes, is_interactive, has_stopped: false, messages: VecDeque::new(), omitted: 0, scenario }
     }
 
-    /// The scenario of the test, and what was done at the prompt.
+    /// Returns the test's scenario plus the actions entered at the prompt.
     pub(super) fn scenario(&self) -> &Scenario {
         &self.scenario
     }
 
-    /// Whether the test has stopped at all.
-    pub(super) fn was_asked(&self) -> bool {
-        self.was_asked
+    /// Returns whether the test has stopped at least once.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.has_stopped
     }
 
-    /// A message was sent or received.
+    /// Records a message that was sent or received.
     pub(super) fn on_message(&mut self, message: &str) {
         if self.messages.len() == MAX_MESSAGES {
             self.messages.pop_front();
-            self.missed += 1;
+            self.omitted += 1;
         }
-        self.messages.push_back(short(message));
+        self.messages.push_back(truncated(message));
     }
 
-    /// Shows where the test is, and reads lines until one lets it go on; the end of input ends it.
-    pub(super) fn ask(&mut self, moment: &Moment, input: &mut dyn BufRead, page: &mut dyn Write) -> Resume {
-        self.was_asked = true;
-        if !self.asks {
-            writeln!(page, "at {}", in_words(moment.at)).ok();
-            self.show_nodes(moment, page);
-            show_messages(moment, page);
+    /// Shows the recent messages and reads commands until one resumes the test. The end of input ends the test.
+    pub(super) fn ask(&mut self, moment: &Moment, input: &mut dyn BufRead, out: &mut dyn Write) -> Resume {
+        self.has_stopped = true;
+        if !self.is_interactive {
+            writeln!(out, "at {}", in_words(moment.at)).ok();
+            self.show_nodes(moment, out);
+            show_messages(moment, out);
             return Resume::End;
         }
-        if self.missed > 0 {
-            writeln!(page, "... {} messages before these", std::mem::take(&mut self.missed)).ok();
+        if self.omitted > 0 {
+            let omitted = std::mem::take(&mut self.omitted);
+            writeln!(out, "... {omitted} earlier {} not shown", if omitted == 1 { "message" } else { "messages" }).ok();
         }
         for line in self.messages.drain(..) {
-            writeln!(page, "{line}").ok();
+            writeln!(out, "{line}").ok();
         }
         loop {
-            write!(page, "{}> ", in_words(moment.at)).ok();
-            page.flush().ok();
+            write!(out, "{}> ", in_words(moment.at)).ok();
+            out.flush().ok();
             let mut line = Vec::new();
             if !input.read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
-                writeln!(page).ok();
+                writeln!(out).ok();
                 return Resume::End;
             }
-            if let Some(resume) = self.command(String::from_utf8_lossy(&line).trim(), moment, page) {
+            if let Some(resume) = self.command(String::from_utf8_lossy(&line).trim(), moment, out) {
                 return resume;
             }
         }
     }
 
-    /// Carries out a line, if it shows something; else says how the test goes on.
-    fn command(&mut self, line: &str, moment: &Moment, page: &mut dyn Write) -> Option<Resume> {
+    /// Executes one command. Returns how to resume the test, or `None` to prompt again.
+    fn command(&mut self, line: &str, moment: &Moment, out: &mut dyn Write) -> Option<Resume> {
         let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         match (word, rest.trim()) {
             ("", _) => None,
             ("help", _) => {
-                writeln!(page, "{COMMANDS}{ACTIONS}").ok();
+                writeln!(out, "{COMMANDS}{ACTIONS}").ok();
                 None
             }
             ("nodes", _) | ("state", "") => {
-                self.show_nodes(moment, page);
+                self.show_nodes(moment, out);
                 None
             }
             ("state", name) => {
-                match self.nodes.iter().position(|node| node == name) {
-                    Some(node) => writeln!(page, "{}", moment.states[node]).ok(),
-                    None => {
-                        writeln!(page, "there is no node {name:?}; there are {}", one_line(&self.nodes.join(", "))).ok()
-                    }
-                };
+                if let Some(node) = self.nodes.iter().position(|node| node == name) {
+                    writeln!(out, "{}", moment.states[node]).ok();
+                } else {
+                    let nodes = self.nodes.join(", ");
+                    print_error(out, format_args!("unknown node {name:?}; the nodes are {}", one_line(&nodes)));
+                }
                 None
             }
             ("messages", _) => {
-                show_messages(moment, page);
+                show_messages(moment, out);
                 None
             }
             ("step" | "continue" | "quit", more) if !more.is_empty() => {
-                writeln!(page, "{word} stands alone").ok();
+                print_error(out, format_args!("{word} takes no arguments"));
                 None
             }
             ("step", "") => Some(Resume::Step),
             ("run", time) => {
                 let until = duration(time).map(|time| moment.at.saturating_add(time));
                 if until.is_none() {
-                    writeln!(page, "{}", not_a_duration(time)).ok();
+                    print_error(out, not_a_duration(time));
                 }
                 until.map(|until| Resume::Until(Some(until)))
             }
@@ -139,35 +142,40 @@ impl Prompt {
                     Some(Resume::Do(step))
                 }
                 Err(why) => {
-                    writeln!(page, "{}\nhelp shows all commands", hanging(&why)).ok();
+                    print_error(out, why);
+                    writeln!(out, "Type \"help\" for a list of commands.").ok();
                     None
                 }
             },
         }
     }
 
-    fn show_nodes(&self, moment: &Moment, page: &mut dyn Write) {
+    fn show_nodes(&self, moment: &Moment, out: &mut dyn Write) {
         for (name, state) in self.nodes.iter().zip(&moment.states) {
             let line = state.split_whitespace().collect::<Vec<_>>().join(" ");
-            writeln!(page, "{}  {}", one_line(name), short(&line)).ok();
+            writeln!(out, "{}  {}", one_line(name), truncated(&line)).ok();
         }
     }
 }
 
-fn show_messages(moment: &Moment, page: &mut dyn Write) {
+fn print_error(out: &mut dyn Write, error: impl std::fmt::Display) {
+    writeln!(out, "{}", wrap_message(Screen::File, &error.to_string())).ok();
+}
+
+fn show_messages(moment: &Moment, out: &mut dyn Write) {
     for (due, message) in moment.under_way.iter().take(MAX_MESSAGES) {
         let left = due.saturating_sub(moment.at);
-        writeln!(page, "in {:>9}  {}", format!("{:.1} ms", left.as_secs_f64() * 1e3), short(message)).ok();
+        writeln!(out, "in {:>9}  {}", format!("{:.1} ms", left.as_secs_f64() * 1e3), truncated(message)).ok();
     }
     match moment.under_way.len() {
-        0 => writeln!(page, "no message is under way").ok(),
-        count if count > MAX_MESSAGES => writeln!(page, "and {} more", count - MAX_MESSAGES).ok(),
+        0 => writeln!(out, "no messages in flight").ok(),
+        count if count > MAX_MESSAGES => writeln!(out, "and {} more", count - MAX_MESSAGES).ok(),
         _ => None,
     };
 }
 
-/// The beginning of a text, on one line.
-fn short(text: &str) -> String {
+/// Escapes newlines in `text` and truncates it to [`MAX_WIDTH`] characters.
+fn truncated(text: &str) -> String {
     let line = one_line(text);
     if line.chars().count() <= MAX_WIDTH {
         return line.into_owned();

@@ -1,4 +1,4 @@
-//! `gloomers swarm`: many tests in virtual time, each generated from its seed.
+//! `gloomers swarm`: runs many tests in virtual time, each generated from a seed.
 
 mod corpus;
 mod merge;
@@ -11,80 +11,86 @@ use std::thread;
 
 use clap::{ArgAction, Args, Subcommand, value_parser};
 
-use super::options::{Rejection, cannot_store, faults, for_builtin, invalid, jitter, probability, workload_named};
+use super::options::{
+    ArgumentError, Rejection, ValueError, check_builtin_arguments, durability_error, faults, jitter, probability,
+    workload_named,
+};
+use super::output::warn;
 use super::{Output, reject};
 use crate::cluster::can_trace;
 use crate::cluster::processes::Interrupts;
 use crate::cluster::traced::block_stops;
 use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
-use crate::runner::{Host, MAX_NODES, Subject};
-use crate::swarm::{DEFAULT_SEEDS, FailedCase, Phase, Seeds, Shard, Swarm, SwarmReport, print_command_on_panic};
-use crate::terminal::{self, write_line};
+use crate::runner::{Host, MAX_NODES, Subject, TestError};
+use crate::swarm::{DEFAULT_SEEDS, FailedCase, Seeds, Shard, Swarm, SwarmPhase, SwarmReport, print_command_on_panic};
 use gossip_gloomers_runtime::time::Duration;
-use progress::Progress;
+use progress::SwarmProgress;
 
-const AFTER: &str = "Each seed determines the cluster, the rate, the network, the faults and the jitter. Each test \
-    runs as `gloomers test --strict --excuse-faults --check-progress`: it must be valid, all nodes must agree after \
-    the heal, and the cluster must then make progress. Replies of a node that is killed later are treated as \
-    indeterminate, since it may have lost what it acknowledged. The first three failures are shrunk to smaller ones of \
-    the same kind, in at most 300 tries each, or 100 of programs. A program that replies to a client after the client \
-    has stopped waiting, as after a pause, is silenced as by Maelstrom; that test is undecided.\n\n\
-    A swarm can be divided over many machines: each runs one shard, --shard 3/16 --json 3.json, and `gloomers swarm \
-    merge *.json` prints the report of all. In an indexed job of Kubernetes, or an array of Slurm jobs that counts \
-    from 1, --shard auto/16 takes the number of the task.\n\n\
-    Exit status: 0 if every test was valid, 1 if one was not, 2 if none could be decided or a shard is missing or was \
-    interrupted, 254 for bad arguments, 130 for Ctrl-C, after which the report covers the tests so far.";
+const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
+    jitter. Each test runs as `gloomers test --strict --excuse-faults --check-progress`: the history must be valid, \
+    all nodes must converge once the faults are healed, and the cluster must then make progress. Replies from a \
+    node that is later killed are treated as indeterminate, because the node may have lost what it acknowledged. \
+    The first three failures are shrunk to smaller tests that fail in the same way, using at most 300 runs each \
+    (100 with --bin). If a program replies to a client that has stopped waiting, for example after a pause, its \
+    later output is ignored, as in Maelstrom, and the test is undecided.\n\n\
+    A swarm can be split across machines. Each machine runs one shard, as in --shard 3/16 --json 3.json, and \
+    `gloomers swarm merge *.json` prints the combined report. In a Kubernetes indexed job, or a Slurm job array that \
+    starts at 1, --shard auto/16 takes the shard number from the task index.\n\n\
+    Exit status: 0 if every test was valid, 1 if a test failed, 2 if every test was undecided or a shard is missing or \
+    was interrupted, 254 for invalid arguments, 130 after Ctrl-C (the report then covers the completed tests).";
 
-/// Runs a workload in virtual time from many seeds, with faults, and looks for failures
+/// Search for failures by running a workload in virtual time with many seeds and random faults
 #[derive(Debug, Args)]
-#[command(after_help = AFTER, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(after_help = AFTER_HELP, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(disable_help_flag = true, next_help_heading = "What to test")]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
+#[expect(clippy::struct_excessive_bools, reason = "each field is a command-line flag")]
 pub(super) struct SwarmArguments {
     #[command(subcommand)]
     command: Option<SwarmCommand>,
-    /// A workload, as in `gloomers test`
+    /// The workload to run, as in `gloomers test`
     #[arg(short, long, value_name = "NAME", required = true)]
     workload: Option<String>,
-    /// The nodes' executable, on Linux only [default: the built-in node]
+    /// The node executable; requires Linux [default: the built-in node]
     #[arg(long, value_name = "FILE")]
     bin: Option<String>,
-    /// Nodes of each test: a number, or two such as 3-5 [default: drawn, 2 to 10 and sometimes 25]
+    /// Number of nodes in each test, or a range such as 3-5 [default: random, 2 to 10 and occasionally 25]
     #[arg(long, value_name = "N")]
     node_count: Option<String>,
-    /// Seconds of each test's main phase [default: drawn, 5 to 25]
+    /// Duration of each test's main phase in seconds [default: random, 5 to 25]
     #[arg(long, value_name = "S", value_parser = value_parser!(u32).range(1..))]
     time_limit: Option<u32>,
-    /// Faults that may be drawn, as in `gloomers test`; `none` for no faults [default: all that suit it]
+    /// Faults to choose from, as in `gloomers test`, or `none` [default: all faults that apply to the workload]
     #[arg(long, value_name = "F,...")]
     nemesis: Option<String>,
-    /// Probability that a message between servers is lost [default: drawn, 0 to 0.2]
+    /// Probability that a message between servers is dropped [default: random, 0 to 0.2]
     #[arg(long, value_name = "P")]
     loss: Option<String>,
-    /// Probability that a message between servers arrives twice [default: drawn, 0 to 0.2]
+    /// Probability that a message between servers is duplicated [default: random, 0 to 0.2]
     #[arg(long, value_name = "P")]
     duplication: Option<String>,
-    /// Delays of a real machine: none, quiet or busy [default: drawn; never none for a program]
+    /// Delay processes and timers like a real machine: none, quiet or busy [default: random; quiet or busy with --bin]
     #[arg(long, value_name = "J")]
     jitter: Option<String>,
-    /// Give each node a folder that it keeps when it is killed, and demand that nothing acknowledged is lost
+    /// Give each node a data folder that survives when the node is killed, and require that no acknowledged write is
+    /// lost
     #[arg(long)]
     durable: bool,
-    /// Make each kill a power failure: a program may lose what it wrote to its folder and did not sync
+    /// Treat each kill as a power failure: a program may lose writes to its data folder that it has not synced
     #[arg(long, requires = "bin")]
     power_loss: bool,
-    /// Processors that programs see; from two on, threads also switch while they compute [default: drawn, 1 or 4]
+    /// Number of CPUs that a program sees; with two or more, running threads are also preempted [default: random, 1 or
+    /// 4]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64))]
     processors: Option<u32>,
-    #[command(flatten, next_help_heading = "How much")]
-    extent: Extent,
+    #[command(flatten, next_help_heading = "Seeds and limits")]
+    selection: SeedArguments,
     #[command(flatten, next_help_heading = "Output")]
     report: ReportFiles,
-    /// Show no progress
+    /// Do not show progress
     #[arg(long, help_heading = "Output")]
     quiet: bool,
-    /// Changes nothing: a swarm always runs in virtual time
+    /// Has no effect, because a swarm always runs in virtual time
     #[arg(long, hide = true)]
     virtual_time: bool,
     /// Arguments for the nodes
@@ -92,28 +98,28 @@ pub(super) struct SwarmArguments {
     arguments: Vec<String>,
 }
 
-/// Which seeds are run, and when that ends.
+/// The seeds to run and the conditions for stopping early.
 #[derive(Debug, Args)]
-struct Extent {
-    /// How many seeds [default: 1000; with --time-budget, as many as it allows]
+struct SeedArguments {
+    /// Number of seeds to run [default: 1000, or unlimited with --time-budget]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     seeds: Option<u64>,
-    /// The first of them
+    /// The first seed to run
     #[arg(long, value_name = "S", default_value = "1")]
     first_seed: u64,
-    /// Run the seeds in this file first, and add those that fail to it
+    /// Run the seeds in this file first, and append newly failing seeds to it
     #[arg(long, value_name = "FILE")]
     corpus: Option<PathBuf>,
-    /// Begin no further test after this time, such as 90s, 10m or 2h; shrinking failures may take half as long again
+    /// Stop starting tests after this much time, such as 90s, 10m or 2h; shrinking failures may add another 50%
     #[arg(long, value_name = "TIME")]
     time_budget: Option<String>,
-    /// Begin no further test after one has failed
+    /// Stop starting tests after the first failure
     #[arg(long)]
     until_failure: bool,
-    /// Run only this part of the seeds, such as 3/16
+    /// Run only one shard of the seeds, such as 3/16
     #[arg(long, value_name = "K/N")]
     shard: Option<String>,
-    /// Threads [default: all cores]
+    /// Number of tests to run in parallel [default: the number of CPU cores]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..))]
     jobs: Option<u16>,
 }
@@ -123,17 +129,17 @@ enum SwarmCommand {
     Merge(merge::MergeArguments),
 }
 
-/// The files that a report is written to, beside the page.
+/// The files that the report is written to, in addition to stdout.
 #[derive(Debug, Default, Args)]
-#[expect(clippy::doc_markdown, reason = "a help text is no Markdown")]
+#[expect(clippy::doc_markdown, reason = "help text is not Markdown")]
 struct ReportFiles {
     /// Write the report as JSON, for `gloomers swarm merge`
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Append the report to a file as Markdown, such as a job summary
+    /// Append the report to a file as Markdown, for example to a CI job summary
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
-    /// Write the report as XML for test tabs, as of JUnit: each seed that fails is a test case
+    /// Write the report as JUnit XML, with one test case per failing seed
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
     /// Print help
@@ -143,82 +149,89 @@ struct ReportFiles {
 
 /// A validated command line.
 #[derive(Debug)]
-struct Plan {
+struct SwarmPlan {
     swarm: Swarm,
-    ends: Ends,
+    ends: StopConditions,
     quiet: bool,
     corpus: Option<PathBuf>,
     report: ReportFiles,
 }
 
-/// When a swarm begins no further test, although there are seeds left.
+/// The conditions under which a swarm stops starting tests before it runs out of seeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Ends {
+struct StopConditions {
     budget: Option<Duration>,
     at_failure: bool,
 }
 
 /// Validates the arguments.
-fn read(arguments: SwarmArguments) -> Result<Plan, Rejection> {
-    let rejected = |error| Rejection::Errors(vec![error]);
+fn read(arguments: SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let loss = value("loss", arguments.loss.as_deref(), probability)?;
     let duplication = value("duplication", arguments.duplication.as_deref(), probability)?;
     let jitter = value("jitter", arguments.jitter.as_deref(), jitter)?;
-    let SwarmArguments { workload, bin, node_count, time_limit, nemesis, durable, processors, extent, report, .. } =
-        arguments;
-    let Extent { seeds, first_seed, corpus, time_budget, until_failure, shard, jobs } = extent;
+    let SwarmArguments {
+        workload, bin, node_count, time_limit, nemesis, durable, processors, selection, report, ..
+    } = arguments;
+    let SeedArguments { seeds, first_seed, corpus, time_budget, until_failure, shard, jobs } = selection;
     let (quiet, power_loss, arguments) = (arguments.quiet, arguments.power_loss, arguments.arguments);
-    let workload = workload_named(&workload.unwrap_or_default()).map_err(rejected)?;
-    let checked = if bin.is_some() { can_trace() } else { for_builtin(workload, &arguments) };
-    checked.map_err(rejected)?;
-    if let Some(why) = cannot_store(workload).filter(|_| durable && bin.is_none()) {
-        return Err(rejected(why));
+    let workload = workload_named(&workload.expect("clap requires --workload")).map_err(Rejection::error)?;
+    if bin.is_some() {
+        can_trace().map_err(Rejection::error)?;
+    } else {
+        check_builtin_arguments(workload, &arguments).map_err(Rejection::error)?;
+    }
+    if let Some(why) = durability_error(workload).filter(|_| durable && bin.is_none()) {
+        return Err(Rejection::error(why));
     }
     let jobs = jobs.map_or_else(|| thread::available_parallelism().map_or(1, usize::from), usize::from);
     let time_limit = time_limit.map(u64::from);
-    let nodes = node_count.map(|text| {
-        let (least, most) = text.split_once('-').unwrap_or((&text, &text));
-        let range = least.parse().ok().zip(most.parse().ok()).map(|(least, most)| least..=most);
+    let nodes = value("node-count", node_count.as_deref(), |text| {
+        let (min, max) = text.split_once('-').unwrap_or((text, text));
+        let range = min.parse().ok().zip(max.parse().ok()).map(|(min, max)| min..=max);
         let range = range.filter(|range| *range.start() > 0 && !range.is_empty() && *range.end() <= MAX_NODES);
-        range.ok_or_else(|| invalid("node-count", &text, "Must be a positive integer, or two such as 3-5"))
-    });
-    let nodes = nodes.transpose().map_err(rejected)?;
+        range.ok_or(ValueError::NodeRange)
+    })?;
     let faults =
         value("nemesis", nemesis.as_deref(), |text| if text == "none" { Ok(Vec::new()) } else { faults(text) })?;
-    let budget = time_budget.as_deref().map(read_budget).transpose().map_err(rejected)?;
-    let shard = shard.map_or(Ok(Shard::WHOLE), |text| read_shard(&text)).map_err(rejected)?;
-    let known = corpus.as_deref().map_or(Ok(Vec::new()), |path| corpus::read(path, workload)).map_err(rejected)?;
+    let budget = value("time-budget", time_budget.as_deref(), read_budget)?;
+    let shard = value("shard", shard.as_deref(), read_shard)?.unwrap_or(Shard::WHOLE);
+    let known = corpus.as_deref().map_or(Ok(Vec::new()), |path| corpus::read(path, workload));
+    let known = known.map_err(Rejection::error)?;
     let count = seeds.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
     let seeds = Seeds { first: first_seed, count, corpus: known, shard };
     let subject = Subject::of_bin(bin.as_ref());
     let swarm = Swarm { subject, arguments, seeds, jobs, time_limit, nodes, faults, ..Swarm::of(workload) };
     let swarm = Swarm { loss, duplication, jitter, durable, power_loss, processors, ..swarm };
-    Ok(Plan { swarm, ends: Ends { budget, at_failure: until_failure }, quiet, corpus, report })
+    Ok(SwarmPlan { swarm, ends: StopConditions { budget, at_failure: until_failure }, quiet, corpus, report })
 }
 
-/// Reads the value of an option, if it is given; `read` returns the requirement that a bad text violates.
-fn value<T>(option: &str, text: Option<&str>, read: fn(&str) -> Result<T, String>) -> Result<Option<T>, Rejection> {
-    let read = |text| read(text).map_err(|must| Rejection::Errors(vec![invalid(option, text, &must)]));
+/// Converts the value of an option with `read`. Returns `None` if the option is absent.
+fn value<T>(
+    option: &'static str,
+    text: Option<&str>,
+    read: fn(&str) -> Result<T, ValueError>,
+) -> Result<Option<T>, Rejection> {
+    let read = |text| read(text).map_err(|reason| Rejection::error(ArgumentError::invalid(option, text, reason)));
     text.map(read).transpose()
 }
 
-fn read_budget(text: &str) -> Result<Duration, String> {
+fn read_budget(text: &str) -> Result<Duration, ValueError> {
     let units = [("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
     let seconds =
         units.iter().find_map(|(unit, seconds)| Some(text.strip_suffix(unit)?.parse::<f64>().ok()? * seconds));
     let budget = seconds.filter(|seconds| *seconds > 0.0).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    budget.ok_or_else(|| invalid("time-budget", text, "Must be a time such as 90s, 10m or 2h"))
+    budget.ok_or(ValueError::TimeBudget)
 }
 
-fn read_shard(text: &str) -> Result<Shard, String> {
+fn read_shard(text: &str) -> Result<Shard, ValueError> {
     let shard = match text.strip_prefix("auto/").map(str::parse) {
-        Some(Ok(of)) => Shard::of_task(of, |name| std::env::var(name).ok()),
+        Some(Ok(total)) => Shard::of_task(total, |name| std::env::var(name).ok()),
         _ => text.parse(),
     };
-    shard.map_err(|why| invalid("shard", text, &why))
+    Ok(shard?)
 }
 
-/// Runs a swarm and prints its report; returns an exit status as a test does.
+/// Runs a swarm and prints its report. The exit statuses have the same meaning as for a single test.
 pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::Result<u8> {
     if let Some(SwarmCommand::Merge(arguments)) = &arguments.command {
         return merge::merge(arguments, output);
@@ -229,67 +242,77 @@ pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::R
     };
     if plan.swarm.subject == Subject::Builtin {
         print_command_on_panic();
-    } else if let Err(why) = try_program(&plan.swarm) {
-        write_line(output.page, why)?;
+    } else if let Err(error) = try_program(&plan.swarm) {
+        output.print(error)?;
         return Ok(BROKEN);
     }
     run(&plan, output)
 }
 
-/// Starts the program once, because an error that keeps it from starting would fail every test.
-fn try_program(swarm: &Swarm) -> Result<(), String> {
-    block_stops();
-    let config = swarm.config(swarm.seeds.first);
-    let mut cluster = config.cluster(&Host::default()).map_err(|error| error.to_string())?;
-    cluster.start(0).map_err(|why| format!("{} cannot be started: {why}", config.tested()))
+/// The reason why the program under test cannot be started.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error(transparent)]
+    Cluster(#[from] TestError),
+    #[error("{program} cannot be started: {source}")]
+    Spawn { program: String, source: io::Error },
 }
 
-fn run(plan: &Plan, output: &mut Output<'_>) -> io::Result<u8> {
-    let Plan { swarm, ends, .. } = plan;
+/// Starts the program once up front, because a program that cannot start would fail every test.
+fn try_program(swarm: &Swarm) -> Result<(), StartError> {
+    block_stops();
+    let config = swarm.config(swarm.seeds.first);
+    let mut cluster = config.cluster(&Host::default())?;
+    cluster.start(0).map_err(|source| StartError::Spawn { program: config.tested(), source })
+}
+
+fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
+    let SwarmPlan { swarm, ends, .. } = plan;
     let seeds = swarm.seeds.len();
-    let progress = Progress::new(seeds, plan.quiet);
+    let progress = SwarmProgress::new(seeds, plan.quiet);
     let interrupts = Interrupts::new()?;
     let caught = interrupts.catch();
     let is_late = |budget: Option<Duration>| budget.is_some_and(|budget| progress.elapsed() >= budget);
     let ends = |phase| match phase {
-        Phase::Tests => ends.at_failure && progress.some_fail() || is_late(ends.budget),
-        Phase::Shrinking => is_late(ends.budget.map(|budget| budget * 3 / 2)),
+        SwarmPhase::Tests => ends.at_failure && progress.has_failures() || is_late(ends.budget),
+        SwarmPhase::Shrinking => is_late(ends.budget.map(|budget| budget * 3 / 2)),
     };
     let on_outcome = |failed: Option<&FailedCase>| progress.on_outcome(failed);
     let report = progress.during(|| swarm.run(&on_outcome, &ends, &|| caught.is_raised()));
     if let Some(path) = &plan.corpus
         && let Err(error) = corpus::add(path, &swarm.seeds.corpus, &report)
     {
-        terminal::note(format_args!("{} cannot be written: {error}", path.display()));
+        warn(format_args!("Cannot write {}: {error}", path.display()));
     }
     let status = finish(&report, &plan.report, output)?;
-    writeln!(output.page, "{:<16}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
+    writeln!(output.writer, "{:<16}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
     if caught.is_raised() {
         let of = seeds.map(|seeds| format!(" of {seeds}")).unwrap_or_default();
-        writeln!(output.page, "Interrupted after {}{of} seeds.", report.tests)?;
+        let unit = if seeds.unwrap_or(report.tests as u64) == 1 { "seed" } else { "seeds" };
+        writeln!(output.writer, "Interrupted after {}{of} {unit}.", report.tests)?;
         return Ok(INTERRUPTED);
     }
     Ok(status)
 }
 
-/// Prints a report, writes it to its files, and returns the exit status.
+/// Prints a report, writes it to the requested files, and returns the exit status.
 fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
-    write!(output.page, "{report}")?;
+    write!(output.writer, "{report}")?;
     let mut is_written = true;
     if let Some(path) = &files.json
         && let Err(error) = fs::write(path, serde_json::to_vec_pretty(report)?)
     {
-        write_line(output.page, format_args!("{} cannot be written: {error}", path.display()))?;
+        output.print(format_args!("Cannot write {}: {error}", path.display()))?;
         is_written = false;
     }
     if let Some(path) = &files.markdown
         && let Err(error) = markdown::append(path, &report.to_markdown())
     {
-        write_line(output.page, format_args!("{} cannot be written: {error}", path.display()))?;
+        output.print(format_args!("Cannot write {}: {error}", path.display()))?;
         is_written = false;
     }
     if let Some(error) = junit::write(&[report.to_suite()], files.junit.as_deref()) {
-        write_line(output.page, error)?;
+        output.print(error)?;
         is_written = false;
     }
     Ok(if is_written { status_of(report.verdict()) } else { BROKEN })
@@ -302,15 +325,15 @@ mod tests {
     use crate::nemesis::Fault;
     use crate::workload::WorkloadKind;
 
-    /// The arguments as a command of their own.
+    /// Wraps the swarm arguments so that they can be parsed as a standalone command.
     #[derive(Debug, clap::Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         arguments: SwarmArguments,
     }
 
     fn swarm(line: &str) -> Result<Swarm, Rejection> {
-        let line: Line = parse(line.split_whitespace().map(Into::into))?;
+        let line: CommandLine = parse(line.split_whitespace().map(Into::into))?;
         read(line.arguments).map(|plan| plan.swarm)
     }
 
@@ -319,10 +342,10 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_lifts_the_limit_of_seeds_unless_one_is_given() {
+    fn a_time_budget_removes_the_default_seed_limit() {
         let plan = |line: &str| {
-            let line: Line = parse(line.split_whitespace().map(Into::into)).expect("good");
-            read(line.arguments).expect("good")
+            let line: CommandLine = parse(line.split_whitespace().map(Into::into)).expect("valid input");
+            read(line.arguments).expect("valid input")
         };
         for (text, seconds) in [("90s", 90), ("10m", 600), ("1.5h", 5400), ("2000ms", 2)] {
             let plan = plan(&format!("-w echo --time-budget {text}"));
@@ -330,20 +353,20 @@ mod tests {
         }
         let plan = plan("-w echo --time-budget 5s --seeds 7 --until-failure --shard 2/3");
         assert_eq!((plan.ends.at_failure, plan.swarm.seeds.count), (true, 7));
-        assert_eq!(plan.swarm.seeds.shard, Shard { number: 2, of: 3 });
+        assert_eq!(plan.swarm.seeds.shard, Shard { number: 2, total: 3 });
     }
 
     #[test]
     fn the_default_is_a_thousand_seeds_from_1_on_all_cores() {
-        let swarm = swarm("-w broadcast").expect("good");
+        let swarm = swarm("-w broadcast").expect("valid input");
         assert_eq!((swarm.workload, seeds(&swarm)), (WorkloadKind::Broadcast, (1, 1000)));
         assert!(swarm.jobs > 0 && swarm.time_limit.is_none() && swarm.arguments.is_empty());
     }
 
     #[test]
-    fn options_set_every_number_and_the_arguments_of_the_nodes() {
+    fn numeric_options_and_node_arguments_are_applied() {
         let line = "-w g-set --seeds 5 --first-seed 70 --jobs 3 --time-limit 4 -- --max-staleness 1s";
-        let swarm = swarm(line).expect("good");
+        let swarm = swarm(line).expect("valid input");
         assert_eq!((seeds(&swarm), swarm.jobs, swarm.time_limit), ((70, 5), 3, Some(4)));
         assert_eq!(swarm.config(70).arguments, ["--max-staleness", "1s"]);
         assert_eq!(swarm.config(71).time_limit, Duration::from_secs(4));
@@ -351,23 +374,23 @@ mod tests {
 
     #[test]
     fn nodes_and_faults_can_be_limited() {
-        let swarm = swarm("-w broadcast --node-count 3-5 --nemesis kill,skew").expect("good");
-        let drawn: Vec<_> = (0..200).map(|seed| swarm.config(seed)).collect();
+        let swarm = swarm("-w broadcast --node-count 3-5 --nemesis kill,skew").expect("valid input");
+        let generated: Vec<_> = (0..200).map(|seed| swarm.config(seed)).collect();
         for nodes in 3..=5 {
-            assert!(drawn.iter().any(|config| config.nodes.len() == nodes));
+            assert!(generated.iter().any(|config| config.nodes.len() == nodes));
         }
         let is_allowed = |fault: &Fault| matches!(fault, Fault::Kill | Fault::Skew);
-        assert!(drawn.iter().all(|config| (3..=5).contains(&config.nodes.len())));
-        assert!(drawn.iter().all(|config| config.nemesis.iter().all(is_allowed)));
-        assert!(drawn.iter().any(|config| config.nemesis.len() == 2));
-        let swarm = super::tests::swarm("-w broadcast --node-count 1 --nemesis none").expect("good");
+        assert!(generated.iter().all(|config| (3..=5).contains(&config.nodes.len())));
+        assert!(generated.iter().all(|config| config.nemesis.iter().all(is_allowed)));
+        assert!(generated.iter().any(|config| config.nemesis.len() == 2));
+        let swarm = super::tests::swarm("-w broadcast --node-count 1 --nemesis none").expect("valid input");
         assert_eq!((swarm.config(7).nodes.len(), &*swarm.config(7).nemesis), (1, &[][..]));
     }
 
     #[test]
-    fn loss_and_duplication_can_be_left_out_without_changing_the_rest_of_a_test() {
+    fn disabling_loss_and_duplication_leaves_the_rest_of_a_test_unchanged() {
         let [all, without] =
-            ["", "--loss 0 --duplication 0"].map(|line| swarm(&format!("-w g-set {line}")).expect("good"));
+            ["", "--loss 0 --duplication 0"].map(|line| swarm(&format!("-w g-set {line}")).expect("valid input"));
         assert!((0..20).any(|seed| all.config(seed) != without.config(seed)));
         for seed in 0..20 {
             assert_eq!(

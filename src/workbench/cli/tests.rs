@@ -1,26 +1,26 @@
-//! The command within a unit test.
+//! Runs `gloomers` in-process for unit tests, and checks the commands in the documentation.
 
 use super::*;
 
-/// Runs `gloomers` with these arguments and this folder for runs; returns its exit status and output.
+/// Runs `gloomers` with the arguments in `line`, storing runs in `store`. Returns the exit status and the output.
 pub(crate) fn gloomers(line: &str, store: &Path) -> (u8, String) {
-    let mut page = Vec::new();
-    let mut output = Output { page: &mut page, screen: Screen::File, store };
+    let mut out = Vec::new();
+    let mut output = Output { writer: &mut out, screen: Screen::File, store };
     let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
     let status = match command(&words) {
         Ok(Command::Reporting(command)) => run(command, &mut output),
-        Ok(Command::Node(_)) => panic!("a node is tested as a process"),
+        Ok(Command::Node(_)) => panic!("`gloomers node` must be tested as a separate process"),
         Err(rejection) => reject(&rejection, &mut output),
     };
-    (status.expect("memory can be written"), String::from_utf8_lossy(&page).into_owned())
+    (status.expect("writing to memory cannot fail"), String::from_utf8_lossy(&out).into_owned())
 }
 
-/// The words after `gloomers` in the commands of a page: blocks of code have each on a line of its own.
-fn commands(page: &str) -> Vec<Vec<&str>> {
-    let blocks = page.split("\n```").skip(1).step_by(2).filter(|block| !block.starts_with("text"));
+/// Returns the arguments of each `gloomers` command in the code blocks of a Markdown document.
+fn commands(markdown: &str) -> Vec<Vec<&str>> {
+    let blocks = markdown.split("\n```").skip(1).step_by(2).filter(|block| !block.starts_with("text"));
     let lines = blocks.flat_map(|block| block.lines().skip(1)).map(|line| line.trim_start_matches("$ "));
     let words = lines.filter_map(|line| line.strip_prefix("gloomers ")).map(|line| {
-        // What follows is for the shell.
+        // Stop at the first shell operator or comment.
         line.split_whitespace().take_while(|word| !matches!(*word, "#" | "|" | ">" | "\\")).collect()
     });
     words.collect()
@@ -29,19 +29,19 @@ fn commands(page: &str) -> Vec<Vec<&str>> {
 #[test]
 fn every_command_in_the_documentation_is_accepted() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let docs = std::fs::read_dir(root.join("docs")).expect("a folder").map(|file| file.expect("a file").path());
+    let docs = std::fs::read_dir(root.join("docs")).expect("the docs folder").map(|file| file.expect("a file").path());
     let mut count = 0;
-    for page in docs.chain([root.join("README.md")]).filter(|path| path.extension().is_some_and(|kind| kind == "md")) {
-        for words in commands(&std::fs::read_to_string(&page).expect("a page")) {
+    for doc in docs.chain([root.join("README.md")]).filter(|path| path.extension().is_some_and(|kind| kind == "md")) {
+        for words in commands(&std::fs::read_to_string(&doc).expect("the document is readable")) {
             let parsed = parse(words.iter().map(Into::into)).and_then(|Gloomers { command }| match command {
-                // Its file is beside the page's programs.
-                Command::Reporting(Reporting::Test(arguments)) if !words.contains(&"--scenario") => {
+                // Commands with --scenario are only parsed, because their files are not in the working directory.
+                Command::Reporting(ReportingCommand::Test(arguments)) if !words.contains(&"--scenario") => {
                     options::read(&arguments).map(drop)
                 }
                 Command::Reporting(_) | Command::Node(_) => Ok(()),
             });
             if let Err(why) = parsed {
-                panic!("{}: gloomers {}: {why}", page.display(), words.join(" "));
+                panic!("{}: gloomers {}: {why}", doc.display(), words.join(" "));
             }
             count += 1;
         }

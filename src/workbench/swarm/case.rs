@@ -1,23 +1,27 @@
-//! One test of a swarm: the figures that the report keeps of it, and the shrinking of its failure.
+//! Runs a single test of a swarm, extracts the figures for the report, and shrinks the test if it fails.
 
 use std::cell::RefCell;
+use std::io::Write as _;
 
 use crate::check::Verdict;
 use crate::history::OpKind;
 use crate::judge::Failure;
+use crate::quote::one_line;
 use crate::runner::TestConfig;
 use crate::shrink::{FaultKind, Scope, shrink};
 use crate::terminal;
 use crate::trials::{Judged, Limits, Original, Trials, run_and_judge};
 use crate::workers::IsCancelled;
 
-/// The maximum number of tests that are run to shrink a failure of built-in nodes.
+/// The maximum number of runs used to shrink one failure of the built-in nodes.
 pub const MAX_TRIES: usize = 300;
 
-/// The maximum for a program, whose start alone takes as long as a whole test of built-in nodes.
-pub const MAX_TRIES_OF_PROGRAMS: usize = 100;
+/// The maximum number of runs used to shrink one failure of an external program. It is lower because just starting a
+/// program takes as long as a whole test of the built-in nodes.
+pub const MAX_TRIES_FOR_PROGRAMS: usize = 100;
 
-/// The tries that are kept back to show that the smallest test needs each of its faults: three seeds for eight faults.
+/// The number of runs reserved for confirming that the shrunk test needs each of its faults: three seeds for each of
+/// eight faults.
 const TRIES_FOR_FAULTS: usize = 24;
 
 /// The outcome of one test.
@@ -25,30 +29,31 @@ const TRIES_FOR_FAULTS: usize = 24;
 pub struct CaseOutcome {
     /// The failure, if any.
     pub failure: Option<Failure>,
-    /// Whether the judge could not decide.
+    /// Whether the verdict is unknown.
     pub is_undecided: bool,
-    /// Whether the real clock decided something, so that the same seed may give another test.
+    /// Whether the run depended on the real clock, so that the same seed may produce a different run.
     pub is_inexact: bool,
     /// The number of operations that clients invoked.
     pub operations: usize,
     /// The number of operations that succeeded.
     pub succeeded: usize,
-    /// The maximum stable latency of a valid test, for workloads that measure it.
+    /// The maximum stable latency, if the test was valid and the workload measures it.
     pub staleness_ms: Option<i64>,
-    /// Messages between servers per operation of a valid test.
+    /// The number of server-to-server messages per operation, if the test was valid.
     pub messages: Option<f64>,
 }
 
-/// A smaller test that fails in the same way as a test of the swarm.
+/// A smaller test that fails in the same way as the original.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ShrunkFailure {
-    /// The smallest one found.
+    /// The smallest failing test that was found.
     pub config: TestConfig,
-    /// Its failure.
+    /// The failure of that test.
     pub failure: Failure,
-    /// The faults that the shrinker tried to leave out and could not; empty if it did not get to try all of them.
+    /// The faults without which the test no longer fails. Empty if the shrinker stopped before it had tried removing
+    /// each fault.
     pub needs: Vec<FaultKind>,
-    /// The number of tests that were run.
+    /// The number of runs used for shrinking.
     pub tries: usize,
 }
 
@@ -57,20 +62,23 @@ thread_local! {
     static COMMAND: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Installs a panic hook that first prints the command line of the test.
+/// Installs a panic hook that prints the command for the current test before the usual panic message.
 pub(crate) fn print_command_on_panic() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        COMMAND.with_borrow(|command| terminal::note(format_args!("A node panics; to replay: {command}")));
+        COMMAND.with_borrow(|command| {
+            let message = format!("A node panicked. To reproduce the panic, run:\n    {}\n", one_line(command));
+            terminal::Stderr::default().write_all(message.as_bytes()).ok();
+        });
         default_hook(panic);
     }));
 }
 
-/// Runs a test and has it judged; `None` if it was cancelled.
+/// Runs and checks a test. Returns `None` if the test was canceled.
 #[must_use]
-pub fn run_case(config: &TestConfig, is_cancelled: &IsCancelled<'_>) -> Option<CaseOutcome> {
+pub fn run_case(config: &TestConfig, is_canceled: &IsCancelled<'_>) -> Option<CaseOutcome> {
     COMMAND.replace(config.command(None));
-    let Judged { outcome, judgement } = run_and_judge(config, None, is_cancelled).ok()?;
+    let Judged { outcome, judgement } = run_and_judge(config, None, is_canceled).ok()?;
     let results = judgement.assessment().map(|assessment| &assessment.results);
     let measured = results.filter(|_| judgement.verdict() == Verdict::True);
     Some(CaseOutcome {
@@ -84,22 +92,22 @@ pub fn run_case(config: &TestConfig, is_cancelled: &IsCancelled<'_>) -> Option<C
     })
 }
 
-/// Shrinks a failing test to no fewer than `min_nodes` nodes. Ends with what it has once it is cancelled.
+/// Shrinks a failing test, keeping at least `min_nodes` nodes. If canceled, returns the smallest test found so far.
 pub(super) fn shrink_case(
     config: &TestConfig,
     failure: &Failure,
     min_nodes: usize,
-    is_cancelled: &IsCancelled<'_>,
+    is_canceled: &IsCancelled<'_>,
 ) -> ShrunkFailure {
     let original = Original { config, signature: &failure.signature };
     let try_variant = |variant: &TestConfig, max_work| {
         COMMAND.replace(variant.command(None));
-        original.try_variant(variant, max_work, is_cancelled, |_, failure| failure)
+        original.try_variant(variant, max_work, is_canceled, |_, failure| failure)
     };
-    let max_tries = if config.subject.program().is_some() { MAX_TRIES_OF_PROGRAMS } else { MAX_TRIES };
-    // The swarm shrinks several failures at once, each on one thread.
+    let max_tries = if config.subject.program().is_some() { MAX_TRIES_FOR_PROGRAMS } else { MAX_TRIES };
+    // Use one thread, because the swarm already shrinks several failures in parallel.
     let mut trials = Trials::new(&try_variant, Limits { runs: max_tries - TRIES_FOR_FAULTS, work: None, threads: 1 });
-    // The faults come first, so that the report can name those that matter even if the time runs out later.
+    // Shrink the faults first, so that the report can name the relevant ones even if time runs out later.
     let fewest_faults = shrink(config.clone(), Scope::Faults, &mut trials);
     let smaller = shrink(fewest_faults.config, Scope::All { min_nodes }, &mut trials);
     trials.limits.runs = max_tries;

@@ -1,4 +1,4 @@
-//! The report of a swarm: the failures, and the worst of the valid tests.
+//! The report of a swarm: its failures, and the valid tests with the worst performance.
 
 use std::cmp::Reverse;
 use std::fmt::{self, Write as _};
@@ -6,7 +6,7 @@ use std::fmt::{self, Write as _};
 use serde::{Deserialize, Serialize};
 
 use super::case::{CaseOutcome, ShrunkFailure};
-use super::seeds::ENDLESS;
+use super::seeds::UNLIMITED;
 use super::{Seeds, Swarm};
 use crate::check::Verdict;
 use crate::format::Version;
@@ -14,29 +14,32 @@ use crate::judge::{Failure, Signature};
 use crate::quote::one_line;
 use crate::report::junit::{self, CaseResult, Reason, Suite};
 use crate::report::markdown;
+use crate::report::screen::Screen;
 use crate::runner::TestConfig;
 use crate::shrink::FaultKind;
 
-/// Why text can be appended to a string.
-const INFALLIBLE: &str = "a string takes everything";
+/// The `expect` message for writes to a string.
+const INFALLIBLE: &str = "writing to a String cannot fail";
 
-/// The maximum number of worst cases that are printed.
+/// The width of the label column in the printed report.
+const LABEL_WIDTH: usize = 16;
+
+/// The maximum number of worst-performing tests that are kept for each metric.
 const MAX_WORST: usize = 3;
-/// The maximum number of failures that are printed.
+/// The maximum number of failures that are printed in full.
 const MAX_PRINTED: usize = 10;
-/// The maximum number of further failures whose seeds are printed.
+/// The maximum number of additional failures that are listed by seed only.
 const MAX_SEEDS: usize = 20;
 
-/// A test, as its seed and the command line that repeats it.
+/// A test, identified by its seed and by the command that reproduces it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Case {
-    /// The seed.
+pub struct SwarmCase {
     pub seed: u64,
-    /// The command line, for a shell.
+    /// The command, quoted for a shell.
     pub command: String,
 }
 
-impl Case {
+impl SwarmCase {
     fn of(config: &TestConfig) -> Self {
         Self { seed: config.seed, command: config.command(None) }
     }
@@ -45,15 +48,14 @@ impl Case {
 /// A test that failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedCase {
-    /// The test.
     #[serde(flatten)]
-    pub case: Case,
-    /// What was wrong.
+    pub case: SwarmCase,
+    /// A description of the failure.
     pub failure: String,
-    /// The signature of the failure, which the command reproduces. Reports of earlier releases have none.
+    /// The signature of the failure that the command reproduces. Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
-    /// A smaller one that fails in the same way, if it was shrunk.
+    /// A smaller test that fails in the same way, if this failure was shrunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<ShrunkCase>,
 }
@@ -61,7 +63,7 @@ pub struct FailedCase {
 impl FailedCase {
     pub(super) fn of(config: &TestConfig, failure: &Failure) -> Self {
         let signature = Some(failure.signature.clone());
-        Self { case: Case::of(config), failure: failure.to_string(), signature, shrunk: None }
+        Self { case: SwarmCase::of(config), failure: failure.to_string(), signature, shrunk: None }
     }
 
     fn notes(&self) -> impl Iterator<Item = String> {
@@ -72,39 +74,57 @@ impl FailedCase {
 impl fmt::Display for FailedCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { case, failure, shrunk, .. } = self;
-        writeln!(f, "seed {:<11}{}\n    {}", case.seed, one_line(failure), one_line(&case.command))?;
-        if let Some(ShrunkCase { case, failure, tries, .. }) = shrunk {
-            writeln!(f, "  shrunk in {tries} tries: {}\n    {}", one_line(failure), one_line(&case.command))?;
+        write_row(f, &format!("seed {}", case.seed), failure)?;
+        write_command(f, &case.command)?;
+        if let Some(ShrunkCase { case, failure: shrunk_failure, tries, .. }) = shrunk {
+            let outcome = if shrunk_failure == failure { "the same failure" } else { shrunk_failure };
+            write_row(f, "  shrunk", format_args!("after {}: {outcome}", counted(*tries, "run")))?;
+            write_command(f, &case.command)?;
         }
-        self.notes().try_for_each(|note| writeln!(f, "  {note}"))?;
+        self.notes().try_for_each(|note| write_row(f, "  note", note))?;
         writeln!(f)
     }
 }
 
-/// A test to which a failure was shrunk.
+/// Writes a label and its text. Long text wraps within the text column.
+fn write_row(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {
+    let row = format!("{label:<width$} {text}", width = LABEL_WIDTH - 1);
+    writeln!(f, "{}", Screen::File.wrap(&row, LABEL_WIDTH))
+}
+
+/// Writes a command on a line of its own, unwrapped so that it can be copied.
+fn write_command(f: &mut fmt::Formatter<'_>, command: &str) -> fmt::Result {
+    writeln!(f, "    {}", one_line(command))
+}
+
+/// Formats a count followed by a noun with a regular plural.
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The result of shrinking a failed test.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShrunkCase {
-    /// The test.
     #[serde(flatten)]
-    pub case: Case,
-    /// What is wrong with it.
+    pub case: SwarmCase,
+    /// A description of the shrunk test's failure.
     pub failure: String,
-    /// The signature of the failure, which the command reproduces. Reports of earlier releases have none.
+    /// The signature of the failure that the command reproduces. Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
-    /// How many tests were run to find it.
+    /// The number of runs used for shrinking.
     pub tries: usize,
-    /// The faults that it needs and that the challenges do not have.
+    /// The faults that this failure requires and that the challenges never inject.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra_faults: Vec<ExtraFault>,
 }
 
-/// A fault that a failure needs, although a solution of a challenge does not have to survive it.
+/// A fault that a failure requires, but that a solution to the challenges does not have to tolerate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtraFault {
-    /// Its name.
+    /// The name of the fault.
     pub fault: String,
-    /// The option of `gloomers swarm` that leaves it out.
+    /// The `gloomers swarm` option that disables the fault.
     pub left_out_by: String,
 }
 
@@ -118,30 +138,29 @@ impl ShrunkCase {
             ExtraFault { fault: fault.to_string(), left_out_by }
         });
         let Failure { signature, description: failure } = failure;
-        Self { case: Case::of(&config), failure, signature: Some(signature), tries, extra_faults: extra.collect() }
+        Self { case: SwarmCase::of(&config), failure, signature: Some(signature), tries, extra_faults: extra.collect() }
     }
 
-    /// A sentence for each extra fault.
+    /// Returns a note for each extra fault.
     fn notes(&self) -> impl Iterator<Item = String> {
         self.extra_faults.iter().map(|ExtraFault { fault, left_out_by }| {
             format!(
-                "This failure needs the fault {fault}, which the challenges do not have; {left_out_by} leaves it out."
+                "This failure requires the {fault} fault, which the challenges do not use. Disable it with \
+                 {left_out_by}."
             )
         })
     }
 }
 
-/// A number measured in a test.
+/// A measurement and the test that produced it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Measured<T> {
-    /// The test.
     #[serde(flatten)]
-    pub case: Case,
-    /// The number.
+    pub case: SwarmCase,
     pub value: T,
 }
 
-/// The outcomes of all seeds, of one swarm or of several shards of one.
+/// The results of a swarm, of one shard, or of several merged shards. `--json` stores this type.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SwarmReport {
     /// The version of the format.
@@ -149,41 +168,51 @@ pub struct SwarmReport {
     pub version: Version<1>,
     /// The workload's name.
     pub workload: String,
-    /// The workload, and the options that decide what a seed tests.
+    /// The workload and the options that determine which test a seed generates.
     pub options: String,
     /// The first seed of the range.
     pub first_seed: u64,
-    /// The number of seeds in the range, of all shards.
+    /// The number of seeds in the range, across all shards.
     pub seeds: u64,
-    /// The number of shards.
+    /// The total number of shards.
     pub shards: u64,
-    /// The shards that were run to their end, in order.
+    /// The shards that ran to completion, in ascending order.
     pub done_shards: Vec<u64>,
-    /// The shards that were interrupted, in order.
+    /// The shards that were interrupted, in ascending order.
     pub interrupted_shards: Vec<u64>,
-    /// Whether it should have all shards, since it was merged.
+    /// Whether this report comes from `swarm merge`, and is therefore expected to cover every shard.
     pub is_merged: bool,
-    /// The number of tests that were run, those of the corpus included.
+    /// The number of tests that were run, including corpus seeds.
     pub tests: usize,
     /// The number of operations that clients invoked.
     pub operations: usize,
-    /// The number of operations that succeeded; reports of earlier releases do not have it.
+    /// The number of operations that succeeded. Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub succeeded: Option<usize>,
-    /// The number of tests that the judge could not decide.
+    /// The number of tests whose verdict is unknown.
     pub undecided: usize,
-    /// The number of tests in which the real clock decided something, so that they may not come out the same again.
+    /// The number of tests that depended on the real clock and may not replay exactly.
     pub inexact: usize,
-    /// The failures, in the order of their seeds.
+    /// The failures, sorted by seed.
     pub failures: Vec<FailedCase>,
-    /// The valid tests with the greatest maximum stable latency, in milliseconds.
+    /// The valid tests with the highest maximum stable latency, in milliseconds.
     pub stalest: Vec<Measured<i64>>,
-    /// The valid tests with the most messages between servers per operation.
+    /// The valid tests with the most server-to-server messages per operation.
     pub costliest: Vec<Measured<f64>>,
 }
 
+/// The reason why two shard reports cannot be merged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum MergeError {
+    /// Each field describes a swarm by its options, seeds and shard count.
+    #[error("it belongs to a different swarm: expected {expected}, but found {found}")]
+    DifferentSwarm { expected: String, found: String },
+    #[error("shard {0} also appears in another file")]
+    DuplicateShard(u64),
+}
+
 impl SwarmReport {
-    /// The report of these outcomes; the first failures were shrunk to `shrunk`.
+    /// Builds the report for `outcomes`. `shrunk` holds the shrunk tests for the first failures, in the same order.
     pub(super) fn of(
         swarm: &Swarm,
         outcomes: &[(u64, CaseOutcome)],
@@ -199,7 +228,7 @@ impl SwarmReport {
             options: swarm.options(),
             first_seed: first,
             seeds: count,
-            shards: shard.of,
+            shards: shard.total,
             done_shards,
             interrupted_shards,
             is_merged: false,
@@ -219,7 +248,7 @@ impl SwarmReport {
                 report.failures.push(FailedCase { shrunk: shrunk.next(), ..FailedCase::of(&config, failure) });
                 continue;
             }
-            let case = Case::of(&config);
+            let case = SwarmCase::of(&config);
             report.stalest.extend(outcome.staleness_ms.map(|value| Measured { case: case.clone(), value }));
             let messages = outcome.messages.filter(|messages| *messages > 0.0);
             report.costliest.extend(messages.map(|value| Measured { case, value }));
@@ -228,7 +257,7 @@ impl SwarmReport {
         report
     }
 
-    /// Sorts the lists, and leaves the worst of the valid tests.
+    /// Sorts all lists and keeps only the worst of the valid tests.
     fn order(&mut self) {
         self.done_shards.sort_unstable();
         self.interrupted_shards.sort_unstable();
@@ -239,22 +268,22 @@ impl SwarmReport {
         self.costliest.truncate(MAX_WORST);
     }
 
-    /// Adds the outcomes of another shard of the same swarm.
+    /// Adds the results of another shard of the same swarm.
     ///
     /// # Errors
-    /// It is of another swarm, or its shard is in this report already.
-    pub fn merge(&mut self, other: Self) -> Result<(), String> {
+    /// Fails if `other` belongs to a different swarm, or if this report already contains one of its shards.
+    pub fn merge(&mut self, other: Self) -> Result<(), MergeError> {
         let swarm = |report: &Self| {
             let Self { options, first_seed, seeds, shards, .. } = report;
-            format!("{options}, {seeds} seeds from {first_seed}, in {shards} shards")
+            format!("\"{options}\" ({seeds} seeds from {first_seed}, {shards} shards)")
         };
-        let (ours, theirs) = (swarm(self), swarm(&other));
-        if ours != theirs {
-            return Err(format!("it is of another swarm: {theirs} instead of {ours}"));
+        let (expected, found) = (swarm(self), swarm(&other));
+        if expected != found {
+            return Err(MergeError::DifferentSwarm { expected, found });
         }
         let ours: Vec<_> = self.shards().collect();
-        if let Some(twice) = other.shards().find(|shard| ours.contains(shard)) {
-            return Err(format!("shard {twice} is in another file as well"));
+        if let Some(duplicate) = other.shards().find(|shard| ours.contains(shard)) {
+            return Err(MergeError::DuplicateShard(duplicate));
         }
         self.done_shards.extend(other.done_shards);
         self.interrupted_shards.extend(other.interrupted_shards);
@@ -270,18 +299,19 @@ impl SwarmReport {
         Ok(())
     }
 
-    /// The shards of which it has outcomes.
+    /// Returns the shards that this report has results for.
     fn shards(&self) -> impl Iterator<Item = u64> {
         self.done_shards.iter().chain(&self.interrupted_shards).copied()
     }
 
-    /// The shards that were interrupted or are missing.
+    /// Returns the shards that were interrupted or are missing.
     fn incomplete_shards(&self) -> Vec<u64> {
         let all = if self.is_merged { (1..=self.shards).collect() } else { self.interrupted_shards.clone() };
         all.into_iter().filter(|shard| !self.done_shards.contains(shard)).collect()
     }
 
-    /// The verdict on all tests: false if one failed, unknown if none could be decided or a shard is incomplete.
+    /// Returns the overall verdict: false if any test failed, otherwise unknown if a shard is incomplete or every test
+    /// was undecided.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         if !self.failures.is_empty() {
@@ -293,11 +323,12 @@ impl SwarmReport {
         }
     }
 
-    /// The report as Markdown: a table, then each failure with its commands.
+    /// Formats the report as Markdown: a summary table, then each failure with the command that reproduces it.
     #[must_use]
     pub fn to_markdown(&self) -> String {
         let Self { workload, tests, failures, .. } = self;
-        let mut text = format!("### gloomers swarm: {workload}, {tests} tests, {} failed", failures.len());
+        let tests = counted(*tests, "test");
+        let mut text = format!("### gloomers swarm: {workload}, {tests}, {} failed", failures.len());
         text.extend(self.incomplete().map(|what| format!(", incomplete: {what}")));
         text.push_str("\n\n");
         text.push_str("| seeds | operations | undecided | failures |\n|---|--:|--:|--:|\n");
@@ -316,7 +347,8 @@ impl SwarmReport {
         text
     }
 
-    /// The report as test cases: each seed that failed, and all others together.
+    /// Converts the report to a test suite with one test case per failing seed. The other seeds are grouped by
+    /// verdict.
     #[must_use]
     pub fn to_suite(&self) -> Suite {
         let failed = self.failures.iter().map(|failed @ FailedCase { case, failure, .. }| {
@@ -326,7 +358,9 @@ impl SwarmReport {
         });
         let undecided = (self.undecided > 0).then(|| junit::Case {
             name: format!("undecided seeds ({})", self.undecided),
-            result: CaseResult::Skipped("too little succeeded between the faults, or a search was too long".to_owned()),
+            result: CaseResult::Skipped(
+                "too few operations succeeded between faults, or the checker's search took too long".to_owned(),
+            ),
         });
         let incomplete = self.incomplete().map(|what| junit::Case {
             name: "all seeds".to_owned(),
@@ -343,30 +377,33 @@ impl SwarmReport {
         }
     }
 
-    /// What is incomplete, if anything is.
+    /// Describes the incomplete shards, or returns `None` if there are none.
     fn incomplete(&self) -> Option<String> {
         let numbers: Vec<_> = self.incomplete_shards().iter().map(u64::to_string).collect();
         let shards = || match self.shards {
             1 => "interrupted".to_owned(),
-            all => format!("shard {} of {all} (interrupted or missing)", numbers.join(", ")),
+            all => {
+                let noun = if numbers.len() == 1 { "shard" } else { "shards" };
+                format!("{noun} {} of {all} (interrupted or missing)", numbers.join(", "))
+            }
         };
         (!numbers.is_empty()).then(shards)
     }
 
-    /// Which seeds were run.
+    /// Describes the seeds that were run: their count, their range and the shards.
     fn seeds(&self) -> String {
         let Self { tests, first_seed, seeds, shards, .. } = self;
         let last = first_seed.wrapping_add(*seeds).wrapping_sub(1);
-        let range = if *seeds < ENDLESS { format!("{first_seed} to {last}") } else { format!("from {first_seed} on") };
+        let range = if *seeds < UNLIMITED { format!("{first_seed} to {last}") } else { format!("{first_seed} and up") };
         match self.shards().collect::<Vec<_>>().as_slice() {
-            _ if *shards == 1 => format!("{tests}, {range}"),
-            [one] => format!("{tests}, shard {one}/{shards} of {range}"),
-            _ => format!("{tests}, {} of {shards} shards of {range}", self.done_shards.len()),
+            _ if *shards == 1 => format!("{tests} (range {range})"),
+            [one] => format!("{tests} (range {range}, shard {one}/{shards})"),
+            _ => format!("{tests} (range {range}, {} of {shards} shards)", self.done_shards.len()),
         }
     }
 }
 
-/// The table that `gloomers swarm` prints.
+/// Formats the report that `gloomers swarm` prints: the failures with their commands, then the figures.
 impl fmt::Display for SwarmReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for failed in self.failures.iter().take(MAX_PRINTED) {
@@ -375,44 +412,51 @@ impl fmt::Display for SwarmReport {
         if let Some(more) = self.failures.get(MAX_PRINTED..).filter(|more| !more.is_empty()) {
             let named: Vec<_> = more.iter().take(MAX_SEEDS).map(|failed| failed.case.seed.to_string()).collect();
             let rest = if more.len() > MAX_SEEDS { ", ..." } else { "" };
-            writeln!(f, "and {} more, of seeds {}{rest}", more.len(), named.join(", "))?;
-            writeln!(f, "    the first of them: the same command with --first-seed {} --seeds 1\n", named[0])?;
+            write_row(f, "also failed", format_args!("{}: {}{rest}", counted(more.len(), "seed"), named.join(", ")))?;
+            write_row(
+                f,
+                "",
+                format_args!("To see the first, rerun this swarm with --first-seed {} --seeds 1", named[0]),
+            )?;
+            writeln!(f)?;
         }
         if !self.failures.is_empty() {
-            writeln!(f, "A swarm keeps no files. Run one of these commands to see why it fails.\n")?;
+            writeln!(f, "A swarm does not save run folders. Run one of the commands above for a full report.\n")?;
         }
         if !self.stalest.is_empty() {
-            writeln!(f, "stable latency at worst")?;
+            writeln!(f, "valid tests with the highest stable latency")?;
         }
         for Measured { case, value } in &self.stalest {
-            writeln!(f, "{value:>8} ms    {}", case.command)?;
+            write_row(f, &format!("  seed {}", case.seed), format_args!("{value} ms"))?;
+            write_command(f, &case.command)?;
         }
         if !self.costliest.is_empty() {
-            writeln!(f, "server messages per operation at worst")?;
+            writeln!(f, "valid tests with the most server messages per operation")?;
         }
         for Measured { case, value } in &self.costliest {
-            writeln!(f, "{value:>11.2}    {}", case.command)?;
+            write_row(f, &format!("  seed {}", case.seed), format_args!("{value:.2}"))?;
+            write_command(f, &case.command)?;
         }
         if !self.stalest.is_empty() || !self.costliest.is_empty() {
             writeln!(f)?;
         }
-        writeln!(f, "{:<16}{}", "workload", self.workload)?;
-        writeln!(f, "{:<16}{}", "seeds", self.seeds())?;
-        writeln!(f, "{:<16}{}", "operations", self.operations)?;
+        write_row(f, "workload", &self.workload)?;
+        write_row(f, "seeds", self.seeds())?;
+        write_row(f, "operations", self.operations)?;
         if let Some(succeeded) = self.succeeded {
-            writeln!(f, "{:<16}{succeeded}", "succeeded")?;
+            write_row(f, "succeeded", succeeded)?;
         }
         if self.undecided > 0 {
-            writeln!(f, "{:<16}{}", "undecided", self.undecided)?;
+            write_row(f, "undecided", self.undecided)?;
         }
         if self.inexact > 0 {
-            let why = "the real clock decided something, so they may not come out the same again";
-            writeln!(f, "{:<16}{} ({why})", "not exact", self.inexact)?;
+            let reason = "depended on the real clock and may not replay exactly";
+            write_row(f, "not exact", format_args!("{} {reason}", counted(self.inexact, "test")))?;
         }
         if let Some(what) = self.incomplete() {
-            writeln!(f, "{:<16}{what}", "incomplete")?;
+            write_row(f, "incomplete", what)?;
         }
-        writeln!(f, "{:<16}{}", "failures", self.failures.len())
+        write_row(f, "failures", self.failures.len())
     }
 }
 
@@ -420,12 +464,12 @@ impl fmt::Display for SwarmReport {
 mod tests {
     use super::*;
 
-    fn case(seed: u64) -> Case {
-        Case { seed, command: format!("gloomers test --seed {seed}") }
+    fn case(seed: u64) -> SwarmCase {
+        SwarmCase { seed, command: format!("gloomers test --seed {seed}") }
     }
 
-    /// The report of a shard with one failure for each of these seeds.
-    fn report(number: u64, of: u64, failing: impl IntoIterator<Item = u64>) -> SwarmReport {
+    /// Creates the report of shard `number` of `total`, with one failure for each seed in `failing`.
+    fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> SwarmReport {
         let failed =
             |seed| FailedCase { case: case(seed), failure: "something is lost".into(), signature: None, shrunk: None };
         SwarmReport {
@@ -434,7 +478,7 @@ mod tests {
             options: "echo".into(),
             first_seed: 1,
             seeds: 99,
-            shards: of,
+            shards: total,
             done_shards: vec![number],
             interrupted_shards: vec![],
             is_merged: false,
@@ -450,18 +494,28 @@ mod tests {
     }
 
     #[test]
-    fn further_failures_are_counted_and_some_of_their_seeds_are_printed() {
-        let page = |failures| report(1, 1, 1..=failures).to_string();
-        assert!(page(10).contains("seed 10 ") && !page(10).contains(" more, "), "{}", page(10));
-        assert!(page(12).contains("\nand 2 more, of seeds 11, 12\n"), "{}", page(12));
-        assert!(page(12).contains("--first-seed 11 --seeds 1\n"), "{}", page(12));
-        let page = page(99);
-        assert!(page.contains("\nand 89 more, of seeds 11, ") && page.contains(", 30, ...\n"), "{page}");
-        assert!(page.contains("\nfailures        99\n"), "{page}");
+    fn failures_beyond_the_first_ten_are_listed_by_seed() {
+        let text = |failures| report(1, 1, 1..=failures).to_string();
+        assert!(text(10).contains("seed 10 ") && !text(10).contains("also failed"), "{}", text(10));
+        assert!(text(12).contains("\nalso failed     2 seeds: 11, 12\n"), "{}", text(12));
+        assert!(text(12).contains("--first-seed 11 --seeds 1\n"), "{}", text(12));
+        let text = text(99);
+        assert!(text.contains("\nalso failed     89 seeds: 11, ") && text.contains(", 30, ...\n"), "{text}");
+        assert!(text.contains("\nfailures        99\n"), "{text}");
     }
 
     #[test]
-    fn each_failure_is_a_test_case_and_all_other_seeds_are_together() {
+    fn a_long_description_is_wrapped_but_the_command_is_not() {
+        let command = format!("gloomers test{}", " --strict".repeat(20));
+        let case = SwarmCase { seed: 1, command: command.clone() };
+        let text = FailedCase { case, failure: "a value was lost; ".repeat(20), signature: None, shrunk: None };
+        let text = text.to_string();
+        let long_lines: Vec<_> = text.lines().filter(|line| line.len() > 120).map(str::trim).collect();
+        assert_eq!(long_lines, [command]);
+    }
+
+    #[test]
+    fn each_failure_is_a_junit_case_and_the_other_seeds_are_grouped() {
         let suite = report(1, 1, [7, 9]).to_suite();
         let names: Vec<_> = suite.cases.iter().map(|case| &*case.name).collect();
         assert_eq!(names, ["seed 7", "seed 9", "undecided seeds (1)", "valid seeds (30)"]);
@@ -470,11 +524,11 @@ mod tests {
     }
 
     #[test]
-    fn shards_are_merged_in_any_order() {
+    fn the_order_of_merging_does_not_matter() {
         let merged = |order: [u64; 3]| {
             let mut shards = order.map(|number| report(number, 3, [10 - number])).into_iter();
-            let mut all = shards.next().expect("three");
-            shards.for_each(|shard| all.merge(shard).expect("of the same swarm"));
+            let mut all = shards.next().expect("there are three shards");
+            shards.for_each(|shard| all.merge(shard).expect("the shards belong to the same swarm"));
             all.is_merged = true;
             all
         };
@@ -487,31 +541,31 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_is_missing_interrupted_or_given_twice_is_noticed() {
+    fn missing_interrupted_and_duplicate_shards_are_detected() {
         let interrupted = SwarmReport { done_shards: vec![], interrupted_shards: vec![1], ..report(1, 4, []) };
         assert_eq!(interrupted.verdict(), Verdict::Unknown);
         let mut all = interrupted.clone();
         all.merge(report(3, 4, [])).expect("another shard");
         all.merge(report(4, 4, [])).expect("another shard");
         for twice in [interrupted, report(3, 4, [])] {
-            assert!(all.merge(twice).is_err_and(|why| why.contains("is in another file")));
+            assert!(matches!(all.merge(twice), Err(MergeError::DuplicateShard(_))));
         }
         let other_nodes = SwarmReport { options: "echo --node-count 1-1".into(), ..report(2, 4, []) };
         for other in [report(2, 5, []), other_nodes] {
-            assert!(all.merge(other).is_err_and(|why| why.contains("another swarm")));
+            assert!(matches!(all.merge(other), Err(MergeError::DifferentSwarm { .. })));
         }
         all.is_merged = true;
         assert_eq!((all.incomplete_shards(), all.verdict()), (vec![1, 2], Verdict::Unknown));
         let markdown = all.to_markdown();
-        assert!(markdown.contains("0 failed, incomplete: shard 1, 2 of 4 (interrupted or missing)\n"), "{markdown}");
-        all.merge(report(2, 4, [])).expect("the one that was missing");
+        assert!(markdown.contains("0 failed, incomplete: shards 1, 2 of 4 (interrupted or missing)\n"), "{markdown}");
+        all.merge(report(2, 4, [])).expect("shard 2 was missing");
         assert_eq!(all.incomplete_shards(), [1]);
     }
 
     #[test]
-    fn a_report_survives_json() {
+    fn a_report_round_trips_through_json() {
         let report = report(2, 3, [1, 2]);
-        let text = serde_json::to_string(&report).expect("plain data");
-        assert_eq!(serde_json::from_str::<SwarmReport>(&text).expect("what was written"), report);
+        let text = serde_json::to_string(&report).expect("the value is serializable");
+        assert_eq!(serde_json::from_str::<SwarmReport>(&text).expect("the JSON is a report"), report);
     }
 }

@@ -1,4 +1,4 @@
-//! Swarms of the nodes of this crate find no failures, and their reports are deterministic.
+//! Checks that swarms find no failures in the built-in nodes, and that swarm reports are deterministic.
 
 mod misreadings;
 mod mutants;
@@ -22,11 +22,11 @@ fn report(swarm: &Swarm) -> SwarmReport {
 }
 
 fn failure(config: &TestConfig) -> Option<Failure> {
-    run_case(config, &|| false).expect("it is not cancelled").failure
+    run_case(config, &|| false).expect("the test is never canceled").failure
 }
 
-/// The test of a seed with this many nodes, and without latency, loss or duplication.
-fn drawn(workload: WorkloadKind, seed: u64, nodes: usize) -> TestConfig {
+/// Generates the test for a seed with the given cluster size and no latency, loss or duplication.
+fn generated(workload: WorkloadKind, seed: u64, nodes: usize) -> TestConfig {
     let swarm = Swarm { nodes: Some(nodes..=nodes), loss: Some(0.0), duplication: Some(0.0), ..Swarm::of(workload) };
     TestConfig { latency: TestConfig::default().latency, delivery: Delivery::Held, ..swarm.config(seed) }
 }
@@ -71,11 +71,12 @@ fn with_direct_messages_every_node_gets_everything_after_the_heal() {
 }
 
 #[test]
-fn what_few_seeds_have_found_is_not_found_again() {
+fn seeds_that_exposed_rare_bugs_still_pass() {
     for (workload, seed) in [
-        // A hub knew that a message to a node was lost, and never sent it again, since the node was a hub as well.
+        // A hub detected that a message to a node was dropped, but never retransmitted it because that node was also a
+        // hub.
         ("txn-rw-register", 9_905_387),
-        // A slow node that had been paused answered a client that had left.
+        // A slow node that had been paused replied to a client that had stopped waiting.
         ("kafka", 9_600_394),
     ] {
         let (status, text) = run_swarm(&format!("-w {workload} --first-seed {seed} --seeds 1"));
@@ -84,8 +85,8 @@ fn what_few_seeds_have_found_is_not_found_again() {
 }
 
 #[test]
-fn nothing_is_lost_where_a_pause_or_a_restart_falls_into_the_first_second() {
-    // Regression: a round trip that the pause had made long became the latency; and two messages had one stamp.
+fn nothing_is_lost_if_a_node_pauses_or_restarts_in_the_first_second() {
+    // Regressions: a round trip inflated by a pause became the latency estimate, and two messages had the same stamp.
     for seed in [729, 525] {
         let (status, text) = run_swarm(&format!("-w broadcast --first-seed {seed} --seeds 1"));
         assert_eq!(status, 0, "{text}");
@@ -93,7 +94,7 @@ fn nothing_is_lost_where_a_pause_or_a_restart_falls_into_the_first_second() {
 }
 
 #[test]
-fn a_node_that_was_paused_does_not_answer_clients_that_have_left() {
+fn a_paused_node_does_not_reply_to_clients_that_stopped_waiting() {
     for line in ["--durable --first-seed 5000019", "--first-seed 400030"] {
         let (status, text) = run_swarm(&format!("-w broadcast {line} --seeds 1"));
         assert_eq!(status, 0, "{text}");
@@ -101,8 +102,8 @@ fn a_node_that_was_paused_does_not_answer_clients_that_have_left() {
 }
 
 #[test]
-fn messages_of_one_instant_that_are_reordered_leave_no_node_behind() {
-    // Regression: the second message, which named the node's new hub, was taken for the older one, so that the node
+fn reordering_messages_sent_at_the_same_instant_leaves_no_node_behind() {
+    // Regression: the second message, which named the node's new hub, was mistaken for the older message, so the node
     // never received the last value.
     let config = TestConfig {
         rate: 10.0,
@@ -112,51 +113,52 @@ fn messages_of_one_instant_that_are_reordered_leave_no_node_behind() {
         duplication: 0.2,
         nemesis: vec![Fault::Skew],
         nemesis_interval: Duration::from_secs(2),
-        ..drawn(WorkloadKind::PnCounter, 470, 9)
+        ..generated(WorkloadKind::PnCounter, 470, 9)
     };
     assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
 fn an_incarnation_that_assigned_no_offset_does_not_make_messages_stable() {
-    // Regression: its vector made messages stable on other nodes although it was not recorded in lin-kv, so that the
-    // next incarnation took itself for the first.
+    // Regression: the incarnation's vector made messages stable on other nodes although the incarnation was not
+    // recorded in lin-kv, so the next incarnation assumed that it was the first.
     let config = TestConfig {
         rate: 10.0,
         time_limit: Duration::from_secs(7),
         loss: 0.17,
         nemesis: vec![Fault::Partition, Fault::Kill],
         nemesis_interval: Duration::from_millis(1400),
-        ..drawn(WorkloadKind::Kafka, 7000, 2)
+        ..generated(WorkloadKind::Kafka, 7000, 2)
     };
     assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
 fn a_hub_reconnects_to_idle_followers_after_a_partition() {
-    // Regression: the hub suspected them, they did not suspect the hub, and neither side had a message to send.
+    // Regression: the hub suspected its followers, the followers did not suspect the hub, and neither side had a
+    // message to send.
     let config = TestConfig {
         rate: 40.0,
         time_limit: Duration::from_secs(12),
         nemesis: vec![Fault::Partition, Fault::Skew],
         nemesis_interval: Duration::from_millis(3900),
-        ..drawn(WorkloadKind::Kafka, 2712, 5)
+        ..generated(WorkloadKind::Kafka, 2712, 5)
     };
     assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
 fn a_lost_stability_update_is_retransmitted() {
-    // Regression: the message carried nothing else, so that its acknowledgement was not awaited.
-    let base = |seed| drawn(WorkloadKind::Kafka, seed, 4);
-    let cut = TestConfig {
+    // Regression: the sender did not wait for an acknowledgment of a message that carried only a stability update.
+    let base = |seed| generated(WorkloadKind::Kafka, seed, 4);
+    let partitioned = TestConfig {
         rate: 9.0,
         time_limit: Duration::from_secs(8),
         nemesis: vec![Fault::OneWay, Fault::Pause, Fault::Skew],
         nemesis_interval: Duration::from_secs(4),
         ..base(7490)
     };
-    let lost = TestConfig {
+    let lossy = TestConfig {
         rate: 14.0,
         time_limit: Duration::from_secs(6),
         loss: 0.05,
@@ -164,14 +166,14 @@ fn a_lost_stability_update_is_retransmitted() {
         nemesis_interval: Duration::from_secs(3),
         ..base(1_099_511_628_954)
     };
-    for config in [cut, lost] {
+    for config in [partitioned, lossy] {
         assert_eq!(failure(&config), None, "{}", config.command(None));
     }
 }
 
 #[test]
 fn messages_lost_after_a_long_pause_are_retransmitted_in_time() {
-    // Regression: the pause of the hub raised the round-trip estimate to many seconds.
+    // Regression: pausing the hub raised the round-trip estimate to many seconds.
     let config = TestConfig {
         rate: 10.0,
         time_limit: Duration::from_secs(19),
@@ -180,21 +182,22 @@ fn messages_lost_after_a_long_pause_are_retransmitted_in_time() {
         duplication: 0.14,
         nemesis: vec![Fault::Pause, Fault::Kill, Fault::Slow],
         nemesis_interval: Duration::from_millis(2100),
-        ..drawn(WorkloadKind::Broadcast, 5361, 4)
+        ..generated(WorkloadKind::Broadcast, 5361, 4)
     };
     assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
-fn registers_that_revert_because_a_node_was_killed_are_no_failure() {
-    // A process read the values of other nodes after those that its own node had lost, so that the former seemed newer.
+fn registers_may_revert_when_a_node_is_killed() {
+    // A process read values that its node later lost, then read values from other nodes, which therefore appeared to be
+    // newer.
     let many = TestConfig {
         rate: 20.0,
         time_limit: Duration::from_secs(11),
         latency: Latency { shape: Shape::Constant, mean_ms: 200 },
         nemesis: vec![Fault::Kill],
         nemesis_interval: Duration::from_millis(1500),
-        ..drawn(WorkloadKind::TxnRwRegister, 500_459, 4)
+        ..generated(WorkloadKind::TxnRwRegister, 500_459, 4)
     };
     let few = TestConfig {
         rate: 5.0,
@@ -211,20 +214,21 @@ fn registers_that_revert_because_a_node_was_killed_are_no_failure() {
 
 #[test]
 fn a_node_that_was_recovering_when_all_others_lost_their_memory_joins_the_next_cluster() {
-    // Regression: it kept the entries that it had received, and refused those of the new leader forever.
+    // Regression: the node kept the entries that it had received and rejected the new leader's entries forever.
     let config = TestConfig {
         rate: 10.0,
         time_limit: Duration::from_secs(20),
         nemesis: vec![Fault::Partition, Fault::Kill, Fault::Slow, Fault::Skew],
         nemesis_interval: Duration::from_millis(2300),
-        ..drawn(WorkloadKind::TxnListAppend, 438, 5)
+        ..generated(WorkloadKind::TxnListAppend, 438, 5)
     };
     assert_eq!(failure(&config), None, "{}", config.command(None));
 }
 
 #[test]
-fn a_vote_for_the_founder_is_no_proof_that_there_is_a_leader() {
-    // Regression: a recovering node that still knew the leader of the former cluster took part as soon as it had voted.
+fn voting_for_the_founder_does_not_prove_that_a_leader_exists() {
+    // Regression: a recovering node that still remembered the previous cluster's leader rejoined as soon as it had
+    // voted.
     let config = TestConfig {
         rate: 80.0,
         time_limit: Duration::from_secs(22),
@@ -233,7 +237,7 @@ fn a_vote_for_the_founder_is_no_proof_that_there_is_a_leader() {
         duplication: 0.11,
         nemesis: vec![Fault::Pause, Fault::Kill],
         nemesis_interval: Duration::from_millis(1500),
-        ..drawn(WorkloadKind::LinKv, 755, 4)
+        ..generated(WorkloadKind::LinKv, 755, 4)
     };
     assert_eq!(failure(&config), None, "{}", config.command(None));
 }
@@ -245,39 +249,42 @@ fn the_report_does_not_depend_on_the_number_of_threads() {
 
 #[test]
 fn the_output_has_the_commands_of_the_worst_cases_and_ends_with_a_table() {
-    let (status, page) = run_swarm("-w broadcast --seeds 5 --first-seed 20 --jobs 2 --time-limit 3");
-    assert_eq!(status, VALID, "{page}");
-    assert!(page.contains("\nworkload        broadcast\nseeds           5, 20 to 24\noperations      "), "{page}");
-    assert!(page.contains("\nfailures        0\ntook            "), "{page}");
-    let commands: Vec<_> = page.lines().filter(|line| line.contains("gloomers test -w broadcast ")).collect();
-    assert_eq!(commands.len(), 6, "{page}");
+    let (status, printed) = run_swarm("-w broadcast --seeds 5 --first-seed 20 --jobs 2 --time-limit 3");
+    assert_eq!(status, VALID, "{printed}");
+    assert!(
+        printed.contains("\nworkload        broadcast\nseeds           5 (range 20 to 24)\noperations "),
+        "{printed}"
+    );
+    assert!(printed.contains("\nfailures        0\ntook            "), "{printed}");
+    let commands: Vec<_> = printed.lines().filter(|line| line.contains("gloomers test -w broadcast ")).collect();
+    assert_eq!(commands.len(), 6, "{printed}");
     assert!(
         commands.iter().all(|line| line.contains(" --check-progress --seed 2") && line.contains(" --time-limit 3"))
     );
 }
 
 #[test]
-fn bad_arguments_end_with_254_and_help_with_0() {
+fn invalid_arguments_exit_with_254_and_help_exits_with_0() {
     assert_eq!(run_swarm("-w ecko").0, BAD_ARGUMENTS);
     assert_eq!(run_swarm("--help").0, VALID);
 }
 
-/// The history of a test, as bytes.
+/// Runs a test and returns its history as EDN.
 fn history(config: &TestConfig) -> Vec<u8> {
-    let outcome = execute(config, &Host::default(), &mut Unwatched).expect("it runs");
+    let outcome = execute(config, &Host::default(), &mut Unwatched).expect("the test runs");
     let mut bytes = Vec::new();
-    outcome.history.write(crate::history::Format::Edn, &mut bytes).expect("memory takes it");
+    outcome.history.write(crate::history::Format::Edn, &mut bytes).expect("writing to memory cannot fail");
     bytes
 }
 
 #[test]
-fn the_printed_command_replays_the_test_to_the_byte() {
+fn the_printed_command_reproduces_the_history_byte_for_byte() {
     for workload in [WorkloadKind::Broadcast, WorkloadKind::Kafka, WorkloadKind::TxnRwRegister] {
         let swarm = Swarm { arguments: vec!["--max-staleness".into(), "1s".into()], ..swarm(workload, 1, 1) };
         for seed in 1..4 {
             let config = swarm.config(seed);
             let printed = config.command(None);
-            let store = tempfile::tempdir().expect("a folder");
+            let store = tempfile::tempdir().expect("a temporary folder");
             gloomers(printed.strip_prefix("gloomers ").expect("a command"), store.path());
             let stored = std::fs::read(store.path().join("latest/history.edn")).expect("a history");
             assert!(stored == history(&config), "{printed}");

@@ -1,13 +1,13 @@
-//! What a program for the challenges may be called.
+//! Matches program names to challenges.
 //!
-//! The names are those of a challenge (`3d`, `5c-far`), of all with a number (`3`), and of a workload (`broadcast`).
-//! People put more into the names of their files: `maelstrom-broadcast-3c`, `challenge_3b`, `UniqueIds`,
+//! A program can be named after a challenge (`3d`, `5c-far`), a challenge number (`3`) or a workload (`broadcast`).
+//! Real file names often contain more than that: `maelstrom-broadcast-3c`, `challenge_3b`, `UniqueIds`,
 //! `03d-efficient`.
 
 use crate::cli::options::did_you_mean;
 use crate::report::challenges::{ALL, Challenge};
 
-/// Words that say which workload it is, with the name of that.
+/// Words that identify a workload, each paired with the workload's name.
 const WORKLOADS: [(&str, &str); 14] = [
     ("echo", "echo"),
     ("unique", "unique-ids"),
@@ -25,28 +25,45 @@ const WORKLOADS: [(&str, &str); 14] = [
     ("transactions", "txn-rw-register"),
 ];
 
-/// Words that say nothing.
+/// Words that are ignored in a program name.
 const FILLERS: &str = "maelstrom gossip glomers gloomers fly io challenge ch node generator generation g grow only \
                        style replicated rw register totally available";
 
-/// Words from the titles of single challenges, which say nothing beside a number.
+/// Words from the titles of individual challenges. They are ignored if the name also has a challenge number.
 const TITLES: &str = "single multi fault tolerant efficient part read committed uncommitted";
 
-/// What a name stands for.
+/// The challenge or workload that a program name refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Reading {
-    /// One of [`names`].
+pub(super) struct ParsedName {
+    /// One of the names that [`names`] returns.
     pub(super) name: String,
-    /// How many words of it were not understood: `broadcast-3d-old` has one.
+    /// The number of unrecognized words in the program name. For example, `broadcast-3d-old` has one.
     pub(super) unknown: usize,
 }
 
-/// The workload of a challenge: what follows `-w`.
+/// The reason why a program name matches no challenge.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum NameError {
+    #[error("the name is not recognized")]
+    Unrecognized,
+    /// The name combines a challenge with the workload of a different challenge.
+    #[error("challenge {code} is {workload}")]
+    WrongWorkload { code: String, workload: &'static str },
+    #[error("there is no challenge {0}")]
+    NoSuchChallenge(String),
+}
+
+/// A name in `--only` or in a manifest that refers to no challenge.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("\"{}\" is not a challenge. Valid names are {}{}", .0, all_names().join(", "), did_you_mean(.0, &all_names()))]
+pub(super) struct UnknownChallenge(pub(super) String);
+
+/// Returns the workload of a challenge, which is the value of its `-w` option.
 fn workload(challenge: &Challenge) -> &'static str {
     challenge.options.split_whitespace().skip_while(|word| *word != "-w").nth(1).unwrap_or_default()
 }
 
-/// What a program for a challenge may be called, the most specific name first.
+/// Returns the program names that match a challenge, most specific first.
 pub(super) fn names(challenge: &Challenge) -> Vec<String> {
     let own = challenge.name.replace(", ", "-").replace(' ', "-");
     let mut names = vec![own.clone()];
@@ -54,7 +71,7 @@ pub(super) fn names(challenge: &Challenge) -> Vec<String> {
     let base = challenge.name.split(',').next().unwrap_or_default();
     for general in [base, base.trim_end_matches(char::is_alphabetic)] {
         let is_of = |other: &&Challenge| other.name.starts_with(general) && self::workload(other) == workload;
-        // The first of a number says which workload it has.
+        // A number refers only to challenges that have the same workload as the first challenge with that number.
         if ALL.iter().find(|other| other.name.starts_with(general)).is_some_and(|first| is_of(&first)) {
             names.push(general.to_owned());
         }
@@ -65,7 +82,7 @@ pub(super) fn names(challenge: &Challenge) -> Vec<String> {
     names
 }
 
-/// What the tutorial calls the program for a workload, if something else.
+/// Returns the tutorial's name for a workload's program, if it differs from the workload's name.
 fn short(workload: &str) -> Option<&'static str> {
     match workload {
         "g-counter" => Some("counter"),
@@ -74,14 +91,7 @@ fn short(workload: &str) -> Option<&'static str> {
     }
 }
 
-/// The error of a name that is none.
-pub(super) fn not_a_challenge(name: &str) -> String {
-    let names = all_names();
-    let hint = did_you_mean(name, &names);
-    format!("\"{name}\" is not a challenge; the names are {}{hint}", names.join(", "))
-}
-
-/// All names, those of workloads last.
+/// Returns the names to list in an error message: first the challenges, then the workloads.
 fn all_names() -> Vec<&'static str> {
     let own = ALL.iter().map(|challenge| challenge.name).filter(|name| !name.contains(','));
     let mut workloads: Vec<_> = ALL.iter().map(workload).collect();
@@ -89,16 +99,16 @@ fn all_names() -> Vec<&'static str> {
     own.chain(workloads).collect()
 }
 
-/// The challenges of a name.
+/// Returns the challenges that a name matches.
 fn of(name: &str) -> impl Iterator<Item = &'static Challenge> {
     ALL.iter().filter(move |challenge| names(challenge).iter().any(|other| other == name))
 }
 
-/// Reads a name; an error may say why that cannot be done.
-pub(super) fn read(name: &str) -> Result<Reading, Option<String>> {
+/// Determines which challenge or workload a program name refers to.
+pub(super) fn read(name: &str) -> Result<ParsedName, NameError> {
     let own = name.strip_prefix("maelstrom-").unwrap_or(name);
     if of(own).next().is_some() {
-        return Ok(Reading { name: own.to_owned(), unknown: 0 });
+        return Ok(ParsedName { name: own.to_owned(), unknown: 0 });
     }
     let is_of = |list: &str, word: &String| list.split(' ').any(|known| known == word);
     let (mut codes, mut workloads, mut others) = (Vec::new(), Vec::new(), Vec::new());
@@ -115,19 +125,19 @@ pub(super) fn read(name: &str) -> Result<Reading, Option<String>> {
     workloads.dedup();
     let unknown = others.iter().filter(|word| codes.is_empty() || !is_of(TITLES, word)).count();
     match (&*codes, &*workloads) {
-        ([], [workload]) if unknown == 0 => Ok(Reading { name: (*workload).to_owned(), unknown }),
-        ([code], []) if of(code).next().is_some() && unknown == 0 => Ok(Reading { name: code.clone(), unknown }),
-        // A number and a workload that fit each other are enough.
+        ([], [workload]) if unknown == 0 => Ok(ParsedName { name: (*workload).to_owned(), unknown }),
+        ([code], []) if of(code).next().is_some() && unknown == 0 => Ok(ParsedName { name: code.clone(), unknown }),
+        // If the number and the workload agree, unknown words are tolerated.
         ([code], [workload]) => match of(code).next().map(self::workload) {
-            Some(other) if other == *workload => Ok(Reading { name: code.clone(), unknown }),
-            Some(other) => Err(Some(format!("{code} is {other}"))),
-            None => Err(Some(format!("there is no challenge {code}"))),
+            Some(other) if other == *workload => Ok(ParsedName { name: code.clone(), unknown }),
+            Some(workload) => Err(NameError::WrongWorkload { code: code.clone(), workload }),
+            None => Err(NameError::NoSuchChallenge(code.clone())),
         },
-        _ => Err(None),
+        _ => Err(NameError::Unrecognized),
     }
 }
 
-/// The words of a name in lower case: `challenge3b_UniqueIds` has four.
+/// Splits a name into lowercase words. For example, `challenge3b_UniqueIds` has four words.
 fn words(name: &str) -> Vec<String> {
     let (mut words, mut last) = (vec![String::new()], '-');
     for letter in name.chars() {
@@ -136,7 +146,7 @@ fn words(name: &str) -> Vec<String> {
             words.push(String::new());
         }
         if letter.is_alphanumeric() {
-            words.last_mut().expect("there is one").extend(letter.to_lowercase());
+            words.last_mut().expect("the list starts with one word").extend(letter.to_lowercase());
         }
         last = letter;
     }
@@ -149,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_people_write_them() {
+    fn common_naming_styles_are_recognized() {
         for (names, meaning) in [
             ("echo maelstrom-echo 1-echo echo-1 challenge-1-echo Echo", &["echo", "1"][..]),
             (
@@ -169,16 +179,16 @@ mod tests {
             ("5c-far maelstrom-5c-far", &["5c-far"]),
         ] {
             for name in names.split(' ') {
-                let read = read(name).map(|reading| reading.name);
+                let read = read(name).map(|parsed| parsed.name);
                 assert!(read.as_ref().is_ok_and(|name| meaning.contains(&&**name)), "{name}: {read:?}");
             }
         }
     }
 
     #[test]
-    fn what_could_be_something_else_is_not_read() {
+    fn ambiguous_and_unrelated_names_are_rejected() {
         for (name, why) in [
-            ("broadcast-2", Some("2 is unique-ids")),
+            ("broadcast-2", Some("challenge 2 is unique-ids")),
             ("broadcast-7", Some("there is no challenge 7")),
             ("3f", None),
             ("3d-printer", None),
@@ -189,7 +199,7 @@ mod tests {
             ("maelstrom", None),
             ("", None),
         ] {
-            assert_eq!(read(name), Err(why.map(str::to_owned)), "{name}");
+            assert_eq!(read(name).expect_err(name).to_string(), why.unwrap_or("the name is not recognized"), "{name}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One challenge, run as `gloomers test` runs it.
+//! Runs one challenge the same way that `gloomers test` would.
 
 use std::ffi::OsString;
 use std::io;
@@ -6,6 +6,7 @@ use std::io;
 use super::programs::{Program, Programs};
 use crate::check::Budget;
 use crate::cli::options::Options;
+use crate::cli::output::warn;
 use crate::cli::{Output, create_store, run_in_folder};
 use crate::cluster::Halt;
 use crate::cluster::processes::Interrupts;
@@ -17,33 +18,32 @@ use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, NameOfRun, VALID, fini
 use crate::report::junit::{Case, CaseResult, Reason};
 use crate::report::screen::Screen;
 use crate::runner::{Host, TestConfig, TestError, Unwatched, execute};
-use crate::terminal;
 
-/// Runs challenges.
-pub(super) struct Runner {
+/// The settings shared by all challenges of one command.
+pub(super) struct ChallengeRunner {
     pub(super) seed: u64,
     /// Whether processes run in real time.
     pub(super) real: bool,
-    /// The jitter in virtual time, if it is not the default.
+    /// Overrides the default jitter in virtual time.
     pub(super) jitter: Option<Jitter>,
-    /// Needed to run processes.
+    /// The Ctrl-C handler. Present only when the nodes run as separate processes.
     pub(super) interrupts: Option<Interrupts>,
 }
 
-/// A challenge that was run, if it could be.
-pub(super) struct Attempt {
-    /// With the limits that count.
+/// The result of running, or trying to run, one challenge.
+pub(super) struct ChallengeRun {
+    /// The challenge, with the limits that apply to this run.
     pub(super) challenge: Challenge,
-    /// The arguments of `gloomers test`.
+    /// The `gloomers test` arguments shown in the table.
     pub(super) command: String,
-    /// The command that repeats the run with its verdict.
+    /// The command that reproduces the run and its verdict.
     pub(super) replay: String,
     pub(super) result: Result<ChallengeResult, NotRun>,
-    /// What `gloomers test` prints.
-    page: String,
+    /// The output that `gloomers test` would have printed.
+    printed: String,
 }
 
-/// Why a challenge has no result.
+/// The reason why a challenge has no result.
 pub(super) enum NotRun {
     NoProgram,
     Interrupted,
@@ -51,7 +51,7 @@ pub(super) enum NotRun {
 }
 
 impl NotRun {
-    /// The entry in the table.
+    /// Returns the grade to show in the table.
     pub(super) const fn grade(&self) -> Grade {
         match self {
             Self::NoProgram => Grade::NoProgram,
@@ -60,8 +60,8 @@ impl NotRun {
     }
 }
 
-impl Attempt {
-    /// The exit status, if this were the only challenge.
+impl ChallengeRun {
+    /// Returns the exit status for this challenge alone.
     pub(super) fn status(&self) -> u8 {
         match &self.result {
             Ok(result) if !self.challenge.is_met(result) => INVALID,
@@ -71,10 +71,10 @@ impl Attempt {
         }
     }
 
-    /// As a test case.
+    /// Converts the result to a test case for `--junit`.
     pub(super) fn into_case(self) -> Case {
-        let Self { challenge, replay, result, page, .. } = self;
-        let text = format!("{replay}\n{page}");
+        let Self { challenge, replay, result, printed, .. } = self;
+        let text = format!("{replay}\n{printed}");
         let result = match result {
             Ok(result) if challenge.is_met(&result) => CaseResult::Passed,
             Ok(result) => CaseResult::Failed(Reason { message: result.against(&challenge), text }),
@@ -86,48 +86,53 @@ impl Attempt {
     }
 }
 
-impl Runner {
-    /// Runs a challenge on the program for it, or on the built-in node if there are no programs.
+impl ChallengeRunner {
+    /// Runs a challenge against the matching program, or against the built-in node if `programs` is `None`.
     pub(super) fn run(
         &self,
         challenge: &Challenge,
         programs: Option<&Programs>,
         output: &Output<'_>,
-    ) -> io::Result<Attempt> {
+    ) -> io::Result<ChallengeRun> {
         let challenge = if programs.is_some() { challenge.published() } else { *challenge };
         let program = programs.map(|programs| programs.of(&challenge));
         let words = self.words(&challenge, program.flatten());
         let command = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
-        let mut attempt = Attempt {
+        let mut attempt = ChallengeRun {
             challenge,
             replay: format!("gloomers test {command}"),
             command,
             result: Err(NotRun::NoProgram),
-            page: String::new(),
+            printed: String::new(),
         };
         if matches!(program, Some(None)) {
             return Ok(attempt);
         }
-        // The table shows the commands of the built-in nodes as Maelstrom takes them, so their words lack these
-        // options.
+        // For built-in nodes, the table shows commands that Maelstrom also accepts, so `words` omits these options.
         let implied = ["--virtual-time".to_owned(), "--seed".to_owned(), self.seed.to_string()];
         let implied = implied.into_iter().filter(|_| self.interrupts.is_none());
         let options = match Options::parse(implied.chain(words).map(OsString::from)) {
             Ok(options) => options,
-            Err(rejection) => return Ok(Attempt { result: Err(NotRun::Failed(rejection.to_string())), ..attempt }),
+            Err(rejection) => {
+                return Ok(ChallengeRun { result: Err(NotRun::Failed(rejection.to_string())), ..attempt });
+            }
         };
-        let (mut config, mut page) = (options.config.clone(), Vec::new());
+        let (mut config, mut printed) = (options.config.clone(), Vec::new());
         attempt.result = match &self.interrupts {
             None => run_without_files(&challenge, &config),
-            Some(interrupts) => run_as_test(&challenge, options, interrupts, output, &mut page)?,
+            Some(interrupts) => run_as_test(&challenge, options, interrupts, output, &mut printed)?,
         };
-        // A challenge that is missed for a strict finding needs --strict to fail again.
+        // A challenge that failed on a strict-only finding needs --strict to reproduce the failure.
         let has_caveat = |result: &ChallengeResult| matches!(result.shortcoming, Some(Shortcoming::Caveat(_)));
         config.rules.is_strict = challenge.strict || attempt.result.as_ref().is_ok_and(has_caveat);
-        Ok(Attempt { replay: config.command(None), page: String::from_utf8_lossy(&page).into_owned(), ..attempt })
+        Ok(ChallengeRun {
+            replay: config.command(None),
+            printed: String::from_utf8_lossy(&printed).into_owned(),
+            ..attempt
+        })
     }
 
-    /// The arguments of `gloomers test` that run a challenge, on a program if there is one.
+    /// Returns the `gloomers test` arguments that run a challenge, against `program` if one is given.
     fn words(&self, challenge: &Challenge, program: Option<&Program>) -> Vec<String> {
         let mut words: Vec<_> = challenge.options.split_whitespace().map(str::to_owned).collect();
         let mut arguments: Vec<_> = challenge.arguments.split_whitespace().map(str::to_owned).collect();
@@ -148,7 +153,8 @@ impl Runner {
     }
 }
 
-/// Runs a challenge on the built-in nodes in virtual time. They are known to keep and share what is written.
+/// Runs a challenge against the built-in nodes in virtual time. It skips the check for shortcomings because these nodes
+/// are known to retain and replicate writes.
 fn run_without_files(challenge: &Challenge, config: &TestConfig) -> Result<ChallengeResult, NotRun> {
     let outcome =
         execute(config, &Host::default(), &mut Unwatched).map_err(|error| NotRun::Failed(error.to_string()))?;
@@ -158,15 +164,15 @@ fn run_without_files(challenge: &Challenge, config: &TestConfig) -> Result<Chall
     }
 }
 
-/// Runs a challenge as `gloomers test` does with these options, including its files.
+/// Runs a challenge exactly as `gloomers test` does, including writing a run folder.
 fn run_as_test(
     challenge: &Challenge,
     mut options: Options,
     interrupts: &Interrupts,
     output: &Output<'_>,
-    page: &mut Vec<u8>,
+    printed: &mut Vec<u8>,
 ) -> io::Result<Result<ChallengeResult, NotRun>> {
-    // The table itself shows the progress, and what went wrong.
+    // The table already shows progress and failures.
     options.quiet = true;
     options.report.name = NameOfRun::Folder;
     if let Err(why) = options.config.executable() {
@@ -180,9 +186,9 @@ fn run_as_test(
     };
     let shortcoming = Shortcoming::of(&outcome.history, outcome.extended.convergence.as_ref());
     let missing_before = store.missing().len();
-    let finished = finish(outcome, &options.config, &options.report, &mut store, (page, Screen::File), &|_| None)?;
+    let finished = finish(outcome, &options.config, &options.report, &mut store, (printed, Screen::File), &|_| None)?;
     for why in &store.missing()[missing_before..] {
-        terminal::note(why);
+        warn(why);
     }
     Ok(match (finished.status, finished.assessment) {
         (INTERRUPTED, _) => Err(NotRun::Interrupted),

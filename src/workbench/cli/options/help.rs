@@ -1,11 +1,11 @@
-//! How help looks: cargo's colors, also in what follows the options.
+//! Styles for the help text. They match Cargo's colors and also apply to the sections after the options.
 
 use clap::builder::StyledStr;
 use clap::builder::styling::{AnsiColor, Style, Styles};
 
 use crate::workload::WorkloadKind;
 
-/// The widest help, in columns; a narrower terminal counts.
+/// The maximum width of the help text in columns. On a narrower terminal, the help wraps at the terminal's width.
 pub(super) const MAX_WIDTH: usize = 100;
 
 const HEADING: Style = AnsiColor::BrightGreen.on_default().bold();
@@ -21,12 +21,12 @@ pub(super) const STYLES: Styles = Styles::styled()
     .valid(LITERAL)
     .invalid(AnsiColor::Yellow.on_default().bold());
 
-/// The heading of a list that follows the options.
+/// Formats the heading of a section that follows the options.
 pub(in crate::cli) fn heading(text: &str) -> String {
     format!("{HEADING}{text}:{HEADING:#}")
 }
 
-/// The workloads for the end of a help, a line each, and what follows them.
+/// Returns the end of a help text: the list of workloads, one per line, followed by `after`.
 pub(in crate::cli) fn workloads(after: &str) -> StyledStr {
     let line = |kind: WorkloadKind| {
         let (name, about) = (kind.name(), kind.descriptor().about);

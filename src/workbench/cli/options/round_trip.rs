@@ -1,11 +1,11 @@
-//! Every test that gloomers prints as a command is read back by the real parser as the same test.
+//! Checks that every command that gloomers prints for a test parses back to the same test.
 
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
 use super::read;
 use crate::check::{Availability, txn};
-use crate::cli::{Command, Reporting, command};
+use crate::cli::{Command, ReportingCommand, command};
 use crate::cluster::can_trace;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
@@ -17,22 +17,22 @@ use crate::workload::WorkloadKind;
 use crate::workload::topology::Topology;
 use gossip_gloomers_runtime::time::Duration;
 
-/// Words that a list, an option parser or a shell might take apart.
+/// Strings that a list parser, an option parser or a shell might split or misinterpret.
 const AWKWARD: [&str; 9] = ["a", "n7", "a,b", " padded ", "-x", "--seed", "it's", "$HOME `id`", "é=1"];
 
-/// Prints a test, lets a shell split the command, and parses its words as `gloomers` does.
+/// Formats a test as a command, splits the command with a real shell, and parses the arguments as `gloomers` does.
 fn read_back(config: &TestConfig) -> TestConfig {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let file = (!config.scenario.steps().is_empty()).then(|| folder.path().join("a scenario.toml"));
     if let Some(file) = &file {
-        std::fs::write(file, config.scenario.to_toml()).expect("writable");
+        std::fs::write(file, config.scenario.to_toml()).expect("the write succeeds");
     }
     let printed = config.command(file.as_deref());
     let script = format!("gloomers() {{ printf '%s\\0' \"$@\"; }}; {printed}");
     let split = std::process::Command::new("/bin/sh").args(["-c", &script]).output().expect("a shell").stdout;
-    let words: Vec<_> = String::from_utf8(split).expect("text").split_terminator('\0').map(Into::into).collect();
+    let words: Vec<_> = String::from_utf8(split).expect("valid text").split_terminator('\0').map(Into::into).collect();
     match command(&words) {
-        Ok(Command::Reporting(Reporting::Test(arguments))) => read(&arguments),
+        Ok(Command::Reporting(ReportingCommand::Test(arguments))) => read(&arguments),
         Ok(other) => panic!("{printed}: {other:?}"),
         Err(rejection) => Err(rejection),
     }
@@ -122,18 +122,18 @@ prop_compose! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
-    fn a_printed_command_is_read_back_as_the_same_test(config in config()) {
+    fn a_printed_command_parses_back_to_the_same_test(config in config()) {
         prop_assume!(config.problems().is_empty() && config.misfit().is_empty());
         prop_assert_eq!(read_back(&config), config);
     }
 }
 
 #[test]
-fn the_command_of_a_swarms_seed_is_read_back_as_the_same_test() {
+fn the_command_for_a_swarm_seed_parses_back_to_the_same_test() {
     for workload in WorkloadKind::ALL {
         for config in (0..10).map(|seed| Swarm::of(workload).config(seed)) {
             let read = read_back(&config);
-            // The interval of a nemesis without faults is not printed.
+            // The nemesis interval is not printed when there are no faults.
             let nemesis_interval =
                 if config.nemesis.is_empty() { read.nemesis_interval } else { config.nemesis_interval };
             assert_eq!(read, TestConfig { nemesis_interval, ..config });

@@ -1,4 +1,4 @@
-//! Command lines, and the options or errors that they yield.
+//! Tests of the options and errors that command lines produce.
 
 use clap::CommandFactory as _;
 
@@ -17,8 +17,8 @@ fn parse(line: &str) -> Result<Options, Rejection> {
     Options::parse(line.split_whitespace().map(OsString::from))
 }
 
-fn good(line: &str) -> TestConfig {
-    parse(line).expect("a good command line").config
+fn valid_config(line: &str) -> TestConfig {
+    parse(line).expect("a valid command line").config
 }
 
 fn errors(line: &str) -> Vec<String> {
@@ -29,8 +29,8 @@ fn errors(line: &str) -> Vec<String> {
 }
 
 #[test]
-fn defaults_are_maelstroms() {
-    let Options { config: options, test_count, .. } = parse("-w echo").expect("good");
+fn the_defaults_match_maelstrom() {
+    let Options { config: options, test_count, .. } = parse("-w echo").expect("valid input");
     assert_eq!(options.nodes, ["n1", "n2", "n3", "n4", "n5"]);
     assert_eq!((options.concurrency, options.rate, options.time_limit), (5, 5.0, Duration::from_secs(60)));
     assert_eq!(options.init_timeout, Duration::from_secs(10));
@@ -43,31 +43,35 @@ fn defaults_are_maelstroms() {
 }
 
 #[test]
-fn the_challenges_command_lines_are_read() {
-    let options = good("-w broadcast --bin /x --node-count 25 --time-limit 20 --rate 100 --latency 100");
+fn the_command_lines_of_the_challenges_are_accepted() {
+    let options = valid_config("-w broadcast --bin /x --node-count 25 --time-limit 20 --rate 100 --latency 100");
     assert_eq!((options.nodes.len(), options.nodes[0].as_str(), options.concurrency), (25, "n0", 25));
     assert_eq!((options.rate, options.latency.mean_ms), (100.0, 100));
-    let options = good("-w unique-ids --rate 1000 --node-count 3 --availability total --nemesis partition");
+    let options = valid_config("-w unique-ids --rate 1000 --node-count 3 --availability total --nemesis partition");
     assert_eq!(options.availability, Some(Availability::Total));
     assert_eq!(options.nemesis, [Fault::Partition]);
-    assert_eq!(good("-w echo --nemesis kill,partition,kill").nemesis, [Fault::Kill, Fault::Partition]);
+    assert_eq!(valid_config("-w echo --nemesis kill,partition,kill").nemesis, [Fault::Kill, Fault::Partition]);
 }
 
 #[test]
-fn nodes_are_slow_and_clocks_are_skewed_only_in_virtual_time() {
-    assert_eq!(good("-w echo --virtual-time --nemesis slow,skew").nemesis, [Fault::Slow, Fault::Skew]);
+fn the_slow_and_skew_faults_require_virtual_time() {
+    assert_eq!(valid_config("-w echo --virtual-time --nemesis slow,skew").nemesis, [Fault::Slow, Fault::Skew]);
     let errors = errors("-w echo --nemesis slow,pause,skew");
     assert_eq!(errors.len(), 2, "{errors:?}");
     assert!(errors[0].starts_with("--nemesis slow needs --virtual-time: "), "{errors:?}");
 }
 
 #[test]
-fn a_concurrency_may_count_in_nodes() {
-    assert_eq!(good("-w echo --node-count 3 --concurrency 4n").concurrency, 12);
-    assert_eq!(good("-w echo --node-count 3 --concurrency 4").concurrency, 4);
+fn concurrency_can_be_a_multiple_of_the_node_count() {
+    assert_eq!(valid_config("-w echo --node-count 3 --concurrency 4n").concurrency, 12);
+    assert_eq!(valid_config("-w echo --node-count 3 --concurrency 4").concurrency, 4);
     for workload in WorkloadKind::ALL {
         let expected = if workload == WorkloadKind::LinKv { 6 } else { 3 };
-        assert_eq!(good(&format!("-w {} --node-count 3", workload.name())).concurrency, expected, "{workload:?}");
+        assert_eq!(
+            valid_config(&format!("-w {} --node-count 3", workload.name())).concurrency,
+            expected,
+            "{workload:?}"
+        );
     }
     for bad in ["n", "4m", "-1", "0", "+4", "1.5"] {
         assert_eq!(errors(&format!("-w echo --concurrency {bad}")).len(), 1, "{bad}");
@@ -75,26 +79,29 @@ fn a_concurrency_may_count_in_nodes() {
 }
 
 #[test]
-fn nodes_come_from_the_file_then_the_list_then_single_ones() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn nodes_are_ordered_by_file_then_list_then_individual_options() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("nodes");
-    std::fs::write(&file, "a\nb\n").expect("written");
+    std::fs::write(&file, "a\nb\n").expect("the write succeeds");
     let file = file.display();
-    assert_eq!(good(&format!("-w echo -n z --nodes x,y --nodes-file {file}")).nodes, ["a", "b", "x", "y", "z"]);
-    assert_eq!(good("-w echo --nodes x,y --node-count 2 --node z").nodes, ["n0", "n1", "z"]);
+    assert_eq!(valid_config(&format!("-w echo -n z --nodes x,y --nodes-file {file}")).nodes, ["a", "b", "x", "y", "z"]);
+    assert_eq!(valid_config("-w echo --nodes x,y --node-count 2 --node z").nodes, ["n0", "n1", "z"]);
     let spaced = ["-w", "echo", "--nodes", "x, y"].map(OsString::from);
-    assert_eq!(Options::parse(spaced).expect("good").config.nodes, ["x", "y"]);
-    assert_eq!(good("-w echo -n x -n y").nodes, ["x", "y"]);
+    assert_eq!(Options::parse(spaced).expect("valid input").config.nodes, ["x", "y"]);
+    assert_eq!(valid_config("-w echo -n x -n y").nodes, ["x", "y"]);
     assert_eq!(errors("-w echo --nodes-file /nonexistent").len(), 1);
-    assert_eq!(parse("-w echo --nodes-file /dev/null").expect("good").notes, ["--nodes-file /dev/null lists no node"]);
-    assert_eq!(good("-w echo --nodes x,y,,").nodes, ["x", "y"], "as Maelstrom's splitter has it");
+    assert_eq!(
+        parse("-w echo --nodes-file /dev/null").expect("valid input").notes,
+        ["--nodes-file /dev/null lists no nodes"]
+    );
+    assert_eq!(valid_config("-w echo --nodes x,y,,").nodes, ["x", "y"], "Maelstrom drops trailing empty elements");
 }
 
 #[test]
-fn names_of_nodes_are_arbitrary_but_unique() {
+fn node_names_are_arbitrary_but_must_be_unique() {
     let nodes = ["c", "cat", "c01", "c+1", "c1x", "C1", "n/1", "–"].map(str::to_owned);
     let words = ["-w", "echo", "--nodes", &nodes.join(",")].map(OsString::from);
-    assert_eq!(Options::parse(words).expect("good").config.nodes, nodes);
+    assert_eq!(Options::parse(words).expect("valid input").config.nodes, nodes);
     for (list, why) in [
         ("a,a", "two nodes named \"a\""),
         ("a,,b", "empty name"),
@@ -109,7 +116,7 @@ fn names_of_nodes_are_arbitrary_but_unique() {
 }
 
 #[test]
-fn an_argument_that_begins_with_a_typographic_dash_is_named() {
+fn an_argument_that_starts_with_a_typographic_dash_is_reported() {
     for dash in ['\u{2010}', '\u{2011}', '\u{2012}', '\u{2013}', '\u{2014}', '\u{2015}', '\u{2212}'] {
         for (typed, suggestion) in [("-nemesis", "--nemesis"), ("nemesis", "--nemesis"), ("w", "-w")] {
             let errors = errors(&format!("-w echo {dash}{typed} partition"));
@@ -121,12 +128,12 @@ fn an_argument_that_begins_with_a_typographic_dash_is_named() {
             );
         }
     }
-    assert_eq!(errors("-w broadcast -- \u{2013}-max-staleness 1s").len(), 1, "nor does the node want it");
+    assert_eq!(errors("-w broadcast -- \u{2013}-max-staleness 1s").len(), 1, "node arguments are checked too");
 }
 
 #[test]
 fn positional_arguments_are_for_the_node() {
-    assert_eq!(good("one -w echo --bin /x two -- --fast 3").arguments, ["one", "two", "--fast", "3"]);
+    assert_eq!(valid_config("one -w echo --bin /x two -- --fast 3").arguments, ["one", "two", "--fast", "3"]);
 }
 
 #[test]
@@ -159,20 +166,20 @@ fn a_mistyped_option_gets_a_suggestion() {
 }
 
 #[test]
-fn unfit_options_are_rejected_before_anything_starts() {
+fn incompatible_options_are_rejected_before_the_test_starts() {
     for (line, why) in [
         ("", "choose a --concurrency of 2n"),
         ("-w lin-kv --concurrency 3n", "choose a --concurrency of 2n"),
         ("-w lin-kv --node-count 11 --concurrency 2n", "at most 10 nodes"),
-        ("-w echo --latency-dist uniform", "need a --latency above 0"),
-        ("-w echo --latency-dist exponential --latency 0", "need a --latency above 0"),
+        ("-w echo --latency-dist uniform", "require a --latency above 0"),
+        ("-w echo --latency-dist exponential --latency 0", "require a --latency above 0"),
         ("-w echo --consistency-models read-comitted", "read-committed, read-uncommitted, read-your-writes"),
         ("-w echo --consistency-models serializable,PL-9", "is called \"PL-9\""),
     ] {
         let errors = errors(line);
         assert!(errors.len() == 1 && errors[0].contains(why), "{line}: {errors:?}");
     }
-    assert_eq!(good("--concurrency 2n").workload, WorkloadKind::LinKv);
+    assert_eq!(valid_config("--concurrency 2n").workload, WorkloadKind::LinKv);
 }
 
 #[test]
@@ -182,8 +189,8 @@ fn all_errors_are_reported_at_once() {
 }
 
 #[test]
-fn a_command_line_makes_a_simulation_or_reports_all_errors() {
-    let failure = Simulation::command("-w echo --rate x --latency x").map(drop).expect_err("two mistakes").to_string();
+fn a_command_line_creates_a_simulation_or_reports_all_errors() {
+    let failure = Simulation::command("-w echo --rate x --latency x").map(drop).expect_err("two errors").to_string();
     assert!(failure.contains("\"--rate x\"") && failure.contains("\"--latency x\""), "{failure}");
     assert_eq!(Simulation::command("-w kafka").map(|simulation| simulation.workload()).ok(), Some(WorkloadKind::Kafka));
 }
@@ -225,18 +232,18 @@ fn numbers_outside_their_range_are_rejected() {
     ] {
         assert_eq!(errors(&format!("-w echo {bad}")).len(), 1, "{bad}");
     }
-    assert_eq!(good("-w echo --availability 1/2").availability, Some(Availability::AtLeast(0.5)));
-    assert_eq!(good("-w echo --nemesis-interval 1/2").nemesis_interval, Duration::from_millis(500));
-    let check_timeout = |line| parse(line).expect("good").report.check_timeout;
+    assert_eq!(valid_config("-w echo --availability 1/2").availability, Some(Availability::AtLeast(0.5)));
+    assert_eq!(valid_config("-w echo --nemesis-interval 1/2").nemesis_interval, Duration::from_millis(500));
+    let check_timeout = |line| parse(line).expect("valid input").report.check_timeout;
     assert_eq!(check_timeout("-w echo"), Duration::from_secs(60));
     assert_eq!(check_timeout("-w echo --check-timeout 0.5"), Duration::from_millis(500));
-    assert_eq!(good("-w echo --nemesis partition,").nemesis, [Fault::Partition]);
-    assert_eq!(good("-w echo --rate 1e2 --time-limit +7").rate.to_bits(), 100.0_f64.to_bits());
-    assert_eq!(good("-w echo --nemesis-interval 0.5").nemesis_interval, Duration::from_millis(500));
-    assert_eq!(good("-w echo --init-timeout 0.5").init_timeout, Duration::from_millis(500));
+    assert_eq!(valid_config("-w echo --nemesis partition,").nemesis, [Fault::Partition]);
+    assert_eq!(valid_config("-w echo --rate 1e2 --time-limit +7").rate.to_bits(), 100.0_f64.to_bits());
+    assert_eq!(valid_config("-w echo --nemesis-interval 0.5").nemesis_interval, Duration::from_millis(500));
+    assert_eq!(valid_config("-w echo --init-timeout 0.5").init_timeout, Duration::from_millis(500));
 }
 
-/// Every command and subcommand of `gloomers`, each with the words that name it.
+/// Returns `command` and all its subcommands, each with the arguments that select it.
 fn commands(words: &[String], command: &clap::Command) -> Vec<(Vec<String>, clap::Command)> {
     let below = |sub: &clap::Command| commands(&[words, &[sub.get_name().to_owned()]].concat(), sub);
     command.get_subcommands().flat_map(below).chain([(words.to_vec(), command.clone())]).collect()
@@ -265,14 +272,14 @@ fn every_option_of_every_command_takes_a_negative_value_but_not_the_next_option(
     }
     assert!(count > 60, "only {count} options were tried");
     assert!(errors("-w echo --rate -1")[0].starts_with("Failed to validate \"--rate -1\": "));
-    assert_eq!(good("-w echo --bin /x -- --rate -1").arguments, ["--rate", "-1"]);
+    assert_eq!(valid_config("-w echo --bin /x -- --rate -1").arguments, ["--rate", "-1"]);
 }
 
 #[test]
 fn jitter_requires_virtual_time_and_a_level() {
-    assert_eq!(good("-w echo --virtual-time").jitter, Jitter::None);
-    assert_eq!(good("-w echo --virtual-time --jitter busy").jitter, Jitter::Busy);
-    assert_eq!(good("-w echo --jitter none").jitter, Jitter::None);
+    assert_eq!(valid_config("-w echo --virtual-time").jitter, Jitter::None);
+    assert_eq!(valid_config("-w echo --virtual-time --jitter busy").jitter, Jitter::Busy);
+    assert_eq!(valid_config("-w echo --jitter none").jitter, Jitter::None);
     assert_eq!(
         errors("-w echo --jitter quiet"),
         ["--jitter quiet needs --virtual-time: real processes have the jitter of the machine that they run on"]
@@ -289,17 +296,17 @@ fn an_unknown_workload_lists_the_known_ones_and_lin_kv_is_the_default() {
 
 #[test]
 fn options_without_effect_are_accepted_with_a_note() {
-    let options = parse("-w echo --no-ssh --username root --leave-db-running --logging-json").expect("good");
+    let options = parse("-w echo --no-ssh --username root --leave-db-running --logging-json").expect("valid input");
     assert_eq!(options.notes.len(), 4);
 }
 
 #[test]
 fn the_executable_is_checked_before_anything_starts() {
     if can_trace().is_ok() {
-        assert!(good("-w echo --virtual-time --bin /x").virtual_time);
+        assert!(valid_config("-w echo --virtual-time --bin /x").virtual_time);
     }
     assert_eq!(errors("-w echo surplus").len(), 1);
-    assert!(good("-w broadcast --virtual-time -- --max-staleness 1s").virtual_time);
+    assert!(valid_config("-w broadcast --virtual-time -- --max-staleness 1s").virtual_time);
 }
 
 #[test]
@@ -319,12 +326,12 @@ fn models_are_split_at_commas_with_or_without_spaces() {
         let line = ["-w", "echo", "--consistency-models", text].map(OsString::from);
         Options::parse(line).map(|options| options.config.consistency_models)
     };
-    assert_eq!(models("PL-2 , prefix ,\tserializable").expect("good"), ["PL-2", "prefix", "serializable"]);
+    assert_eq!(models("PL-2 , prefix ,\tserializable").expect("valid input"), ["PL-2", "prefix", "serializable"]);
     for text in ["PL-2,prefix", "PL-2, prefix", "PL-2 ,prefix", "PL-2 , prefix "] {
-        assert_eq!(models(text).expect("good"), ["PL-2", "prefix"], "{text:?}");
+        assert_eq!(models(text).expect("valid input"), ["PL-2", "prefix"], "{text:?}");
     }
     for text in ["PL-2 prefix", "PL-2,,prefix", "PL-2,", ""] {
-        let Err(Rejection::Errors(errors)) = models(text) else { panic!("{text:?} is taken") };
+        let Err(Rejection::Errors(errors)) = models(text) else { panic!("{text:?} was accepted") };
         assert!(errors[0].contains(&format!("\"--consistency-models {text}\"")), "{errors:?}");
         assert!(
             errors[0].contains("1SR, PL-1, PL-2, PL-2+, ") && errors[0].contains("writes-follow-reads"),
@@ -343,15 +350,15 @@ fn an_unknown_model_is_rejected_for_every_workload() {
 }
 
 #[test]
-fn the_last_of_several_counts() {
-    assert_eq!(good("-w echo --time-limit 1 --time-limit 2").time_limit, Duration::from_secs(2));
+fn the_last_value_of_a_repeated_option_wins() {
+    assert_eq!(valid_config("-w echo --time-limit 1 --time-limit 2").time_limit, Duration::from_secs(2));
 }
 
 #[test]
-fn a_line_without_a_command_is_told_what_was_meant() {
-    let meant = |line: &str| {
+fn a_missing_command_is_suggested() {
+    let suggestion = |line: &str| {
         let words: Vec<_> = line.split(' ').map(Into::into).collect();
-        without_command(&Gloomers::command(), &words)
+        suggest_command(&Gloomers::command(), &words)
     };
     for (line, command) in [
         ("-w echo", "gloomers test -w echo"),
@@ -361,10 +368,10 @@ fn a_line_without_a_command_is_told_what_was_meant() {
         ("echo --rate 5", "gloomers test -w echo --rate 5"),
         ("Cargo.toml -w echo", "gloomers test --bin Cargo.toml -w echo"),
     ] {
-        let why = meant(line).unwrap_or_default();
+        let why = suggestion(line).unwrap_or_default();
         assert!(why.ends_with(&format!("did you mean this?\n  {command}")), "{line}: {why}");
     }
     for line in ["--nonsense", "tset", "test --nonsense", ""] {
-        assert_eq!(meant(line), None, "{line}");
+        assert_eq!(suggestion(line), None, "{line}");
     }
 }

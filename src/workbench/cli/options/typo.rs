@@ -1,4 +1,4 @@
-//! Parsing of command lines for all commands, and suggestions for mistyped names.
+//! Command-line parsing for all commands, with suggestions for mistyped names.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -12,28 +12,34 @@ use super::help::{MAX_WIDTH, STYLES};
 use crate::quote::shell_word;
 use crate::workload::WorkloadKind;
 
-/// A command line that is not executed.
+/// The reason why a command line is not executed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rejection {
-    /// The requested help or version, to be printed with exit status 0.
+    /// The user asked for this help or version text. The exit status is 0.
     Help(StyledStr),
-    /// The help because nothing was asked for, to be printed with exit status 254.
-    Nothing(StyledStr),
-    /// Errors, to be printed with exit status 254.
+    /// No command was given, so this help text is printed. The exit status is 254.
+    NoCommand(StyledStr),
+    /// The arguments have these errors. The exit status is 254.
     Errors(Vec<String>),
+}
+
+impl Rejection {
+    /// Rejects a command line with a single error.
+    pub(in crate::cli) fn error(error: impl fmt::Display) -> Self {
+        Self::Errors(vec![error.to_string()])
+    }
 }
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Help(help) | Self::Nothing(help) => help.fmt(f),
+            Self::Help(help) | Self::NoCommand(help) => help.fmt(f),
             Self::Errors(errors) => f.write_str(&errors.join("; ")),
         }
     }
 }
 
-/// Parses arguments. Of an option that is given twice the last counts, and the value of an option may begin with one
-/// hyphen.
+/// Parses arguments. If an option is repeated, the last value wins. An option's value may start with a single hyphen.
 pub(in crate::cli) fn parse<T: Parser>(arguments: impl IntoIterator<Item = OsString>) -> Result<T, Rejection> {
     let arguments: Vec<_> = arguments.into_iter().collect();
     let dashed: Vec<_> = arguments.iter().filter_map(|argument| typographic_dash(argument)).collect();
@@ -47,10 +53,10 @@ pub(in crate::cli) fn parse<T: Parser>(arguments: impl IntoIterator<Item = OsStr
     matches.and_then(|mut matches| T::from_arg_matches_mut(&mut matches)).map_err(|error| rejection(&error))
 }
 
-/// Rewrites `--rate -1` as `--rate=-1`, in whichever subcommand the line names.
+/// Rewrites `--rate -1` as `--rate=-1`, for the options of the selected subcommand.
 ///
-/// clap's `allow_hyphen_values` would also take the next option for a forgotten value: `swarm --json --quiet` would
-/// write a file named `--quiet`.
+/// clap's `allow_hyphen_values` is not used because it consumes the next option when a value is missing: `swarm --json
+/// --quiet` would write a file named `--quiet`.
 fn attach_hyphen_values(mut command: &Command, words: Vec<OsString>) -> Vec<OsString> {
     let mut attached = Vec::new();
     let mut words = words.into_iter().peekable();
@@ -65,7 +71,7 @@ fn attach_hyphen_values(mut command: &Command, words: Vec<OsString>) -> Vec<OsSt
     };
     let is_hyphen_value = |word: &OsString| {
         let word = word.to_string_lossy();
-        word.starts_with('-') && !word.starts_with("--") && word != "-h" && !takes(command, &word)
+        word.starts_with('-') && !word.starts_with("--") && word != "-h" && !accepts_option(command, &word)
     };
     while let Some(mut word) = words.next_if(|word| word != "--") {
         if let Some(value) = words.next_if(|next| needs_value(&word) && is_hyphen_value(next)) {
@@ -78,8 +84,8 @@ fn attach_hyphen_values(mut command: &Command, words: Vec<OsString>) -> Vec<OsSt
     attached
 }
 
-/// The error of an argument that begins with a typographic dash, as copied from a web page; taken literally, it would
-/// be an argument for the node instead of an option.
+/// Returns an error if an argument starts with a typographic dash, as happens when it is copied from a web page. Such
+/// an option would otherwise be passed to the node as a positional argument.
 fn typographic_dash(argument: &OsStr) -> Option<String> {
     let text = argument.to_string_lossy();
     let is_dash = |letter: char| matches!(letter, '\u{2010}'..='\u{2015}' | '\u{2212}');
@@ -87,19 +93,22 @@ fn typographic_dash(argument: &OsStr) -> Option<String> {
     let rest = text.trim_start_matches(|letter| is_dash(letter) || letter == '-');
     let typed = if rest.chars().count() == 1 { format!("-{rest}") } else { format!("--{rest}") };
     let code = u32::from(dash);
-    Some(format!("\"{text}\" begins with the typographic dash U+{code:04X}; type \"{typed}\" with hyphens"))
+    Some(format!("\"{text}\" starts with a typographic dash (U+{code:04X}); type \"{typed}\" with plain hyphens"))
 }
 
-/// The error of a line that begins with an option, a workload or a program instead of a command, with what was meant.
-pub(in crate::cli) fn without_command(program: &Command, words: &[OsString]) -> Option<String> {
+/// Returns an error with a corrected command line if the first argument is an option, a workload or a program instead
+/// of a command.
+pub(in crate::cli) fn suggest_command(program: &Command, words: &[OsString]) -> Option<String> {
     let words: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
     let first = words.first()?;
     let command = if first.starts_with('-') {
-        // The first command that takes this option, and most of the others.
+        // Among the commands that accept the first option, pick the one that accepts most of the other options.
         let options: Vec<_> =
             words.iter().take_while(|word| *word != "--").filter(|word| word.starts_with('-')).collect();
-        let commands = program.get_subcommands().filter(|command| takes(command, first));
-        commands.min_by_key(|command| options.iter().filter(|option| !takes(command, option)).count())?.get_name()
+        let commands = program.get_subcommands().filter(|command| accepts_option(command, first));
+        commands
+            .min_by_key(|command| options.iter().filter(|option| !accepts_option(command, option)).count())?
+            .get_name()
     } else if WorkloadKind::named(first).is_ok() {
         "test -w"
     } else if Path::new(&**first).is_file() {
@@ -111,15 +120,15 @@ pub(in crate::cli) fn without_command(program: &Command, words: &[OsString]) -> 
     Some(format!("\"{first}\" is not a command; did you mean this?\n  gloomers {command} {line}"))
 }
 
-/// Whether a command has an option, written as `--rate`, `--rate=5`, `-w` or `-wecho`.
-fn takes(command: &Command, option: &str) -> bool {
+/// Returns whether a command accepts an option, written as `--rate`, `--rate=5`, `-w` or `-wecho`.
+fn accepts_option(command: &Command, option: &str) -> bool {
     command.get_arguments().any(|argument| match option.strip_prefix("--") {
         Some(long) => argument.get_long().is_some_and(|name| long.split('=').next() == Some(name)),
         None => argument.get_short().is_some_and(|name| option[1..].starts_with(name)),
     })
 }
 
-/// The end of a message about an unknown name: a similar one, if any.
+/// Returns a suffix for an error message that suggests a name similar to `text`, or an empty string if there is none.
 pub(in crate::cli) fn did_you_mean(text: &str, names: &[&'static str]) -> String {
     let names = PossibleValuesParser::new(names.iter().copied());
     let error = names.parse_ref(&Command::new(""), None, OsStr::new(text)).err();
@@ -130,7 +139,7 @@ fn hint(name: Option<String>) -> String {
     name.map_or_else(String::new, |name| format!("; did you mean \"{name}\"?"))
 }
 
-/// The first text of an error's context.
+/// Returns the first string in a clap error context.
 fn first(value: &ContextValue) -> Option<String> {
     if let ContextValue::Strings(texts) = value {
         return texts.first().cloned();
@@ -138,7 +147,7 @@ fn first(value: &ContextValue) -> Option<String> {
     if let ContextValue::String(text) = value { Some(text.clone()) } else { None }
 }
 
-/// Converts an error of clap.
+/// Converts a clap error, using Maelstrom's wording where Maelstrom has the same error.
 fn rejection(error: &clap::Error) -> Rejection {
     let text = |kind| error.get(kind).and_then(first);
     let argument = text(ContextKind::InvalidArg).unwrap_or_default().replace(['<', '>'], "");
@@ -147,7 +156,7 @@ fn rejection(error: &clap::Error) -> Rejection {
         return Rejection::Help(error.render());
     }
     if is(ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) {
-        return Rejection::Nothing(error.render());
+        return Rejection::NoCommand(error.render());
     }
     let no_value = text(ContextKind::InvalidValue).is_none_or(|value| value.is_empty());
     Rejection::Errors(vec![if is(ErrorKind::UnknownArgument) {
@@ -155,10 +164,10 @@ fn rejection(error: &clap::Error) -> Rejection {
     } else if is(ErrorKind::InvalidSubcommand) {
         let name = text(ContextKind::InvalidSubcommand).unwrap_or_default();
         let hint = hint(text(ContextKind::SuggestedSubcommand));
-        format!("Unknown command: \"{name}\"; `gloomers --help` lists those there are{hint}")
+        format!("Unknown command: \"{name}\" (see `gloomers --help` for the list){hint}")
     } else if is(ErrorKind::MissingRequiredArgument) {
         let missing = error.get(ContextKind::InvalidArg).and_then(all).unwrap_or_default();
-        format!("Missing: {}", missing.replace(['<', '>'], ""))
+        format!("Missing required argument: {}", missing.replace(['<', '>'], ""))
     } else if is(ErrorKind::InvalidValue) && no_value {
         format!("Missing required argument for \"{argument}\"")
     } else if let Some(valid) = error.get(ContextKind::ValidValue).and_then(all) {

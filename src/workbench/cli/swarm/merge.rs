@@ -1,52 +1,61 @@
-//! `gloomers swarm merge`: the reports of shards as one.
+//! `gloomers swarm merge`: combines shard reports into one report.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
 use super::{ReportFiles, finish};
 use crate::cli::options::Rejection;
+use crate::cli::output::warn;
 use crate::cli::{Output, reject};
 use crate::format;
-use crate::swarm::SwarmReport;
-use crate::terminal;
+use crate::swarm::{MergeError, SwarmReport};
 use crate::text_file;
 
-/// Prints the reports of the shards of a swarm as one
+/// Combine the reports from the shards of a swarm into one report
 #[derive(Debug, Args)]
 pub(super) struct MergeArguments {
-    /// What the shards wrote with --json
+    /// The shard reports, as written by --json
     #[arg(value_name = "FILES", required = true)]
     files: Vec<PathBuf>,
     #[command(flatten)]
     report: ReportFiles,
 }
 
-/// Prints the merged report; a shard that is incomplete is said, and makes the exit status that of an undecided test.
-pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    match read(&arguments.files) {
-        Ok(report) => finish(&report, &arguments.report, output),
-        Err(why) => reject(&Rejection::Errors(vec![why]), output),
-    }
+/// The reason why a file cannot be merged.
+#[derive(Debug, thiserror::Error)]
+enum ShardFileError {
+    #[error(transparent)]
+    Unreadable(#[from] io::Error),
+    #[error("it is not a readable report from `gloomers swarm --json`: {0}")]
+    Malformed(#[from] serde_json::Error),
+    #[error(transparent)]
+    Conflict(#[from] MergeError),
 }
 
-fn read(files: &[PathBuf]) -> Result<SwarmReport, String> {
-    let mut merged: Option<SwarmReport> = None;
-    for file in files {
-        let named = |why: String| format!("{} cannot be merged: {why}", file.display());
-        let text = text_file::read(file).map_err(|error| named(error.to_string()))?;
-        let unreadable = |error| named(format!("it cannot be read as a report of `gloomers swarm --json`: {error}"));
-        let report: SwarmReport = serde_json::from_str(&text).map_err(unreadable)?;
-        if let Some(ignored) = format::ignored(&serde_json::from_str(&text).map_err(unreadable)?, &report) {
-            terminal::note(format_args!("{}: {ignored}", file.display()));
-        }
-        match &mut merged {
-            None => merged = Some(report),
-            Some(merged) => merged.merge(report).map_err(named)?,
+/// Prints the merged report. If a shard is missing or was interrupted, the report says so and cannot be valid.
+pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::Result<u8> {
+    let mut merged = None;
+    for file in &arguments.files {
+        if let Err(error) = add(&mut merged, file) {
+            return reject(&Rejection::error(format_args!("{} cannot be merged: {error}", file.display())), output);
         }
     }
-    let mut merged = merged.ok_or("There is nothing to merge")?;
-    merged.is_merged = true;
-    Ok(merged)
+    let merged = merged.expect("clap requires at least one file");
+    finish(&SwarmReport { is_merged: true, ..merged }, &arguments.report, output)
+}
+
+/// Reads the shard report in `file` and adds it to `merged`.
+fn add(merged: &mut Option<SwarmReport>, file: &Path) -> Result<(), ShardFileError> {
+    let text = text_file::read(file)?;
+    let report: SwarmReport = serde_json::from_str(&text)?;
+    if let Some(ignored) = format::ignored(&serde_json::from_str(&text)?, &report) {
+        warn(format_args!("{}: {ignored}", file.display()));
+    }
+    match merged {
+        None => *merged = Some(report),
+        Some(merged) => merged.merge(report)?,
+    }
+    Ok(())
 }

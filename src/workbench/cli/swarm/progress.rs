@@ -1,5 +1,5 @@
-//! Progress of a swarm on stderr: a bar on a terminal, else each failure when it is found, and a line now and then, so
-//! that a job that is ended by its time limit has shown something.
+//! Shows the progress of a swarm on stderr. A terminal gets a progress bar. Any other output gets each failure as it is
+//! found and a periodic status line, so that a CI job that hits its time limit still leaves useful output.
 
 #![expect(clippy::disallowed_methods, reason = "progress is shown in real time; the tests read no clock")]
 
@@ -15,66 +15,66 @@ use crate::swarm::FailedCase;
 use crate::terminal;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The least and the greatest time between two lines, of which a long swarm needs fewer.
-const LINE_STEP: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+/// The bounds on the interval between status lines. The interval grows with the elapsed time, to keep logs short.
+const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_LINE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Shows the progress of one swarm on stderr.
-pub(super) struct Progress {
-    display: Display,
-    /// The number of seeds, if they have an end.
+pub(super) struct SwarmProgress {
+    display: ProgressMode,
+    /// The total number of seeds, or `None` if there is no limit.
     seeds: Option<u64>,
     done: AtomicU64,
     failed: AtomicU64,
-    begun: Instant,
+    started_at: Instant,
 }
 
-enum Display {
-    Nothing,
+enum ProgressMode {
+    Hidden,
     Bar(ProgressBar),
     Lines,
 }
 
-impl Progress {
+impl SwarmProgress {
     pub(super) fn new(seeds: Option<u64>, quiet: bool) -> Self {
         let display = match quiet {
-            true => Display::Nothing,
-            false if io::stderr().is_terminal() && io::stdout().is_terminal() => Display::Bar(bar(seeds)),
-            false => Display::Lines,
+            true => ProgressMode::Hidden,
+            false if io::stderr().is_terminal() && io::stdout().is_terminal() => ProgressMode::Bar(bar(seeds)),
+            false => ProgressMode::Lines,
         };
-        Self { display, seeds, done: AtomicU64::new(0), failed: AtomicU64::new(0), begun: Instant::now() }
+        Self { display, seeds, done: AtomicU64::new(0), failed: AtomicU64::new(0), started_at: Instant::now() }
     }
 
-    /// How long the swarm has run.
+    /// Returns the time since the swarm started.
     pub(super) fn elapsed(&self) -> Duration {
-        self.begun.elapsed()
+        self.started_at.elapsed()
     }
 
-    /// Whether any seed has failed.
-    pub(super) fn some_fail(&self) -> bool {
+    pub(super) fn has_failures(&self) -> bool {
         self.failed.load(Ordering::Relaxed) > 0
     }
 
-    /// The test of a seed is over.
+    /// Records that a test has finished, with its failure if it failed.
     pub(super) fn on_outcome(&self, failed: Option<&FailedCase>) {
         self.done.fetch_add(1, Ordering::Relaxed);
         self.failed.fetch_add(u64::from(failed.is_some()), Ordering::Relaxed);
         match (&self.display, failed) {
-            (Display::Bar(bar), _) => {
+            (ProgressMode::Bar(bar), _) => {
                 bar.set_message(self.state());
                 bar.inc(1);
             }
-            (Display::Lines, Some(failed)) => print(&failed.to_string()),
-            (Display::Lines | Display::Nothing, _) => {}
+            (ProgressMode::Lines, Some(failed)) => print(&failed.to_string()),
+            (ProgressMode::Lines | ProgressMode::Hidden, _) => {}
         }
     }
 
-    /// Does the work, and shows now and then that it goes on.
+    /// Runs `work` and prints periodic status lines until it returns.
     pub(super) fn during<T>(&self, work: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
             let (is_working, is_over) = mpsc::channel::<()>();
-            if let Display::Lines = self.display {
+            if let ProgressMode::Lines = self.display {
                 scope.spawn(move || {
-                    let step = || (self.elapsed() / 10).clamp(LINE_STEP.0, LINE_STEP.1);
+                    let step = || (self.elapsed() / 10).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL);
                     while is_over.recv_timeout(step()) == Err(RecvTimeoutError::Timeout) {
                         print(&format!("{:>4} s  {}\n", self.elapsed().as_secs(), self.state()));
                     }
@@ -82,14 +82,14 @@ impl Progress {
             }
             let result = work();
             drop(is_working);
-            if let Display::Bar(bar) = &self.display {
+            if let ProgressMode::Bar(bar) = &self.display {
                 bar.finish_and_clear();
             }
             result
         })
     }
 
-    /// How far it is.
+    /// Returns the status text, such as `40 of 1000 seeds, 2 failed`.
     fn state(&self) -> String {
         let (done, failed) = (self.done.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed));
         let of = self.seeds.map_or_else(String::new, |seeds| format!(" of {seeds}"));
@@ -98,7 +98,7 @@ impl Progress {
     }
 }
 
-/// Writes at once, and in one piece although others write as well.
+/// Prints `text` with a single write, so that output from other threads cannot interleave with it.
 fn print(text: &str) {
     terminal::Stderr::default().write_all(text.as_bytes()).ok();
 }

@@ -1,4 +1,4 @@
-//! Replicas that misread each other's messages, as those of a protocol with a bug would: the swarm must find them.
+//! Simulates protocol bugs by altering the gossip messages that replicas receive. The swarm must find each bug.
 
 use std::collections::BTreeSet;
 
@@ -15,16 +15,16 @@ use gossip_gloomers_runtime::nodes::program::{self, Program};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_runtime::wire::PADDING;
 
-/// How a node misreads a message.
+/// A function that alters a received message.
 type Misread = Box<dyn FnMut(&mut Json)>;
 
-/// A node that misreads the messages of other replicas.
-struct Misreads {
+/// A node that alters each gossip message before processing it.
+struct MisreadingNode {
     engine: Box<dyn StateMachine>,
     misread: Misread,
 }
 
-impl StateMachine for Misreads {
+impl StateMachine for MisreadingNode {
     fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
         let mut message: Json = serde_json::from_slice(&buffer[..lines]).expect("a message");
         if message["body"]["type"] != "gossip" {
@@ -50,16 +50,16 @@ impl StateMachine for Misreads {
     }
 }
 
-/// A cluster of nodes that misread.
+/// Creates a cluster in which every node alters the gossip messages that it receives.
 fn misreading(program: Program, misread: fn() -> Misread) -> Subject {
     Subject::engines(move |count, seed, _| {
         Ok(SimulatedCluster::with_factory(count, seed, move |_, incarnation, seed| {
-            Box::new(Misreads { engine: engine(program, incarnation, seed, None), misread: misread() })
+            Box::new(MisreadingNode { engine: engine(program, incarnation, seed, None), misread: misread() })
         }))
     })
 }
 
-/// The lists of a field, by origin.
+/// Returns the per-origin lists in a field of the message body.
 fn entries<'a>(message: &'a mut Json, field: &str) -> impl Iterator<Item = &'a mut Vec<Json>> {
     let list = message["body"].get_mut(field).and_then(Json::as_array_mut);
     list.into_iter().flatten().filter_map(Json::as_array_mut)
@@ -67,7 +67,7 @@ fn entries<'a>(message: &'a mut Json, field: &str) -> impl Iterator<Item = &'a m
 
 #[test]
 fn a_hub_that_forgets_one_follower_is_found() {
-    // The rounds of the first node bring the second no operations, as if that had acknowledged them all.
+    // Gossip from n0 to n1 carries no operations, as if n1 had already acknowledged all of them.
     let skips = || -> Misread {
         Box::new(|message| {
             if message["src"] == "n0" && message["dest"] == "n1" {
@@ -80,8 +80,8 @@ fn a_hub_that_forgets_one_follower_is_found() {
 
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
-fn an_acknowledgement_of_more_than_has_arrived_is_found() {
-    // The fourth number is the position up to which the sender has this node's log.
+fn acknowledging_more_than_was_received_is_found() {
+    // The fourth element is the position up to which the sender has received this node's log.
     let overstated = || -> Misread {
         Box::new(|message| {
             if let Some(position) = message.pointer_mut("/body/heard/3") {
@@ -94,8 +94,8 @@ fn an_acknowledgement_of_more_than_has_arrived_is_found() {
 
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
-fn a_lost_message_that_goes_unnoticed_is_found() {
-    // Each message seems to contain everything since the start of its sender.
+fn an_undetected_dropped_message_is_found() {
+    // Each message appears to contain everything since its sender started.
     let complete = || -> Misread {
         Box::new(|message| {
             if let Some(after) = message.pointer_mut("/body/log/0") {
@@ -108,7 +108,7 @@ fn a_lost_message_that_goes_unnoticed_is_found() {
 
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
-fn a_digest_that_names_one_operation_too_many_is_found() {
+fn a_digest_that_claims_one_operation_too_many_is_found() {
     let one_more = || -> Misread {
         Box::new(|message| {
             for origin in entries(message, "have") {
@@ -121,7 +121,7 @@ fn a_digest_that_names_one_operation_too_many_is_found() {
 
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
-fn a_batch_that_is_cut_short_is_found() {
+fn a_truncated_batch_is_found() {
     const OPERATIONS: usize = 4;
     let cut =
         || -> Misread { Box::new(|message| entries(message, "ops").for_each(|run| run.truncate(3 + OPERATIONS))) };
@@ -130,18 +130,18 @@ fn a_batch_that_is_cut_short_is_found() {
 
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
-fn an_addition_that_counts_again_when_it_is_repeated_is_found() {
-    // What has arrived before gets numbers that nothing had.
-    const AGAIN: u64 = 1 << 20;
+fn counting_a_retransmitted_addition_twice_is_found() {
+    // Operations that were already received get fresh sequence numbers, so they look new.
+    const SEQUENCE_OFFSET: u64 = 1 << 20;
     let anew = || -> Misread {
         let mut known = BTreeSet::new();
         Box::new(move |message| {
             let sender = message["body"]["at"].as_i64().zip(message["body"]["age"].as_i64());
-            let started = sender.map(|(at, age)| at - age).expect("it states when it was sent");
+            let started = sender.map(|(at, age)| at - age).expect("a gossip message has a send time and an age");
             for run in entries(message, "ops") {
                 let number = |index: usize| run[index].as_i64().expect("an origin and a number");
                 if !known.insert((number(0), started + number(1), number(2))) {
-                    run[2] = json!(run[2].as_u64().map(|first| first + AGAIN));
+                    run[2] = json!(run[2].as_u64().map(|first| first + SEQUENCE_OFFSET));
                 }
             }
         })
@@ -149,18 +149,18 @@ fn an_addition_that_counts_again_when_it_is_repeated_is_found() {
     assert_found(WorkloadKind::PnCounter, misreading(program::PN_COUNTER, anew), 100);
 }
 
-/// More than the number of transactions that a node executes between two that it receives.
-const LATER: u64 = 1 << 20;
+/// A timestamp increment larger than the number of transactions that a node executes between two received transactions.
+const TIMESTAMP_STEP: u64 = 1 << 20;
 
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
 fn registers_that_keep_the_value_received_last_are_found() {
-    // A received transaction gets a time after all earlier ones instead of the one at which it was executed.
+    // Each received transaction gets a timestamp later than all earlier ones, instead of its execution time.
     let last = || -> Misread {
         let mut time = 0;
         Box::new(move |message| {
             for transaction in entries(message, "ops").flat_map(|run| run.iter_mut().skip(3)) {
-                time += LATER;
+                time += TIMESTAMP_STEP;
                 transaction[0] = json!(time);
             }
         })
@@ -174,7 +174,7 @@ fn registers_that_keep_the_value_received_last_are_found() {
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
 fn a_poll_that_returns_messages_before_they_are_stable_is_found() {
-    // The end of the sender's log is taken for the position up to which all nodes have it.
+    // The end of the sender's log is mistaken for the position that all nodes have replicated.
     let early = || -> Misread {
         Box::new(|message| {
             if let Some(log) = message.pointer_mut("/body/log").and_then(Json::as_array_mut) {

@@ -1,4 +1,4 @@
-//! Nodes with deliberate bugs, which the swarm must find, on seeds that the nodes without them pass.
+//! Nodes with deliberate bugs. The swarm must find each bug using seeds that the correct nodes pass.
 
 use serde_json::{Value as Json, json};
 
@@ -9,7 +9,7 @@ use crate::nemesis::Fault;
 use crate::runner::{Subject, TestConfig};
 use crate::swarm::case::{MAX_TRIES, shrink_case};
 use crate::swarm::report::FailedCase;
-use crate::swarm::{MIN_NODES, Phase, SwarmReport};
+use crate::swarm::{MIN_NODES, SwarmPhase, SwarmReport};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
 use gossip_gloomers_runtime::nodes::program::{self, Program};
@@ -18,24 +18,24 @@ use gossip_gloomers_runtime::storage::{Batch, Stored};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_runtime::wire::PADDING;
 
-/// A node of this crate, with a disk if something is `stored`.
+/// Creates a built-in node. The node has a disk if `stored` is `Some`.
 pub(super) fn engine(program: Program, incarnation: u64, seed: u64, stored: Option<Stored>) -> Box<dyn StateMachine> {
     let config = EngineConfig { incarnation, seed, options: () };
-    program.engine(&[], config, stored, &Shown::default()).expect("no arguments are good ones")
+    program.engine(&[], config, stored, &Shown::default()).expect("an empty argument list is valid")
 }
 
 fn broadcast(incarnation: u64, seed: u64) -> Box<dyn StateMachine> {
     engine(program::BROADCAST, incarnation, seed, None)
 }
 
-/// Asserts that the swarm finds and shrinks a failure of the mutant, and none of the correct nodes.
+/// Asserts that the swarm finds and shrinks a failure in the mutant, and finds no failure in the correct nodes.
 pub(super) fn assert_found(workload: WorkloadKind, mutant: Subject, seeds: u64) -> SwarmReport {
     let correct = swarm(workload, seeds, 2);
     let swarm = Swarm { subject: mutant, ..correct.clone() };
     let found = report(&swarm);
-    let first = found.failures.first().unwrap_or_else(|| panic!("not found\n{found}"));
+    let first = found.failures.first().unwrap_or_else(|| panic!("the swarm did not find the bug\n{found}"));
     let config = swarm.config(first.case.seed);
-    let original = failure(&config).expect("it fails again");
+    let original = failure(&config).expect("the failure reproduces");
     let shrunk = shrink_case(&config, &original, MIN_NODES, &|| false);
     let printed = first.shrunk.as_ref().expect("the first failures are shrunk");
     assert_eq!((&printed.case.command, printed.tries), (&shrunk.config.command(None), shrunk.tries));
@@ -50,14 +50,15 @@ pub(super) fn assert_found(workload: WorkloadKind, mutant: Subject, seeds: u64) 
     found
 }
 
-/// Answers `broadcast_ok` at once and merges soon after; of two values within that time, the first is lost.
+/// A node that replies `broadcast_ok` immediately but merges the value later. If a second value arrives in between, the
+/// first value is lost.
 struct AcknowledgesFirst {
     engine: Box<dyn StateMachine>,
     unmerged: Option<(Time, Vec<u8>)>,
 }
 
-/// Until a value is merged.
-const MERGES_AFTER: Duration = Duration::from_millis(5);
+/// The delay between acknowledging a value and merging it.
+const MERGE_DELAY: Duration = Duration::from_millis(5);
 
 impl StateMachine for AcknowledgesFirst {
     fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
@@ -69,7 +70,7 @@ impl StateMachine for AcknowledgesFirst {
         let reply = json!({"src": message["dest"], "dest": message["src"], "body": body});
         self.engine.output().extend_from_slice(format!("{reply}\n").as_bytes());
         message["body"].as_object_mut().expect("a body").remove("msg_id");
-        self.unmerged = Some((now + MERGES_AFTER, format!("{message}\n").into_bytes()));
+        self.unmerged = Some((now + MERGE_DELAY, format!("{message}\n").into_bytes()));
     }
 
     fn on_deadline(&mut self, now: Time) {
@@ -102,22 +103,22 @@ fn an_acknowledgement_before_the_merge_is_found() {
     assert_found(WorkloadKind::Broadcast, Subject::engines(mutant), 10);
 }
 
-/// Nodes whose incarnations all have the same number.
+/// Creates nodes that reuse the same incarnation number after every restart.
 #[expect(clippy::unnecessary_wraps, reason = "a factory may fail")]
-fn reusing_numbers(count: usize, seed: u64, _: &[String]) -> Result<SimulatedCluster, String> {
+fn reusing_incarnations(count: usize, seed: u64, _: &[String]) -> Result<SimulatedCluster, String> {
     Ok(SimulatedCluster::with_factory(count, seed, |_, _, seed| broadcast(1_700_000_000_000_000, seed)))
 }
 
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
-fn a_restart_that_reuses_numbers_is_found() {
-    assert_found(WorkloadKind::Broadcast, Subject::engines(reusing_numbers), 10);
+fn reusing_an_incarnation_number_after_a_restart_is_found() {
+    assert_found(WorkloadKind::Broadcast, Subject::engines(reusing_incarnations), 10);
 }
 
 #[test]
-fn a_swarm_whose_time_is_over_prints_its_failures_as_they_are() {
-    let swarm = Swarm { subject: Subject::engines(reusing_numbers), ..swarm(WorkloadKind::Broadcast, 10, 2) };
-    let report = swarm.run(&|_| {}, &|phase| phase == Phase::Shrinking, &|| false);
+fn a_swarm_that_runs_out_of_time_reports_its_failures_without_shrinking() {
+    let swarm = Swarm { subject: Subject::engines(reusing_incarnations), ..swarm(WorkloadKind::Broadcast, 10, 2) };
+    let report = swarm.run(&|_| {}, &|phase| phase == SwarmPhase::Shrinking, &|| false);
     assert_eq!(report.tests, 10);
     assert!(!report.failures.is_empty() && report.failures.iter().all(|failed| failed.shrunk.is_none()), "{report}");
 }
@@ -129,7 +130,7 @@ fn a_node_that_ignores_what_it_stored_is_found() {
         let nodes = move |count: usize, seed: u64, _: &[String]| {
             Ok(SimulatedCluster::with_disks(count, seed, move |Start { seed, stored, .. }| {
                 let stored = stored.filter(|_| !forgets).unwrap_or_default();
-                // The clock is set back before each start.
+                // A constant incarnation number simulates a clock that is set back before each start.
                 engine(program::UNIQUE_IDS, 1, seed, Some(stored))
             }))
         };
@@ -142,7 +143,7 @@ fn a_node_that_ignores_what_it_stored_is_found() {
     assert!(passed.failures.is_empty(), "{passed}");
 }
 
-/// A node that stores in a few of its wake-ups only, and sends its replies in each.
+/// A node that sends replies on every wake-up but persists its state on only one wake-up in 32.
 struct SkipsSyncs {
     engine: Box<dyn StateMachine>,
     wake_ups: u32,
@@ -171,7 +172,7 @@ impl StateMachine for SkipsSyncs {
     }
 }
 
-/// Asserts that nodes with disks that skip syncs fail, and others do not.
+/// Asserts that some seed fails for durable nodes that skip syncs, and that the correct nodes pass that seed.
 fn assert_skipping_is_found(workload: WorkloadKind) {
     let program = *workload.node();
     let nodes = move |count: usize, seed: u64, _: &[String]| {

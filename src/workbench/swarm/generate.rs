@@ -1,6 +1,6 @@
-//! Generates the test of a seed: mostly small clusters, for some seconds, each with about half of the faults.
+//! Generates the test for a seed. Most tests run a small cluster for a few seconds, with about half of the fault types.
 //!
-//! Corpora store seeds, so the order of the draws must not change.
+//! Corpora store only seeds, so the order of calls to the random number generator must not change.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -14,19 +14,19 @@ use crate::runner::{Rules, TestConfig};
 use crate::workload::SwarmRules;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The random stream of the configuration; the test uses other streams of the same seed.
+/// The random stream used to generate the configuration. The test itself uses other streams of the same seed.
 const STREAM: u64 = 16;
 
-/// One cluster in this many is large, if the workload supports it.
+/// One in this many clusters is large, if the workload supports large clusters.
 const LARGE_ONE_IN: u32 = 25;
-const LARGE: usize = 25;
+const LARGE_CLUSTER: usize = 25;
 
 const RATES: [f64; 5] = [5.0, 10.0, 20.0, 40.0, 80.0];
 const LATENCIES_MS: [u64; 8] = [0, 0, 1, 5, 20, 50, 100, 200];
 const SHAPES: [Shape; 4] = [Shape::Constant, Shape::Constant, Shape::Uniform, Shape::Exponential];
 /// `None` stands for the default, which depends on the nodes.
 const JITTERS: [Option<Jitter>; 4] = [None, None, Some(Jitter::Quiet), Some(Jitter::Busy)];
-/// A test with several takes longer.
+/// Most tests use one CPU, because tests with several CPUs take longer.
 const PROCESSORS: [u32; 4] = [1, 1, 1, 4];
 const DELIVERIES: [Delivery; 3] = [Delivery::Held, Delivery::Held, Delivery::Free];
 
@@ -34,14 +34,15 @@ const DELIVERIES: [Delivery; 3] = [Delivery::Held, Delivery::Held, Delivery::Fre
 const RULES: Rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
 
 impl Swarm {
-    /// The test of a seed. A parameter that the swarm fixes is drawn all the same, so that the others stay as they are.
+    /// Generates the test for a seed. A random value is consumed even for a parameter that the swarm fixes, so that the
+    /// other parameters do not change.
     #[must_use]
     pub fn config(&self, seed: u64) -> TestConfig {
         let rng = &mut stream(seed, STREAM);
         let &SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } =
             &self.workload.descriptor().swarm;
         let is_large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
-        let nodes = if is_large { LARGE } else { rng.random_range(2..=max_nodes) };
+        let nodes = if is_large { LARGE_CLUSTER } else { rng.random_range(2..=max_nodes) };
         let nodes = self.nodes.as_ref().map_or(nodes, |range| range.start() + nodes % range.clone().count());
         let (mean_ms, shape) = (one_of(&LATENCIES_MS, rng), one_of(&SHAPES, rng));
         let is_allowed = |fault: &Fault| self.faults.as_ref().is_none_or(|allowed| allowed.contains(fault));
@@ -76,10 +77,10 @@ impl Swarm {
 }
 
 fn one_of<T: Copy>(choices: &[T], rng: &mut ChaCha8Rng) -> T {
-    *choices.choose(rng).expect("there are some")
+    *choices.choose(rng).expect("every list of choices is non-empty")
 }
 
-/// Zero for half of the seeds, else from 1 to 20 per cent.
+/// Returns zero half of the time, and otherwise a probability from 1% to 20%.
 fn probability(rng: &mut ChaCha8Rng) -> f64 {
     if rng.random() { f64::from(rng.random_range(1..=20_u32)) / 100.0 } else { 0.0 }
 }
@@ -91,7 +92,7 @@ mod tests {
     use crate::workload::WorkloadKind;
 
     #[test]
-    fn every_seed_draws_a_test_that_can_be_run() {
+    fn every_seed_generates_a_valid_configuration() {
         for workload in WorkloadKind::ALL {
             for config in (0..100).map(|seed| Swarm::of(workload).config(seed)) {
                 assert!(config.problems().is_empty() && config.misfit().is_empty(), "{config:?}");
@@ -101,19 +102,19 @@ mod tests {
 
     #[test]
     fn each_fault_is_in_half_of_the_tests_and_few_clusters_are_large() {
-        let drawn: Vec<_> = (0..1000).map(|seed| Swarm::of(WorkloadKind::Broadcast).config(seed)).collect();
+        let generated: Vec<_> = (0..1000).map(|seed| Swarm::of(WorkloadKind::Broadcast).config(seed)).collect();
         for fault in Fault::ALL {
-            let with_fault = drawn.iter().filter(|config| config.nemesis.contains(&fault)).count();
+            let with_fault = generated.iter().filter(|config| config.nemesis.contains(&fault)).count();
             assert!((450..550).contains(&with_fault), "{fault:?}: {with_fault}");
         }
         for jitter in [Jitter::Quiet, Jitter::Busy] {
-            let late = drawn.iter().filter(|config| config.jitter == jitter).count();
+            let late = generated.iter().filter(|config| config.jitter == jitter).count();
             assert!((200..300).contains(&late), "{jitter:?}: {late}");
         }
-        let sizes: Vec<_> = drawn.iter().map(|config| config.nodes.len()).collect();
-        let large = sizes.iter().filter(|size| **size == LARGE).count();
+        let sizes: Vec<_> = generated.iter().map(|config| config.nodes.len()).collect();
+        let large = sizes.iter().filter(|size| **size == LARGE_CLUSTER).count();
         assert!((25..60).contains(&large), "{large}");
-        assert!(sizes.iter().all(|size| (2..=10).contains(size) || *size == LARGE));
+        assert!(sizes.iter().all(|size| (2..=10).contains(size) || *size == LARGE_CLUSTER));
     }
 
     #[test]
@@ -125,10 +126,10 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_of_a_stored_corpus_draws_the_same_test_as_in_earlier_releases() {
-        let drawn = "--seed 504 --node-count 10 --rate 20 --time-limit 25 --latency 50 --delivery free --loss 0.02 \
+    fn a_stored_seed_generates_the_same_test_as_in_earlier_releases() {
+        let generated = "--seed 504 --node-count 10 --rate 20 --time-limit 25 --latency 50 --delivery free --loss 0.02 \
                      --duplication 0.03 --nemesis one-way,kill,slow --nemesis-interval 2.5 --durable=false";
         let command = Swarm::of(WorkloadKind::Broadcast).config(504).command(None);
-        assert!(command.ends_with(drawn), "{command}");
+        assert!(command.ends_with(generated), "{command}");
     }
 }
