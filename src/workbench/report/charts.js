@@ -57,10 +57,10 @@ function latencyChart() {
   });
   outcomeLegend("latency-legend");
   find("latency-legend").append(...all.names.map((name, index) => make("span", {}, `${MARK_NAMES[index % MARKS.length]} ${name}`)));
-  find("latency").setAttribute("aria-label", `Latencies of ${plural(all.total, "operation")} over ${grouped(end)} s, up to ${grouped(most)} ms; arrows go from one to the next, Enter shows it in the diagram`);
+  find("latency").setAttribute("aria-label", `Latencies of ${plural(all.total, "operation")} over ${grouped(end)} s, up to ${grouped(most)} ms; arrow keys select an operation, Enter shows it in the diagram`);
   if (count < all.total) {
     find("latency-note").textContent =
-      `Showing ${grouped(count)} of ${grouped(all.total)} operations: the first ones, then one where several would overlap.`;
+      `Showing ${grouped(count)} of ${grouped(all.total)} operations: after the earliest ones, overlapping points are drawn only once.`;
   }
   const under = (event) => {
     let [best, nearest] = [100, -1];
@@ -97,7 +97,7 @@ function quantilesChart() {
     }
   });
   legend("quantiles-legend", names.map((name, index) => [name, `c${index}`]));
-  find("quantiles").setAttribute("aria-label", `Quantiles of latency in windows of ${window_us / 1e6} s, up to ${grouped(most)} ms`);
+  find("quantiles").setAttribute("aria-label", `Latency quantiles in windows of ${window_us / 1e6} s, up to ${grouped(most)} ms`);
   windowTips(plane, window_us, (window) => values[window] && names.map((name, i) => `${name} ${span(values[window][i])}`).join("\n"));
 }
 
@@ -111,7 +111,7 @@ function rateChart() {
   const most = Math.max(0, ...values.flatMap((row) => series.map(({ n, o }) => row[n][o])));
   if (leftOut("rate", most === 0)) return;
   const plane = new Plane(find("rate"), {
-    height: 250, x: [0, end], y: [0, roundUp(most * 1.05)], xTitle: "seconds", yTitle: "a second",
+    height: 250, x: [0, end], y: [0, roundUp(most * 1.05)], xTitle: "seconds", yTitle: "operations per second",
   });
   onRedraw(() => {
     plane.begin();
@@ -121,7 +121,7 @@ function rateChart() {
     });
   });
   legend("rate-legend", series.map(({ name, outcome }, index) => [`${name} ${outcome}`, index < SERIES ? `c${index}` : "soft"]));
-  find("rate").setAttribute("aria-label", `Operations a second in windows of ${window_us / 1e6} s, up to ${grouped(most)}`);
+  find("rate").setAttribute("aria-label", `Operations per second in windows of ${window_us / 1e6} s, up to ${grouped(most)}`);
   windowTips(plane, window_us, (window) =>
     values[window] && series.map(({ name, outcome, n, o }) => `${name} ${outcome} ${grouped(values[window][n][o])}/s`).join("\n"));
 }

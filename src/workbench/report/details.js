@@ -11,12 +11,12 @@ async function describe(i) {
   panel.querySelector("h3").textContent = `${route(i)}: ${messages.types[messages.kind[i]]}`;
   const facts = [["message", messages.id[i]], ["sent", seconds(messages.sent[i])], ["fate", fateInWords(i)]];
   const copy = messages.again.get(i);
-  if (copy) facts.push(["second copy", fateInWords(i, copy)]);
+  if (copy) facts.push(["duplicate", fateInWords(i, copy)]);
   const list = (await bodies()).lists.get(i);
   const body = await bodyOf(i);
   if (diagram.selected !== i) return;
   if (list?.isSorted) {
-    const what = list.more === undefined ? "not on this page" : "shown in order, and was sent in another";
+    const what = list.more === undefined ? "not included in this report" : "shown sorted; the original order may differ";
     facts.push(["list", `${plural(list.length, "number")}, ${what}`]);
   }
   const text = pretty(body);

@@ -328,7 +328,7 @@ function startDiagram() {
   const note = missing > 0 ? `The journal was full: the last ${grouped(missing)} of ${grouped(messages.total)} messages are missing. ` : "";
   const marks = stderr.byLane.size > 0 ? "A mark below a lane is a line that the node wrote to stderr. " : "";
   find("diagram-note").textContent =
-    `${note}${marks}Drag to move, click a message to see its body; after a click, the wheel zooms. Keys: arrows, +, −, 0, N, P, Escape.`;
+    `${note}${marks}Drag to pan, and click a message to see its body. Click the diagram to enable zooming with the mouse wheel. Keys: arrows, +, −, 0, N, P, Escape.`;
   startFilters();
   diagram.filter();
   diagram.show(...firstView());

@@ -69,7 +69,7 @@ const background = {
     });
     if (!label || diagram.pitch < 11) return;
     const [left, width, middle] = label;
-    const text = [shortName(cut), "cut"].find((text) => context.measureText(text).width < width - 10);
+    const text = [shortName(cut), "partition"].find((text) => context.measureText(text).width < width - 10);
     if (text) this.labels.push([text, left + 6, middle]);
   },
 

@@ -148,9 +148,9 @@ function showOperation(operation) {
   const index = ended[operation];
   if (index !== null) {
     steps.push({ time_us: start + took, node: client,
-      sentence: `It was ${OUTCOMES[outcome[operation]]} after ${span(took)} (operation ${index}): ${value[operation]}` });
+      sentence: `The operation completed as ${OUTCOMES[outcome[operation]]} after ${span(took)} (operation ${index}): ${value[operation]}` });
   } else {
-    steps.push({ sentence: "It never completed." });
+    steps.push({ sentence: "The operation never completed." });
   }
   goToJourney({ title: `${names[name[operation]]} at ${node}, operation ${begun[operation]}`, steps });
 }
@@ -162,7 +162,7 @@ const explanationLink = (explanation) =>
 function causeItem({ title, steps, command }) {
   const line = ({ time_us: time, sentence }) => make("li", {}, time === undefined ? sentence : `${seconds(time)}: ${sentence}`);
   const item = make("li", { id: "cause" }, make("strong", {}, "cause"), ` ${title}`, make("ul", {}, ...steps.map(line)));
-  if (command) item.append("To see only that: ", make("code", {}, command));
+  if (command) item.append("To reproduce: ", make("code", {}, command));
   return item;
 }
 
@@ -178,9 +178,9 @@ function listExplanations() {
     const item = make("li", {}, make("strong", {}, first.anomaly), " ", explanationLink(first));
     if (others.length === 0) return item;
     const list = make("ul", {}, ...others.map((other) => make("li", {}, explanationLink(other))));
-    item.append(make("details", {}, make("summary", {}, `${grouped(others.length)} more like it`), list));
+    item.append(make("details", {}, make("summary", {}, `${grouped(others.length)} similar`), list));
     return item;
   });
   find("explanations").replaceChildren(...items);
-  if (report.unexplained > 0) find("unexplained").textContent = `${grouped(report.unexplained)} more are not on this page: gloomers explain lists all.`;
+  if (report.unexplained > 0) find("unexplained").textContent = `${plural(report.unexplained, "more finding")} not shown. Run gloomers explain to list all of them.`;
 }

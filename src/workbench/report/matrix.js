@@ -46,7 +46,7 @@ function matrixChart() {
     }
   });
   const total = links.cells.reduce((sum, [, , count]) => sum + count, 0);
-  canvas.setAttribute("aria-label", `${plural(total, "message")} over ${plural(links.total, "link")}, at most ${grouped(most)} over one`);
+  canvas.setAttribute("aria-label", `${plural(total, "message")} over ${plural(links.total, "link")}, at most ${grouped(most)} on a single link`);
   if (links.cells.length < links.total) {
     find("matrix-note").textContent = `Showing the ${grouped(links.cells.length)} busiest of ${grouped(links.total)} links.`;
   }

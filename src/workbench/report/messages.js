@@ -35,7 +35,7 @@ function countTypes() {
   messages.byFrequency.forEach((kind, rank) => (messages.rank[kind] = rank));
 }
 
-const fateName = (fate) => (fate === 0 ? "under way" : messages.fates[fate - 1]);
+const fateName = (fate) => (fate === 0 ? "in flight" : messages.fates[fate - 1]);
 const wasDelivered = (i) => fateName(messages.fate[i]) === "delivered";
 
 const route = (i) => `${messages.names[messages.src[i]]} → ${messages.names[messages.dest[i]]}`;
@@ -47,14 +47,14 @@ function fateInWords(i, { took, fate } = { took: messages.took[i], fate: message
   const name = fateName(fate);
   if (name === "delivered") return `delivered at ${seconds(at)}, after ${span(took)}`;
   if (name === "refused") return `dropped: ${shortName(cutBetween(src, dest, at))}`;
-  if (name === "lost") return "dropped: lost at random";
-  if (name === "discarded") return `dropped: ${dest} was dead until ${seconds(at)}`;
+  if (name === "lost") return "dropped at random";
+  if (name === "discarded") return `dropped: ${dest} was down until ${seconds(at)}`;
   if (name === "ignored") return `ignored: ${src} is muted`;
-  return "still under way at the end";
+  return "still in flight when the test ended";
 }
 
 /** `cut [n0 n3 | n1]` */
-const shortName = (cut) => (cut ? cut.name.replace(/^the \w+/, "cut") : "its receiver was cut off from its sender");
+const shortName = (cut) => (cut ? cut.name.replace(/^the /, "") : "a partition separated the sender from the receiver");
 
 /** The cut because of which `dest` refused `src` at this time. */
 const cutBetween = (src, dest, at) =>

@@ -26,7 +26,7 @@ function startFilters() {
   const named = lanes.map(({ name }, lane) => [lane, name]).filter(([lane]) => !isClient(lane));
   chips("nodes", named, diagram.lanes);
   const pressed = String(diagram.withClients);
-  const clients = make("button", { type: "button", "aria-pressed": pressed, id: "with-clients" }, "with clients");
+  const clients = make("button", { type: "button", "aria-pressed": pressed, id: "with-clients" }, "include clients");
   clients.addEventListener("click", () => {
     diagram.withClients = !diagram.withClients;
     clients.setAttribute("aria-pressed", String(diagram.withClients));

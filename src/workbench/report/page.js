@@ -18,7 +18,7 @@ function header() {
   const link = (name) => make("a", { href: name.split("/").map(encodeURIComponent).join("/") }, name.replace(/^node-logs\/(.*)\.log$/, "$1"));
   const logs = report.files.findIndex((name) => name.startsWith("node-logs/"));
   find("files").replaceChildren(...report.files.map(link));
-  if (logs >= 0) find("files").children[logs].before("what nodes wrote to stderr:");
+  if (logs >= 0) find("files").children[logs].before("node logs (stderr):");
   listExplanations();
   // Whoever passed wants to know how well.
   if (report.verdict === "valid") find("diagram-section").before(find("figures"), find("limits"));
@@ -35,9 +35,9 @@ function figures() {
     ["info-count", stats?.["info-count"], "indeterminate"],
     ["ok-fraction", availability?.["ok-fraction"], "of all operations succeeded"],
     ["msgs-per-op", net?.servers?.["msgs-per-op"], "server messages per operation"],
-    ["msg-count", net?.all?.["msg-count"], "messages in all"],
-    ["stable-median", latencies?.["0.5"], "ms stable latency, median"],
-    ["stable-max", latencies?.["1"], "ms stable latency, maximum"],
+    ["msg-count", net?.all?.["msg-count"], "messages in total"],
+    ["stable-median", latencies?.["0.5"], "ms median stable latency"],
+    ["stable-max", latencies?.["1"], "ms max stable latency"],
   ];
   const figure = ([id, value, what]) => {
     const strong = make("strong", { "data-figure": id, title: String(value) },

@@ -11,7 +11,7 @@ function pickable(canvas, { count, under, tell, mark, open }) {
   tellUnderPointer(canvas, (event) => {
     const point = under(event);
     canvas.style.cursor = point < 0 ? "" : "pointer";
-    return point < 0 ? "" : `${tell(point)}\nclick: show it in the diagram`;
+    return point < 0 ? "" : `${tell(point)}\nclick to show it in the diagram`;
   });
   canvas.addEventListener("keydown", (event) => {
     const by = { ArrowLeft: -1, ArrowRight: 1, PageUp: -20, PageDown: 20, Home: -count, End: count }[event.key];

@@ -48,7 +48,7 @@ function arrivals(found) {
     if (had.has(ends.dest[i]) || isClient(ends.dest[i])) continue;
     had.add(ends.dest[i]);
     steps.push({ time_us: messages.sent[i] + messages.took[i], node: messages.names[messages.dest[i]], messages: [messages.id[i]],
-      sentence: `${messages.names[messages.dest[i]]} was first sent it by ${messages.names[messages.src[i]]} (message ${messages.id[i]}).` });
+      sentence: `${messages.names[messages.dest[i]]} was first sent the value by ${messages.names[messages.src[i]]} (message ${messages.id[i]}).` });
   }
   return steps;
 }
@@ -67,17 +67,17 @@ const SEARCHES = {
     const text = /^".*"$/.test(typed) ? String(parsed(typed)) : typed;
     const { found, isPart } = await carriers(text);
     const missing = [...(await bodies()).lists.values()].filter(({ more }) => more === undefined).length;
-    const but = missing > 0 ? ` The long lists of ${plural(missing, "later message")} are not on this page.` : "";
-    if (found.length === 0) return miss(`No message carries ${typed}.${but}`);
+    const but = missing > 0 ? ` The long lists of ${plural(missing, "later message")} are not included in this report.` : "";
+    if (found.length === 0) return miss(`No message contains ${typed}.${but}`);
     const dropped = found.filter((i) => !wasDelivered(i)).length;
-    const outcome = `${plural(found.length, "message")} with ${typed}${isPart ? " in a text" : ""}${dropped > 0 ? `, ${dropped} not delivered` : ""}`;
+    const outcome = `${plural(found.length, "message")} with ${typed}${isPart ? " inside a string" : ""}${dropped > 0 ? `, ${dropped} not delivered` : ""}`;
     goToJourney({ title: outcome, steps: arrivals(found), others: found });
     return `${outcome}.${but}`;
   },
 
   message(text) {
     const i = messages.byId.get(Number(text));
-    if (i === undefined) return miss(`No message has the number ${text}.`);
+    if (i === undefined) return miss(`No message has ID ${text}.`);
     closeJourney();
     if (hasClient(i) && !diagram.withClients) find("with-clients").click();
     diagram.reveal(i);
@@ -87,7 +87,7 @@ const SEARCHES = {
 
   operation(text) {
     const operation = operationAt(Number(text));
-    if (operation < 0) return miss(`No operation of a client that is drawn has the index ${text}.`);
+    if (operation < 0) return miss(`No client operation in this report has index ${text}.`);
     showOperation(operation);
     return operationInWords(operation).replaceAll("\n", "; ");
   },

@@ -52,8 +52,8 @@ function stalenessChart() {
   });
   const at = (quantile) => latencies[Math.min(Math.floor(latencies.length * quantile), latencies.length - 1)];
   legend("staleness-legend", [["values", "ok"]]);
-  find("staleness-legend").append(make("span", {}, `▲ median ${at(0.5)} ms, 95 % ${at(0.95)} ms, maximum ${most} ms`));
-  find("staleness").setAttribute("aria-label", `Staleness of ${plural(latencies.length, "value")}: median ${at(0.5)} ms, maximum ${most} ms; arrows go from bar to bar, Enter shows the latest value of one in the diagram`);
+  find("staleness-legend").append(make("span", {}, `▲ median ${at(0.5)} ms, p95 ${at(0.95)} ms, maximum ${most} ms`));
+  find("staleness").setAttribute("aria-label", `Staleness of ${plural(latencies.length, "value")}: median ${at(0.5)} ms, maximum ${most} ms; arrow keys select a bar, Enter shows its stalest value in the diagram`);
   // A bar leads to the journey of the value that was the latest in it.
   const latest = (bin) => report.stale_values[lowerBound(latencies, (bin + 1) * width) - 1];
   const filled = [...counts.keys()].filter((bin) => counts[bin] > 0);
@@ -62,7 +62,7 @@ function stalenessChart() {
     under: (event) => filled.indexOf(Math.floor(plane.xAt(event.offsetX) / width)),
     tell: (bar) => {
       const bin = filled[bar];
-      return `${plural(counts[bin], "value")} from ${Math.round(bin * width)} to ${Math.round((bin + 1) * width)} ms, the latest ${latest(bin)}`;
+      return `${plural(counts[bin], "value")} from ${Math.round(bin * width)} to ${Math.round((bin + 1) * width)} ms; stalest value: ${latest(bin)}`;
     },
     mark: (bar) => [plane.atX((filled[bar] + 0.5) * width), plane.atY(counts[filled[bar]])],
     open: (bar) => search("value", latest(filled[bar])),

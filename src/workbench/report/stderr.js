@@ -68,9 +68,9 @@ const stderr = {
     const { times, left } = this.byLane.get(lane);
     const isMissing = left > 0 && next > times[times.length - 1];
     const text = this.between(lane, came, next, MOST_WRITTEN);
-    const until = next === Infinity ? "until the end" : `until the next message came at ${seconds(next)}`;
+    const until = next === Infinity ? "until the end" : `until the next message arrived at ${seconds(next)}`;
     panel.querySelector("h4").textContent = `${lanes[lane].name} wrote ${text ? "" : "nothing "}to stderr ${until}`;
-    panel.querySelector("pre").textContent = isMissing ? `${text}\nIts later lines are only in its log.`.trim() : text;
+    panel.querySelector("pre").textContent = isMissing ? `${text}\nLater lines are only in the node’s log file.`.trim() : text;
     panel.querySelector("pre").hidden = !panel.querySelector("pre").textContent;
   },
 };

@@ -60,7 +60,7 @@ const timeline = {
 function startTimeline() {
   const all = report.operations;
   const canvas = find("timeline");
-  canvas.setAttribute("aria-label", `${plural(all.total, "operation")} of ${plural(report.clients, "client")} over time: arrows move, plus and minus zoom`);
+  canvas.setAttribute("aria-label", `${plural(all.total, "operation")} of ${plural(report.clients, "client")} over time: arrow keys pan, plus and minus zoom`);
   outcomeLegend("timeline-legend");
   navigate(canvas, (event) => {
     const i = timeline.hit(event.offsetX, event.offsetY);
