@@ -1,7 +1,7 @@
-//! The reports of a run: summary, JSON, `JUnit` XML, the page `report.html`, and a row in the list of all runs.
+//! Reports on a run: the printed summary, JSON, `JUnit` XML, Markdown, `report.html` and the index of all runs.
 //!
-//! The page is a function of the history, the journal of messages and the results: the same seed in virtual time
-//! gives the same bytes. Every chart states how much it leaves out, if it does.
+//! `report.html` depends only on the history, the message journal and the results, so in virtual time the same seed
+//! produces the same bytes. A chart that omits data states how much it omits.
 
 #[cfg(feature = "command")]
 pub mod cause;
@@ -31,25 +31,25 @@ use crate::judge::{Assessment, Results};
 use crate::report::findings::Findings;
 use crate::runner::{Outcome, TestConfig};
 
-/// A finished run, as the page shows it.
+/// The input of `report.html`: a finished run and its analysis.
 #[cfg(feature = "command")]
 #[derive(Debug, Clone, Copy)]
 pub struct Run<'a> {
-    /// What happened.
+    /// The history, message journal and measurements.
     pub outcome: &'a Outcome,
     /// The checks and the verdict; `None` if a node crashed.
     pub assessment: Option<&'a Assessment>,
-    /// The configuration.
+    /// The test configuration.
     pub config: &'a TestConfig,
-    /// Notes beside the verdict: nodes that crashed or were muted, and the reason of each check that failed.
+    /// Notes shown next to the verdict: crashed or muted nodes, and the reason for each failed check.
     pub remarks: &'a [String],
-    /// Why it failed.
+    /// The explanations of the failure, if any.
     pub findings: &'a Findings,
 }
 
 #[cfg(feature = "command")]
 impl<'a> Run<'a> {
-    /// The reports of the checkers, if the history was checked.
+    /// Returns the checkers' reports, if the history was checked.
     fn results(&self) -> Option<&'a Results> {
         self.assessment.map(|assessment| &assessment.results)
     }

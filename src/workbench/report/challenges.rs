@@ -1,8 +1,8 @@
-//! The challenges of Gossip Glomers (protocol §16) and a few harder ones: the command, the limits, and the best
+//! Defines the Gossip Glomers challenges (protocol §16) and a few harder ones, each with its command, limits and best
 //! published results.
 
 mod class;
-mod demand;
+mod shortcoming;
 mod table;
 
 use crate::check::Verdict;
@@ -13,35 +13,35 @@ use crate::runner::TestConfig;
 use crate::workload::WorkloadKind;
 
 pub use class::ClassTable;
-pub use demand::Shortcoming;
+pub use shortcoming::Shortcoming;
 pub use table::{Grade, Table, TableFormat};
 
 /// One challenge.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Challenge {
-    /// `3d`
+    /// The name, such as `3d`.
     pub name: &'static str,
-    /// The command line after `gloomers test`.
+    /// The arguments to `gloomers test`.
     pub options: &'static str,
-    /// The command line of each node.
+    /// The arguments to each node.
     pub arguments: &'static str,
-    /// What the verdict demands, where no limit is shown.
+    /// A short description of the requirement, shown if the challenge has no numeric limits.
     pub demand: &'static str,
-    /// The metrics to be met beside the verdict.
+    /// The limits that a run must stay below, in addition to being valid.
     pub limits: Metrics,
-    /// The best results of others, where they are published.
+    /// The best published results of other solutions, if any.
     pub best: Option<Published>,
-    /// Whether every operation must succeed, and this crate's extended checks count.
+    /// Whether every operation must succeed and the extended checks must pass.
     pub strict: bool,
 }
 
 /// The results of another solution.
 #[derive(Debug, Clone, Copy)]
 pub struct Published {
-    /// As [`Metrics`] are printed.
+    /// The metrics, formatted as in the table.
     pub metrics: &'static str,
-    /// The page that reports them.
+    /// The URL of the page that reports the metrics.
     pub source: &'static str,
 }
 
@@ -52,20 +52,20 @@ pub struct ChallengeResult {
     pub verdict: Verdict,
     /// The metrics.
     pub metrics: Metrics,
-    /// Why it does not count although it is valid.
+    /// The reason why the run does not meet the challenge despite a valid verdict.
     pub shortcoming: Option<Shortcoming>,
-    /// How many operations succeeded, and how many there were, without those that need not succeed.
+    /// The number of successful operations and the total, excluding operations that are not expected to succeed.
     pub answered: (usize, usize),
 }
 
 /// All challenges, in order.
 pub static ALL: [Challenge; 19] = [
-    Challenge::new("1", "-w echo --node-count 1 --time-limit 10").demand("every request answered"),
+    Challenge::new("1", "-w echo --node-count 1 --time-limit 10").demand("every request succeeds"),
     Challenge::new(
         "2",
         "-w unique-ids --time-limit 30 --rate 1000 --node-count 3 --availability total --nemesis partition",
     )
-    .demand("unique, all answered"),
+    .demand("unique IDs, all ops ok"),
     Challenge::new("3a", "-w broadcast --node-count 1 --time-limit 20 --rate 10").demand("no value lost"),
     Challenge::new("3b", "-w broadcast --node-count 5 --time-limit 20 --rate 10").demand("no value lost"),
     Challenge::new("3c", "-w broadcast --node-count 5 --time-limit 20 --rate 10 --nemesis partition")
@@ -87,7 +87,7 @@ pub static ALL: [Challenge; 19] = [
         "4, both ways",
         "-w pn-counter --node-count 3 --rate 100 --time-limit 20 --availability total --nemesis partition",
     )
-    .demand("no add lost, all answered")
+    .demand("no add lost, all ops ok")
     .limits(0.7, None, None),
     Challenge::new("5a", "-w kafka --node-count 1 --concurrency 2n --time-limit 20 --rate 1000")
         .demand("nothing lost or reordered"),
@@ -112,7 +112,7 @@ pub static ALL: [Challenge; 19] = [
         "-w txn-rw-register --node-count 1 --time-limit 20 --rate 1000 --concurrency 2n --consistency-models \
          read-uncommitted --availability total",
     )
-    .demand("all answered, no G0"),
+    .demand("all ops ok, no G0"),
     Challenge::new(
         "6b",
         "-w txn-rw-register --node-count 2 --concurrency 2n --time-limit 20 --rate 1000 --consistency-models \
@@ -125,21 +125,21 @@ pub static ALL: [Challenge; 19] = [
         "-w txn-rw-register --node-count 2 --concurrency 2n --time-limit 20 --rate 1000 --consistency-models \
          read-uncommitted --availability total --nemesis partition",
     )
-    .demand("all answered, no G0")
+    .demand("all ops ok, no G0")
     .limits(0.06, None, None),
     Challenge::new(
         "6c",
         "-w txn-rw-register --node-count 2 --concurrency 2n --time-limit 20 --rate 1000 --consistency-models \
          read-committed --availability total --nemesis partition",
     )
-    .demand("all answered, no G0 or G1")
+    .demand("all ops ok, no G0 or G1")
     .limits(0.06, None, None),
     Challenge::new(
         "6c, far",
         "-w txn-rw-register --node-count 5 --concurrency 2n --time-limit 20 --rate 1000 --latency 100 \
          --consistency-models read-committed --availability total --nemesis partition",
     )
-    .demand("all answered, no G0 or G1"),
+    .demand("all ops ok, no G0 or G1"),
 ];
 
 impl Challenge {
@@ -171,27 +171,26 @@ impl Challenge {
         Self { best: Some(Published { metrics, source }), ..self }
     }
 
-    /// The command line after `gloomers test`, complete.
+    /// Returns all arguments to `gloomers test`, including the node arguments.
     #[cfg(test)]
     pub fn command(&self) -> String {
         let Self { options, arguments, .. } = self;
         if arguments.is_empty() { (*options).to_owned() } else { format!("{options} -- {arguments}") }
     }
 
-    /// Whether a run has the conditions of the challenges of [`Challenge::efficiency`].
+    /// Returns whether a test has the same conditions as the [efficiency](Challenge::efficiency) challenges.
     pub fn measures(options: &TestConfig) -> bool {
         let at_rate = (options.rate - 100.0).abs() < f64::EPSILON;
         let latency_ms = options.latency.mean_ms;
         options.workload == WorkloadKind::Broadcast && options.nodes.len() == 25 && latency_ms == 100 && at_rate
     }
 
-    /// The challenges that limit messages per operation and latency of a broadcast.
+    /// Returns the broadcast challenges that limit both messages per operation and latency.
     pub fn efficiency() -> impl Iterator<Item = &'static Self> {
         ALL.iter().filter(|challenge| challenge.limits.max_ms.is_some())
     }
 
-    /// The challenge as it is put to other programs: only the limits that were published count, and Maelstrom's
-    /// verdict.
+    /// Returns the challenge as it applies to users' programs: only the published limits and Maelstrom's verdict count.
     pub fn published(&self) -> Self {
         let limits = if self.limits.max_ms.is_some() {
             self.limits
@@ -201,7 +200,8 @@ impl Challenge {
         Self { arguments: "", limits, strict: false, ..*self }
     }
 
-    /// Whether an attempt is valid, complete and within the limits, and every operation succeeded if that counts.
+    /// Returns whether an attempt is valid, complete and within the limits. In a strict challenge, every operation must
+    /// also have succeeded.
     pub fn is_met(&self, attempt: &ChallengeResult) -> bool {
         let (ok, count) = attempt.answered;
         attempt.verdict == Verdict::True
@@ -212,21 +212,22 @@ impl Challenge {
 }
 
 impl ChallengeResult {
-    /// What was measured, and the limits: `valid, missed: 41 msgs/op, 90 / 120 ms (limit 30 msgs/op, 400 / 600 ms)`.
+    /// Formats the measurements next to the limits: `valid, missed: 41 msgs/op, 90 / 120 ms (limit: 30 msgs/op, 400 /
+    /// 600 ms)`.
     pub fn against(&self, challenge: &Challenge) -> String {
         table::comparison(challenge, self)
     }
 
-    /// The result of a run of a challenge, whose history has a shortcoming or none.
+    /// Derives the result from a run's assessment and from the `shortcoming` found in its history, if any.
     pub fn of(challenge: &Challenge, assessment: &Assessment, shortcoming: Option<Shortcoming>) -> Self {
         let results = &assessment.results;
-        // The checkers' verdict on a run that was cut short may be due to the cut.
+        // If the run was cut short, the checkers' findings may be an artifact of that.
         let cut_short = assessment.warnings.iter().find(|warning| warning.check == Check::Completed);
         let caveat = cut_short.or(assessment.caveat()).cloned().map(Shortcoming::Caveat);
         let count =
             |of: fn(OutcomeCounts) -> usize| results.stats.expected_to_succeed().map(|(_, tally)| of(tally)).sum();
         let is_short = results.extended.as_ref().is_some_and(|extended| {
-            // The challenges set no limit on round trips, so a user's program may use many if none times out.
+            // The challenges do not limit round trips, so a user's program may be slow as long as no request times out.
             let is_excused =
                 !challenge.strict && extended.throughput.has_prompt_answers() && count(|tally| tally.info) == 0;
             extended.throughput.shortfall().is_some() && !is_excused

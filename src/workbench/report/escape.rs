@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Write as _};
 
-/// Escaped text, for use between tags and in quoted attributes. A control character, which XML forbids, becomes
+/// Displays text escaped for use between tags and in quoted attributes. Control characters that XML forbids become
 /// U+FFFD.
 #[derive(Debug, Clone, Copy)]
 pub struct Escaped<'a>(pub &'a str);

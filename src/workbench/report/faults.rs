@@ -1,4 +1,4 @@
-//! The intervals in which faults were active, from the nemesis operations of a history.
+//! Derives the intervals in which faults were active from a history's nemesis operations.
 
 use crate::history::{History, Op, Process};
 use crate::nemesis::{Fault, Turn};
@@ -8,26 +8,26 @@ use crate::nemesis::{Fault, Turn};
 pub(super) struct FaultSpan {
     /// The fault.
     pub(super) fault: Fault,
-    /// Its target as the nemesis invoked it: `majority`, ...
+    /// The target that the nemesis chose, such as `majority`.
     pub(super) kind: String,
-    /// Its start, in microseconds of the history.
+    /// The start time, in microseconds since the start of the history.
     pub(super) from_us: i64,
-    /// Its end; that of the history, if it was never healed.
+    /// The end time, or the end of the history if the fault never healed.
     pub(super) to_us: i64,
 }
 
-/// The nemesis operation that ends a fault is in the history twice: its invocation and its completion.
-const ENTRIES: u8 = 2;
+/// The nemesis operation that ends a fault has two history entries: an invocation and a completion.
+const ENTRIES_PER_OPERATION: u8 = 2;
 
-/// The latest interval of a fault, and how many entries of its end are still to come.
+/// The most recent interval of a fault, and the number of entries of its ending operation that are still expected.
 struct LatestInterval {
     fault: Fault,
-    place: usize,
+    index: usize,
     entries_left: u8,
 }
 
-/// The faults of a run in the order of their starts. A fault lasts from the invocation that begins it to the completion
-/// of the operation that ends it.
+/// Returns the faults of a run, ordered by start time. A fault lasts from the invocation that starts it to the
+/// completion of the operation that ends it.
 pub(super) fn faults(history: &History) -> Vec<FaultSpan> {
     let end_us = history.ops().last().map_or(0, |op| op.time / 1000);
     let mut faults: Vec<FaultSpan> = Vec::new();
@@ -37,15 +37,15 @@ pub(super) fn faults(history: &History) -> Vec<FaultSpan> {
         let fault = turn.fault();
         let latest = latest_of.iter_mut().find(|latest| latest.fault == fault && latest.entries_left > 0);
         match (turn, latest) {
-            // Active already, or healed when nothing was wrong.
+            // The fault is already active, or there is nothing to heal.
             (Turn::Begins(_), Some(_)) | (Turn::Ends(_), None) => {}
             (Turn::Begins(_), None) => {
-                latest_of.push(LatestInterval { fault, place: faults.len(), entries_left: ENTRIES });
+                latest_of.push(LatestInterval { fault, index: faults.len(), entries_left: ENTRIES_PER_OPERATION });
                 faults.push(span(fault, op, end_us));
             }
             (Turn::Ends(_), Some(latest)) => {
                 latest.entries_left -= 1;
-                faults[latest.place].to_us = op.time / 1000;
+                faults[latest.index].to_us = op.time / 1000;
             }
         }
     }
@@ -53,7 +53,7 @@ pub(super) fn faults(history: &History) -> Vec<FaultSpan> {
 }
 
 impl FaultSpan {
-    /// Its name, target, start and end.
+    /// Returns the fault's name, target, start and end.
     pub(super) fn into_columns(self) -> (&'static str, String, i64, i64) {
         (self.fault.name(), self.kind, self.from_us, self.to_us)
     }

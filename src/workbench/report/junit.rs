@@ -1,4 +1,4 @@
-//! `JUnit` XML for continuous integration: the checks of a run, or the challenges of some programs, as test cases.
+//! Writes `JUnit` XML for CI systems. Each check of a run, or each challenge, becomes a test case.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -11,22 +11,22 @@ use crate::quote::cut;
 use crate::report::escape::Escaped;
 use crate::runner::TestConfig;
 
-/// The maximum length of a message in characters: CI systems show it in a list.
+/// The maximum length of a message in characters. CI systems show messages in a list.
 const MAX_MESSAGE: usize = 1_000;
-/// The maximum length of a text in characters: a node's answer may have megabytes, and many parsers refuse a text of
-/// ten.
+/// The maximum length of a text node in characters. A node's reply can be megabytes long, and many parsers reject text
+/// nodes of 10 MB.
 const MAX_TEXT: usize = 100_000;
 
-/// Test cases that belong together.
+/// A group of test cases.
 #[derive(Debug)]
 pub struct Suite {
-    /// Its name, which each of its cases has as its class.
+    /// The suite's name, which is also the class name of its cases.
     pub name: String,
-    /// The seed of what was run.
+    /// The seed of the run.
     pub seed: u64,
-    /// How long it took on the clock of the nodes, if that is known.
+    /// The duration on the nodes' clock, if known.
     pub seconds: Option<f64>,
-    /// In order.
+    /// The test cases, in order.
     pub cases: Vec<Case>,
     /// Lines for `<system-out>`.
     pub output: Vec<String>,
@@ -35,37 +35,37 @@ pub struct Suite {
 /// A test case.
 #[derive(Debug)]
 pub struct Case {
-    /// A check, or a challenge.
+    /// The name of a check or a challenge.
     pub name: String,
-    /// What came of it.
+    /// The result.
     pub result: CaseResult,
 }
 
-/// What came of a test case.
+/// The result of a test case.
 #[derive(Debug)]
 pub enum CaseResult {
-    /// It is valid.
+    /// The verdict was valid.
     Passed,
-    /// It was not run: why.
+    /// The case was not run, for the given reason.
     Skipped(String),
-    /// It is not valid.
+    /// The verdict was invalid.
     Failed(Reason),
-    /// It could not be decided, or not be run to its end.
+    /// The verdict was unknown, or the test did not run to completion.
     Undecided(Reason),
 }
 
-/// Why a test case did not pass.
+/// The reason why a test case did not pass.
 #[derive(Debug)]
 pub struct Reason {
-    /// In one line.
+    /// A one-line summary.
     pub message: String,
-    /// The same with all details.
+    /// The full details.
     pub text: String,
 }
 
 impl Suite {
-    /// The checks of a run, whose history lasted so many seconds; `broken` says why it broke off, if it did. The lines
-    /// that explain what went wrong are in the first case that did not pass.
+    /// Creates a suite from the checks of a run whose history lasted `seconds`. `broken` is the reason why the run
+    /// ended early, if it did. The `explained` lines are attached to the first case that did not pass.
     pub fn of_run(
         config: &TestConfig,
         seconds: Option<f64>,
@@ -76,7 +76,7 @@ impl Suite {
         let mut explained = [&[String::new()], explained].concat().join("\n");
         let checks = outcomes.iter().map(|outcome| {
             let explained = if outcome.verdict == Verdict::True { String::new() } else { take(&mut explained) };
-            let text = format!("{}\nLook at {}.{explained}", outcome.why, outcome.look_at.join(", "));
+            let text = format!("{}\nSee {}.{explained}", outcome.why, outcome.look_at.join(", "));
             let reason = Reason { message: outcome.why.clone(), text };
             let result = match outcome.verdict {
                 Verdict::True => CaseResult::Passed,
@@ -94,7 +94,7 @@ impl Suite {
         Self { name, seed: config.seed, seconds, cases, output: Vec::new() }
     }
 
-    /// The numbers of tests, failures, errors and skipped tests, and the time.
+    /// Counts the suite's cases by result.
     fn counts(&self) -> Counts {
         let count = |is: fn(&CaseResult) -> bool| self.cases.iter().filter(|case| is(&case.result)).count();
         Counts {
@@ -107,7 +107,7 @@ impl Suite {
     }
 }
 
-/// What suites say of their cases.
+/// The totals of one or more suites.
 #[derive(Debug, Clone, Copy, Default)]
 struct Counts {
     tests: usize,
@@ -128,7 +128,7 @@ impl Counts {
         }
     }
 
-    /// What `testsuites` may have; a `testsuite` also says how many were skipped.
+    /// Formats the attributes of `testsuites`. A `testsuite` has the same attributes plus `skipped`.
     fn attributes(self) -> String {
         let Self { tests, failures, errors, seconds, .. } = self;
         let time = seconds.map(|seconds| format!(" time=\"{seconds:.3}\"")).unwrap_or_default();
@@ -136,7 +136,7 @@ impl Counts {
     }
 }
 
-/// Writes the file, if one is wanted, replacing any that exists; returns the error.
+/// Writes the suites to `file`, if given, replacing any existing file. Returns an error message on failure.
 pub fn write(suites: &[Suite], file: Option<&Path>) -> Option<String> {
     let error = fs::write(file?, document(suites)).err()?;
     Some(format!("cannot write {}: {error}", file?.display()))
@@ -150,13 +150,13 @@ fn document(suites: &[Suite]) -> String {
         let (skipped, counts) = (counts.skipped, counts.attributes());
         let properties = format!("<properties><property name=\"seed\" value=\"{seed}\"/></properties>");
         writeln!(text, "<testsuite name=\"{name}\" {counts} skipped=\"{skipped}\">\n{properties}")
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
         for case in &suite.cases {
             write_case(&mut text, &name, case);
         }
         if !suite.output.is_empty() {
             let output = cut(&suite.output.join("\n"), MAX_TEXT);
-            writeln!(text, "<system-out>{}</system-out>", Escaped(&output)).expect("a string takes everything");
+            writeln!(text, "<system-out>{}</system-out>", Escaped(&output)).expect("writing to a String cannot fail");
         }
         text.push_str("</testsuite>\n");
     }
@@ -179,7 +179,7 @@ fn write_case(document: &mut String, class: &Escaped<'_>, Case { name, result }:
         None => writeln!(document, "{opened}/>"),
         Some(inner) => writeln!(document, "{opened}>{inner}</testcase>"),
     }
-    .expect("a string takes everything");
+    .expect("writing to a String cannot fail");
 }
 
 #[cfg(test)]
@@ -211,9 +211,9 @@ mod tests {
 <testcase classname=\"gloomers.g-set\" name=\"stats\"/>
 <testcase classname=\"gloomers.g-set\" name=\"workload\">\
 <failure message=\"lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}\">\
-lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;Look at report.html.&#10;n1 &lt;died&gt;</failure></testcase>
+lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;See report.html.&#10;n1 &lt;died&gt;</failure></testcase>
 <testcase classname=\"gloomers.g-set\" name=\"net\">\
-<error message=\"no order\">no order&#10;Look at report.html.</error></testcase>
+<error message=\"no order\">no order&#10;See report.html.</error></testcase>
 <system-out>5 × &lt;x&gt;</system-out>
 </testsuite>
 </testsuites>
@@ -230,7 +230,7 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;Look at report.html.&#
     }
 
     #[test]
-    fn suites_are_counted_together_and_what_was_not_run_is_skipped() {
+    fn totals_span_all_suites_and_cases_that_did_not_run_are_skipped() {
         let case = |name: &str, result| Case { name: name.to_owned(), result };
         let suite =
             |name: &str, cases| Suite { name: name.to_owned(), seed: 1, seconds: Some(2.0), cases, output: vec![] };
@@ -246,8 +246,8 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;Look at report.html.&#
 
     type Names = &'static [&'static str];
 
-    /// The elements that CI systems know, as the schema of Jenkins' xunit plugin lists them: what each may contain, the
-    /// attributes it needs, and the others it may have.
+    /// The elements in the schema of Jenkins' xunit plugin, each with its allowed children, required attributes and
+    /// optional attributes.
     const ELEMENTS: [(&str, Names, Names, Names); 9] = [
         ("testsuites", &["testsuite"], &[], &["name", "time", "tests", "failures", "errors"]),
         (
@@ -265,15 +265,15 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;Look at report.html.&#
         ("system-out", &[], &[], &[]),
     ];
 
-    /// Panics unless the document is well-formed and has only these elements, each where it may be.
+    /// Panics unless the document is well-formed and conforms to [`ELEMENTS`].
     fn check_schema(document: &str) {
         let is_legal = |c: char| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..);
         assert!(document.chars().all(is_legal), "a character that XML forbids");
         let declared = document.strip_prefix("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n").expect("a declaration");
         let mut open = Vec::new();
         for part in declared.split('<').skip(1) {
-            let (tag, text) = part.split_once('>').expect("a tag that ends");
-            assert!(!text.contains('>'), "an open > in {text}");
+            let (tag, text) = part.split_once('>').expect("a closing bracket");
+            assert!(!text.contains('>'), "unescaped > in {text}");
             if let Some(name) = tag.strip_prefix('/') {
                 assert_eq!(open.pop(), Some(name));
                 continue;
@@ -291,7 +291,7 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;Look at report.html.&#
             for (attribute, value) in &attributes {
                 assert!(required.contains(attribute) || optional.contains(attribute), "{name} has {attribute}");
                 let is_time = value.split_once('.').is_some_and(|(_, fraction)| fraction.len() <= 3);
-                assert!(*attribute != "time" || is_time, "{value} is no time");
+                assert!(*attribute != "time" || is_time, "{value} is not a valid time");
             }
             for needed in *required {
                 assert!(attributes.iter().any(|(attribute, _)| attribute == needed), "{name} has no {needed}");
@@ -304,7 +304,7 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;Look at report.html.&#
     }
 
     #[test]
-    fn ci_systems_can_read_whatever_a_node_answers() {
+    fn hostile_replies_still_produce_valid_xml() {
         let hostile = "]]></failure><!-- \"'&amp; \u{0}\u{1b}[31m\u{7f}\u{85}\u{fffe}\u{ffff}\u{2028}😀\r\n\t<![CDATA[";
         let long = hostile.repeat(100_000);
         let reason = || Reason { message: long.clone(), text: long.clone() };

@@ -3,19 +3,19 @@
 use crate::check::net::NetReport;
 use crate::judge::Results;
 
-/// What was measured in a run, or the limits of a challenge; `None` for a metric that does not apply.
+/// The measurements of a run, or the limits of a challenge. A metric that does not apply is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Default, serde::Serialize, serde::Deserialize)]
 pub struct Metrics {
-    /// Messages between servers for each operation of a client.
+    /// Messages between servers per client operation.
     pub msgs_per_op: Option<f64>,
-    /// The median of the stable latencies.
+    /// The median stable latency.
     pub median_ms: Option<f64>,
-    /// The greatest of the stable latencies.
+    /// The maximum stable latency.
     pub max_ms: Option<f64>,
 }
 
 impl Metrics {
-    /// The metrics of a run.
+    /// Extracts the metrics from a run's results.
     pub fn of(results: &Results) -> Self {
         let latency = |level| stable_latency_ms(results, level);
         Self {
@@ -25,7 +25,7 @@ impl Metrics {
         }
     }
 
-    /// Each metric that has a limit, with the limit and its unit.
+    /// Returns the measured value, limit and unit of each metric that has a limit.
     pub fn against(&self, limits: &Self) -> impl Iterator<Item = (Option<f64>, f64, &'static str)> + use<> {
         let all = [
             (self.msgs_per_op, limits.msgs_per_op, " msgs/op"),
@@ -35,19 +35,19 @@ impl Metrics {
         all.into_iter().filter_map(|(measured, limit, unit)| Some((measured, limit?, unit)))
     }
 
-    /// Whether every metric that has a limit is below it.
+    /// Returns whether every metric that has a limit is below it.
     pub fn meet(&self, limits: &Self) -> bool {
         self.against(limits).all(|(measured, limit, _)| measured.is_some_and(|measured| measured < limit))
     }
 }
 
-/// A quantile of the stable latencies, at one of the levels that Maelstrom reports.
-#[expect(clippy::cast_precision_loss, reason = "milliseconds of a test")]
+/// Returns a quantile of the stable latencies. `quantile` must be one of the levels that Maelstrom reports.
+#[expect(clippy::cast_precision_loss, reason = "a latency in milliseconds is far below 2^53")]
 pub fn stable_latency_ms(results: &Results, quantile: f64) -> Option<f64> {
     Some(results.workload.stable_latencies()?.at(quantile)? as f64)
 }
 
-/// Rounds to three decimals, the precision of a single run.
+/// Rounds to three decimals, which is as precise as a single run can be.
 fn thousandths(number: f64) -> f64 {
     (number * 1e3).round() / 1e3
 }

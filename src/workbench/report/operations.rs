@@ -1,18 +1,18 @@
-//! The data of the charts of operations: points, latency quantiles and rates.
+//! Computes the data for the operation charts: individual points, latency quantiles and rates.
 
 use std::collections::HashSet;
 
 use crate::edn::Value;
 use crate::history::{History, OpKind, Process};
 
-/// The maximum number of operations that are all drawn. Of more, the first [`FIRST`] are drawn, and then one for each
-/// name, outcome and cell of a grid with this many columns and rows; quantiles and rates still count all.
+/// The maximum number of operations to draw without sampling. In a larger run, the first [`ALWAYS_DRAWN`] are drawn,
+/// followed by one per name, outcome and grid cell. Quantiles and rates always include every operation.
 pub(super) const MAX_DRAWN: usize = 20_000;
-const FIRST: usize = 10_000;
+const ALWAYS_DRAWN: usize = 10_000;
 const COLUMNS: i64 = 400;
 const ROWS_PER_DECADE: f64 = 8.0;
 
-/// Time is divided into at most this many windows of one of these lengths.
+/// The maximum number of time windows. The shortest length in [`WINDOW_LENGTHS_MS`] that stays within it is used.
 const MAX_WINDOWS: i64 = 50;
 const WINDOW_LENGTHS_MS: [i64; 12] =
     [50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 30_000, 60_000, 300_000, 3_600_000];
@@ -23,45 +23,45 @@ pub(super) const QUANTILES: [f64; 4] = [0.5, 0.95, 0.99, 1.0];
 /// The outcomes of operations, in the order of the legend.
 pub(super) const OUTCOMES: [OpKind; 3] = [OpKind::Ok, OpKind::Info, OpKind::Fail];
 
-/// One operation of a client.
+/// One client operation.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Point<'a> {
-    /// Index of its name in [`Operations::names`].
+    /// The index of the operation's name in [`Operations::names`].
     pub(super) name: usize,
-    /// Index of its outcome in [`OUTCOMES`].
+    /// The index of the operation's outcome in [`OUTCOMES`].
     pub(super) outcome: usize,
-    /// The time of its invocation in the history.
+    /// The invocation time.
     pub(super) start_us: i64,
-    /// Its latency; until the end of the history if it never completed.
+    /// The latency, or the time until the end of the history if the operation never completed.
     pub(super) took_us: i64,
-    /// The index of its invocation in the history, and that of its completion, if there is one.
+    /// The history index of the invocation. `ended` is the index of the completion, if there is one.
     pub(super) begun: u64,
     pub(super) ended: Option<u64>,
     /// The client process.
     pub(super) process: u64,
-    /// The value of its completion.
+    /// The completion's value, or the invocation's if the operation never completed.
     pub(super) value: &'a Value,
     /// The error of an operation that did not succeed.
     pub(super) error: Option<&'a Value>,
 }
 
-/// All operations of clients.
+/// All client operations of a history.
 #[derive(Debug)]
 pub(super) struct Operations<'a> {
-    /// Names, in the order in which they first occur.
+    /// The operation names, in order of first occurrence.
     pub(super) names: Vec<&'a str>,
-    /// In the order of their invocations.
+    /// The operations, in invocation order.
     pub(super) points: Vec<Point<'a>>,
-    /// The time of the last line of the history.
+    /// The time of the history's last entry.
     pub(super) end_us: i64,
 }
 
-/// A value for each window of time.
+/// A time series with one value per window.
 #[derive(Debug, PartialEq, serde::Serialize)]
 pub(super) struct Windows<T> {
     /// The length of a window.
     pub(super) window_us: i64,
-    /// For each window, from time zero of the history.
+    /// The values, starting at time zero of the history.
     pub(super) values: Vec<T>,
 }
 
@@ -76,7 +76,7 @@ impl<'a> Operations<'a> {
                 names.len() - 1
             });
             let kind = ended.map_or(OpKind::Info, |op| op.kind);
-            let outcome = OUTCOMES.iter().position(|outcome| *outcome == kind).unwrap_or_default();
+            let outcome = OUTCOMES.iter().position(|outcome| *outcome == kind).expect("a completion has an outcome");
             let Process::Client(process) = begun.process else { continue };
             let start_us = begun.time / 1000;
             let took_us = ended.map_or(end_us, |op| op.time / 1000) - start_us;
@@ -87,7 +87,7 @@ impl<'a> Operations<'a> {
         Self { names, points, end_us }
     }
 
-    /// The operations to draw; see [`MAX_DRAWN`].
+    /// Returns the operations to draw; see [`MAX_DRAWN`].
     pub(super) fn drawn(&self) -> Vec<&Point<'a>> {
         if self.points.len() <= MAX_DRAWN {
             return self.points.iter().collect();
@@ -95,11 +95,11 @@ impl<'a> Operations<'a> {
         let mut taken = HashSet::new();
         let column = |point: &Point<'_>| point.start_us.saturating_mul(COLUMNS) / self.end_us.max(1);
         let cell = |point: &Point<'_>| (point.name, point.outcome, column(point), row(point.took_us));
-        let (first, rest) = self.points.split_at(FIRST);
+        let (first, rest) = self.points.split_at(ALWAYS_DRAWN);
         first.iter().chain(rest.iter().filter(|point| taken.insert(cell(point)))).collect()
     }
 
-    /// The [`QUANTILES`] of the latencies of the operations invoked in each window; `None` where there were none.
+    /// Returns the latency [`QUANTILES`] of the operations invoked in each window, or `None` for an empty window.
     pub(super) fn quantiles(&self) -> Windows<Option<[i64; QUANTILES.len()]>> {
         let window_us = self.window_us();
         let mut values = vec![Vec::new(); self.windows()];
@@ -109,12 +109,12 @@ impl<'a> Operations<'a> {
         let of = |mut took: Vec<i64>| {
             took.sort_unstable();
             let last = took.len().checked_sub(1)?;
-            Some(QUANTILES.map(|quantile| took[last.min(place(took.len(), quantile))]))
+            Some(QUANTILES.map(|quantile| took[last.min(quantile_index(took.len(), quantile))]))
         };
         Windows { window_us, values: values.into_iter().map(of).collect() }
     }
 
-    /// Completions a second of each name and outcome, by the window of the completion.
+    /// Returns the completions per second in each window, by name and outcome.
     pub(super) fn rates(&self) -> Windows<Vec<[f64; OUTCOMES.len()]>> {
         let window_us = self.window_us();
         let mut values = vec![vec![[0.0; OUTCOMES.len()]; self.names.len()]; self.windows()];
@@ -135,7 +135,7 @@ impl<'a> Operations<'a> {
     }
 }
 
-/// The row of a latency on the grid, whose axis is logarithmic.
+/// Returns the grid row for a latency. The latency axis is logarithmic.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_precision_loss,
@@ -151,11 +151,11 @@ fn row(took_us: i64) -> i64 {
     clippy::cast_sign_loss,
     reason = "an index below the number of operations"
 )]
-fn place(count: usize, quantile: f64) -> usize {
+fn quantile_index(count: usize, quantile: f64) -> usize {
     (count as f64 * quantile) as usize
 }
 
-/// A time as fractional seconds.
+/// Converts microseconds to seconds.
 #[expect(clippy::cast_precision_loss, reason = "for plots")]
 pub(super) fn seconds(us: i64) -> f64 {
     us as f64 / 1e6
@@ -195,15 +195,15 @@ mod tests {
     }
 
     #[test]
-    fn of_very_many_operations_one_is_drawn_for_each_cell_of_the_grid() {
+    fn a_large_run_is_sampled_to_one_operation_per_grid_cell() {
         let history = history(MAX_DRAWN + 1);
         let operations = Operations::of(&history);
         let drawn = operations.drawn().len();
-        assert!(drawn > FIRST + 200 && drawn < FIRST + 1_000, "{drawn}");
+        assert!(drawn > ALWAYS_DRAWN + 200 && drawn < ALWAYS_DRAWN + 1_000, "{drawn}");
     }
 
     #[test]
-    fn an_operation_that_never_ends_is_indeterminate_until_the_end() {
+    fn an_operation_that_never_completes_is_indeterminate_until_the_end() {
         let text = "{:index 0, :time 1000, :type :invoke, :process 0, :f :add, :value 5}
                     {:index 1, :time 9000, :type :info, :process :nemesis, :f :kill, :value nil}";
         let history = text.parse().expect("a history");
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn without_operations_there_are_no_windows_to_divide_by() {
+    fn an_empty_history_does_not_divide_by_zero() {
         let history = History::default();
         let operations = Operations::of(&history);
         assert_eq!(operations.quantiles().values, [None]);

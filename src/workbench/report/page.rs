@@ -1,11 +1,11 @@
-//! `report.html`: a self-contained page, which works from a file and without a network.
+//! Writes `report.html`, a self-contained page that needs no server or network.
 //!
-//! The data are embedded as JSON, in columns; text from nodes never becomes markup. What is long, the messages, is
-//! compressed.
+//! The data is embedded as columnar JSON, and text from nodes is never interpreted as markup. The messages and the
+//! nodes' stderr are compressed, because they can be large.
 
+mod chunks;
+mod compress;
 mod messages;
-mod pack;
-mod pieces;
 
 use std::collections::HashMap;
 use std::io::{self, Write};
@@ -28,12 +28,13 @@ use crate::report::summary::abridged;
 use crate::services::Services;
 use messages::Messages;
 
-/// The maximum length of an operation's value, and the maximum number of elements of a list of integers.
+/// The maximum number of characters shown for an operation's value.
 const MAX_VALUE_CHARS: usize = 80;
+/// The maximum number of elements shown for a list of integers.
 const MAX_ELEMENTS: usize = 12;
-/// The maximum number of links in the matrix, of which the busiest are kept: those of 141 fully connected nodes.
+/// The maximum number of links in the matrix, enough for 141 fully connected nodes. The busiest links are kept.
 const MAX_LINKS: usize = 20_000;
-/// The maximum number of stable latencies, of which evenly spaced ones are kept.
+/// The maximum number of stable latencies. A larger set is sampled at even intervals.
 const MAX_LATENCIES: usize = 20_000;
 
 const TEMPLATE: &str = include_str!("page.html");
@@ -64,7 +65,7 @@ const SCRIPTS: [&str; 23] = [
     include_str!("page.js"),
 ];
 
-/// The lane of all clients.
+/// The name of the lane that all clients share.
 const CLIENTS: &str = "clients";
 
 #[derive(Serialize)]
@@ -73,10 +74,10 @@ struct Page<'a> {
     verdict: &'static str,
     remarks: &'a [String],
     explanations: &'a [Explanation],
-    /// What those of the same cause share.
+    /// The group of each explanation. Similar explanations share a group.
     causes: Vec<usize>,
     unexplained: usize,
-    /// The files beside the page.
+    /// The other files in the run's folder.
     files: &'a [String],
     setting: Vec<(&'static str, String)>,
     results: Option<Value>,
@@ -86,40 +87,40 @@ struct Page<'a> {
     end_us: i64,
     /// The end of the main phase, if it is known.
     main_us: Option<i64>,
-    /// The number of concurrent clients, by which the process numbers of one client differ.
+    /// The number of concurrent clients. A client's successive process IDs differ by this amount.
     clients: usize,
     operations: OperationColumns<'a>,
     quantiles: Quantiles,
     rates: Windows<Vec<[f64; OUTCOMES.len()]>>,
     faults: Vec<(&'static str, String, i64, i64)>,
-    cuts: Vec<NamedCut<'a>>,
+    cuts: Vec<NamedPartition<'a>>,
     outages: Vec<Outage>,
-    /// How late each element of a set was, and the element.
+    /// The stable latency of each set element. `stale_values` holds the elements in the same order.
     staleness_ms: Vec<i64>,
     stale_values: Vec<String>,
-    /// The number of nodes, whose lanes follow that of the clients.
+    /// The number of nodes. Their lanes follow the clients' lane.
     nodes: usize,
     lanes: Vec<&'a str>,
     links: Links,
-    /// The clients that perform operations, each with its thread.
+    /// The ID and thread of each client that performs operations.
     threads: &'a [(usize, usize)],
 }
 
-/// A cut with its name in words.
+/// A partition with its display name.
 #[derive(Serialize)]
-struct NamedCut<'a> {
+struct NamedPartition<'a> {
     name: String,
     #[serde(flatten)]
     cut: &'a Cut,
 }
 
-/// Operations in columns.
+/// The operations in columnar form.
 #[derive(Serialize)]
 struct OperationColumns<'a> {
     total: usize,
     names: &'a [&'a str],
     outcomes: Vec<&'static str>,
-    /// The index of each invocation in the history, and that of its completion.
+    /// The history index of each invocation. `ended` holds the index of its completion.
     begun: Vec<u64>,
     ended: Vec<Option<u64>>,
     name: Vec<usize>,
@@ -137,63 +138,65 @@ struct Quantiles {
     windows: Windows<Option<[i64; QUANTILES.len()]>>,
 }
 
-/// Messages from lane to lane.
+/// The message counts between pairs of lanes.
 #[derive(Serialize)]
 struct Links {
     total: usize,
     cells: Vec<(usize, usize, u32)>,
 }
 
-/// What a node wrote to stderr.
+/// One node's stderr output.
 #[derive(Serialize)]
-struct Written<'a> {
+struct NodeStderr<'a> {
     node: &'a str,
-    /// The time of each line, as the difference from the one before.
+    /// The time of each line, as a delta from the previous line.
     after_us: Vec<i64>,
     text: &'a str,
-    /// How many lines are missing at the end.
+    /// The number of lines omitted at the end.
     left: usize,
 }
 
-/// What all nodes wrote to stderr.
-fn written(journal: &Journal) -> Vec<Written<'_>> {
+/// Collects the stderr output of all nodes.
+fn node_stderr(journal: &Journal) -> Vec<NodeStderr<'_>> {
     let all = journal.stderr().iter().map(|(node, Stderr { text, times, left, .. })| {
         let mut last = 0;
         let after_us = times.iter().map(|at| {
             let us = journal.us(*at);
             us - std::mem::replace(&mut last, us)
         });
-        Written { node, after_us: after_us.collect(), text, left: *left }
+        NodeStderr { node, after_us: after_us.collect(), text, left: *left }
     });
     all.collect()
 }
 
-/// The compressed parts of the page. Packing them takes most of the time, so it overlaps with writing the journal.
-pub(super) struct Packed {
-    messages: Vec<u8>,
-    bodies: Vec<u8>,
-    lists: Vec<u8>,
-    stderr: Vec<u8>,
+/// The compressed parts of the page. Compression is the slow part of writing the page, so it is a separate step that
+/// runs while another thread writes the journal.
+pub(super) struct CompressedParts {
+    messages: String,
+    bodies: String,
+    lists: String,
+    stderr: String,
 }
 
-impl Packed {
+impl CompressedParts {
     pub(super) fn of(run: &Run<'_>) -> io::Result<Self> {
-        let packed = |data: &[u8]| {
-            let mut text = Vec::new();
-            pack::write(data, &mut text).map(|()| text)
-        };
         let (messages, bodies) = Messages::of(run.outcome);
         Ok(Self {
-            messages: packed(&serde_json::to_vec(&messages)?)?,
-            bodies: packed(bodies.texts.as_bytes())?,
-            lists: packed(&serde_json::to_vec(&bodies.lists)?)?,
-            stderr: packed(&serde_json::to_vec(&written(&run.outcome.journal))?)?,
+            messages: compress::encode(&serde_json::to_vec(&messages)?)?,
+            bodies: compress::encode(bodies.texts.as_bytes())?,
+            lists: compress::encode(&serde_json::to_vec(&bodies.lists)?)?,
+            stderr: compress::encode(&serde_json::to_vec(&node_stderr(&run.outcome.journal))?)?,
         })
     }
 }
 
-/// Writes the page, with links to these files beside it.
-pub(super) fn write(run: &Run<'_>, packed: &Packed, files: &[String], mut file: impl Write) -> io::Result<()> {
+/// Writes the page, with links to `files` in the same folder.
+pub(super) fn write(
+    run: &Run<'_>,
+    compressed: &CompressedParts,
+    files: &[String],
+    mut file: impl Write,
+) -> io::Result<()> {
     let Run { outcome, assessment, config, remarks, findings } = *run;
     let operations = Operations::of(&outcome.history);
     let lanes = lanes(run);
@@ -219,7 +222,7 @@ pub(super) fn write(run: &Run<'_>, packed: &Packed, files: &[String], mut file: 
         quantiles: Quantiles { levels: QUANTILES, windows: operations.quantiles() },
         rates: operations.rates(),
         faults: faults(&outcome.history).into_iter().map(FaultSpan::into_columns).collect(),
-        cuts: faults_by_node.cuts.iter().map(|cut| NamedCut { name: cut.name(), cut }).collect(),
+        cuts: faults_by_node.cuts.iter().map(|cut| NamedPartition { name: cut.name(), cut }).collect(),
         outages: faults_by_node.outages.iter().cloned().chain(deaths(&outcome.journal)).collect(),
         staleness_ms,
         stale_values,
@@ -228,28 +231,28 @@ pub(super) fn write(run: &Run<'_>, packed: &Packed, files: &[String], mut file: 
         lanes: lanes.into_iter().map(|(_, name)| name).collect(),
     };
     let data = serde_json::to_string(&page)?;
-    let (head, rest) = TEMPLATE.split_once("/*style*/").expect("the template has a place for the style");
-    let (body, rest) = rest.split_once("/*data*/").expect("the template has a place for the data");
-    let (between, rest) = rest.split_once("/*messages*/").expect("the template has a place for the messages");
-    let (before_bodies, rest) = rest.split_once("/*bodies*/").expect("the template has a place for the bodies");
-    let (before_lists, rest) = rest.split_once("/*lists*/").expect("the template has a place for their lists");
-    let (before_stderr, rest) = rest.split_once("/*stderr*/").expect("the template has a place for stderr");
-    let (end, tail) = rest.split_once("/*script*/").expect("the template has a place for the script");
+    let (head, rest) = TEMPLATE.split_once("/*style*/").expect("the template has a placeholder for the style");
+    let (body, rest) = rest.split_once("/*data*/").expect("the template has a placeholder for the data");
+    let (between, rest) = rest.split_once("/*messages*/").expect("the template has a placeholder for the messages");
+    let (before_bodies, rest) = rest.split_once("/*bodies*/").expect("the template has a placeholder for the bodies");
+    let (before_lists, rest) = rest.split_once("/*lists*/").expect("the template has a placeholder for the lists");
+    let (before_stderr, rest) = rest.split_once("/*stderr*/").expect("the template has a placeholder for stderr");
+    let (end, tail) = rest.split_once("/*script*/").expect("the template has a placeholder for the script");
     for part in [head, STYLE, body] {
         file.write_all(part.as_bytes())?;
     }
-    // Inside a script only `<` can be taken for markup; in JSON it occurs in strings only.
+    // Inside a script element only `<` can start markup. In JSON it occurs only in strings, where it can be escaped.
     for (index, part) in data.split('<').enumerate() {
         if index > 0 {
             file.write_all(b"\\u003c")?;
         }
         file.write_all(part.as_bytes())?;
     }
-    let Packed { messages, bodies, lists, stderr } = packed;
+    let CompressedParts { messages, bodies, lists, stderr } = compressed;
     for (before, part) in [(between, messages), (before_bodies, bodies), (before_lists, lists), (before_stderr, stderr)]
     {
         file.write_all(before.as_bytes())?;
-        file.write_all(part)?;
+        file.write_all(part.as_bytes())?;
     }
     file.write_all(end.as_bytes())?;
     for script in SCRIPTS {
@@ -258,7 +261,7 @@ pub(super) fn write(run: &Run<'_>, packed: &Packed, files: &[String], mut file: 
     file.write_all(tail.as_bytes())
 }
 
-/// The nodes that ended by themselves are dead from then on, as those that were killed are.
+/// Returns an outage for each crashed node, so that the page draws it like a killed node.
 fn deaths(journal: &Journal) -> impl Iterator<Item = Outage> {
     journal.deaths().iter().map(|Death { at, node, .. }| Outage {
         node: node.to_string(),
@@ -291,7 +294,7 @@ fn drawn<'a>(operations: &'a Operations<'a>) -> OperationColumns<'a> {
     }
 }
 
-/// A value, cut to [`MAX_ELEMENTS`] or [`MAX_VALUE_CHARS`].
+/// Formats a value, truncated to [`MAX_ELEMENTS`] or [`MAX_VALUE_CHARS`].
 pub(super) fn brief(value: &Value) -> String {
     if let Value::Ints(ints) = value
         && ints.len() > MAX_ELEMENTS
@@ -302,7 +305,7 @@ pub(super) fn brief(value: &Value) -> String {
     cut(&value.to_string(), MAX_VALUE_CHARS)
 }
 
-/// How late the elements of a set were, and the elements; nothing for other workloads.
+/// Returns the stable latencies of a set's elements, and the elements. Both are empty for other workloads.
 fn staleness(run: &Run<'_>) -> (Vec<i64>, Vec<String>) {
     let all = set_full::stable_elements(&run.outcome.history);
     let shown = all.len().min(MAX_LATENCIES);
@@ -310,13 +313,13 @@ fn staleness(run: &Run<'_>) -> (Vec<i64>, Vec<String>) {
     evenly.map(|(latency, value)| (*latency, value.to_json())).unzip()
 }
 
-/// When the main phase ended, after which faults are healed and values read for the last time.
+/// Returns the end of the main phase, after which faults are healed and the final reads happen.
 fn main_us(run: &Run<'_>) -> Option<i64> {
     let lasted = run.outcome.extended.throughput.lasted.as_nanos() / 1_000;
     i64::try_from(lasted).ok().filter(|us| *us > 0)
 }
 
-/// The lanes and their names: clients, nodes, and the services that were used.
+/// Returns the lanes and their names: the clients, the nodes, and the services that were used.
 fn lanes<'a>(run: &Run<'a>) -> Vec<(End, &'a str)> {
     let nodes = &run.config.nodes;
     let is_used = |lane: End| run.outcome.journal.links().any(|(from, to, _)| from == lane || to == lane);
@@ -338,7 +341,7 @@ fn links(journal: &Journal, lanes: &[(End, &str)]) -> Links {
     Links { total, cells }
 }
 
-/// The configuration as names and values; rarely used options appear only if they are not at their defaults.
+/// Returns the configuration as name-value pairs. Rarely used options appear only if they differ from their defaults.
 fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
     let config = run.config;
     let latency = match (config.latency.mean_ms, config.latency.shape) {
@@ -350,7 +353,7 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
     let mut setting = vec![
         ("nodes", config.nodes.len().to_string()),
         ("clients", config.concurrency.to_string()),
-        ("rate", format!("{} operations a second", config.rate)),
+        ("rate", format!("{} operations per second", config.rate)),
         ("time limit", format!("{} s", config.time_limit.as_secs())),
         ("main phase", run.outcome.extended.throughput.in_words()),
         ("latency", latency),

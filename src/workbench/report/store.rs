@@ -1,8 +1,8 @@
-//! The files of a run, laid out as Maelstrom does (protocol §14.1).
+//! Writes the files of a run, using Maelstrom's layout (protocol §14.1).
 //!
-//! `store/<workload>/<start>/` holds the files of a run. `store/current` points at the run that began last,
-//! `store/latest` and `store/<workload>/latest` at the one that finished last. Write errors are collected for the
-//! report and do not end the test.
+//! `store/<workload>/<start>/` holds the files of a run. `store/current` links to the most recently started run, and
+//! `store/latest` and `store/<workload>/latest` link to the most recently finished run. Write errors are collected for
+//! the report and do not end the test.
 
 mod index;
 
@@ -23,27 +23,27 @@ use crate::explain;
 use crate::history::{Format, History};
 use index::Row;
 
-/// The folder of all runs, in the current directory.
+/// The folder that holds all runs, relative to the current directory.
 pub const ROOT: &str = "store";
 
-/// The file of a run that says why it could not begin.
+/// The file that records why a run could not start.
 pub const ERROR: &str = "error.txt";
 
-/// A history whose lists hold more elements in all is written compressed: as text it would take more than about 100 MB,
-/// twice.
-const MAX_LISTED: usize = 20_000_000;
+/// The maximum total number of list elements in an uncompressed history. A larger history would take more than about
+/// 100 MB in each of its two formats.
+const MAX_UNCOMPRESSED_ELEMENTS: usize = 20_000_000;
 
 /// The extension of compressed files.
 pub const COMPRESSED: &str = ".zst";
 
-/// The folder beside those of the workloads for files that several runs share: the scenarios of causes.
+/// The folder, next to the workload folders, for files that several runs share: the scenarios that reproduce failures.
 const SHARED: &str = "causes";
 
-/// The parameters of the 64-bit FNV-1a hash, which names these files and is the same in every build.
+/// The parameters of the 64-bit FNV-1a hash, which names the shared files and is stable across builds.
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
-/// How many later names to try when runs began in the same millisecond.
+/// The maximum number of later timestamps to try when several runs start in the same millisecond.
 const MAX_COLLISIONS: u32 = 100;
 
 /// The folder of one run.
@@ -52,22 +52,23 @@ pub struct RunFolder {
     root: PathBuf,
     workload: String,
     folder: PathBuf,
-    missing: Missing,
+    missing: WriteErrors,
     /// The thread that writes the journal.
     journal: Option<JoinHandle<Result<(), RunFolderError>>>,
 }
 
-/// The errors of the store.
+/// The write errors of a run.
 #[derive(Debug)]
-enum Missing {
+enum WriteErrors {
     /// The folder could not be created.
-    Everything(String),
-    These(Vec<String>),
+    Folder(String),
+    /// Individual files could not be written.
+    Files(Vec<String>),
 }
 
 /// A file or folder of the store could not be written.
 #[derive(Debug, Error)]
-#[error("cannot {action} {}: {source}; is the disk full, or the directory not yours?", path.display())]
+#[error("cannot {action} {}: {source}; check the free disk space and the folder's permissions", path.display())]
 pub struct RunFolderError {
     action: &'static str,
     path: PathBuf,
@@ -75,65 +76,65 @@ pub struct RunFolderError {
 }
 
 impl RunFolder {
-    /// Creates the folder of a run that begins now, with its `node-logs`, and points `current` at it.
+    /// Creates the folder for a run that starts now, including `node-logs`, and points `current` at it.
     pub fn create(root: &Path, workload: &str) -> Self {
         Self::create_at(root, workload, &now())
     }
 
     fn create_at(root: &Path, workload: &str, start: &DateTime) -> Self {
         let runs = root.join(workload);
-        let (folder, missing) = match make(&runs, start) {
-            Ok(folder) => (folder, Missing::These(Vec::new())),
-            Err(error) => (runs.join(folder_name(start)), Missing::Everything(format!("no file of this run: {error}"))),
+        let (folder, missing) = match create_unique_folder(&runs, start) {
+            Ok(folder) => (folder, WriteErrors::Files(Vec::new())),
+            Err(error) => (runs.join(folder_name(start)), WriteErrors::Folder(format!("no files were saved: {error}"))),
         };
         let mut store = Self { root: root.to_owned(), workload: workload.to_owned(), folder, missing, journal: None };
         let logs = store.node_logs();
-        store.attempt(|_| fs::create_dir(&logs).map_err(because("create", &logs)));
-        store.point("current");
+        store.attempt(|_| fs::create_dir(&logs).map_err(error_for("create", &logs)));
+        store.update_link("current");
         store
     }
 
-    /// The files of this run that could not be written, and why.
+    /// Returns an error message for each file that could not be written.
     pub fn missing(&self) -> &[String] {
         match &self.missing {
-            Missing::Everything(why) => std::slice::from_ref(why),
-            Missing::These(missing) => missing,
+            WriteErrors::Folder(why) => std::slice::from_ref(why),
+            WriteErrors::Files(missing) => missing,
         }
     }
 
-    /// Adds another error.
+    /// Records a write error.
     pub fn miss(&mut self, why: String) {
         match &mut self.missing {
-            Missing::These(missing) => missing.push(why),
-            Missing::Everything(_) => {}
+            WriteErrors::Files(missing) => missing.push(why),
+            WriteErrors::Folder(_) => {}
         }
     }
 
     fn attempt(&mut self, act: impl FnOnce(&Self) -> Result<(), RunFolderError>) {
-        if let Missing::These(_) = self.missing
+        if let WriteErrors::Files(_) = self.missing
             && let Err(error) = act(self)
         {
             self.miss(error.to_string());
         }
     }
 
-    /// The folder of the run.
+    /// Returns the path of the run's folder.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The link to the run that finished last.
+    /// Returns the path of the link to the most recently finished run.
     #[must_use]
     pub fn latest(&self) -> PathBuf {
         self.root.join("latest")
     }
 
-    /// A file of the run.
+    /// Returns the path of a file in the run's folder.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.join(name)
     }
 
-    /// The folder for what the nodes write to stderr.
+    /// Returns the folder that holds the nodes' stderr logs.
     pub fn node_logs(&self) -> PathBuf {
         self.path("node-logs")
     }
@@ -142,7 +143,7 @@ impl RunFolder {
     /// this run. Returns a note for the summary if they are compressed.
     pub fn write_history(&mut self, history: &History) -> Option<String> {
         let listed = history.listed();
-        let is_long = listed > MAX_LISTED;
+        let is_long = listed > MAX_UNCOMPRESSED_ELEMENTS;
         for (name, format) in [("history.edn", Format::Edn), ("history.txt", Format::Txt)] {
             if is_long {
                 self.write(&format!("{name}{COMPRESSED}"), |file| history.write_compressed(format, file));
@@ -150,12 +151,13 @@ impl RunFolder {
                 self.write(name, |file| history.write(format, file));
             }
         }
-        self.point("latest");
-        self.point(&format!("{}/latest", self.workload));
+        self.update_link("latest");
+        self.update_link(&format!("{}/latest", self.workload));
         is_long.then(|| {
             format!(
-                "the reads of the history list {listed} elements, so it is compressed: zstdcat prints \
-                 history.edn{COMPRESSED} and history.txt{COMPRESSED}, and gloomers check reads the former as it is"
+                "the history is compressed because its reads contain {listed} elements. Use zstdcat to view \
+                 history.edn{COMPRESSED} and history.txt{COMPRESSED}; `gloomers check` reads history.edn{COMPRESSED} \
+                 directly"
             )
         })
     }
@@ -169,9 +171,9 @@ impl RunFolder {
         });
     }
 
-    /// Writes a file of the run; a partial file is removed.
+    /// Writes a file in the run's folder. On failure, the partial file is removed.
     pub fn write(&mut self, name: &str, contents: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) {
-        self.attempt(|store| write_whole(&store.path(name), contents));
+        self.attempt(|store| write_or_remove(&store.path(name), contents));
     }
 
     /// Writes a file that several runs can share, at a path that depends only on its name and its text, and returns
@@ -179,30 +181,30 @@ impl RunFolder {
     pub fn share(&mut self, name: &str, text: &str) -> PathBuf {
         let digest = text.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
         let folder = self.root.join(SHARED).join(format!("{digest:016x}"));
-        let (path, fresh) = (folder.join(name), self.path(".shared"));
+        let (path, temporary) = (folder.join(name), self.path(".shared"));
         self.attempt(|_| {
-            fs::create_dir_all(&folder).map_err(because("create", &folder))?;
+            fs::create_dir_all(&folder).map_err(error_for("create", &folder))?;
             // Another run may be reading the file, so it is replaced atomically.
-            write_whole(&fresh, |file| file.write_all(text.as_bytes()))?;
-            fs::rename(&fresh, &path).map_err(because("replace", &path))
+            write_or_remove(&temporary, |file| file.write_all(text.as_bytes()))?;
+            fs::rename(&temporary, &path).map_err(error_for("replace", &path))
         });
         path
     }
 
-    /// Writes the journal that has this text, on another thread until the page is written: to compress it takes as long
-    /// as all else.
+    /// Compresses and writes the journal on a background thread, because that takes as long as writing everything else.
+    /// [`Self::write_page`] joins the thread.
     pub fn write_journal(&mut self, text: io::Result<Vec<u8>>) {
-        if let Missing::These(_) = self.missing {
+        if let WriteErrors::Files(_) = self.missing {
             let path = self.path(explain::file::NAME);
-            let write = move || write_whole(&path, |file| file.write_all(&explain::file::compress(&text?)));
+            let write = move || write_or_remove(&path, |file| file.write_all(&explain::file::compress(&text?)));
             match thread::Builder::new().spawn(write) {
                 Ok(writing) => self.journal = Some(writing),
-                Err(error) => self.miss(because("write", &self.path(explain::file::NAME))(error).to_string()),
+                Err(error) => self.miss(error_for("write", &self.path(explain::file::NAME))(error).to_string()),
             }
         }
     }
 
-    /// The files for people that exist in the folder.
+    /// Returns the existing files that the HTML report links to.
     fn files(&self, nodes: &[String]) -> Vec<String> {
         let histories = ["history.txt", "history.edn"].into_iter();
         let histories = histories.flat_map(|name| [name.to_owned(), format!("{name}{COMPRESSED}")]);
@@ -211,43 +213,44 @@ impl RunFolder {
         histories.chain(others).chain(logs).filter(|name| self.path(name).is_file()).collect()
     }
 
-    /// Writes the page of the run, and its row in the list of all runs.
+    /// Writes the HTML report and adds the run to the index of all runs.
     pub fn write_page(&mut self, run: &Run<'_>) {
-        let packed = page::Packed::of(run);
+        let compressed = page::CompressedParts::of(run);
         // The page links to the journal only if that was written.
         if let Some(writing) = self.journal.take() {
             self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
         let files = self.files(&run.config.nodes);
-        self.write("report.html", |file| page::write(run, &packed?, &files, file));
+        self.write("report.html", |file| page::write(run, &compressed?, &files, file));
         self.write(index::ROW, |file| Ok(serde_json::to_writer(file, &Row::of(run))?));
         self.attempt(|store| {
-            index::update(&store.root, &store.folder).map_err(because("write", &store.root.join("index.html")))
+            index::update(&store.root, &store.folder).map_err(error_for("write", &store.root.join("index.html")))
         });
     }
 
-    /// Points a symbolic link at this run, atomically.
-    fn point(&mut self, name: &str) {
+    /// Atomically points a symbolic link at this run.
+    fn update_link(&mut self, name: &str) {
         self.attempt(|store| {
             let link = store.root.join(name);
             let start = store.folder.file_name().unwrap_or_default();
             let target = if name.contains('/') { start.into() } else { Path::new(&store.workload).join(start) };
-            let fresh = store.folder.join(".link");
-            symlink(&target, &fresh).map_err(because("create", &fresh))?;
-            fs::rename(&fresh, &link).map_err(because("replace", &link))
+            let temporary = store.folder.join(".link");
+            symlink(&target, &temporary).map_err(error_for("create", &temporary))?;
+            fs::rename(&temporary, &link).map_err(error_for("replace", &link))
         });
     }
 }
 
 impl Drop for RunFolder {
     fn drop(&mut self) {
-        // Also if no page was written.
+        // The thread is still running if no HTML report was written.
         self.journal.take().map(JoinHandle::join);
     }
 }
 
-/// Writes a file; a partial one could be mistaken for a complete one, and takes space that other files need.
-fn write_whole(
+/// Writes a file, and removes it on failure. A partial file could be mistaken for a complete one, and uses space that
+/// other files need.
+fn write_or_remove(
     path: &Path,
     contents: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
 ) -> Result<(), RunFolderError> {
@@ -258,41 +261,41 @@ fn write_whole(
     };
     write().map_err(|error| {
         fs::remove_file(path).ok();
-        because("write", path)(error)
+        error_for("write", path)(error)
     })
 }
 
-/// A new folder for a run that begins now, below the folder of its workload.
-fn make(runs: &Path, start: &DateTime) -> Result<PathBuf, RunFolderError> {
-    fs::create_dir_all(runs).map_err(because("create", runs))?;
+/// Creates a uniquely named folder in `runs` for a run that starts at `start`.
+fn create_unique_folder(runs: &Path, start: &DateTime) -> Result<PathBuf, RunFolderError> {
+    fs::create_dir_all(runs).map_err(error_for("create", runs))?;
     let mut folder = runs.join(folder_name(start));
-    let mut made = fs::create_dir(&folder);
+    let mut created = fs::create_dir(&folder);
     for later_ms in 1..=MAX_COLLISIONS {
-        if !made.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
+        if !created.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
             break;
         }
         let later_ns = start.total_nanoseconds() + i128::from(later_ms) * 1_000_000;
         let later = DateTime::from_total_nanoseconds_and_local(later_ns, *start.local_time_type());
         folder = runs.join(folder_name(&later.unwrap_or(*start)));
-        made = fs::create_dir(&folder);
+        created = fs::create_dir(&folder);
     }
-    made.map_err(because("create", &folder))?;
+    created.map_err(error_for("create", &folder))?;
     Ok(folder)
 }
 
-fn because(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RunFolderError {
+fn error_for(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RunFolderError {
     let path = path.to_owned();
     move |source| RunFolderError { action, path, source }
 }
 
-/// The time where the user is; UTC, where the system does not know.
+/// Returns the current local time, or UTC if the time zone is unknown.
 fn now() -> DateTime {
     let local = env::var("TZ").map_or_else(|_| TimeZone::local(), |zone| TimeZone::from_posix_tz(&zone));
     let zone = local.unwrap_or_else(|_| TimeZone::utc());
-    DateTime::now(zone.as_ref()).expect("the clock is at a time that has a year")
+    DateTime::now(zone.as_ref()).expect("the system time is within the supported range")
 }
 
-/// The name of a run's folder: its start in local time, with the offset from UTC.
+/// Returns the name of a run's folder: the local start time with its UTC offset.
 fn folder_name(start: &DateTime) -> String {
     let (date, ms) = (
         (start.year() * 100 + i32::from(start.month())) * 100 + i32::from(start.month_day()),
@@ -320,19 +323,19 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_named_by_the_local_start_of_its_run() {
+    fn a_folder_is_named_after_the_local_start_time() {
         assert_eq!(folder_name(&start()), "20251122T190605.042+0100");
         assert_eq!(folder_name(&start_at(-12_600)), "20251122T190605.042-0330");
         assert_eq!(folder_name(&start_at(0)), "20251122T190605.042+0000");
     }
 
     #[test]
-    fn current_is_the_run_that_began_last_and_latest_the_one_that_finished_last() {
+    fn current_links_to_the_last_started_run_and_latest_to_the_last_finished_run() {
         let root = tempfile::tempdir().expect("a folder");
         let mut first = RunFolder::create_at(root.path(), "echo", &start());
         first.write_history(&History::default());
         let mut second = RunFolder::create_at(root.path(), "g-set", &start());
-        let leads_to = |link: &str| root.path().join(link).canonicalize().expect("a link that leads somewhere");
+        let leads_to = |link: &str| root.path().join(link).canonicalize().expect("the link has a target");
         let folder = |store: &RunFolder| store.folder().canonicalize().expect("a folder");
         assert_eq!(leads_to("current"), folder(&second));
         assert_eq!(leads_to("latest"), folder(&first));
@@ -343,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn two_runs_that_begin_together_have_two_folders() {
+    fn runs_that_start_at_the_same_time_get_different_folders() {
         let root = tempfile::tempdir().expect("a folder");
         let stores = [(); 2].map(|()| RunFolder::create_at(root.path(), "echo", &start()));
         assert_ne!(stores[0].folder(), stores[1].folder());
@@ -366,17 +369,17 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_cannot_be_created_is_one_error() {
+    fn a_folder_that_cannot_be_created_is_reported_once() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let mut store = RunFolder::create(file.path(), "echo");
         store.write_history(&History::default());
         let [why] = store.missing() else { panic!("{:?}", store.missing()) };
-        assert!(why.starts_with("no file of this run: cannot create "), "{why}");
+        assert!(why.starts_with("no files were saved: cannot create "), "{why}");
         assert!(why.contains(&file.path().join("echo").display().to_string()), "{why}");
     }
 
     #[test]
-    fn a_partial_file_is_removed_and_named() {
+    fn a_partial_file_is_removed_and_reported() {
         let root = tempfile::tempdir().expect("a folder");
         let mut store = RunFolder::create(root.path(), "echo");
         store.write("half", |file| {

@@ -1,4 +1,4 @@
-//! The table of a class: a row for each of many people, a column for each challenge.
+//! Formats the results table for a class, with one row per student and one column per challenge.
 
 use super::{Challenge, ChallengeResult, Grade, TableFormat};
 use crate::quote::one_line;
@@ -11,19 +11,19 @@ const TITLE: &str = "programs";
 const CELL_WIDTH: usize = 7;
 const LAST_WIDTH: usize = 8;
 
-/// The width of a terminal, for which the cells of many challenges are marks instead of words.
+/// The assumed terminal width. A wider table uses single-character marks instead of words.
 const MAX_WIDTH: usize = 80;
 
 /// How cells are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cells {
     Words,
-    /// One letter each, below titles of two lines: `5c` and `far`.
+    /// One character per cell, under two-line column titles such as `5c` above `far`.
     Marks,
     Markdown,
 }
 
-/// Formats the table cell by cell, since each takes a test.
+/// Formats the table one cell at a time, because each cell requires running a test.
 #[derive(Debug)]
 pub struct ClassTable {
     cells: Cells,
@@ -33,7 +33,7 @@ pub struct ClassTable {
 }
 
 impl ClassTable {
-    /// A table for the people of these names.
+    /// Creates a table with one row for each name.
     pub fn new<'a>(format: TableFormat, names: impl Iterator<Item = &'a str>, challenges: &[&Challenge]) -> Self {
         let names = names.map(|name| one_line(name).chars().count()).chain([TITLE.len()]).max().unwrap_or_default();
         let cells = if format == TableFormat::Markdown { Cells::Markdown } else { Cells::Words };
@@ -45,7 +45,7 @@ impl ClassTable {
         table
     }
 
-    /// The header.
+    /// Formats the header.
     pub fn head(&self) -> String {
         let titles = |part: fn(&'static str) -> &'static str| {
             self.challenges.iter().map(|name| self.padded(part(name), name)).collect::<String>()
@@ -63,7 +63,7 @@ impl ClassTable {
         }
     }
 
-    /// The beginning of a row.
+    /// Formats the first cell of a row.
     pub fn name(&self, name: &str) -> String {
         match self.cells {
             Cells::Words | Cells::Marks => format!("{:<width$}", one_line(name), width = self.names),
@@ -71,13 +71,13 @@ impl ClassTable {
         }
     }
 
-    /// The next cell of a row; instead of an attempt, why there is none.
+    /// Formats the cell for an attempt. If there was no attempt, `attempt` holds the grade to show.
     pub fn cell(&self, challenge: &Challenge, attempt: Result<&ChallengeResult, Grade>) -> String {
         let grade = Grade::of(challenge, attempt);
         self.padded(if self.cells == Cells::Marks { grade.name_and_mark().1 } else { grade.word() }, challenge.name)
     }
 
-    /// The end of a row: how many challenges are met.
+    /// Formats the last cell of a row, which counts the challenges that were met.
     pub fn end(&self, met: usize) -> String {
         self.last(&format!("{met} of {}", self.challenges.len()))
     }
@@ -100,7 +100,7 @@ impl ClassTable {
     }
 }
 
-/// The challenge of a name, and the first word of what follows it: `4` and `both`.
+/// Splits a name into the challenge and the first word of its variant: `4, both ways` becomes `4` and `both`.
 fn parts(name: &str) -> [&str; 2] {
     let (challenge, variant) = name.split_once(", ").unwrap_or((name, ""));
     [challenge, variant.split(' ').next().unwrap_or_default()]
@@ -115,7 +115,7 @@ mod tests {
 
     fn table(format: TableFormat) -> String {
         let challenges = ["1", "3d", "6c, far"]
-            .map(|name| ALL.iter().find(|challenge| challenge.name == name).expect("there is one"));
+            .map(|name| ALL.iter().find(|challenge| challenge.name == name).expect("the challenge exists"));
         let result = |verdict, msgs_per_op| {
             let metrics = Metrics { msgs_per_op: Some(msgs_per_op), median_ms: Some(90.0), max_ms: Some(99.0) };
             ChallengeResult { verdict, metrics, shortcoming: None, answered: (5, 5) }

@@ -1,4 +1,4 @@
-//! The table of the challenges, a line at a time, as text or Markdown.
+//! Formats the challenge results table one line at a time, as text or Markdown.
 
 use super::{Challenge, ChallengeResult, Published, Shortcoming};
 use crate::check::Verdict;
@@ -9,14 +9,14 @@ use crate::report::metrics::Metrics;
 /// The format of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TableFormat {
-    /// Aligned columns for a terminal, without the long ones.
+    /// Aligned columns for a terminal, omitting the wide columns.
     Text,
     /// Markdown, as in docs/results.md.
     Markdown,
 }
 
 impl TableFormat {
-    /// A line of plain text below the table.
+    /// Formats a line of plain text to print below the table.
     pub fn note(self, text: &str) -> String {
         match self {
             Self::Text => one_line(text).into_owned(),
@@ -30,7 +30,7 @@ impl TableFormat {
 pub struct Table(pub TableFormat);
 
 impl Table {
-    /// The header.
+    /// Formats the header.
     pub fn head(self) -> String {
         match self.0 {
             TableFormat::Text => aligned(["challenge", "result", "limit", "measured"]),
@@ -41,7 +41,7 @@ impl Table {
         }
     }
 
-    /// The line of a challenge, run by this command; instead of an attempt, why there is none.
+    /// Formats the row of a challenge that `command` runs. If there was no attempt, `attempt` holds the grade to show.
     pub fn row(self, challenge: &Challenge, command: &str, attempt: Result<&ChallengeResult, Grade>) -> String {
         let (limit, measured) = (limit(challenge), attempt.map(measured).unwrap_or_default());
         if self.0 == TableFormat::Text {
@@ -54,7 +54,7 @@ impl Table {
     }
 }
 
-/// Cells at the widths of the longest contents, in 80 columns.
+/// Pads the cells to fixed widths that fit the longest contents into 80 columns.
 fn aligned([name, result, limit, measured]: [&str; 4]) -> String {
     format!("{name:<12}  {result:<7}  {limit:<25}  {measured}").trim_end().to_owned() + "\n"
 }
@@ -73,11 +73,11 @@ pub enum Grade {
     Missed,
     /// The run was invalid.
     Invalid,
-    /// The run could not be decided.
+    /// The verdict was unknown.
     Unknown,
     /// No program was given for the challenge.
     NoProgram,
-    /// The program could not be run to the end.
+    /// The program could not be run to completion.
     NotRun,
 }
 
@@ -85,7 +85,7 @@ impl Grade {
     pub(super) const ALL: [Self; 6] =
         [Self::Met, Self::Missed, Self::Invalid, Self::Unknown, Self::NoProgram, Self::NotRun];
 
-    /// The grade of an attempt; without an attempt, the grade is given.
+    /// Grades an attempt, or passes through the grade given in place of one.
     pub(super) fn of(challenge: &Challenge, attempt: Result<&ChallengeResult, Self>) -> Self {
         match attempt {
             Ok(attempt) if challenge.is_met(attempt) => Self::Met,
@@ -96,7 +96,7 @@ impl Grade {
         }
     }
 
-    /// Its name, and its mark in a narrow table.
+    /// Returns the grade's name and its single-character mark for narrow tables.
     pub(super) const fn name_and_mark(self) -> (&'static str, &'static str) {
         match self {
             Self::Met => ("met", "+"),
@@ -108,14 +108,14 @@ impl Grade {
         }
     }
 
-    /// The text of its cell, in at most seven letters.
+    /// Returns the text for a table cell, which is at most seven characters long.
     pub(super) fn word(self) -> &'static str {
         let (name, mark) = self.name_and_mark();
         if self == Self::NoProgram { mark } else { name }
     }
 }
 
-/// The verdict, and whether the limits are met.
+/// Describes the verdict and whether the limits were met.
 pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'static str {
     let limited = challenge.limits != Metrics::default();
     match (attempt.verdict, challenge.is_met(attempt)) {
@@ -127,7 +127,7 @@ pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'sta
     }
 }
 
-/// The verdict with what was measured and the limit, in one line.
+/// Formats the verdict, the measurements and the limits on one line.
 pub(super) fn comparison(challenge: &Challenge, attempt: &ChallengeResult) -> String {
     let why = if let Some(Shortcoming::Caveat(caveat)) = &attempt.shortcoming {
         format!("; {}", caveat.why)
@@ -142,7 +142,7 @@ fn limit(challenge: &Challenge) -> String {
     if metrics.is_empty() { challenge.demand.to_owned() } else { metrics }
 }
 
-/// The metrics, if any; and how many operations succeeded, if there are none or not all did.
+/// Formats the metrics. Adds the number of successful operations if there are no metrics or if some operations failed.
 fn measured(attempt: &ChallengeResult) -> String {
     let ChallengeResult { metrics: found, answered: (ok, count), .. } = attempt;
     let costs = found.msgs_per_op.is_some_and(|cost| cost > 0.0) || found.median_ms.is_some();
@@ -169,7 +169,7 @@ mod tests {
     }
 
     fn challenge(name: &str) -> &'static Challenge {
-        ALL.iter().find(|challenge| challenge.name == name).expect("there is one")
+        ALL.iter().find(|challenge| challenge.name == name).expect("the challenge exists")
     }
 
     fn line_of(table: Table, challenge: &Challenge, attempt: Result<&ChallengeResult, Grade>) -> String {
@@ -185,10 +185,10 @@ mod tests {
                         | [7.75 msgs/op, 333 / 533 ms](https://github.com/";
         assert!(row.starts_with(expected) && row.ends_with(") |\n"), "{row}");
         assert!(line_of(table, challenge("3d"), Ok(&attempt(30.0))).contains("| valid, missed |"));
-        let unanswered = line_of(table, challenge("3d"), Ok(&ChallengeResult { answered: (52, 53), ..attempt(1.138) }));
+        let incomplete = line_of(table, challenge("3d"), Ok(&ChallengeResult { answered: (52, 53), ..attempt(1.138) }));
         assert!(
-            unanswered.contains("| valid, missed |") && unanswered.contains("459 ms, 52 of 53 ok |"),
-            "{unanswered}"
+            incomplete.contains("| valid, missed |") && incomplete.contains("459 ms, 52 of 53 ok |"),
+            "{incomplete}"
         );
         let short = line_of(
             table,
@@ -203,7 +203,7 @@ mod tests {
         let echoed = |ok| {
             line_of(table, challenge("1"), Ok(&ChallengeResult { metrics: none, answered: (ok, 53), ..attempt(0.0) }))
         };
-        assert!(echoed(53).ends_with("| valid | every request answered | 53 of 53 ok | |\n"), "{}", echoed(53));
+        assert!(echoed(53).ends_with("| valid | every request succeeds | 53 of 53 ok | |\n"), "{}", echoed(53));
         assert!(echoed(52).contains("| valid, missed |"), "{}", echoed(52));
         let row = line_of(table, challenge("1"), Ok(&ChallengeResult { verdict: Verdict::Unknown, ..attempt(0.0) }));
         assert!(row.contains("| unknown |"), "{row}");
@@ -222,8 +222,8 @@ mod tests {
         assert_eq!(markdown.lines().nth(1), Some("|---|---|---|---|---|---|"));
         assert!(markdown.lines().all(|line| line.matches('|').count() == 7), "{markdown}");
         let text = lines(TableFormat::Text);
-        let place = text.lines().next().and_then(|head| head.find("measured")).expect("a column");
-        assert!(text.lines().skip(1).all(|line| line[place..].starts_with("12.345 msgs/op")), "{text}");
+        let column = text.lines().next().and_then(|head| head.find("measured")).expect("a column");
+        assert!(text.lines().skip(1).all(|line| line[column..].starts_with("12.345 msgs/op")), "{text}");
         assert!(text.lines().all(|line| line.len() <= 80), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! The messages of the page, all that the journal has, in columns that compress well: numbers as differences.
+//! Encodes every message in the journal for the HTML report, in delta-encoded columns that compress well.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -6,113 +6,113 @@ use std::hash::Hash;
 use serde::Serialize;
 
 use super::MAX_VALUE_CHARS;
-use super::pieces::Pieces;
+use super::chunks::ChunkWriter;
 use crate::edn::{Growth, Ints};
 use crate::network::{Fate, MessageRecord};
 use crate::quote::cut;
 use crate::runner::Outcome;
 
-/// How many elements of long lists are stored as they were sent; later lists are sorted, so that the same values in
-/// another order add nothing, and of these as many elements are stored.
+/// The maximum number of long-list elements to store in their original order. Later lists are sorted first, so that a
+/// reordering of the same values costs nothing, and the same limit applies to them separately.
 const MAX_ELEMENTS: usize = 2_000_000;
 
-/// Messages in columns, in the order of sending.
+/// The messages in columnar form, in send order.
 #[derive(Serialize, Default)]
 pub(super) struct Messages<'a> {
-    /// How many there were; those that are missing here are missing in the journal.
+    /// The number of messages sent, including any that did not fit in the journal.
     total: usize,
     names: Vec<&'a str>,
     types: Vec<String>,
-    /// What may have become of a message; without one it was under way at the end.
+    /// The names of the possible fates. A message without a fate was still in flight when the test ended.
     fates: Vec<&'static str>,
-    /// Differences from the message before.
+    /// The IDs. Like the send times, each is stored as a delta from the previous message.
     id: Vec<i64>,
     sent_us: Vec<i64>,
     src: Vec<usize>,
     dest: Vec<usize>,
     kind: Vec<usize>,
-    /// How long the message was under way, and its fate, by its place in `fates` from one.
+    /// The time in flight. `fate` is a 1-based index into `fates`, or 0 for none.
     took_us: Vec<i64>,
     fate: Vec<usize>,
-    /// The same of second copies, with the index of the message.
+    /// The message index, time in flight and fate of each duplicate.
     again: Vec<(usize, i64, usize)>,
 }
 
-/// A long list of integers, which is left out of the body of a message.
+/// A long list of integers, which is stored separately from its message body.
 #[derive(Serialize)]
 pub(super) struct LongList {
     /// The index of the message.
     message: usize,
-    /// Where in the body the list begins, in units of UTF-16, as scripts count.
+    /// The list's offset in the body, in UTF-16 code units because JavaScript indexes strings that way.
     at: usize,
     length: usize,
     is_sorted: bool,
-    /// How many elements to keep of the last list of its sender that is sorted or not, too, and the text of those that
-    /// follow. A script would round large numbers.
+    /// A delta against the sender's previous list with the same `is_sorted`: the number of elements to keep, and the
+    /// elements to append. The elements are text because JavaScript would round large numbers.
     grown: Option<(usize, String)>,
 }
 
-/// The bodies of messages: their texts, a line each, without the long lists.
+/// The message bodies, one per line, with their long lists stored separately.
 pub(super) struct Bodies {
     pub(super) texts: String,
     pub(super) lists: Vec<LongList>,
 }
 
 impl<'a> Messages<'a> {
-    /// The messages, and their bodies.
+    /// Encodes the messages of a run and their bodies.
     pub(super) fn of(outcome: &'a Outcome) -> (Self, Bodies) {
         let journal = &outcome.journal;
-        let mut passages: Vec<&MessageRecord> =
+        let mut records: Vec<&MessageRecord> =
             journal.passages().iter().chain(journal.unheard()).chain(journal.transfers()).collect();
-        passages.sort_by_key(|passage| passage.sent);
+        records.sort_by_key(|record| record.sent);
         let mut messages = Self {
             total: outcome.counts.all.msg + journal.unheard().len() + journal.transfers().len(),
             fates: Fate::ALL.iter().map(|fate| fate.name()).collect(),
             ..Self::default()
         };
-        let (mut names, mut types) = (Distinct::default(), Distinct::default());
+        let (mut names, mut types) = (Interner::default(), Interner::default());
         let (mut last_id, mut last_sent) = (0, 0);
-        for (index, passage) in passages.iter().enumerate() {
-            let (id, sent) = (passage.id.cast_signed(), journal.us(passage.sent));
+        for (index, record) in records.iter().enumerate() {
+            let (id, sent) = (record.id.cast_signed(), journal.us(record.sent));
             messages.id.push(id - last_id);
             messages.sent_us.push(sent - last_sent);
             (last_id, last_sent) = (id, sent);
-            messages.src.push(names.place(&*passage.src));
-            messages.dest.push(names.place(&*passage.dest));
-            messages.kind.push(types.place(passage.kind().unwrap_or("?".into())));
-            let copy = |number: usize| match passage.fates.get(number) {
-                Some((at, fate)) => (journal.us(*at) - sent, 1 + place_of(*fate)),
+            messages.src.push(names.intern(&*record.src));
+            messages.dest.push(names.intern(&*record.dest));
+            messages.kind.push(types.intern(record.kind().unwrap_or("?".into())));
+            let copy = |number: usize| match record.fates.get(number) {
+                Some((at, fate)) => (journal.us(*at) - sent, 1 + fate_index(*fate)),
                 None => (0, 0),
             };
             let (took, fate) = copy(0);
             messages.took_us.push(took);
             messages.fate.push(fate);
-            if passage.twice {
+            if record.twice {
                 let (took, fate) = copy(1);
                 messages.again.push((index, took, fate));
             }
         }
         messages.names = names.all;
         messages.types = types.all.iter().map(|kind| cut(kind, MAX_VALUE_CHARS)).collect();
-        (messages, Bodies::of(&passages))
+        (messages, Bodies::of(&records))
     }
 }
 
 impl Bodies {
-    fn of(passages: &[&MessageRecord]) -> Self {
+    fn of(records: &[&MessageRecord]) -> Self {
         let (mut as_sent, mut sorted) = (Growth::up_to(MAX_ELEMENTS), Growth::up_to(MAX_ELEMENTS));
-        let (mut texts, mut lists, mut pieces) = (String::new(), Vec::new(), Pieces::default());
-        for (message, passage) in passages.iter().enumerate() {
-            pieces.write(&passage.body, &mut texts);
+        let (mut texts, mut lists, mut chunks) = (String::new(), Vec::new(), ChunkWriter::default());
+        for (message, record) in records.iter().enumerate() {
+            chunks.write(&record.body, &mut texts);
             texts.push('\n');
-            let Some(array) = passage.array.as_deref() else { continue };
+            let Some(array) = record.array.as_deref() else { continue };
             let (list, (at, _)) = (array.list(), array.place());
-            let grown = as_sent.of(&passage.src, list);
+            let grown = as_sent.of(&record.src, list);
             let is_sorted = grown.is_none();
-            let grown = grown.or_else(|| sorted.of(&passage.src, &in_order(list)));
+            let grown = grown.or_else(|| sorted.of(&record.src, &sorted_copy(list)));
             lists.push(LongList {
                 message,
-                at: passage.body[..at].encode_utf16().count(),
+                at: record.body[..at].encode_utf16().count(),
                 length: list.len(),
                 is_sorted,
                 grown: grown.map(|(keep, new)| (keep, joined(&new))),
@@ -122,7 +122,7 @@ impl Bodies {
     }
 }
 
-fn in_order(list: &Ints) -> Ints {
+fn sorted_copy(list: &Ints) -> Ints {
     let mut elements: Vec<i64> = list.iter().collect();
     elements.sort_unstable();
     elements.into()
@@ -130,32 +130,32 @@ fn in_order(list: &Ints) -> Ints {
 
 fn joined(elements: &[i64]) -> String {
     let mut text = String::new();
-    for (place, element) in elements.iter().enumerate() {
-        text.push_str(if place > 0 { "," } else { "" });
+    for (index, element) in elements.iter().enumerate() {
+        text.push_str(if index > 0 { "," } else { "" });
         text.push_str(itoa::Buffer::new().format(*element));
     }
     text
 }
 
-fn place_of(fate: Fate) -> usize {
-    Fate::ALL.iter().position(|other| *other == fate).unwrap_or_default()
+fn fate_index(fate: Fate) -> usize {
+    Fate::ALL.iter().position(|other| *other == fate).expect("ALL lists every fate")
 }
 
-/// Values in the order in which they first occur.
-struct Distinct<T> {
+/// Assigns indices to distinct values in order of first occurrence.
+struct Interner<T> {
     all: Vec<T>,
-    places: HashMap<T, usize>,
+    indices: HashMap<T, usize>,
 }
 
-impl<T> Default for Distinct<T> {
+impl<T> Default for Interner<T> {
     fn default() -> Self {
-        Self { all: Vec::new(), places: HashMap::new() }
+        Self { all: Vec::new(), indices: HashMap::new() }
     }
 }
 
-impl<T: Clone + Eq + Hash> Distinct<T> {
-    fn place(&mut self, value: T) -> usize {
-        *self.places.entry(value).or_insert_with_key(|value| {
+impl<T: Clone + Eq + Hash> Interner<T> {
+    fn intern(&mut self, value: T) -> usize {
+        *self.indices.entry(value).or_insert_with_key(|value| {
             self.all.push(value.clone());
             self.all.len() - 1
         })

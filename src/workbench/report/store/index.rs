@@ -1,7 +1,7 @@
-//! `store/index.html`: the runs of a store, newest first, each with its verdict, its metrics and its report.
+//! Writes `store/index.html`, which lists the stored runs, newest first, with their verdicts, metrics and reports.
 //!
-//! A static page that works from a file. Each run writes its row to `index.json` in its own folder and then, holding a
-//! lock, regenerates the page from the rows of all folders, so that no run is lost when two end at once.
+//! The page is static and needs no server. Each run writes its row to `index.json` in its own folder, then takes a lock
+//! and regenerates the page from all folders. The lock ensures that no run is missed when two finish at once.
 
 use std::fmt::{self, Display, Write as _};
 use std::fs::{self, File};
@@ -19,15 +19,15 @@ use crate::report::escape::Escaped;
 use crate::report::metrics::Metrics;
 
 /// The maximum number of runs in the list; the newest are kept.
-const MOST: usize = 500;
+const MAX_RUNS: usize = 500;
 
-/// The file of a run's row, in the folder of the run.
+/// The file in a run's folder that holds its row.
 pub(super) const ROW: &str = "index.json";
 
-/// What the page shows of a run beside its name.
+/// The data that the index shows for one run, apart from its name.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Row {
-    /// As on the report's page.
+    /// The verdict as one word, as in the HTML report.
     verdict: String,
     seed: u64,
     /// The numbers of operations that succeeded, failed, and are indeterminate.
@@ -53,38 +53,39 @@ impl Row {
 /// A run in the store.
 struct Entry {
     workload: String,
-    /// The name of its folder.
+    /// The name of the run's folder.
     name: String,
     start_ns: i128,
 }
 
-/// Regenerates the page atomically. `folder`, that of a run, holds the new file until it is renamed.
+/// Regenerates the page atomically, using a temporary file in the run's `folder`.
 pub(super) fn update(root: &Path, folder: &Path) -> io::Result<()> {
-    // On a file system without locks, the page may lack one of two runs that end at once, until the next run.
+    // On a file system without locks, one of two simultaneous runs may be missing from the page until the next run.
     let lock = File::open(root)?;
     retry_on_intr(|| flock(&lock, FlockOperation::LockExclusive)).ok();
-    let fresh = folder.join(".index.html");
-    fs::write(&fresh, page(root)?)?;
-    fs::rename(&fresh, root.join("index.html"))
+    let temporary = folder.join(".index.html");
+    fs::write(&temporary, page(root)?)?;
+    fs::rename(&temporary, root.join("index.html"))
 }
 
 fn page(root: &Path) -> io::Result<String> {
     let mut entries = Vec::new();
     for workload in folders(root)? {
         for name in folders(&root.join(&workload))? {
-            if let Some(start_ns) = start_of(&name) {
+            if let Some(start_ns) = parse_start(&name) {
                 entries.push(Entry { workload: workload.clone(), name, start_ns });
             }
         }
     }
     entries.sort_unstable_by(|a, b| (b.start_ns, &a.workload, &a.name).cmp(&(a.start_ns, &b.workload, &b.name)));
     let mut page = HEAD.to_owned();
-    if entries.len() > MOST {
-        writeln!(page, "<p>The newest {MOST} of {} runs.</p>", entries.len()).expect("a string takes everything");
+    if entries.len() > MAX_RUNS {
+        writeln!(page, "<p>Showing the newest {MAX_RUNS} of {} runs.</p>", entries.len())
+            .expect("writing to a String cannot fail");
     }
     page.push_str(TABLE);
-    for entry in entries.iter().take(MOST) {
-        write_row(&mut page, root, entry).expect("a string takes everything");
+    for entry in entries.iter().take(MAX_RUNS) {
+        write_row(&mut page, root, entry).expect("writing to a String cannot fail");
     }
     page.push_str("</tbody></table></div></body></html>\n");
     Ok(page)
@@ -124,7 +125,7 @@ impl<T: Display> Display for Cell<T> {
     }
 }
 
-/// A percent-encoded segment of a URL: all bytes are encoded but ASCII letters, digits, `-`, `.` and `_`.
+/// Displays a percent-encoded URL segment. Only ASCII letters, digits, `-`, `.` and `_` are left unencoded.
 struct Encoded<'a>(&'a str);
 
 impl Display for Encoded<'_> {
@@ -136,31 +137,31 @@ impl Display for Encoded<'_> {
     }
 }
 
-/// The start of the run in a folder, in nanoseconds since 1970; `None` if `store` does not name folders like that.
-fn start_of(name: &str) -> Option<i128> {
+/// Parses the name of a run's folder into nanoseconds since the Unix epoch. Returns `None` for any other name.
+fn parse_start(name: &str) -> Option<i128> {
     let number = |from: usize, count: usize| -> Option<u32> {
         let digits = name.get(from..from + count)?;
         digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
     };
     let part = |from| u8::try_from(number(from, 2)?).ok();
-    let marks = [name.get(8..9)?, name.get(15..16)?, name.get(19..20)?];
-    let east = match marks {
+    let separators = [name.get(8..9)?, name.get(15..16)?, name.get(19..20)?];
+    let sign = match separators {
         ["T", ".", "+"] => 1,
         ["T", ".", "-"] => -1,
         _ => return None,
     };
     let (year, ms) = (i32::try_from(number(0, 4)?).ok()?, number(16, 3)?);
     let local = UtcDateTime::new(year, part(4)?, part(6)?, part(9)?, part(11)?, part(13)?, ms * 1_000_000).ok()?;
-    let offset_s = east * (i128::from(part(20)?) * 3600 + i128::from(part(22)?) * 60);
+    let offset_s = sign * (i128::from(part(20)?) * 3600 + i128::from(part(22)?) * 60);
     (name.len() == 24).then(|| local.total_nanoseconds() - offset_s * 1_000_000_000)
 }
 
-/// The names of the folders in a folder, without symbolic links.
+/// Returns the names of the subfolders of `folder`, excluding symbolic links.
 fn folders(folder: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        // The store names its folders in UTF-8.
+        // The store only creates UTF-8 names, so other names can be skipped.
         if entry.file_type()?.is_dir()
             && let Ok(name) = entry.file_name().into_string()
         {
@@ -193,8 +194,8 @@ const TABLE: &str = "\
 <th scope=\"col\">run</th><th scope=\"col\">workload</th><th scope=\"col\">verdict</th>\
 <th scope=\"col\" class=\"figure\">ok</th><th scope=\"col\" class=\"figure\">failed</th>\
 <th scope=\"col\" class=\"figure\">indeterminate</th><th scope=\"col\" class=\"figure\">messages per operation</th>\
-<th scope=\"col\" class=\"figure\">stable latency, median ms</th>\
-<th scope=\"col\" class=\"figure\">maximum ms</th>\
+<th scope=\"col\" class=\"figure\">median stable latency (ms)</th>\
+<th scope=\"col\" class=\"figure\">max stable latency (ms)</th>\
 <th scope=\"col\" class=\"figure\">seed</th><th></th></tr></thead><tbody>
 ";
 
@@ -202,7 +203,7 @@ const TABLE: &str = "\
 mod tests {
     use super::*;
 
-    /// Makes the folder of a run, with its row if it has a verdict.
+    /// Creates a run's folder, including its row if it has a verdict.
     fn make(root: &Path, run: &str, verdict: Option<&str>) {
         let folder = root.join(run);
         fs::create_dir_all(&folder).expect("created");
@@ -219,9 +220,9 @@ mod tests {
     }
 
     #[test]
-    fn runs_are_listed_by_their_start_the_newest_first_each_with_its_verdict_and_metrics() {
+    fn runs_are_listed_newest_first_with_their_verdicts_and_metrics() {
         let root = tempfile::tempdir().expect("a folder");
-        // In the afternoon in the west it is later than in the evening in the east.
+        // 17:00 at UTC-5 is later than 21:00 at UTC+1.
         make(root.path(), "echo/20260101T170000.000-0500", Some("valid"));
         make(root.path(), "g-set/20260101T200000.000+0100", Some("invalid"));
         make(root.path(), "g-set/20260101T210000.000+0100", None);
@@ -252,13 +253,13 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_runs_only_the_newest_are_listed_and_the_page_states_so() {
+    fn only_the_newest_runs_are_listed_and_the_page_says_so() {
         let root = tempfile::tempdir().expect("a folder");
-        for ms in 0..=MOST {
+        for ms in 0..=MAX_RUNS {
             make(root.path(), &format!("echo/20260101T170000.{ms:03}+0000"), None);
         }
         let page = page(root.path()).expect("a page");
-        assert_eq!(rows(&page).len(), MOST);
-        assert!(page.contains("The newest 500 of 501 runs.") && !page.contains("170000.000"), "{page}");
+        assert_eq!(rows(&page).len(), MAX_RUNS);
+        assert!(page.contains("the newest 500 of 501 runs.") && !page.contains("170000.000"), "{page}");
     }
 }

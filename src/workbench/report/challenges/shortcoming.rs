@@ -1,6 +1,7 @@
-//! What a challenge demands beyond Maelstrom's verdict: that the clients came to their operations, and that the nodes
-//! keep what is written and share it. To a transaction that finds nothing, Maelstrom has no objection: it may have come
-//! first.
+//! Checks what a challenge requires beyond Maelstrom's verdict: clients must perform about the requested number of
+//! operations, and nodes must store writes and replicate them.
+//!
+//! Maelstrom accepts a transaction that reads nothing, because it could have been ordered before every write.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +10,21 @@ use crate::history::{History, OpKind};
 use crate::judge::{Check, CheckOutcome};
 use crate::runner::{Convergence, Difference};
 
-/// So many reads find something, unless nothing is kept: a register is written 16 times before it is given up, so that
-/// one read in 17 comes before the first write.
-const ENOUGH_READS: usize = 100;
+/// The number of reads among which at least one must return a value, unless the nodes store nothing. A register is
+/// written 16 times before it is retired, so only one read in 17 precedes the first write.
+const MIN_READS: usize = 100;
 
-/// Why a valid test does not meet a challenge.
+/// The reason why a valid test does not meet a challenge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shortcoming {
-    /// The judge found that the run showed nothing, or that nodes stopped for good.
+    /// The judge found that the run was inconclusive or that nodes stalled.
     Caveat(CheckOutcome),
-    /// The main phase began far fewer operations than requested.
+    /// The main phase invoked far fewer operations than requested.
     TooFewOperations,
-    /// No transaction ever read what another had written.
-    KeepsNothing,
-    /// Not one register was the same on all nodes in the end.
-    SharesNothing,
+    /// No transaction ever read another transaction's write.
+    NothingStored,
+    /// No register ended up with the same value on all nodes.
+    NothingReplicated,
 }
 
 impl Shortcoming {
@@ -32,56 +33,57 @@ impl Shortcoming {
             Self::Caveat(caveat) if caveat.check == Check::Progress => "stalled",
             Self::Caveat(_) => "inconclusive",
             Self::TooFewOperations => "too few operations",
-            Self::KeepsNothing => "no value was ever read",
-            Self::SharesNothing => "no node has values of another",
+            Self::NothingStored => "no value was ever read",
+            Self::NothingReplicated => "no value was replicated",
         }
     }
 
-    /// That of the transactions of a run, whatever the verdict on them. Nodes are compared only in virtual time.
+    /// Finds a shortcoming in a run's transactions, regardless of the verdict. Replicas are compared only in virtual
+    /// time.
     pub fn of(history: &History, convergence: Option<&Convergence>) -> Option<Self> {
         let shares_nothing = matches!(convergence, Some(Convergence::Different(Difference::Values { equal: 0, .. })));
         match reads(history) {
             Reads::Few => None,
-            Reads::Empty => Some(Self::KeepsNothing),
-            Reads::Found => shares_nothing.then_some(Self::SharesNothing),
+            Reads::Empty => Some(Self::NothingStored),
+            Reads::Found => shares_nothing.then_some(Self::NothingReplicated),
         }
     }
 }
 
-/// What transactions read.
+/// Whether transactions observed each other's writes.
 #[derive(Debug, PartialEq, Eq)]
 enum Reads {
-    /// There are too few to tell.
+    /// There were too few reads to tell.
     Few,
-    /// Never what another transaction had written.
+    /// No read returned another transaction's write.
     Empty,
-    /// What another transaction had written.
+    /// At least one read returned another transaction's write.
     Found,
 }
 
 fn reads(history: &History) -> Reads {
-    let written: BTreeSet<_> = history.pairs().flat_map(|(begun, _)| steps("w", &begun.value)).collect();
+    let written: BTreeSet<_> = history.pairs().flat_map(|(invoked, _)| steps("w", &invoked.value)).collect();
     let (mut count, mut is_found) = (0, false);
-    for (begun, completed) in history.pairs() {
+    for (invoked, completed) in history.pairs() {
         let Some(completed) = completed.filter(|op| op.kind == OpKind::Ok) else { continue };
-        let own: Vec<_> = steps("w", &begun.value).collect();
+        let own: Vec<_> = steps("w", &invoked.value).collect();
         is_found |= steps("r", &completed.value).any(|read| written.contains(&read) && !own.contains(&read));
-        count += steps("r", &begun.value).count();
+        count += steps("r", &invoked.value).count();
     }
     match is_found {
-        _ if count < ENOUGH_READS => Reads::Few,
+        _ if count < MIN_READS => Reads::Few,
         true => Reads::Found,
         false => Reads::Empty,
     }
 }
 
-/// Key and value of each step of a transaction that reads or writes.
+/// Returns the key and value of each micro-operation of kind `f` (`r` or `w`) in a transaction.
 fn steps<'a>(f: &'a str, txn: &'a Value) -> impl Iterator<Item = (i64, Option<i64>)> + 'a {
     let steps = if let Value::Vector(steps) = txn { steps.as_slice() } else { &[] };
     steps.iter().filter_map(move |step| {
         let Value::Vector(parts) = step else { return None };
-        let is_meant = parts.first()?.as_keyword() == Some(f);
-        Some((parts.get(1)?.as_int()?, parts.get(2)?.as_int())).filter(|_| is_meant)
+        let is_wanted_kind = parts.first()?.as_keyword() == Some(f);
+        Some((parts.get(1)?.as_int()?, parts.get(2)?.as_int())).filter(|_| is_wanted_kind)
     })
 }
 
@@ -90,16 +92,16 @@ mod tests {
     use super::*;
     use crate::check::tests::history;
 
-    /// A history of a write and a hundred reads in other transactions, which find this.
+    /// Returns a history with one write, followed by 100 transactions that each read `value`.
     fn found(value: &str) -> History {
         let read = ["1 invoke txn [[:r 5 nil]]".to_owned(), format!("1 ok txn [[:r 5 {value}]]")];
-        let lines = std::iter::repeat_n(read, ENOUGH_READS).flatten().collect::<Vec<_>>();
+        let lines = std::iter::repeat_n(read, MIN_READS).flatten().collect::<Vec<_>>();
         let write = ["0 invoke txn [[:w 5 1] [:r 5 nil]]", "0 ok txn [[:w 5 1] [:r 5 1]]"];
         history(&write.into_iter().chain(lines.iter().map(String::as_str)).collect::<Vec<_>>())
     }
 
     #[test]
-    fn nodes_must_keep_and_share_what_is_written() {
+    fn nodes_must_store_and_replicate_writes() {
         let early = history(&["0 invoke txn [[:r 5 nil]]", "0 ok txn [[:r 5 nil]]"]);
         let echo = history(&["0 invoke echo \"a\"", "0 ok echo \"a\""]);
         let different = |equal| {
@@ -107,10 +109,10 @@ mod tests {
             Some(Convergence::Different(Difference::Values { key: Value::Int(5), alone, equal }))
         };
         for (history, convergence, expected) in [
-            (found("nil"), Some(Convergence::Equal), Some(Shortcoming::KeepsNothing)),
-            // Nobody wrote that.
-            (found("2"), None, Some(Shortcoming::KeepsNothing)),
-            (found("1"), different(0), Some(Shortcoming::SharesNothing)),
+            (found("nil"), Some(Convergence::Equal), Some(Shortcoming::NothingStored)),
+            // No transaction wrote 2.
+            (found("2"), None, Some(Shortcoming::NothingStored)),
+            (found("1"), different(0), Some(Shortcoming::NothingReplicated)),
             (found("1"), different(1), None),
             (found("1"), None, None),
             (early, different(0), None),
