@@ -1,127 +1,132 @@
-//! Which faults a failure needs, found by running the test again without some of them.
+//! Finds the minimal cause of a failure by rerunning the test with fewer faults.
 //!
-//! In virtual time a test can be repeated with one thing changed. A failed one is run again without any fault, then
-//! with fewer and fewer: first whole faults (a partition, a kill, all random losses), then single messages in the place
-//! of those faults that drop or repeat them. What is left is a smallest set: with it the test fails, and without any
-//! one of its members it is valid. It is a scenario, so anybody can repeat the last experiment.
+//! In virtual time, a test can be replayed with a single change. A failed test is first rerun without any faults, then
+//! with smaller and smaller subsets of them. The search removes whole faults first (a partition, a kill, all random
+//! message loss), and then replaces the faults that drop or duplicate messages with the individual messages they
+//! affected. The result is a minimal set: the test fails with it, but not if any one member is removed. The set is
+//! stored as a scenario, so anyone can replay the last experiment.
 //!
-//! A test that needs no fault is tried with fewer operations and nodes instead, the fewest first, and then with
-//! other latencies.
+//! If the test fails without any faults, the search instead tries fewer operations and nodes, starting with the fewest,
+//! and then different latencies.
 
-mod course;
+mod consequences;
 mod delays;
+mod faults;
 mod minimize;
-mod sequels;
-mod things;
+mod trace;
 
 use crate::runner::{Outcome, TestConfig};
 use crate::scenario::Scenario;
 use crate::shrink::{Scope, shrink};
-use crate::trials::{Limits, Over, Trials, TryVariant};
-pub use course::{Course, Deed};
+use crate::trials::{Limits, SearchAborted, Trials, TryVariant};
 pub use delays::NeededLatency;
+pub use faults::InjectedFault;
+use faults::{Incident, single_messages, suspected, whole_faults};
 use gossip_gloomers_runtime::time::Duration;
-use minimize::{Smallest, smallest};
-pub use things::Thing;
-use things::{Incident, single_messages, suspected, whole_faults};
+use minimize::{Minimized, ddmin};
+pub use trace::{OperationSummary, Trace};
 
-/// The counted work that the experiments on one failure may do: about ten seconds on an idle machine. A limit in real
-/// time would make the cause depend on the machine's load.
+/// The work budget for all experiments on one failure: about ten seconds on an idle machine. A limit in real time would
+/// make the result depend on the machine's load.
 pub const MAX_WORK: u64 = 12_000_000;
 
-/// How many there are at most, unless another number is asked for.
+/// The default limit on the number of experiments.
 pub const MAX_RUNS: usize = 200;
 
-/// More single messages than this explain less than the partition that dropped them.
+/// The maximum number of individual messages to report in place of the partition that dropped them. A longer list
+/// explains less than the partition does.
 const MAX_MESSAGES: usize = 3;
 
-/// With more single messages than this, it pays to look for a shorter test first.
-const MANY: usize = 32;
+/// With more candidate messages than this, it pays to shorten the test before minimizing them.
+const SHORTENING_THRESHOLD: usize = 32;
 
-/// By how many places a message is looked for whose number another one has changed.
+/// The offsets to try when removing one message fault may have shifted the sequence numbers of the others.
 const SHIFTS: [i32; 4] = [-1, 1, -2, 2];
 
-/// More single messages than this are not told apart: it would take too long.
-const MOST_TOLD_APART: usize = 2_000;
+/// The maximum number of messages to minimize individually. More would take too long.
+const MAX_CANDIDATE_MESSAGES: usize = 2_000;
 
-/// What a failure needs.
+/// The conditions that a failure depends on.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cause {
-    /// By time. Nothing if the test fails without any fault, or if [nothing is known](Self::is_known).
-    pub needs: Vec<Thing>,
-    /// Whether the test does not fail like this without any one of them; if there are none, whether any test without
+    /// The required faults, in time order. Empty if the test fails without faults, or if the cause is not
+    /// [known](Self::is_known).
+    pub needs: Vec<InjectedFault>,
+    /// Whether removing any one fault makes this failure disappear. If there are no faults, whether a test without
     /// faults was seen to fail.
-    pub is_smallest: bool,
-    /// Whether every test that did not fail like this was valid.
-    pub else_valid: bool,
-    /// The test with these alone, which fails.
+    pub is_minimal: bool,
+    /// Whether every variant that did not reproduce the failure was valid.
+    pub others_are_valid: bool,
+    /// The failing test with only the required faults.
     pub config: TestConfig,
-    /// What happened in it.
-    pub course: Course,
-    /// What it needs of the latency; only if no fault is needed.
+    /// The trace of that test.
+    pub trace: Trace,
+    /// How the failure depends on latency. Only determined if the test fails without faults.
     pub latency: Option<NeededLatency>,
-    /// How that test differs from the one that was asked for, beside its faults and its end.
-    pub differs: Difference,
-    /// Whether the work or the runs were used up before all had been tried.
+    /// How that test differs from the original, apart from its faults and its time limit.
+    pub deviation: Deviation,
+    /// Whether the search ran out of work or runs before it finished.
     pub is_cut_short: bool,
-    /// How often the test was run.
+    /// The number of experiments that were run.
     pub runs: usize,
 }
 
-/// How the test that shows a cause differs from the one that failed.
+/// How the test that demonstrates a cause differs from the original failed test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Difference {
-    /// In nothing that its cause names.
+pub enum Deviation {
+    /// There is no difference that affects the description of the cause.
     None,
-    /// A message that it needs is sent at another time, or is of another type.
+    /// A required message is sent at a different time, or has a different type.
     Messages,
-    /// It has fewer operations.
+    /// The test has fewer operations.
     Operations,
 }
 
 impl Cause {
-    /// Whether any experiment failed before the search was cut short.
+    /// Returns whether any experiment reproduced the failure before the search ended.
     #[must_use]
     pub const fn is_known(&self) -> bool {
-        self.is_smallest || !self.needs.is_empty()
+        self.is_minimal || !self.needs.is_empty()
     }
 }
 
-/// Finds what a failed test needs in order to fail, within the limits. The `suspects` are numbers of messages; those
-/// that did not arrive are tried first. `None` if the test does not fail again when the same happens at the same times.
+/// Searches for the minimal cause of a failed test, within `limits`.
+///
+/// `suspects` are message IDs; faults that affected those messages are tried first. Returns `None` if the failure does
+/// not reproduce when the same faults are replayed at the same times.
 pub fn find(
     config: &TestConfig,
     outcome: &Outcome,
     suspects: &[u64],
-    try_variant: &TryVariant<'_, Course>,
+    try_variant: &TryVariant<'_, Trace>,
     limits: Limits,
 ) -> Option<Cause> {
-    let mut search = Search::new(config, try_variant, limits);
+    let mut search = CauseSearch::new(config, try_variant, limits);
     let incidents = Incident::all(&outcome.journal);
-    let faults = whole_faults(config, outcome, &incidents);
-    if faults.is_empty() {
-        return Some(search.smallest_test(Course::of(outcome, config)));
+    let all = whole_faults(config, outcome, &incidents);
+    if all.is_empty() {
+        return Some(search.minimal_test(Trace::of(outcome, config)));
     }
     let suspects = suspected(suspects, outcome, &incidents, &config.nodes);
-    let mut sets = vec![Vec::new(), suspects, faults];
+    let mut sets = vec![Vec::new(), suspects, all];
     sets.dedup();
-    let Ok(place) = search.first_failing(&sets) else { return Some(search.cause(&[], false)) };
-    let place = place?;
-    if place == 0 {
-        return Some(search.smallest_test(search.course(&[])));
+    let Ok(index) = search.first_failing(&sets) else { return Some(search.cause(&[], false)) };
+    let index = index?;
+    if index == 0 {
+        return Some(search.minimal_test(search.trace(&[])));
     }
-    let mut found = search.fewest_messages(sets.swap_remove(place));
-    // What a fault did to messages, message by message.
-    if found.is_complete && found.things.iter().any(Thing::is_several) {
-        let messages = single_messages(&found.things, &search.course(&found.things).incidents, &config.nodes);
-        if messages.len() <= MOST_TOLD_APART
+    let mut found = search.fewest_messages(sets.swap_remove(index));
+    // Narrow each fault down to the individual messages that it affected.
+    if found.is_complete && found.elements.iter().any(InjectedFault::affects_several_messages) {
+        let messages = single_messages(&found.elements, &search.trace(&found.elements).incidents, &config.nodes);
+        if messages.len() <= MAX_CANDIDATE_MESSAGES
             && let Ok(Some(_)) = search.first_failing(std::slice::from_ref(&messages))
         {
             let whole = search.base.time_limit;
-            let messages = search.of_the_beginning(messages);
+            let messages = search.restrict_to_prefix(messages);
             let single = search.fewest_messages(messages);
-            let before: usize = found.things.iter().map(Thing::count).sum();
-            if single.is_complete && single.things.len() <= before.max(MAX_MESSAGES) {
+            let before: usize = found.elements.iter().map(InjectedFault::count).sum();
+            if single.is_complete && single.elements.len() <= before.max(MAX_MESSAGES) {
                 found = single;
             } else {
                 search.base.time_limit = whole;
@@ -129,130 +134,133 @@ pub fn find(
         }
     }
     if found.is_complete {
-        search.shorten(&found.things);
+        search.shorten(&found.elements);
     }
-    Some(search.cause(&found.things, found.is_complete))
+    Some(search.cause(&found.elements, found.is_complete))
 }
 
-/// The test without any fault; requests of its scenario are no faults.
+/// Returns the test without any faults. Client requests in its scenario are kept.
 fn without_faults(config: &TestConfig) -> TestConfig {
-    let requests = config.scenario.steps().iter().filter(|step| !things::is_fault(step)).cloned();
+    let requests = config.scenario.steps().iter().filter(|step| !faults::is_fault(step)).cloned();
     let scenario = Scenario::of(requests);
     TestConfig { nemesis: Vec::new(), loss: 0.0, duplication: 0.0, scenario, ..config.clone() }
 }
 
-struct Search<'a> {
+/// The state of the search for a cause. `base` is the test without faults, which the search may shorten or shrink.
+struct CauseSearch<'a> {
     base: TestConfig,
-    trials: Trials<'a, Course>,
+    trials: Trials<'a, Trace>,
 }
 
-impl<'a> Search<'a> {
-    fn new(config: &TestConfig, try_variant: &'a TryVariant<'a, Course>, limits: Limits) -> Self {
+impl<'a> CauseSearch<'a> {
+    fn new(config: &TestConfig, try_variant: &'a TryVariant<'a, Trace>, limits: Limits) -> Self {
         Self { base: without_faults(config), trials: Trials::new(try_variant, limits) }
     }
 
-    /// The test in which exactly these things go wrong.
-    fn with(&self, things: &[Thing]) -> TestConfig {
-        let steps = things.iter().flat_map(|thing| thing.steps.iter().cloned());
+    /// Returns the test with exactly these faults.
+    fn with(&self, faults: &[InjectedFault]) -> TestConfig {
+        let steps = faults.iter().flat_map(|fault| fault.steps.iter().cloned());
         let scenario = Scenario::of(self.base.scenario.steps().iter().cloned().chain(steps));
         TestConfig { scenario, ..self.base.clone() }
     }
 
-    /// The place of the first of these sets with which the test fails; an error if that is not known.
-    fn first_failing(&mut self, sets: &[Vec<Thing>]) -> Result<Option<usize>, Over> {
+    /// Returns the index of the first set of faults that reproduces the failure, or an error if the search ended first.
+    fn first_failing(&mut self, sets: &[Vec<InjectedFault>]) -> Result<Option<usize>, SearchAborted> {
         let tests: Vec<_> = sets.iter().map(|set| self.with(set)).collect();
         self.trials.first_failing(&tests)
     }
 
-    fn minimize(&mut self, things: Vec<Thing>) -> Smallest<Thing> {
-        smallest(things, &mut |sets| self.first_failing(sets))
+    fn minimize(&mut self, faults: Vec<InjectedFault>) -> Minimized<InjectedFault> {
+        ddmin(faults, &mut |sets| self.first_failing(sets))
     }
 
-    /// Goes on with an eighth, a quarter or half of the test, if that needs some of these things, and returns them:
-    /// they are fewer, and each experiment is shorter.
-    fn of_the_beginning(&mut self, things: Vec<Thing>) -> Vec<Thing> {
+    /// Shortens the test to an eighth, a quarter or half of its length, if that part still fails with its faults but
+    /// not without them. Returns the remaining faults. This leaves fewer candidates and makes each experiment faster.
+    fn restrict_to_prefix(&mut self, faults: Vec<InjectedFault>) -> Vec<InjectedFault> {
         let whole = self.base.time_limit;
-        if things.len() <= MANY || !self.base.scenario.steps().is_empty() {
-            return things;
+        if faults.len() <= SHORTENING_THRESHOLD || !self.base.scenario.steps().is_empty() {
+            return faults;
         }
         for limit in [8, 4, 2].map(|parts| Duration::from_secs(whole.as_secs().div_ceil(parts))) {
-            let is_within = |thing: &&Thing| thing.steps.iter().all(|step| step.at < limit);
-            let mut sets = [Vec::new(), things.iter().filter(is_within).cloned().collect()];
+            let is_within = |fault: &&InjectedFault| fault.steps.iter().all(|step| step.at < limit);
+            let mut sets = [Vec::new(), faults.iter().filter(is_within).cloned().collect()];
             self.base.time_limit = limit;
-            let else_valid = self.trials.others_are_valid;
+            let others_are_valid = self.trials.others_are_valid;
             if limit < whole && self.first_failing(&sets) == Ok(Some(1)) {
                 return std::mem::take(&mut sets[1]);
             }
-            self.trials.others_are_valid = else_valid;
+            self.trials.others_are_valid = others_are_valid;
         }
         self.base.time_limit = whole;
-        things
+        faults
     }
 
-    /// As [`Self::minimize`]. One message may be needed only since it changes the numbers of others, which are then
-    /// enough without it, by other numbers.
-    fn fewest_messages(&mut self, things: Vec<Thing>) -> Smallest<Thing> {
-        let found = self.minimize(things);
-        let count = found.things.len();
+    /// Like [`Self::minimize`], but also removes a message fault that only matters because it shifts the sequence
+    /// numbers of other messages. The remaining faults then reproduce the failure with adjusted sequence numbers.
+    fn fewest_messages(&mut self, faults: Vec<InjectedFault>) -> Minimized<InjectedFault> {
+        let found = self.minimize(faults);
+        let count = found.elements.len();
         if !found.is_complete || !(2..=MAX_MESSAGES).contains(&count) {
             return found;
         }
         let without = |(by, out): (i32, usize)| {
-            let others = found.things.iter().enumerate().filter(|(place, _)| *place != out);
-            others.map(|(_, thing)| thing.shifted(by, &self.base.nodes)).collect::<Option<Vec<_>>>()
+            let others = found.elements.iter().enumerate().filter(|(index, _)| *index != out);
+            others.map(|(_, fault)| fault.shifted(by, &self.base.nodes)).collect::<Option<Vec<_>>>()
         };
         let choices = SHIFTS.into_iter().flat_map(|by| (0..count).map(move |out| (by, out)));
-        let (mut sets, else_valid): (Vec<_>, _) = (choices.filter_map(without).collect(), self.trials.others_are_valid);
-        let place = self.first_failing(&sets);
-        self.trials.others_are_valid = else_valid;
-        if let Ok(Some(place)) = place { self.fewest_messages(sets.swap_remove(place)) } else { found }
+        let (mut sets, others_are_valid): (Vec<_>, _) =
+            (choices.filter_map(without).collect(), self.trials.others_are_valid);
+        let index = self.first_failing(&sets);
+        self.trials.others_are_valid = others_are_valid;
+        if let Ok(Some(index)) = index { self.fewest_messages(sets.swap_remove(index)) } else { found }
     }
 
-    /// Ends the test sooner, if it then fails in the same way.
-    fn shorten(&mut self, things: &[Thing]) {
-        let steps = things.iter().flat_map(|thing| &thing.steps).chain(self.base.scenario.steps());
+    /// Lowers the time limit, provided that the test still fails in the same way and still needs every fault.
+    fn shorten(&mut self, faults: &[InjectedFault]) {
+        let steps = faults.iter().flat_map(|fault| &fault.steps).chain(self.base.scenario.steps());
         let last = steps.map(|step| step.at).max().unwrap_or_default();
         let limits = [1, 2, 4, 8].map(|more| Duration::from_secs(last.as_secs() + more));
         let limits: Vec<_> = limits.into_iter().filter(|limit| *limit < self.base.time_limit).collect();
-        let tests: Vec<_> = limits.iter().map(|limit| TestConfig { time_limit: *limit, ..self.with(things) }).collect();
-        let Ok(Some(place)) = self.trials.first_failing(&tests) else { return };
-        let without_one = |place: usize| [&things[..place], &things[place + 1..]].concat();
-        let smaller: Vec<_> = (0..things.len()).map(without_one).collect();
-        let whole = std::mem::replace(&mut self.base.time_limit, limits[place]);
+        let tests: Vec<_> = limits.iter().map(|limit| TestConfig { time_limit: *limit, ..self.with(faults) }).collect();
+        let Ok(Some(index)) = self.trials.first_failing(&tests) else { return };
+        let without_one = |index: usize| [&faults[..index], &faults[index + 1..]].concat();
+        let smaller: Vec<_> = (0..faults.len()).map(without_one).collect();
+        let whole = std::mem::replace(&mut self.base.time_limit, limits[index]);
         if self.first_failing(&smaller) != Ok(None) {
             self.base.time_limit = whole;
         }
     }
 
-    /// The smallest test that fails without any fault, and what it needs of the latency; `whole` is the course of
-    /// the whole one.
-    fn smallest_test(&mut self, whole: Course) -> Cause {
+    /// Finds the minimal test that fails without faults, and how its failure depends on latency. `whole` is the trace
+    /// of the full-size test.
+    fn minimal_test(&mut self, whole: Trace) -> Cause {
         self.trials.assume_failure(self.base.clone(), whole);
         let whole = self.base.clone();
         // A smaller test would end before the scenario's requests are due.
         if whole.scenario.steps().is_empty() {
             self.base = shrink(whole.clone(), Scope::Size, &mut self.trials).config;
         }
-        let differs = if self.base == whole { Difference::None } else { Difference::Operations };
-        let (latency, late) = self.needed_latency(&whole, &self.course(&[]).delays);
-        Cause { latency, differs, ..self.cause(&late, true) }
+        let deviation = if self.base == whole { Deviation::None } else { Deviation::Operations };
+        let (latency, late) = self.needed_latency(&whole, &self.trace(&[]).delays);
+        Cause { latency, deviation, ..self.cause(&late, true) }
     }
 
-    /// What happened in the test with these things, which has failed.
-    fn course(&self, things: &[Thing]) -> Course {
-        self.trials.failure_of(&self.with(things)).cloned().unwrap_or_default()
+    /// Returns the trace of the failed experiment that had these faults.
+    fn trace(&self, faults: &[InjectedFault]) -> Trace {
+        self.trials.failure_of(&self.with(faults)).cloned().unwrap_or_default()
     }
 
-    fn cause(&self, things: &[Thing], is_smallest: bool) -> Cause {
-        let (config, course) = (self.with(things), self.course(things));
-        let happened = [&course.incidents[..], &course.delays].concat();
-        let told = |thing: &Thing| thing.as_in(&happened, &config.nodes).unwrap_or_else(|| thing.clone());
-        let mut needs: Vec<_> = things.iter().map(told).collect();
-        let is_retold = things.iter().zip(&needs).any(|(thing, need)| thing.at != need.at || thing.kind != need.kind);
-        let differs = if is_retold { Difference::Messages } else { Difference::None };
+    fn cause(&self, faults: &[InjectedFault], is_minimal: bool) -> Cause {
+        let (config, trace) = (self.with(faults), self.trace(faults));
+        let observed = [&trace.incidents[..], &trace.delays].concat();
+        let as_observed =
+            |fault: &InjectedFault| fault.as_observed(&observed, &config.nodes).unwrap_or_else(|| fault.clone());
+        let mut needs: Vec<_> = faults.iter().map(as_observed).collect();
+        let has_changed = faults.iter().zip(&needs).any(|(fault, need)| fault.at != need.at || fault.kind != need.kind);
+        let deviation = if has_changed { Deviation::Messages } else { Deviation::None };
         needs.sort_by_key(|need| need.at);
-        let Trials { runs, others_are_valid: else_valid, is_cut_short, .. } = self.trials;
-        Cause { needs, is_smallest, else_valid, config, course, latency: None, differs, is_cut_short, runs }
+        let Trials { runs, others_are_valid, is_cut_short, .. } = self.trials;
+        Cause { needs, is_minimal, others_are_valid, config, trace, latency: None, deviation, is_cut_short, runs }
     }
 }
 

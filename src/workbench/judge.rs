@@ -1,8 +1,8 @@
-//! The judge: turns the outcome of a test into a verdict and, if the test failed, the signature of its failure.
+//! Turns the outcome of a test into a verdict and, if the test failed, a failure signature.
 //!
-//! `gloomers test`, the experiments, the swarm, the challenges and the test kit all call [`judge`], and `gloomers
-//! check` calls [`judge_stored`]. Nothing else decides what counts as a failure, so a configuration gets the same
-//! verdict whichever command runs it.
+//! `gloomers test`, the experiments, the swarm and the challenges call [`judge`]. The test kit calls [`assess`], which
+//! checks the history even after a crash, and `gloomers check` calls [`judge_stored`]. No other code decides what
+//! counts as a failure, so a configuration gets the same verdict whichever command runs it.
 
 mod checks;
 mod discount;
@@ -13,16 +13,12 @@ mod final_reads;
 mod progress;
 mod results;
 mod stored;
-
 #[cfg(test)]
-use crate::check::net::Counts;
+pub mod testing;
+
 use crate::check::{Budget, Options, Verdict, sent_values};
 use crate::edn::Value;
-#[cfg(test)]
-use crate::history::History;
 use crate::runner::{Outcome, TestConfig, TestError};
-#[cfg(test)]
-use crate::workload::WorkloadKind;
 
 pub use checks::{Check, CheckOutcome};
 pub use discount::Layout;
@@ -31,29 +27,29 @@ pub use failure::{Failure, Signature};
 pub use results::Results;
 pub use stored::{Note, StoredJudgement, StoredRules, judge_stored};
 
-/// The judgement of a test.
+/// The result of judging a test.
 #[derive(Debug)]
 pub enum Judgement {
     /// The history was checked.
     Checked(Box<Assessment>),
-    /// The history was not checked, because a node crashed or the test could not begin.
+    /// The history was not checked, because a node crashed or the test could not start.
     Broken(Failure),
 }
 
 /// The outcomes of all checks on one history, and the verdict that follows from them.
 #[derive(Debug)]
 pub struct Assessment {
-    /// The reports of the checkers.
+    /// The checkers' reports.
     pub results: Results,
-    /// The checks that count for the verdict, in the order of the results.
+    /// The checks that determine the verdict, in the order of the results map.
     pub checks: Vec<CheckOutcome>,
-    /// The strict checks that failed but do not count, because the test is not strict.
+    /// The strict checks that failed but do not affect the verdict, because `--strict` is off.
     pub warnings: Vec<CheckOutcome>,
-    /// The verdict. It is Maelstrom's unless the test has [rules](crate::runner::Rules) of its own.
+    /// The verdict. It equals Maelstrom's unless the test has additional [rules](crate::runner::Rules).
     pub verdict: Verdict,
 }
 
-/// Judges a test by the rules in its configuration. `budget` limits the searches of the checkers.
+/// Judges a test by the rules in its configuration. `budget` limits the checkers' searches.
 pub fn judge(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Judgement {
     match Failure::of_crashes(&outcome.crashes) {
         Some(failure) => Judgement::Broken(failure),
@@ -61,7 +57,8 @@ pub fn judge(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Judgemen
     }
 }
 
-/// Checks the history of a test even if nodes crashed, for the test kit, whose report always has results.
+/// Checks the history of a test even if nodes crashed. The test kit needs this because its report always includes
+/// results.
 pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessment {
     let sent = sent_values(outcome.extended.sent.iter().map(String::as_str));
     let consistency_models = config.consistency_models.clone();
@@ -80,7 +77,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessm
     let progress = progress::check(&outcome.requests, config);
     let evidence = evidence::check(outcome, config, &results, progress.verdict == Verdict::False);
     let of_run = [evidence::completion(outcome), evidence, progress];
-    // Each of these findings would already explain final reads that are missing.
+    // Any of these findings would already explain missing final reads.
     let has_final_reads = of_run.iter().all(|check| check.verdict == Verdict::True);
     checks.extend(of_run);
     if has_final_reads {
@@ -91,32 +88,19 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessm
     }
     let mut assessment = Assessment::new(results, checks, config.rules.is_strict);
     if config.rules.is_strict && outcome.cut_short.as_ref().is_some_and(TestError::is_requested) {
-        // Faults were not healed and operations are missing, so a value that looks lost may only be late.
+        // Faults were not healed and operations are missing, so a value that appears lost may only be delayed.
         assessment.verdict = Verdict::Unknown;
     }
     assessment
 }
 
-/// Judges a history by the reports of the checkers alone; `counts` are the message counts of its run, if known.
-#[cfg(test)]
-pub fn judge_history(
-    workload: WorkloadKind,
-    history: &History,
-    options: &Options,
-    counts: Option<&Counts>,
-    is_strict: bool,
-) -> Assessment {
-    let results = Results::with_report(results::report(workload, history, options), history, options, counts);
-    Assessment::of(results, is_strict)
-}
-
 impl Judgement {
-    /// The judgement of a test that could not begin.
+    /// Returns the judgement for a test that could not start.
     pub fn of_error(error: &TestError) -> Self {
         Self::Broken(Failure::of_error(error))
     }
 
-    /// The checks, if the history was checked.
+    /// Returns the assessment, if the history was checked.
     pub fn assessment(&self) -> Option<&Assessment> {
         match self {
             Self::Checked(assessment) => Some(assessment),
@@ -124,12 +108,12 @@ impl Judgement {
         }
     }
 
-    /// The verdict, in which a broken test counts as invalid.
+    /// Returns the verdict. A test that crashed or could not start counts as invalid.
     pub fn verdict(&self) -> Verdict {
         self.assessment().map_or(Verdict::False, |assessment| assessment.verdict)
     }
 
-    /// The failure, if the verdict is invalid.
+    /// Returns the failure, if the verdict is invalid.
     pub fn failure(&self) -> Option<Failure> {
         match self {
             Self::Checked(assessment) => assessment.failure(),
@@ -139,40 +123,34 @@ impl Judgement {
 }
 
 impl Assessment {
-    /// Assesses results by the checks that need nothing else of the run.
-    #[cfg(test)]
-    pub fn of(results: Results, is_strict: bool) -> Self {
-        let checks = checks::of_results(&results);
-        Self::new(results, checks, is_strict)
-    }
-
     fn new(results: Results, all: Vec<CheckOutcome>, is_strict: bool) -> Self {
         let (checks, mut warnings): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|it| is_strict || !it.check.is_strict());
-        // If no operation succeeded, Maelstrom's statistics rule has usually counted that already.
+        // If no operation succeeded, Maelstrom's stats check has usually reported that already.
         let fails_stats = checks.iter().any(|it| it.check == Check::Stats && it.verdict == Verdict::False);
         warnings.retain(|it| it.verdict == Verdict::False && !(fails_stats && it.anomalies == [evidence::NO_SUCCESS]));
         let verdict = checks.iter().map(|check| check.verdict).fold(Verdict::True, Verdict::merge);
         Self { results, checks, warnings, verdict }
     }
 
-    /// The checks that count and did not pass.
+    /// Returns the checks that affect the verdict and did not pass.
     pub fn not_passed(&self) -> impl Iterator<Item = &CheckOutcome> {
         self.checks.iter().filter(|check| check.verdict != Verdict::True)
     }
 
-    /// The verdict that `--strict` gives.
+    /// Returns the verdict that the test would have with `--strict`.
     pub fn strict_verdict(&self) -> Verdict {
         if self.warnings.is_empty() { self.verdict } else { Verdict::False }
     }
 
-    /// The reason why a valid verdict means little: the run showed nothing, or the cluster stopped for good.
+    /// Returns the finding that undermines a valid verdict, if any: the run was incomplete, exercised nothing, or
+    /// stalled permanently.
     pub fn caveat(&self) -> Option<&CheckOutcome> {
-        let caveats = self.warnings.iter().filter(|warning| warning.check.undermines_a_pass());
+        let caveats = self.warnings.iter().filter(|warning| warning.check.is_caveat());
         caveats.min_by_key(|caveat| caveat.check.rank()).filter(|_| self.verdict == Verdict::True)
     }
 
-    /// The verdict in one word for people. A pass with a [caveat](Self::caveat) is not called valid.
+    /// Returns the verdict as one word for users. A pass with a [caveat](Self::caveat) is not called valid.
     pub fn word(&self) -> &'static str {
         match self.caveat() {
             None => self.verdict.word(),
@@ -181,7 +159,7 @@ impl Assessment {
         }
     }
 
-    /// The failure, if the verdict is invalid: the failed check that is most likely the cause of the others.
+    /// If the verdict is invalid, returns the failed check that most likely caused the other failures.
     pub fn failure(&self) -> Option<Failure> {
         let failed = self.checks.iter().filter(|check| check.verdict == Verdict::False);
         failed
@@ -190,7 +168,7 @@ impl Assessment {
             .map(Failure::of_check)
     }
 
-    /// The whole map of results, as in `results.edn` and `results.json`.
+    /// Returns the full results map, as written to `results.edn` and `results.json`.
     pub fn to_edn(&self) -> Value {
         let strict = self.not_passed().filter(|outcome| outcome.check.is_strict()).chain(&self.warnings);
         let mut judged = vec![

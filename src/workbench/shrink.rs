@@ -1,7 +1,7 @@
-//! Shrinks a failing test to a smaller one that fails in the same way, for the swarm and for the experiments.
+//! Shrinks a failing test to a smaller one that fails in the same way. Both the swarm and the experiments use it.
 //!
-//! The search is greedy: it takes the first simpler test that fails and starts over from there, until there is none.
-//! A simpler test takes another course, so each is tried with several seeds.
+//! The search is greedy: it accepts the first simpler variant that fails and restarts from there, until no variant
+//! fails. Changing a parameter changes the whole execution, so each variant is tried with several seeds.
 
 use std::fmt;
 
@@ -12,26 +12,26 @@ use crate::runner::TestConfig;
 use crate::trials::Trials;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The number of seeds with which a test is tried that differs in one parameter: its own, and the next ones.
+/// The number of consecutive seeds, starting with the test's own, to try for a variant that changes one parameter.
 const SEEDS: u64 = 3;
 
-/// The number of seeds with which each of the tests of one second is tried; there are many of these.
-const SEEDS_OF_TINY_TESTS: u64 = 2;
+/// The number of seeds to try for each one-second variant. It is lower because there are many such variants.
+const TINY_TEST_SEEDS: u64 = 2;
 
-/// The number of operations of the smallest test. So few seldom overlap.
-pub const FEWEST_OPERATIONS: f64 = 2.0;
+/// The number of operations in the minimal test. Two operations rarely overlap.
+pub const MIN_OPERATIONS: f64 = 2.0;
 
-/// The cluster sizes that a test of one second has before it has all nodes.
+/// The cluster sizes to try for a one-second variant before using all nodes.
 const SMALL_CLUSTERS: [usize; 3] = [1, 2, 3];
 
 /// The parameters that the shrinker may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// It only leaves out faults.
+    /// Only remove faults.
     Faults,
-    /// It only tries tests of one second, which keep the network and the machine as they are.
+    /// Only try one-second variants, leaving the network and machine settings unchanged.
     Size,
-    /// It changes faults, size, network and machine.
+    /// Change the faults, the size, and the network and machine settings.
     All {
         /// The smallest cluster to try.
         min_nodes: usize,
@@ -41,19 +41,20 @@ pub enum Scope {
 /// One kind of fault that a test can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultKind {
-    /// Messages are lost at random.
+    /// Messages are dropped at random.
     Loss,
     /// Messages are duplicated at random.
     Duplication,
-    /// A fault of the nemesis.
+    /// A fault that the nemesis injects.
     Nemesis(Fault),
 }
 
 impl FaultKind {
-    /// The only fault that the challenges of Gossip Glomers have.
+    /// The only fault that the Gossip Glomers challenges use.
     pub const OF_CHALLENGES: Self = Self::Nemesis(Fault::Partition);
 
-    /// The faults of a test. Partitions come last, so the shrinker keeps them if either of two faults will do.
+    /// Returns the faults of a test. Partitions come last, so that the shrinker keeps them when either of two faults
+    /// would reproduce the failure.
     pub fn all_of(config: &TestConfig) -> Vec<Self> {
         let mut faults: Vec<_> = config.nemesis.iter().copied().map(Self::Nemesis).collect();
         faults.extend((config.loss > 0.0).then_some(Self::Loss));
@@ -84,7 +85,7 @@ impl fmt::Display for FaultKind {
 /// The result of shrinking.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Shrunk {
-    /// The smallest test that was found to fail.
+    /// The smallest failing test that was found.
     pub config: TestConfig,
     /// Whether every simpler test in the scope was tried, and none failed in the same way.
     pub is_minimal: bool,
@@ -102,7 +103,7 @@ pub fn shrink<T: Send>(mut config: TestConfig, scope: Scope, trials: &mut Trials
     }
 }
 
-/// The variants to try, in order.
+/// Returns the variants to try, in order.
 fn simpler(from: &TestConfig, scope: Scope) -> Vec<TestConfig> {
     let mut variants = Variants { from, all: Vec::new() };
     let faults = FaultKind::all_of(from);
@@ -115,7 +116,7 @@ fn simpler(from: &TestConfig, scope: Scope) -> Vec<TestConfig> {
         Scope::Faults => {}
         Scope::Size => variants.add_tiny_tests(1),
         Scope::All { min_nodes } => {
-            // A fault seldom does its harm within one second.
+            // A fault rarely causes a failure within one second.
             if faults.is_empty() {
                 variants.add_tiny_tests(min_nodes);
             }
@@ -131,7 +132,7 @@ struct Variants<'a> {
 }
 
 impl Variants<'_> {
-    /// Adds the test with a change for this many seeds, unless the change does nothing.
+    /// Adds a variant with `change` applied for each of `seeds` seeds, unless the change has no effect.
     fn add(&mut self, seeds: u64, change: impl FnOnce(&mut TestConfig)) {
         let mut changed = self.from.clone();
         change(&mut changed);
@@ -141,18 +142,18 @@ impl Variants<'_> {
         }
     }
 
-    /// Adds tests of one second: with two operations, with four and so on, each with few nodes first.
+    /// Adds one-second variants with 2, 4, 8, … operations, trying small clusters first at each size.
     fn add_tiny_tests(&mut self, min_nodes: usize) {
         let (all, second) = (self.from.nodes.len(), Duration::from_secs(1));
-        // These are tried smallest first, so one that is already this short has no smaller one that fails.
+        // These variants are tried in increasing size, so if the test already is one of them, all smaller ones passed.
         if self.from.time_limit <= second && self.from.rate.log2().fract() == 0.0 {
             return;
         }
         let operations = self.from.rate * self.from.time_limit.as_secs_f64();
-        let sizes = std::iter::successors(Some(FEWEST_OPERATIONS), |size| Some(2.0 * size));
+        let sizes = std::iter::successors(Some(MIN_OPERATIONS), |size| Some(2.0 * size));
         for size in sizes.take_while(|size| 2.0 * size < operations) {
             for count in SMALL_CLUSTERS.into_iter().filter(|count| (min_nodes..all).contains(count)).chain([all]) {
-                self.add(SEEDS_OF_TINY_TESTS, |config| {
+                self.add(TINY_TEST_SEEDS, |config| {
                     resize(config, count);
                     (config.rate, config.time_limit) = (size, second);
                 });
@@ -160,7 +161,7 @@ impl Variants<'_> {
         }
     }
 
-    /// Adds the tests that are simpler in one parameter.
+    /// Adds the variants that simplify a single parameter.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "small counts and rates")]
     #[expect(clippy::cast_precision_loss, reason = "small rates")]
     fn add_single_steps(&mut self, min_nodes: usize) {
@@ -183,13 +184,13 @@ impl Variants<'_> {
     }
 }
 
-/// Keeps the first nodes, and the number of client threads for each.
+/// Truncates the cluster to `count` nodes, keeping the number of client threads per node.
 fn resize(config: &mut TestConfig, count: usize) {
     config.concurrency = (config.concurrency / config.nodes.len()).max(1) * count;
     config.nodes.truncate(count);
 }
 
-/// The minimum, half of the number, and one less than the number.
+/// Returns the candidates for reducing `number`: the minimum, half of it, and one less.
 fn smaller_numbers(number: u64, min: u64) -> Vec<u64> {
     let mut smaller = vec![min, number / 2, number.saturating_sub(1)];
     smaller.retain(|smaller| (min..number).contains(smaller));
@@ -222,7 +223,7 @@ mod tests {
         }
     }
 
-    /// Shrinks the large test within a number of runs; returns the result and the runs that it took.
+    /// Shrinks the large test in at most `runs` runs. Returns the result and the number of runs used.
     fn shrunk(runs: usize, end: impl Fn(&TestConfig) -> Trial<()> + Sync) -> (Shrunk, usize) {
         let try_variant = |variant: &TestConfig, _| Ok((end(variant), 0));
         let mut trials = Trials::new(&try_variant, Limits { runs, work: None, threads: 1 });
@@ -234,14 +235,14 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_fails_in_another_way_is_not_taken() {
-        let end = |config: &TestConfig| if config.nodes.len() >= 4 { Trial::Fails(()) } else { Trial::Otherwise };
+    fn a_variant_that_fails_in_a_different_way_is_rejected() {
+        let end = |config: &TestConfig| if config.nodes.len() >= 4 { Trial::Fails(()) } else { Trial::Other };
         let (Shrunk { config, is_minimal }, _) = shrunk(MAX_RUNS, end);
         assert_eq!((config.nodes.len(), config.rate, is_minimal), (4, 1.0, true));
     }
 
     #[test]
-    fn parameters_that_the_failure_does_not_need_are_at_their_minimum() {
+    fn irrelevant_parameters_shrink_to_their_minimum() {
         let needs = |config: &TestConfig| fails_if(config.nemesis.contains(&Fault::Kill) && config.nodes.len() >= 3);
         let (Shrunk { config, is_minimal }, _) = shrunk(MAX_RUNS, needs);
         let minimal = TestConfig {
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_runs_out_of_tries_says_so() {
+    fn a_search_that_hits_its_run_limit_is_not_marked_minimal() {
         let (Shrunk { config, is_minimal }, runs) = shrunk(3, |_| Trial::Fails(()));
         assert_eq!((FaultKind::all_of(&config).len(), is_minimal, runs), (1, false, 3));
     }

@@ -1,7 +1,7 @@
-//! Runs variants of a failed test to see which of them fail in the same way, within a budget of counted work.
+//! Runs variants of a failed test within a work budget, to find out which of them fail in the same way.
 //!
-//! Variants run in parallel, but their results are consumed in order, and a result that a sequential search would not
-//! have asked for is thrown away. So neither the number of threads nor the load of the machine changes any answer.
+//! Variants run in parallel, but their results are consumed in order, and any result that a sequential search would not
+//! have needed is discarded. The outcome therefore depends on neither the number of threads nor the machine's load.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -12,27 +12,27 @@ use crate::judge::{Check, Failure, Judgement, Signature, judge};
 use crate::runner::{Host, Outcome, TestConfig, TestError, Watch, execute};
 use crate::workers::{IsCancelled, parallel_map};
 
-/// The work that is charged for a test whose nodes could not start, about the start of a few Python processes.
-const WORK_OF_FAILED_START: u64 = 100_000;
+/// The work charged for a test whose nodes could not start: roughly the cost of starting a few Python processes.
+const FAILED_START_WORK: u64 = 100_000;
 
-/// The work between two looks of a checker at its budget, which the search for a linearization takes every 1,024 steps.
+/// The work charged each time a checker polls its budget. The linearizability search polls every 1,024 steps.
 const WORK_PER_CHECKER_POLL: u64 = 200;
 
-/// A test that was run in virtual time, without files, and judged.
+/// A test that was run in virtual time and judged, without writing any files.
 #[derive(Debug)]
 pub struct Judged {
-    /// The outcome, which is empty if the test could not begin.
+    /// The outcome, which is empty if the test could not start.
     pub outcome: Outcome,
-    /// The judgement.
+    /// The verdict and the checks behind it.
     pub judgement: Judgement,
 }
 
-/// Why a test has no judgement.
+/// The reason why a test was not judged.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Unfinished {
-    /// The caller cancelled it.
+    /// The caller canceled the test.
     Cancelled,
-    /// It needed more work than it was allowed.
+    /// The test exceeded its work budget.
     OverBudget,
 }
 
@@ -51,7 +51,7 @@ impl Watch for Limited<'_> {
     }
 }
 
-/// Runs and judges a test. With `max_work`, the outcome's work includes that of the checkers.
+/// Runs and judges a test. If `max_work` is set, the outcome's work includes the checkers' work.
 pub fn run_and_judge(
     config: &TestConfig,
     max_work: Option<u64>,
@@ -61,7 +61,7 @@ pub fn run_and_judge(
         _ if is_cancelled() => return Err(Unfinished::Cancelled),
         Err(TestError::Halt(Halt::Stopped)) => return Err(Unfinished::OverBudget),
         Err(error) => {
-            let outcome = Outcome { work: WORK_OF_FAILED_START, ..Outcome::default() };
+            let outcome = Outcome { work: FAILED_START_WORK, ..Outcome::default() };
             return Ok(Judged { outcome, judgement: Judgement::of_error(&error) });
         }
         Ok(outcome) => outcome,
@@ -78,28 +78,28 @@ pub fn run_and_judge(
     Ok(Judged { outcome, judgement })
 }
 
-/// How a variant of a failed test ended.
+/// The result of running a variant of a failed test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Trial<T> {
-    /// It is valid.
+    /// The variant passed.
     Valid,
-    /// It failed in the same way; the value is what the caller keeps of it.
+    /// The variant failed in the same way. Holds the data that the caller extracted from the failure.
     Fails(T),
-    /// It failed in another way, or could not be decided.
-    Otherwise,
+    /// The variant failed in a different way, or its verdict was unknown.
+    Other,
 }
 
 /// A failed test, against which its variants are compared.
 #[derive(Debug, Clone, Copy)]
 pub struct Original<'a> {
-    /// Its configuration.
+    /// The configuration of the failed test.
     pub config: &'a TestConfig,
-    /// The signature of its failure.
+    /// The signature of the failure.
     pub signature: &'a Signature,
 }
 
 impl Original<'_> {
-    /// Runs a variant and returns how it ended, with its work; `keep` extracts what the caller needs of a failure.
+    /// Runs a variant and returns its result and the work it used. `keep` extracts the caller's data from a failure.
     pub fn try_variant<T>(
         self,
         variant: &TestConfig,
@@ -108,22 +108,22 @@ impl Original<'_> {
         keep: impl FnOnce(&Outcome, Failure) -> T,
     ) -> Result<(Trial<T>, u64), Unfinished> {
         let Judged { outcome, judgement } = run_and_judge(variant, max_work, is_cancelled)?;
-        // In a test of few operations, even a correct node may refuse every `cas`.
-        let is_chance = self.signature.is_of(Check::Stats)
+        // In a short test, even a correct node may reject every `cas`.
+        let is_coincidence = self.signature.is_of(Check::Stats)
             && variant.time_limit < self.config.time_limit
             && outcome.extended.errors.iter().all(|error| error.is_ordinary);
         let trial = match judgement.failure() {
-            Some(failure) if failure.signature.matches(self.signature) && !is_chance => {
+            Some(failure) if failure.signature.matches(self.signature) && !is_coincidence => {
                 Trial::Fails(keep(&outcome, failure))
             }
             None if judgement.verdict() == Verdict::True && outcome.cut_short.is_none() => Trial::Valid,
-            Some(_) | None => Trial::Otherwise,
+            Some(_) | None => Trial::Other,
         };
         Ok((trial, outcome.work))
     }
 }
 
-/// Runs a variant with at most the given work, as [`Original::try_variant`] does.
+/// A function that runs a variant within a work budget, like [`Original::try_variant`].
 pub type TryVariant<'a, T> = dyn Fn(&TestConfig, Option<u64>) -> Result<(Trial<T>, u64), Unfinished> + Sync + 'a;
 
 /// The limits of a search.
@@ -131,33 +131,33 @@ pub type TryVariant<'a, T> = dyn Fn(&TestConfig, Option<u64>) -> Result<(Trial<T
 pub struct Limits {
     /// The maximum number of runs.
     pub runs: usize,
-    /// The maximum work of all runs together, in roughly microseconds of an idle machine.
+    /// The maximum total work. One unit is roughly a microsecond on an idle machine.
     pub work: Option<u64>,
     /// The number of variants that run at the same time.
     pub threads: usize,
 }
 
-/// The search ended before it had an answer: it reached its limits, or was cancelled.
+/// The search reached its limits or was canceled before it had a result.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Over;
+pub struct SearchAborted;
 
-/// The variants that one search has tried.
+/// Runs the variants of one search and caches their results.
 pub struct Trials<'a, T> {
     try_variant: &'a TryVariant<'a, T>,
-    /// The limits, which the caller may raise between questions.
+    /// The limits, which the caller may raise between queries.
     pub limits: Limits,
     tried: Vec<(TestConfig, Trial<T>)>,
-    /// The number of runs that count; those that were thrown away do not.
+    /// The number of runs so far, not counting speculative runs that were discarded.
     pub runs: usize,
     work: u64,
-    /// Whether every variant that did not fail in the same way was valid, since the caller last set this.
+    /// Whether every variant that did not reproduce the failure was valid, since the caller last reset this flag.
     pub others_are_valid: bool,
-    /// Whether any question was answered with [`Over`].
+    /// Whether any query has returned [`SearchAborted`].
     pub is_cut_short: bool,
 }
 
 impl<'a, T: Send> Trials<'a, T> {
-    /// A search that has tried nothing yet.
+    /// Creates a search that has not run any variants yet.
     pub fn new(try_variant: &'a TryVariant<'a, T>, limits: Limits) -> Self {
         assert!(limits.threads > 0);
         Self { try_variant, limits, tried: Vec::new(), runs: 0, work: 0, others_are_valid: true, is_cut_short: false }
@@ -168,7 +168,7 @@ impl<'a, T: Send> Trials<'a, T> {
         self.tried.push((variant, Trial::Fails(kept)));
     }
 
-    /// The value that was kept of a variant, if it was tried and failed in the same way.
+    /// Returns the data extracted from a variant, if the variant was run and reproduced the failure.
     pub fn failure_of(&self, variant: &TestConfig) -> Option<&T> {
         if let Some(Trial::Fails(kept)) = self.result_of(variant) { Some(kept) } else { None }
     }
@@ -177,26 +177,26 @@ impl<'a, T: Send> Trials<'a, T> {
         self.tried.iter().rfind(|(tried, _)| tried == variant).map(|(_, trial)| trial)
     }
 
-    /// The position of the first of these variants that fails in the same way. No variant is run twice.
-    pub fn first_failing(&mut self, variants: &[TestConfig]) -> Result<Option<usize>, Over> {
+    /// Returns the index of the first variant that reproduces the failure. No variant is run twice.
+    pub fn first_failing(&mut self, variants: &[TestConfig]) -> Result<Option<usize>, SearchAborted> {
         for (position, variant) in variants.iter().enumerate() {
             if self.result_of(variant).is_none() {
                 self.run_next(&variants[position..]);
             }
             match self.result_of(variant) {
                 Some(Trial::Fails(_)) => return Ok(Some(position)),
-                Some(Trial::Otherwise) => self.others_are_valid = false,
+                Some(Trial::Other) => self.others_are_valid = false,
                 Some(Trial::Valid) => {}
                 None => {
                     self.is_cut_short = true;
-                    return Err(Over);
+                    return Err(SearchAborted);
                 }
             }
         }
         Ok(None)
     }
 
-    /// Runs the first variant and, on the other threads, those that a sequential search would run right after it.
+    /// Runs the first variant, and speculatively runs the following ones on the other threads.
     fn run_next(&mut self, variants: &[TestConfig]) {
         let work_left = self.limits.work.map(|limit| limit.saturating_sub(self.work));
         let is_new = |(at, variant): &(usize, &TestConfig)| {
@@ -219,7 +219,7 @@ impl<'a, T: Send> Trials<'a, T> {
             };
             self.runs += 1;
             self.work = self.work.saturating_add(work);
-            // On one thread, a run that exceeds the rest of the budget would have been stopped.
+            // A sequential search would have stopped a run that exceeds the remaining budget.
             let Some(trial) = trial.filter(|_| self.limits.work.is_none_or(|limit| self.work <= limit)) else { return };
             let has_failed = matches!(trial, Trial::Fails(_));
             self.tried.push((variant.clone(), trial));
@@ -240,33 +240,33 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(200))]
         #[test]
-        fn the_number_of_threads_changes_no_answer(
+        fn results_do_not_depend_on_the_number_of_threads(
             ends in prop::collection::vec((0_u8..6, 0_u64..30), 12),
-            questions in prop::collection::vec(prop::collection::vec(0_u64..12, 0..6), 1..5),
+            queries in prop::collection::vec(prop::collection::vec(0_u64..12, 0..6), 1..5),
             runs in 0_usize..14,
             work in 0_u64..200,
         ) {
             let try_variant = |variant: &TestConfig, max_work: Option<u64>| {
                 let (end, work) = ends[usize::try_from(variant.seed).expect("a small seed")];
-                let trial = [Trial::Fails(()), Trial::Otherwise].get(usize::from(end)).cloned().unwrap_or(Trial::Valid);
+                let trial = [Trial::Fails(()), Trial::Other].get(usize::from(end)).cloned().unwrap_or(Trial::Valid);
                 if Some(work) > max_work { Err(Unfinished::OverBudget) } else { Ok((trial, work)) }
             };
-            let answers = |threads| {
+            let query_results = |threads| {
                 let mut trials = Trials::new(&try_variant, Limits { runs, work: Some(work), threads });
                 let variant = |seed: &u64| TestConfig { seed: *seed, ..TestConfig::default() };
                 let mut ask = |seeds: &Vec<u64>| {
-                    let answer = trials.first_failing(&seeds.iter().map(variant).collect::<Vec<_>>());
-                    (answer, trials.runs, trials.others_are_valid)
+                    let result = trials.first_failing(&seeds.iter().map(variant).collect::<Vec<_>>());
+                    (result, trials.runs, trials.others_are_valid)
                 };
-                questions.iter().map(&mut ask).collect::<Vec<_>>()
+                queries.iter().map(&mut ask).collect::<Vec<_>>()
             };
-            prop_assert_eq!(answers(1), answers(2));
-            prop_assert_eq!(answers(1), answers(5));
+            prop_assert_eq!(query_results(1), query_results(2));
+            prop_assert_eq!(query_results(1), query_results(5));
         }
     }
 
     #[test]
-    fn a_test_is_stopped_exactly_when_it_needs_more_work_than_it_may_do() {
+    fn a_test_is_stopped_exactly_when_it_exceeds_its_work_budget() {
         let config = TestConfig { workload: WorkloadKind::Broadcast, virtual_time: true, ..TestConfig::default() };
         let work = |max_work| run_and_judge(&config, Some(max_work), &|| false).map(|judged| judged.outcome.work);
         let needed = work(u64::MAX).expect("there is no limit");

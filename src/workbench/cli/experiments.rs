@@ -1,4 +1,4 @@
-//! Runs the experiments on a failed test, with a progress bar. Ctrl-C skips the rest of them.
+//! Runs the experiments on a failed test with a progress bar. Ctrl-C skips the remaining experiments.
 
 use std::io::{self, IsTerminal as _};
 use std::thread;
@@ -8,12 +8,12 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use super::Options;
 use crate::cluster::processes::Interrupts;
 use crate::cluster::traced::block_stops;
-use crate::experiments::{Cause, Course, MAX_WORK, find};
+use crate::experiments::{Cause, MAX_WORK, Trace, find};
 use crate::report::finish::Failed;
 use crate::runner::TestConfig;
 use crate::trials::{Limits, Original};
 
-/// Finds the cause of a failure, if the test can be repeated and experiments are wanted.
+/// Finds the cause of a failure, if the test is reproducible and experiments are enabled.
 pub(super) fn cause(options: &Options, interrupts: &Interrupts, failed: &Failed<'_>) -> Option<Cause> {
     if options.experiments == 0 || !failed.outcome.extended.is_repeatable {
         return None;
@@ -23,9 +23,9 @@ pub(super) fn cause(options: &Options, interrupts: &Interrupts, failed: &Failed<
     let bar = bar(options);
     let original = Original { config: &options.config, signature: failed.signature };
     let try_variant = |variant: &TestConfig, max_work| {
-        let keep = |outcome: &_, _| Course::of(outcome, variant);
+        let keep = |outcome: &_, _| Trace::of(outcome, variant);
         let (trial, work) = original.try_variant(variant, max_work, &|| caught.is_raised(), keep)?;
-        // The search ends at the first of its two limits, so a run uses up the greater of its two shares.
+        // The search ends at whichever limit it reaches first, so advance by the larger of the two fractions.
         bar.inc(work.max(MAX_WORK / options.experiments as u64));
         Ok((trial, work))
     };
@@ -36,11 +36,11 @@ pub(super) fn cause(options: &Options, interrupts: &Interrupts, failed: &Failed<
     cause
 }
 
-/// A bar that is shown on a terminal only.
+/// Creates the progress bar, which is hidden unless stderr is a terminal.
 fn bar(options: &Options) -> ProgressBar {
     let is_shown = !options.quiet && io::stderr().is_terminal();
     let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-    let style = ProgressStyle::with_template("{bar:30} {percent:>3} % looking for the cause; Ctrl-C skips the rest");
+    let style = ProgressStyle::with_template("{bar:30} {percent:>3}% searching for the cause (Ctrl-C to skip)");
     let bar = ProgressBar::with_draw_target(Some(MAX_WORK), target).with_style(style.expect("a valid template"));
     bar.tick();
     bar

@@ -1,43 +1,45 @@
-//! Which messages must be late, where a test needs no fault but has latencies that vary.
+//! Determines how a failure that needs no fault depends on latency.
 //!
-//! It is run with a constant latency. If it does not fail then, each message is given the latency that it had drawn, by
-//! a step of the scenario, and as many of these steps are left out as possible.
+//! The test is rerun with a constant latency. If it no longer fails, scenario steps give each message its original
+//! random latency, and the search removes as many of those steps as it can.
 
-use super::things::{Incident, single_messages};
-use super::{Search, Thing};
+use super::faults::{Incident, single_messages};
+use super::{CauseSearch, InjectedFault};
 use crate::network::{Latency, Shape};
 use crate::runner::TestConfig;
-use crate::shrink::FEWEST_OPERATIONS;
+use crate::shrink::MIN_OPERATIONS;
 
-/// What a failure needs of the latency.
+/// How a failure depends on latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NeededLatency {
-    /// That it is long enough: the test is valid with the first, and fails with the second, in milliseconds.
+    /// The latency must exceed a threshold: the test passes with the first value and fails with the second, both in
+    /// milliseconds.
     Between([u64; 2]),
-    /// That it varies: the test does not fail like this if it is constant.
+    /// The latency must vary: the failure does not reproduce with a constant latency.
     Varying,
 }
 
-/// More late or early messages than this explain no more than that latencies vary.
+/// The maximum number of late or early messages to report. A longer list only shows that the latency must vary.
 const MAX_LATE: usize = 6;
 
-/// Latencies that differ by less than one in so many are not told apart.
+/// The bisection stops when the two latencies differ by about 1/16.
 const PRECISION: u64 = 16;
 
-/// No time-out is shorter than the round trip at this latency, in milliseconds: what needs less is a race.
-const SHORTEST: u64 = 4;
+/// The lowest latency threshold to report, in milliseconds. No timeout is shorter than the round trip at this latency,
+/// so a lower threshold indicates a race.
+const MIN_THRESHOLD_MS: u64 = 4;
 
-/// With how many seeds the whole test must be valid before a latency is called short enough.
+/// The number of seeds for which the full-size test must pass before a latency is reported as safe.
 const SEEDS: u64 = 3;
 
-impl Search<'_> {
-    /// What the test needs of the latency, and the messages that must be late or early if they are few; `delays` are
-    /// those that it had. The search goes on with the test that shows it.
+impl CauseSearch<'_> {
+    /// Returns how the failure depends on latency, and the messages that must be late or early if there are only a few.
+    /// `delays` are the failed test's delays. Updates `base` to the test that demonstrates the result.
     pub(super) fn needed_latency(
         &mut self,
         whole: &TestConfig,
         delays: &[Incident],
-    ) -> (Option<NeededLatency>, Vec<Thing>) {
+    ) -> (Option<NeededLatency>, Vec<InjectedFault>) {
         let drawn = self.base.latency;
         if drawn.shape != Shape::Constant {
             (self.base.latency.shape, self.trials.others_are_valid) = (Shape::Constant, true);
@@ -56,28 +58,30 @@ impl Search<'_> {
                 }
             }
         }
-        // A time-out that is too short shows in the first few operations.
-        let between = if self.course(&[]).deeds.is_empty() { None } else { self.least_latency() };
-        let between = between.filter(|[passes, _]| *passes >= SHORTEST);
+        // A timeout that is too short already shows up in the first few operations.
+        let between = if self.trace(&[]).summaries.is_empty() { None } else { self.latency_threshold() };
+        let between = between.filter(|[passes, _]| *passes >= MIN_THRESHOLD_MS);
         let between = between.filter(|[passes, _]| {
-            (self.base.rate <= FEWEST_OPERATIONS && self.course(&[]).times_out) || self.is_enough(whole, passes / 2)
+            (self.base.rate <= MIN_OPERATIONS && self.trace(&[]).has_indeterminate)
+                || self.passes_at_latency(whole, passes / 2)
         });
         (between.map(NeededLatency::Between), Vec::new())
     }
 
-    /// A smallest set of these delays with which the test fails; nothing if it is large, or was not found.
-    fn late_messages(&mut self, delays: &[Incident]) -> Vec<Thing> {
+    /// Returns a minimal subset of `delays` that reproduces the failure, or nothing if no small subset was found.
+    fn late_messages(&mut self, delays: &[Incident]) -> Vec<InjectedFault> {
         let all = single_messages(&[], delays, &self.base.nodes);
         if all.is_empty() || self.first_failing(std::slice::from_ref(&all)) != Ok(Some(0)) {
             return Vec::new();
         }
         let found = self.fewest_messages(all);
-        if found.is_complete && found.things.len() <= MAX_LATE { found.things } else { Vec::new() }
+        if found.is_complete && found.elements.len() <= MAX_LATE { found.elements } else { Vec::new() }
     }
 
-    /// The constant latency with which the test is valid, and a little more, with which it fails: a time-out that is
-    /// shorter than the round trip shows itself in that. Nothing if it fails without any, too, or in another way.
-    fn least_latency(&mut self) -> Option<[u64; 2]> {
+    /// Bisects for a constant latency at which the test passes and a slightly higher one at which it fails. Such a
+    /// threshold reveals a timeout that is shorter than the round trip. Returns `None` if the test also fails with zero
+    /// latency, or fails in a different way.
+    fn latency_threshold(&mut self) -> Option<[u64; 2]> {
         let (mut passes, mut fails) = (0, self.base.latency.mean_ms);
         let mut next = (fails > 0).then_some(0)?;
         let is_valid = loop {
@@ -98,9 +102,9 @@ impl Search<'_> {
         is_valid.then_some([passes, fails])
     }
 
-    /// Whether the whole test is valid with this latency, also with other seeds. If it is not even with half of what
-    /// the smallest test can take, a short latency only makes a race less likely.
-    fn is_enough(&mut self, whole: &TestConfig, mean_ms: u64) -> bool {
+    /// Returns whether the full-size test passes at this latency for several seeds. If it fails even at half the
+    /// latency that the minimal test tolerates, low latency only makes a race less likely.
+    fn passes_at_latency(&mut self, whole: &TestConfig, mean_ms: u64) -> bool {
         let latency = Latency { shape: Shape::Constant, mean_ms };
         let with = |more| TestConfig { latency, seed: whole.seed.wrapping_add(more), ..whole.clone() };
         self.trials.others_are_valid = true;

@@ -1,4 +1,4 @@
-//! The checks of a run, and the outcome of each: its verdict, the reason, and the files that show more.
+//! The checks of a run, and the outcome of each: a verdict, a reason, and the files that contain details.
 
 use super::Results;
 use crate::check::stats::StatsReport;
@@ -8,11 +8,11 @@ use crate::edn::Value;
 use crate::network::{Muted, Unread};
 use crate::runner::{Convergence, Difference, Extended};
 
-/// The anomaly of replicas that did not all answer when they were compared.
+/// The anomaly name used when some replicas did not reply to the comparison.
 const NOT_COMPARED: &str = "not-compared";
 
-/// The checks of a run. Maelstrom's come first, in the order of its results, then two for stored histories; the others
-/// are [strict](Self::is_strict).
+/// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by two checks for
+/// stored histories. The rest are [strict](Self::is_strict).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
     /// Plots, which are always valid.
@@ -37,24 +37,24 @@ pub enum Check {
     Gloomers,
     /// Whether the replicas had converged at the end.
     Converged,
-    /// Whether the output of every node was processed to the end.
+    /// Whether no node was muted.
     Muted,
     /// Whether no node printed anything after a message on the same line.
     Unread,
     /// Whether no node reported a data race.
     Races,
-    /// Whether the test ran to its end.
+    /// Whether the test ran to completion.
     Completed,
     /// Whether the history gave the checker anything to check.
     Evidence,
     /// Whether the nodes kept serving clients once all faults had healed.
     Progress,
-    /// Whether all nodes answered the final reads, with equal values.
+    /// Whether all final reads succeeded and returned the same values.
     FinalReads,
 }
 
 impl Check {
-    /// The name in results and reports.
+    /// Returns the name used in results and reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Perf => "perf",
@@ -78,14 +78,14 @@ impl Check {
         }
     }
 
-    /// Whether it counts only under `--strict`.
+    /// Returns whether the check affects the verdict only with `--strict`.
     pub const fn is_strict(self) -> bool {
         use Check::{Availability, Coverage, Exceptions, Net, Perf, Reads, Stats, Timeline, Workload};
         !matches!(self, Perf | Timeline | Exceptions | Stats | Availability | Net | Workload | Reads | Coverage)
     }
 
-    /// Whether a run that fails this check is not called good even without `--strict`.
-    pub const fn undermines_a_pass(self) -> bool {
+    /// Returns whether failing this check adds a caveat to a valid verdict, even without `--strict`.
+    pub const fn is_caveat(self) -> bool {
         matches!(self, Self::Completed | Self::Evidence | Self::Progress)
     }
 
@@ -115,18 +115,18 @@ impl Check {
 pub struct CheckOutcome {
     /// The check.
     pub check: Check,
-    /// Its verdict.
+    /// The check's verdict.
     pub verdict: Verdict,
-    /// The names of the anomalies that it found.
+    /// The names of the anomalies that the check found.
     pub anomalies: Vec<&'static str>,
-    /// Why it is not valid; empty if it is.
+    /// The reason why the check did not pass; empty if it passed.
     pub why: String,
-    /// Files in the folder of the run that show more.
+    /// The files in the run's folder that contain details.
     pub look_at: Vec<String>,
 }
 
 impl CheckOutcome {
-    /// The outcome of a check that fails if there are any violations.
+    /// Returns an outcome that is a failure if there are any violations.
     pub(super) fn of(check: Check, violations: &[Violation], look_at: &[&str]) -> Self {
         Self {
             check,
@@ -137,12 +137,11 @@ impl CheckOutcome {
         }
     }
 
-    /// The reason in a few words for the checks whose details the summary has on lines of their own, and otherwise the
-    /// whole reason.
+    /// Returns the reason, shortened to a few words if the summary prints the details elsewhere.
     pub fn brief(&self) -> &str {
         match self.check {
             Check::Muted => "a node was muted",
-            Check::Unread => "a node printed more after a message",
+            Check::Unread => "a node printed extra output after a message",
             Check::Converged if self.anomalies == [NOT_COMPARED] => "the replicas could not be compared",
             Check::Converged => "the replicas differ",
             Check::Perf
@@ -173,12 +172,12 @@ impl CheckOutcome {
     }
 }
 
-/// One case of an anomaly.
+/// Creates a single occurrence of an anomaly.
 pub(super) const fn violation(anomaly: &'static str, sentence: String) -> Violation {
     Violation { anomaly, count: 1, sentence }
 }
 
-/// The outcome of every check that the results alone decide, the strict ones included.
+/// Returns the outcome of every check that depends only on the results, including the strict checks.
 pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
     let mut outcomes: Vec<_> = results.reports().map(|(check, report)| of_report(check, report, results)).collect();
     outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload)));
@@ -186,7 +185,7 @@ pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
     outcomes
 }
 
-/// The outcome of one of Maelstrom's checks.
+/// Returns the outcome of one of Maelstrom's checks.
 fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> CheckOutcome {
     let look_at = if matches!(check, Check::Stats | Check::Availability | Check::Exceptions) {
         ["history.txt", "report.html", "node-logs"]
@@ -200,14 +199,14 @@ fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> Check
         outcome.why = with_reasons(&results.stats, extended);
     }
     if check == Check::Workload && !outcome.why.is_empty() {
-        // Outdated reads can explain an invalid workload; to a valid one they do no harm.
+        // Stale reads can explain an invalid verdict, but they are harmless in a valid run.
         let outdated = extended.into_iter().flat_map(|extended| &extended.outdated);
         outcome.why.extend(outdated.map(|outdated| format!("; {outdated}")));
     }
     outcome
 }
 
-/// The operations that never succeeded, each with its errors.
+/// Describes the operations that never succeeded, each with its errors.
 fn with_reasons(stats: &StatsReport, extended: Option<&Extended>) -> String {
     let sentences = stats.never_succeeded().zip(stats.violations()).map(|((f, _), violation)| {
         let errors = extended.into_iter().flat_map(|extended| extended.errors.iter());
@@ -218,14 +217,14 @@ fn with_reasons(stats: &StatsReport, extended: Option<&Extended>) -> String {
     sentences.collect::<Vec<_>>().join("; ")
 }
 
-/// The strict check of the workload, which counts only violations that Maelstrom does not report.
+/// Returns the workload's strict check, which covers only violations that Maelstrom does not report.
 fn of_workload(report: &dyn CheckReport) -> Option<CheckOutcome> {
     let violations =
         if report.extended_verdict()? == Verdict::False { report.extended_violations() } else { Vec::new() };
     Some(CheckOutcome::of(Check::Gloomers, &violations, &["results.edn", "report.html"]))
 }
 
-/// The strict checks that do not depend on the workload: convergence, muted nodes, unread output, data races.
+/// Returns the strict checks that apply to every workload: convergence, muted nodes, unread output and data races.
 fn of_run(extended: &Extended) -> Vec<CheckOutcome> {
     let Extended { muted, unread, races, convergence, .. } = extended;
     let converged = convergence.as_ref().map(|convergence| {
@@ -233,7 +232,7 @@ fn of_run(extended: &Extended) -> Vec<CheckOutcome> {
             Convergence::Equal => Vec::new(),
             Convergence::Different(first) => {
                 let anomaly = if matches!(first, Difference::Values { .. }) { "different" } else { NOT_COMPARED };
-                vec![violation(anomaly, format!("the replicas differ, first: {first}"))]
+                vec![violation(anomaly, format!("the replicas differ; first difference: {first}"))]
             }
         };
         CheckOutcome::of(Check::Converged, &violations, &["results.edn", "node-logs"])

@@ -1,12 +1,12 @@
-//! Discounts the replies of nodes that were killed later.
+//! Discounts the replies of nodes that were later killed.
 //!
-//! Nodes on the replicated log keep it in memory: an operation that only a killed node had is lost, though it was
-//! acknowledged or read there. So a completion by a node that is killed later becomes indeterminate (`:info`), which
-//! every checker handles. Replies of a node that was never killed afterwards are kept.
+//! Nodes keep the replicated log in memory, so an operation that only a killed node had is lost, even if that node
+//! acknowledged it or returned it in a read. A completion from a node that is later killed therefore becomes
+//! indeterminate (`:info`), which every checker handles. Replies that a node sent after its last kill are kept.
 //!
-//! The order of the values of a register can be lost in the same way: a process whose node is restarted may see a key
-//! revert to what the other nodes have. Since Maelstrom does not infer such orders, only the extended checks of
-//! transactions use the discounted history.
+//! The order of a register's values can be lost in the same way: after its node restarts, a process may see a key
+//! revert to the value that the other nodes have. Maelstrom does not infer such orders, so for transactions only the
+//! extended checks use the discounted history.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::history::{History, Op, OpKind, Process};
 use crate::nemesis::{Fault, Turn};
 use crate::runner::TestConfig;
 
-/// The nodes of a test and the number of client threads, which together say where an operation went.
+/// The nodes and the number of client threads, which together determine the node that an operation was sent to.
 #[derive(Debug, Clone, Copy)]
 pub struct Layout<'a> {
     /// The names of the nodes.
@@ -25,24 +25,25 @@ pub struct Layout<'a> {
 }
 
 impl<'a> Layout<'a> {
-    pub(super) fn of(config: &'a TestConfig) -> Self {
+    /// Returns the layout of a test.
+    pub fn of(config: &'a TestConfig) -> Self {
         Self { nodes: &config.nodes, concurrency: config.concurrency }
     }
 
-    /// The index of the node that an operation went to; `None` for an operation of the nemesis.
-    pub(super) fn node_of(self, op: &Op) -> Option<usize> {
+    /// Returns the index of the node that an operation was sent to, or `None` for a nemesis operation.
+    pub fn node_of(self, op: &Op) -> Option<usize> {
         let Process::Client(process) = op.process else { return None };
         let thread = usize::try_from(process).ok()? % self.concurrency;
         Some(thread % self.nodes.len())
     }
 }
 
-/// Whether the nemesis killed any node.
+/// Returns whether the nemesis killed any node.
 pub(super) fn has_kills(history: &History) -> bool {
     history.ops().iter().any(|op| victims(op).next().is_some())
 }
 
-/// The history in which successful operations on nodes that were killed later are indeterminate.
+/// Returns a copy of the history in which successful operations on nodes that were later killed are indeterminate.
 pub(super) fn discounted(history: &History, layout: Layout<'_>) -> History {
     let killed = last_kills(history);
     let discount = |(position, op): (usize, &Op)| {
@@ -62,52 +63,53 @@ pub(super) fn discounted(history: &History, layout: Layout<'_>) -> History {
     history.ops().iter().enumerate().map(discount).collect()
 }
 
-/// For each position of the history, how many nodes have lost their memory, and whether any node remembers a write. A
-/// killed node has its memory back once it has answered a request that it got after its restart.
-fn memories(history: &History, layout: Layout<'_>) -> impl Iterator<Item = (usize, bool)> {
-    let (mut has_answered, mut last_kill) = (vec![false; layout.nodes.len()], vec![None; layout.nodes.len()]);
+/// Yields, for each position in the history, the number of nodes that have lost their state and whether any node still
+/// holds a write. A killed node counts as recovered once it has completed a request that it received after its restart.
+fn state_loss(history: &History, layout: Layout<'_>) -> impl Iterator<Item = (usize, bool)> {
+    let (mut has_replied, mut last_kill) = (vec![false; layout.nodes.len()], vec![None; layout.nodes.len()]);
     history.ops().iter().enumerate().map(move |(position, op)| {
-        let begun = history.partner(position);
-        if let Some(node) = layout.node_of(op).filter(|node| op.kind == OpKind::Ok && begun >= last_kill[*node]) {
-            has_answered[node] = true;
+        let invocation = history.partner(position);
+        if let Some(node) = layout.node_of(op).filter(|node| op.kind == OpKind::Ok && invocation >= last_kill[*node]) {
+            has_replied[node] = true;
         }
         for node in victims(op).filter_map(|name| layout.nodes.iter().position(|node| node == name)) {
-            (has_answered[node], last_kill[node]) = (false, Some(position));
+            (has_replied[node], last_kill[node]) = (false, Some(position));
         }
-        let forgetful =
-            last_kill.iter().zip(&has_answered).filter(|(kill, has_answered)| kill.is_some() && !**has_answered);
-        (forgetful.count(), has_answered.contains(&true))
+        let without_state =
+            last_kill.iter().zip(&has_replied).filter(|(kill, has_replied)| kill.is_some() && !**has_replied);
+        (without_state.count(), has_replied.contains(&true))
     })
 }
 
-/// Whether half of the nodes or more were without their memory at the same time. No quorum is then certain to know
-/// every acknowledged write, so a strongly consistent cluster that stops for good is right to do so.
-pub(super) fn loses_its_quorum(history: &History, layout: Layout<'_>) -> bool {
-    memories(history, layout).any(|(forgetful, _)| 2 * forgetful >= layout.nodes.len())
+/// Returns whether at least half of the nodes had lost their state at the same time. No quorum is then guaranteed to
+/// hold every acknowledged write, so a strongly consistent cluster is right to stop permanently.
+pub(super) fn loses_quorum(history: &History, layout: Layout<'_>) -> bool {
+    state_loss(history, layout).any(|(without_state, _)| 2 * without_state >= layout.nodes.len())
 }
 
-/// The history up to the moment when no node is left that remembers anything.
-pub(super) fn until_all_is_lost(history: &History, layout: Layout<'_>) -> History {
-    let mut knew = false;
-    let all_lost = memories(history, layout).position(|(_, knows)| std::mem::replace(&mut knew, knows) && !knows);
+/// Truncates the history at the point where every node has lost its state.
+pub(super) fn until_total_state_loss(history: &History, layout: Layout<'_>) -> History {
+    let mut had_state = false;
+    let all_lost = state_loss(history, layout)
+        .position(|(_, has_state)| std::mem::replace(&mut had_state, has_state) && !has_state);
     let end = all_lost.unwrap_or(history.ops().len());
-    let cut = |(position, op): (usize, &Op)| {
-        let begun = history.partner(position).map_or(position, |partner| partner.min(position));
+    let truncate = |(position, op): (usize, &Op)| {
+        let invocation = history.partner(position).map_or(position, |partner| partner.min(position));
         let is_late = position >= end && op.is_client();
-        let lost = Op { kind: OpKind::Info, value: history.ops()[begun].value.clone(), error: None, ..op.clone() };
-        if is_late { (begun < end).then_some(lost) } else { Some(op.clone()) }
+        let lost = Op { kind: OpKind::Info, value: history.ops()[invocation].value.clone(), error: None, ..op.clone() };
+        if is_late { (invocation < end).then_some(lost) } else { Some(op.clone()) }
     };
-    history.ops().iter().enumerate().filter_map(cut).collect()
+    history.ops().iter().enumerate().filter_map(truncate).collect()
 }
 
-/// The nodes that an operation of the nemesis has killed.
+/// Returns the nodes that a nemesis operation killed.
 fn victims(op: &Op) -> impl Iterator<Item = &str> {
     let is_kill = op.process == Process::Nemesis && Turn::of(&op.f) == Some(Turn::Begins(Fault::Kill));
     let nodes = op.value.entries().filter(|_| is_kill).unwrap_or_default();
     nodes.iter().filter_map(|(node, outcome)| node.as_str().filter(|_| outcome.as_keyword() == Some("killed")))
 }
 
-/// The position in the history at which each killed node was last killed.
+/// Maps each killed node to the history position of its last kill.
 fn last_kills(history: &History) -> BTreeMap<&str, usize> {
     let mut last = BTreeMap::new();
     for (position, op) in history.ops().iter().enumerate() {
@@ -146,7 +148,8 @@ mod tests {
 
     #[test]
     fn the_order_in_which_a_killed_node_saw_values_is_discounted() {
-        // n1 lost its 2 of key 5, so that its process then read the 1 of n0; its 2 of key 6 had been replicated.
+        // n1 lost its write of 2 to key 5, so its process then read n0's value 1. Its write to key 6 had been
+        // replicated.
         let lines = [
             "0 :invoke [[:w 5 1] [:w 6 1]]",
             "0 :ok [[:w 5 1] [:w 6 1]]",
@@ -173,7 +176,7 @@ mod tests {
             let result = check_register(history, &["read-uncommitted".to_owned()], &Budget::Steps).expect("judged");
             result.extended_verdict()
         };
-        assert_eq!(extended(&history), Some(Verdict::False), "a process that saw 2 sees 1 again: G0");
+        assert_eq!(extended(&history), Some(Verdict::False), "reading 1 after 2 is a G0 anomaly");
         assert_eq!(extended(&discounted(&history, Layout::of(&options))), Some(Verdict::True));
     }
 }

@@ -1,6 +1,4 @@
-//! Checks that a run could have shown the faults that its workload looks for.
-
-use std::any::Any;
+//! Checks that a run exercised the nodes enough to reveal the bugs that its workload looks for.
 
 use super::checks::violation;
 use super::failure::describe;
@@ -9,7 +7,7 @@ use crate::check::{CheckError, CheckReport, txn};
 use crate::network::jitter::Jitter;
 use crate::runner::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
 
-/// The anomaly of a history in which no operation succeeded.
+/// The anomaly name for a history in which no operation succeeded.
 pub(super) const NO_SUCCESS: &str = "no-operation-succeeded";
 
 /// Fails if the test was cut short.
@@ -25,30 +23,29 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
 pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, has_stalled: bool) -> CheckOutcome {
     let log = &outcome.requests;
     let final_phase = &log.requests[log.final_phase.clone()];
-    let error = (&*results.workload as &dyn Any).downcast_ref::<CheckError>();
-    // A fault-free period has settled the question, and so has a stall that was proven without one.
+    // Recovery is only in doubt if no fault-free period tested it and no stall was proven.
     let may_recover = !has_stalled && !config.rules.checks_progress;
     let missing = if results.stats.total.ok == 0 {
         Some(violation(NO_SUCCESS, "no operation succeeded, so nothing was checked".to_owned()))
     } else if !final_phase.is_empty() && final_phase.iter().all(|request| request.result != RequestResult::Success) {
-        let sentence = "no final read succeeded, so nothing shows that acknowledged writes still exist";
+        let sentence = "no final read succeeded, so there is no evidence that acknowledged writes survived";
         Some(violation("no-final-read", sentence.to_owned()))
     } else if let Some(since) = progress::unserved_after_heal(log, config).filter(|_| may_recover) {
         let since = since.as_secs_f64();
         let sentence = format!(
-            "no operation succeeded from {since:.2} s on, not even after a heal; \
-             --check-progress tests whether the cluster recovers"
+            "no operation succeeded after {since:.2} s, even once the faults had healed; \
+             use --check-progress to test whether the cluster recovers"
         );
         Some(violation("no-success-after-heal", sentence))
     } else {
-        // A history that is too large to search is not the nodes' fault; one that contradicts itself is.
-        let error = error.filter(|error| !matches!(error, CheckError::TooManyEdges { .. }));
+        // A history that is too large to search is not the nodes' fault, but a self-contradictory history is.
+        let error = results.check_error().filter(|error| !matches!(error, CheckError::TooManyEdges { .. }));
         error.map(|error| violation("uncheckable-replies", format!("the replies cannot be checked: {error}")))
     };
     CheckOutcome::of(Check::Evidence, missing.as_slice(), &["history.txt", "report.html", "node-logs"])
 }
 
-/// A remark for each part of the requested property that was not checked.
+/// Returns a remark for each part of the requested property that was not checked.
 pub(super) fn unchecked(report: &dyn CheckReport, config: &TestConfig) -> impl Iterator<Item = Remark> {
     let models = &config.consistency_models;
     let is_default = models.iter().all(|model| model == txn::DEFAULT_MODEL);
@@ -56,10 +53,10 @@ pub(super) fn unchecked(report: &dyn CheckReport, config: &TestConfig) -> impl I
     unused.into_iter().chain(report.caveats()).map(Remark::NotChecked)
 }
 
-/// A remark if the workload looks for races and no two requests of the main phase were outstanding at the same time.
+/// Returns a remark if the workload looks for races but no two requests in the main phase overlapped.
 pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig) -> Option<Remark> {
     let requests = &outcome.requests.requests[..outcome.requests.main_phase];
-    // Requests are in the order of their ends, so one that overlaps any earlier request overlaps the one before it.
+    // Requests are sorted by completion time, so a request that overlaps any earlier one also overlaps its predecessor.
     let overlaps = requests.windows(2).any(|pair| pair[1].sent < pair[0].ended);
     if overlaps || requests.len() < 2 || !config.workload.descriptor().data.needs_overlap() {
         return None;

@@ -1,35 +1,34 @@
-//! `--excuse-faults`: findings that the faults can cause in a correct program do not fail a test.
+//! Implements `--excuse-faults`, which ignores findings that the injected faults can cause even in a correct program.
 //!
-//! A swarm draws faults that are harsher than any that a user would choose, so it always judges this way.
+//! A swarm generates harsher faults than a user would choose, so it always uses this option.
 
-use std::any::Any;
 use std::borrow::Cow;
 
-use super::discount::{discounted, has_kills, loses_its_quorum, until_all_is_lost};
+use super::discount::{discounted, has_kills, loses_quorum, until_total_state_loss};
 use super::results::report;
 use super::{Check, CheckOutcome, Layout, Results, evidence};
 use crate::check::txn::Anomaly;
-use crate::check::{CheckError, CheckReport, Options, Verdict};
+use crate::check::{CheckReport, Options, Verdict};
 use crate::history::History;
 use crate::runner::{Convergence, Outcome, RequestResult, TestConfig};
 use crate::workload::{LossOnKill, WorkloadKind};
 
-/// The number of declined requests up to which chance explains that none succeeded. One `cas` in five finds the value
-/// that it expects, so a correct register declines this many in a row with a probability of 2 in 100 million.
+/// The maximum number of declined requests, with no successes, that can be attributed to chance. One `cas` in five
+/// finds its expected value, so a correct register declines this many in a row with a probability of 2 in 100 million.
 const MAX_DECLINED: usize = 80;
 
-/// The workload's check of a history from which the losses of killed nodes may have been discounted.
+/// The result of checking a history after discounting the data that killed nodes may have lost.
 pub struct Excused<'a> {
-    /// The history that Maelstrom's checker was given.
+    /// The history that was passed to the workload's checker.
     pub(super) history: Cow<'a, History>,
-    /// The report of that checker.
+    /// The checker's report.
     pub report: Box<dyn CheckReport>,
-    /// The report whose strict checks count, if they needed another history.
+    /// The report for the strict checks, if they needed a different history.
     pub(super) strict_report: Option<Box<dyn CheckReport>>,
 }
 
 impl TestConfig {
-    /// Whether a killed node may lose what only it had. A node with a disk may not.
+    /// Returns whether a killed node may lose data that no other node had. A node with a disk may not.
     pub const fn excuses_kills(&self) -> bool {
         self.rules.excuses_faults && !self.durable && !self.power_loss
     }
@@ -46,13 +45,13 @@ pub fn check_after_kills<'a>(
         (None, _) | (_, LossOnKill::Nothing) => (Cow::Borrowed(history), None),
         (Some(layout), LossOnKill::Order) => (Cow::Borrowed(history), Some(discounted(history, layout))),
         (Some(layout), LossOnKill::Values) => (Cow::Owned(discounted(history, layout)), None),
-        (Some(layout), LossOnKill::Everything) => (Cow::Owned(until_all_is_lost(history, layout)), None),
+        (Some(layout), LossOnKill::Everything) => (Cow::Owned(until_total_state_loss(history, layout)), None),
     };
     let strict_report = strictly_judged.map(|history| report(workload, &history, options));
     Excused { report: report(workload, &judged, options), strict_report, history: judged }
 }
 
-/// Turns the findings that the faults excuse into passes, or into unknown verdicts where nothing was checked.
+/// Changes excusable findings to passes, or to unknown verdicts where nothing was checked.
 pub(super) fn apply(checks: &mut [CheckOutcome], outcome: &Outcome, config: &TestConfig, results: &Results) {
     for check in checks {
         match excuse(check, outcome, config, results) {
@@ -63,21 +62,22 @@ pub(super) fn apply(checks: &mut [CheckOutcome], outcome: &Outcome, config: &Tes
     }
 }
 
-/// The verdict that a check has once the faults are allowed for; `None` if they change nothing.
+/// Returns a check's verdict after allowing for the faults, or `None` if the verdict is unchanged.
 fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results: &Results) -> Option<Verdict> {
     let Outcome { history, extended, requests, .. } = outcome;
     let operations = requests.requests.iter().filter(|request| request.f.is_some());
-    let declined = |f| operations.clone().filter(|it| it.f == Some(f) && it.result == RequestResult::Declined).count();
-    let declined = || results.stats.never_succeeded().map(|(f, _)| declined(f));
+    let count_declined =
+        |f| operations.clone().filter(|it| it.f == Some(f) && it.result == RequestResult::Declined).count();
+    let declined = || results.stats.never_succeeded().map(|(f, _)| count_declined(f));
     let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
-    let may_stop = || loss == LossOnKill::Everything && loses_its_quorum(history, Layout::of(config));
-    let is_muting = is_muted_by_faults(outcome, config) && may_follow_from_silence(check.check, config.workload);
+    let may_stop = || loss == LossOnKill::Everything && loses_quorum(history, Layout::of(config));
+    let is_muting = is_muted_by_faults(outcome, config) && may_follow_from_muting(check.check, config.workload);
     match (check.check, check.verdict) {
         (_, Verdict::True) => None,
         _ if is_muting => Some(Verdict::Unknown),
-        // Every write may have been discounted. The comparison of the replicas has still checked them.
+        // All writes may have been discounted, but comparing the replicas still checked them.
         (Check::Workload, Verdict::Unknown) => {
-            let is_undecidable = (&*results.workload as &dyn Any).is::<CheckError>();
+            let is_undecidable = results.check_error().is_some();
             let was_discounted = loss == LossOnKill::Values && has_kills(history) && !is_undecidable;
             (was_discounted && extended.convergence == Some(Convergence::Equal)).then_some(Verdict::True)
         }
@@ -94,19 +94,19 @@ fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results:
     }
 }
 
-/// Whether a node was muted for a late reply that a fault or the network may have delayed.
+/// Returns whether a node was muted for a late reply that a fault or the network may have delayed.
 ///
-/// Maelstrom mutes a node that replies to a client which has timed out. A paused program cannot know that it has, and a
-/// node with a disk may be paused while it stores its reply.
+/// Maelstrom mutes a node that replies to a client after the client has timed out. A paused program cannot know about
+/// the timeout, and a node with a disk may be paused while it persists its reply.
 fn is_muted_by_faults(outcome: &Outcome, config: &TestConfig) -> bool {
     let may_reply_late = config.subject.program().is_some() || config.durable;
     let was_delayed = outcome.requests.fault_free.had_faults() || config.latency.mean_ms > 0;
     may_reply_late && was_delayed && outcome.extended.muted.first().is_some_and(|muted| muted.late_reply)
 }
 
-/// Whether a correct cluster can fail this check once one of its nodes is no longer heard. It can lose values that
-/// way, but it cannot repeat an id or break linearizability.
-fn may_follow_from_silence(check: Check, workload: WorkloadKind) -> bool {
+/// Returns whether a correct cluster can fail this check once one of its nodes is muted. The cluster can then lose
+/// values, but it cannot issue a duplicate ID or violate linearizability.
+fn may_follow_from_muting(check: Check, workload: WorkloadKind) -> bool {
     if matches!(check, Check::Workload | Check::Gloomers) {
         return workload.descriptor().data.has_final_state();
     }

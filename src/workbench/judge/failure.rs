@@ -1,4 +1,5 @@
-//! The failure of a test, and its signature, by which the shrinker and the experiments recognize it in another run.
+//! Describes a test's failure, and derives the signature by which the shrinker and the experiments recognize the same
+//! failure in another run.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,7 +13,7 @@ use crate::edn::Value;
 use crate::quote::cut;
 use crate::runner::{Crash, TestError};
 
-/// The maximum length of a reason or of a node's output in the description of a failure, in characters.
+/// The maximum number of characters of a finding or of a node's output that a description quotes.
 const MAX_QUOTE: usize = 160;
 
 /// The failure of a test.
@@ -20,16 +21,16 @@ const MAX_QUOTE: usize = 160;
 pub struct Failure {
     /// The kind of failure.
     pub signature: Signature,
-    /// One line with its details.
+    /// A one-line description.
     pub description: String,
 }
 
-/// The kind of a failure, without its nodes, values and times.
+/// Identifies a kind of failure, independently of the nodes, values and times involved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signature {
-    /// The name of the check that failed, or `crashed`, or `start` for a test that could not begin.
+    /// The name of the failed check, or `crashed`, or `start` if the test could not start.
     check: String,
-    /// The names of the anomalies; for crashes, the nodes' last error messages without their numbers.
+    /// The names of the anomalies. For a crash, the nodes' last error messages with numbers removed.
     anomalies: BTreeSet<String>,
 }
 
@@ -38,18 +39,18 @@ impl Signature {
         Self { check: check.to_owned(), anomalies: anomalies.into_iter().map(Into::into).collect() }
     }
 
-    /// Whether two tests fail in the same way: the same check found at least one common anomaly. A smaller test often
-    /// shows only some of the anomalies of a larger one.
+    /// Returns whether two tests fail in the same way: the same check failed, with at least one anomaly in common. A
+    /// smaller test often shows only some of a larger test's anomalies.
     pub fn matches(&self, other: &Self) -> bool {
         self == other || self.check == other.check && !self.anomalies.is_disjoint(&other.anomalies)
     }
 
-    /// Whether this check failed.
+    /// Returns whether `check` is the check that failed.
     pub fn is_of(&self, check: Check) -> bool {
         self.check == check.name()
     }
 
-    /// The entry `:signature` of the results.
+    /// Returns the `:signature` entry of the results map.
     pub fn to_edn(&self) -> Value {
         let anomalies = Value::lines(self.anomalies.iter().cloned().collect());
         Value::record([("check", self.check.as_str().into()), ("anomalies", anomalies)])
@@ -65,15 +66,17 @@ impl Failure {
         }
     }
 
-    /// The failure of a test in which these nodes crashed; `None` if there are none.
+    /// Returns the failure of a test with these crashes, or `None` if there were none.
     pub fn of_crashes(crashes: &[Crash]) -> Option<Self> {
         let Crash { node, status, after, output_tail } = crashes.first()?;
         let kinds = crashes.iter().map(|crash| kind_of_cause(&crash.output_tail.stderr));
-        let description = format!("{node} died after {:.1} s ({status}){}", after.as_secs_f64(), stderr(output_tail));
+        let seconds = after.as_secs_f64();
+        let description = format!("{node} crashed after {seconds:.1} s ({status}){}", stderr(output_tail));
         Some(Self { signature: Signature::new("crashed", kinds), description })
     }
 
-    pub(super) fn of_error(error: &TestError) -> Self {
+    /// Returns the failure of a test that ended with `error`.
+    pub fn of_error(error: &TestError) -> Self {
         let (anomaly, description) = describe(error);
         Self { signature: Signature::new("start", [anomaly]), description }
     }
@@ -85,7 +88,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The name of an error that ended a test, and its description with the crash output of the node.
+/// Returns the anomaly name for an error that ended a test, and a description that includes the node's crash output.
 pub(super) fn describe(error: &TestError) -> (&'static str, String) {
     match error {
         TestError::Unready { output_tail, .. } => ("not-ready", format!("{error}{}", stderr(output_tail))),
@@ -94,7 +97,7 @@ pub(super) fn describe(error: &TestError) -> (&'static str, String) {
     }
 }
 
-/// The error that a node wrote to stderr, as the end of a sentence; empty if it wrote none.
+/// Returns a clause that quotes the error in a node's stderr, or an empty string if there is none.
 fn stderr(output_tail: &OutputTail) -> String {
     cause(&output_tail.stderr)
         .map_or_else(String::new, |cause| format!("; it wrote to stderr: {}", cut(&cause, MAX_QUOTE)))
@@ -127,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_description_is_cut() {
+    fn a_long_description_is_truncated() {
         let description = failure(Check::Workload, &["lost"], &"1, ".repeat(1000)).to_string();
         assert!(description.ends_with('…') && description.len() < 2 * MAX_QUOTE, "{description}");
     }

@@ -1,6 +1,6 @@
-//! Checks the reads with which every client ends, ten seconds after the heal.
+//! Checks the final read that every client performs ten seconds after the faults heal.
 //!
-//! The replicas are compared ten seconds later still, and that comparison does not look for lost values.
+//! The replica comparison does not cover this: it happens another ten seconds later and does not look for lost values.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use crate::history::{History, Op, OpKind};
 use crate::runner::TestConfig;
 use crate::workload::Agreement;
 
-/// Fails if a final read did not succeed, if two of them differ, or if all of them lack an acknowledged value. `None`
-/// if the workload does not expect agreement, or its checker has already rejected the history.
+/// Fails if a final read did not succeed, if two final reads differ, or if all of them lack an acknowledged value.
+/// Returns `None` if the workload does not require agreement, or if its checker has already rejected the history.
 pub(super) fn check(history: &History, config: &TestConfig, results: &Results) -> Option<CheckOutcome> {
     let expected = config.workload.descriptor().swarm.final_reads;
     (expected != Agreement::None && results.workload.verdict() != Verdict::False).then(|| {
@@ -43,7 +43,7 @@ fn first_violation(history: &History, config: &TestConfig, expected: Agreement) 
     Some(violation("lost", format!("{} acknowledged {}, but no final read returned it", node(lost), lost.value)))
 }
 
-/// The elements of a set, or the one value of a counter.
+/// Returns the elements of a set, or the single value of a counter.
 fn contents(value: &Value) -> BTreeSet<i64> {
     match value.items() {
         Some(items) => items.filter_map(|item| item.as_int()).collect(),

@@ -1,8 +1,9 @@
-//! Checks that no node, and not the cluster as a whole, has stopped serving clients for good.
+//! Checks that neither a node nor the whole cluster has permanently stopped serving clients.
 //!
-//! Maelstrom checks safety only: one successful operation of each kind satisfies it, and a deadlock right after that
-//! passes. A finding here needs an unbroken run of failed requests that lasts until the end of the test, and some of
-//! these requests must have had a fair chance: they were sent long after the last fault healed.
+//! Maelstrom checks only safety: one successful operation of each kind satisfies it, so a cluster that deadlocks right
+//! afterwards passes. This check reports a stall only for an unbroken series of failed requests that lasts until the
+//! end of the test. Some of those requests must have had a fair chance, meaning that they were sent long after the last
+//! fault healed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,38 +13,38 @@ use crate::check::Violation;
 use crate::runner::{RECOVERY, RequestLog, RequestRecord, RequestResult, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
 
-/// A node is silent after this many timeouts: a single one may be a dropped reply.
+/// The number of timeouts after which a node counts as silent. A single timeout may be a dropped reply.
 const MIN_TIMEOUTS: usize = 2;
 
-/// Any other stall has at least this many failed requests, because a correct node on a slow network fails some, too.
+/// The minimum number of failed requests in any other stall. A correct node on a slow network also fails a few.
 const MIN_FAILURES: usize = 6;
 
-/// A stall lasts at least this long, which is the longest timeout of a client.
-const MIN_LENGTH: Duration = Duration::from_secs(5);
+/// The minimum duration of a stall, equal to the longest client timeout.
+const MIN_DURATION: Duration = Duration::from_secs(5);
 
-/// The time after a heal in which most clusters have elected a leader.
+/// The time within which most clusters elect a leader after a fault heals.
 const SHORT_RECOVERY: Duration = Duration::from_secs(2);
 
-/// The number of nodes that a finding names.
+/// The maximum number of nodes that a finding lists before it counts the rest.
 const MAX_NAMED: usize = 5;
 
-/// A run of failed requests that lasts until the end of the test.
+/// A series of failed requests that lasts until the end of the test.
 struct Stall {
-    /// When the first of the requests was sent.
+    /// The send time of the first failed request.
     since: Duration,
     requests: usize,
-    /// The number of the requests that had a fair chance.
+    /// The number of failed requests that had a fair chance.
     fair_requests: usize,
-    /// The nodes that failed a request although it had a fair chance.
+    /// The nodes that failed a request that had a fair chance.
     nodes: BTreeSet<usize>,
 }
 
-/// Fails if nodes or the cluster stopped for good.
+/// Fails if a node or the whole cluster stalled permanently.
 pub(super) fn check(log: &RequestLog, config: &TestConfig) -> CheckOutcome {
-    let aborted = log.aborted.as_ref().map(|why| violation("aborted", format!("after the history had ended, {why}")));
-    let mut violations = aborted.map_or_else(|| of_nodes(log, config), |aborted| vec![aborted]);
+    let aborted = log.aborted.as_ref().map(|why| violation("aborted", format!("after the history ended, {why}")));
+    let mut violations = aborted.map_or_else(|| node_stalls(log, config), |aborted| vec![aborted]);
     if violations.is_empty() {
-        violations.extend(of_cluster(log, config));
+        violations.extend(cluster_violation(log, config));
     }
     CheckOutcome::of(Check::Progress, &violations, &["report.html", "history.txt", "node-logs"])
 }
@@ -51,56 +52,59 @@ pub(super) fn check(log: &RequestLog, config: &TestConfig) -> CheckOutcome {
 /// The ways in which one node can stall.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Symptom {
-    /// It answers no request.
+    /// The node does not reply to any request.
     Silent,
-    /// It answers only with errors.
+    /// The node replies only with errors.
     Failing,
-    /// It fails every request for this operation, and may serve others.
+    /// The node fails every request for this operation, but may serve other operations.
     FailingOperation(&'static str),
 }
 
-/// Finds nodes that have stalled; a finding names all nodes with the same symptom.
-fn of_nodes(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
+/// Finds stalled nodes. Nodes with the same symptom share one finding.
+fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
     let mut by_node = vec![Vec::new(); config.nodes.len()];
     log.requests.iter().for_each(|request| by_node[request.node].push(request));
     let mut by_symptom: BTreeMap<Symptom, Vec<Stall>> = BTreeMap::new();
-    for (symptom, stall) in by_node.iter().filter_map(|requests| of_node(requests, log, config)) {
+    for (symptom, stall) in by_node.iter().filter_map(|requests| node_stall(requests, log, config)) {
         by_symptom.entry(symptom).or_default().push(stall);
     }
     let finding = |(symptom, stalls): (Symptom, Vec<Stall>)| {
         let (anomaly, what, how) = match symptom {
-            Symptom::Silent => ("silent-node", "stopped answering".to_owned(), "timed out"),
+            Symptom::Silent => ("silent-node", "stopped replying".to_owned(), "timed out"),
             Symptom::Failing => ("failing-node", "stopped working".to_owned(), "failed"),
             Symptom::FailingOperation(f) => ("failing-operation", format!("stopped serving {f}"), "failed"),
         };
         let since = stalls.iter().map(|stall| stall.since).min().expect("a node has the symptom").as_secs_f64();
         let nodes: Vec<_> = stalls.iter().flat_map(|stall| &stall.nodes).map(|node| &*config.nodes[*node]).collect();
-        let (nodes, first) = (list(&nodes), if stalls.len() > 1 { ", the first" } else { "" });
+        let (nodes, first) = (list(&nodes), if stalls.len() > 1 { ", starting" } else { "" });
         let requests: usize = stalls.iter().map(|stall| stall.requests).sum();
-        let sentence =
-            format!("{nodes} {what} for good{first} at {since:.2} s: {requests} requests {how}{}", healed(log));
+        let sentence = format!(
+            "{nodes} permanently {what}{first} at {since:.2} s: {requests} requests {how}{}",
+            healed_clause(log)
+        );
         Violation { anomaly, count: stalls.len(), sentence }
     };
     by_symptom.into_iter().map(finding).collect()
 }
 
-/// The stall of the node that got these requests, if any.
-fn of_node(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig) -> Option<(Symptom, Stall)> {
+/// Returns the stall of the node that received these requests, if any.
+fn node_stall(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig) -> Option<(Symptom, Stall)> {
     let works = |result: RequestResult| result.is_healthy(config.workload.descriptor().data);
-    let of_operations = by_operation(requests).into_iter().filter_map(|(f, requests)| {
+    let operation_stalls = by_operation(requests).into_iter().filter_map(|(f, requests)| {
         let stall = stall(&requests, log, RECOVERY, works).filter(|stall| stall.fair_requests >= MIN_FAILURES)?;
         Some((Symptom::FailingOperation(f), stall))
     });
-    let of_operation = of_operations.min_by_key(|(_, stall)| stall.since);
-    // A node that fails only its writes looks dead if its last requests happen to be writes.
-    let is_total = |whole: &Stall| of_operation.as_ref().is_none_or(|(_, part)| whole.since <= part.since + MIN_LENGTH);
+    let operation_stall = operation_stalls.min_by_key(|(_, stall)| stall.since);
+    // A node that fails only writes looks completely stalled if its last requests happen to be writes.
+    let is_total =
+        |whole: &Stall| operation_stall.as_ref().is_none_or(|(_, part)| whole.since <= part.since + MIN_DURATION);
     let silent = stall(requests, log, RECOVERY, |result| result != RequestResult::Timeout).filter(is_total);
     let failing =
         stall(requests, log, RECOVERY, works).filter(|stall| stall.requests >= MIN_FAILURES && is_total(stall));
-    silent.map(|stall| (Symptom::Silent, stall)).or(failing.map(|stall| (Symptom::Failing, stall))).or(of_operation)
+    silent.map(|stall| (Symptom::Silent, stall)).or(failing.map(|stall| (Symptom::Failing, stall))).or(operation_stall)
 }
 
-/// Groups requests by their operations, without those that compare the replicas.
+/// Groups requests by operation, skipping the requests that compare the replicas.
 fn by_operation<'a>(requests: &[&'a RequestRecord]) -> BTreeMap<&'static str, Vec<&'a RequestRecord>> {
     let mut by_f: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (f, request) in requests.iter().filter_map(|request| Some((request.f?, *request))) {
@@ -109,20 +113,21 @@ fn by_operation<'a>(requests: &[&'a RequestRecord]) -> BTreeMap<&'static str, Ve
     by_f
 }
 
-/// Finds a cluster in which no node serves any operation, or one kind of operation, any more.
-fn of_cluster(log: &RequestLog, config: &TestConfig) -> Option<Violation> {
+/// Detects a cluster in which all nodes have stopped serving every operation, or one kind of operation.
+fn cluster_violation(log: &RequestLog, config: &TestConfig) -> Option<Violation> {
     let operations: Vec<_> = log.requests.iter().filter(|request| request.f.is_some()).collect();
     let by_f = by_operation(&operations);
     std::iter::once(("operation", operations)).chain(by_f).find_map(|(what, requests)| {
         let Stall { since, requests, .. } = cluster_stall(&requests, log, config, RECOVERY)?;
         let since = since.as_secs_f64();
-        let sentence = format!("no {what} succeeded from {since:.2} s on: {requests} requests failed{}", healed(log));
+        let sentence =
+            format!("no {what} succeeded after {since:.2} s: {requests} requests failed{}", healed_clause(log));
         Some(violation("no-progress", sentence))
     })
 }
 
-/// The time since which the cluster has served nothing, if faults healed afterwards. The cluster may only have needed
-/// longer to recover, so this is no proof of a stall.
+/// Returns the time at which the cluster stopped serving requests, if it did not resume after the faults healed. This
+/// does not prove a stall, because the cluster may just need longer to recover.
 pub(super) fn unserved_after_heal(log: &RequestLog, config: &TestConfig) -> Option<Duration> {
     let requests: Vec<_> = log.requests.iter().collect();
     cluster_stall(&requests, log, config, SHORT_RECOVERY)
@@ -130,7 +135,7 @@ pub(super) fn unserved_after_heal(log: &RequestLog, config: &TestConfig) -> Opti
         .map(|stall| stall.since)
 }
 
-/// A stall in which every node was asked, since one that was not might be the leader.
+/// Finds a stall that involves every node. A node that received no request might be a working leader.
 fn cluster_stall(
     requests: &[&RequestRecord],
     log: &RequestLog,
@@ -141,8 +146,8 @@ fn cluster_stall(
         .filter(|stall| stall.requests >= MIN_FAILURES && stall.nodes.len() == config.nodes.len())
 }
 
-/// The stall with which these requests end, if any; `is_good` recognizes the results that break a stall. A request
-/// had a fair chance if it was sent at least `margin` after the last heal.
+/// Finds the stall at the end of `requests`, if any. `is_good` identifies the results that end a stall. A request had a
+/// fair chance if it was sent at least `margin` after the last fault healed.
 fn stall(
     requests: &[&RequestRecord],
     log: &RequestLog,
@@ -157,11 +162,11 @@ fn stall(
     let until = fair.clone().map(|request| request.ended).max()?;
     let (requests, fair_requests) = (failed.count(), fair.clone().count());
     let stall = Stall { since, requests, fair_requests, nodes: fair.map(|request| request.node).collect() };
-    (stall.requests >= MIN_TIMEOUTS && until >= since + MIN_LENGTH).then_some(stall)
+    (stall.requests >= MIN_TIMEOUTS && until >= since + MIN_DURATION).then_some(stall)
 }
 
-/// The end of a finding's sentence, which rules out the faults as its cause.
-fn healed(log: &RequestLog) -> String {
+/// Returns a clause that rules out the faults as the cause of a stall, or an empty string if there were no faults.
+fn healed_clause(log: &RequestLog) -> String {
     if log.fault_free.had_faults() {
         format!(", even {} s after all faults had healed", RECOVERY.as_secs())
     } else {
@@ -169,7 +174,7 @@ fn healed(log: &RequestLog) -> String {
     }
 }
 
-/// `n0`, `n0 and n1`, or `n0, n1, n2, n3, n4 and 20 more nodes`.
+/// Formats a list such as `n0`, `n0 and n1` or `n0, n1, n2, n3, n4 and 20 more nodes`.
 fn list(names: &[&str]) -> String {
     match names {
         [first @ .., last] if (2..=MAX_NAMED + 1).contains(&names.len()) => format!("{} and {last}", first.join(", ")),

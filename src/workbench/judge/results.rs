@@ -1,11 +1,13 @@
-//! The results of a run: the reports of all checkers, and what this workbench measures beyond Maelstrom.
+//! The results of a run: every checker's report, plus the measurements that Maelstrom does not make.
+
+use std::any::Any;
 
 use super::Check;
 use crate::check::availability::{self, AvailabilityReport};
 use crate::check::exceptions::{self, ExceptionsReport};
 use crate::check::net::{self, NetReport};
 use crate::check::stats::{self, StatsReport};
-use crate::check::{CheckReport, Options, Verdict};
+use crate::check::{CheckError, CheckReport, Options, Verdict};
 use crate::cluster::crash_output::DataRace;
 use crate::edn::Value;
 use crate::history::History;
@@ -14,32 +16,32 @@ use crate::runner::{Convergence, Extended, Throughput};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The results of a run: the report of each checker.
+/// The reports of all checkers on one run.
 #[derive(Debug)]
 pub struct Results {
-    /// Exceptions of clients.
+    /// The exceptions that clients recorded.
     pub exceptions: ExceptionsReport,
-    /// Counts of operations by outcome.
+    /// Operation counts by outcome.
     pub stats: StatsReport,
     /// Whether enough operations succeeded.
     pub availability: AvailabilityReport,
     /// Message counts; `None` for a stored history, which does not record them.
     pub net: Option<NetReport>,
-    /// The report of the workload's checker.
+    /// The workload checker's report.
     pub workload: Box<dyn CheckReport>,
-    /// The report whose strict checks count, if it is not [`Results::workload`].
+    /// The report to use for the strict checks, if it differs from [`Results::workload`].
     pub strict_workload: Option<Box<dyn CheckReport>>,
-    /// What Maelstrom does not report; `None` for a stored history.
+    /// The measurements that Maelstrom does not report; `None` for a stored history.
     pub extended: Option<Extended>,
 }
 
-/// The report of the workload's checker, which is its error if it cannot decide.
+/// Runs the workload's checker. If the checker cannot reach a verdict, its error serves as the report.
 pub(super) fn report(workload: WorkloadKind, history: &History, options: &Options) -> Box<dyn CheckReport> {
     workload.check(history, options).unwrap_or_else(|problem| Box::new(problem))
 }
 
 impl Results {
-    /// Adds the checkers that every workload has to the workload's report.
+    /// Combines the workload checker's report with the checks that apply to every workload.
     pub(super) fn with_report(
         workload: Box<dyn CheckReport>,
         history: &History,
@@ -57,7 +59,17 @@ impl Results {
         }
     }
 
-    /// The report of each check, except those for which [`Check::is_strict`] holds.
+    /// Returns the workload checker's report if it has type `T`.
+    pub(super) fn workload_as<T: Any>(&self) -> Option<&T> {
+        (&*self.workload as &dyn Any).downcast_ref()
+    }
+
+    /// Returns the error that kept the workload checker from reaching a verdict, if any.
+    pub(super) fn check_error(&self) -> Option<&CheckError> {
+        self.workload_as()
+    }
+
+    /// Returns the report of each check that is not [strict](Check::is_strict).
     pub fn reports(&self) -> impl Iterator<Item = (Check, &dyn CheckReport)> {
         let plots = [(Check::Perf, &Plots::Perf), (Check::Timeline, &Plots::Timeline)];
         let plots = plots.map(|(check, plots)| (check, plots as &dyn CheckReport));
@@ -70,12 +82,12 @@ impl Results {
         plots.into_iter().chain(before).chain(net).chain([(Check::Workload, &*self.workload)])
     }
 
-    /// Maelstrom's verdict on the run.
+    /// Returns Maelstrom's verdict on the run.
     pub fn verdict(&self) -> Verdict {
         self.reports().map(|(_, report)| report.verdict()).fold(Verdict::True, Verdict::merge)
     }
 
-    /// The whole map of results, with the judge's entries under `:gloomers` and its verdict as `:valid?`.
+    /// Returns the full results map, with the `judged` entries under `:gloomers` and `verdict` as `:valid?`.
     pub(super) fn to_edn(&self, judged: Vec<(&'static str, Value)>, verdict: Verdict) -> Value {
         let parts = self.reports().map(|(check, report)| (check.name(), report.to_edn()));
         let extended = self.extended.as_ref().map(|extended| (Check::Gloomers.name(), extended.to_edn(judged)));
@@ -164,7 +176,7 @@ impl Extended {
     }
 }
 
-/// The `:main-phase` entry; times in seconds.
+/// Returns the `:main-phase` entry. Times are in seconds.
 fn main_phase(throughput: &Throughput) -> Value {
     let Throughput { asked, begun, lasted, saturated, .. } = throughput;
     let seconds = |time: &Duration| Value::Float((time.as_secs_f64() * 1e3).round() / 1e3);
@@ -182,14 +194,15 @@ fn main_phase(throughput: &Throughput) -> Value {
 mod tests {
     use super::*;
     use crate::check::tests::history;
-    use crate::judge::{Assessment, judge_history};
+    use crate::judge::Assessment;
+    use crate::judge::testing::judge_history;
 
     fn judged(history: &History) -> Assessment {
         judge_history(WorkloadKind::UniqueIds, history, &Options::default(), Some(&net::Counts::default()), false)
     }
 
     #[test]
-    fn results_have_their_parts_in_the_order_of_maelstrom() {
+    fn the_results_map_has_maelstroms_key_order() {
         let history = history(&["0 invoke generate nil", "0 ok generate 1"]);
         let judged = judged(&history);
         let (edn, results) = (judged.to_edn(), judged.results);
@@ -210,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_that_do_not_pair_make_every_workload_unknown() {
+    fn unpaired_operations_make_the_verdict_unknown() {
         let stray = ["0 invoke generate nil", "0 ok generate 1", "0 ok generate 2"];
         let twice = ["0 invoke generate nil", "0 invoke generate nil", "0 ok generate 1"];
         for (lines, why) in [(stray, "has no operation under way"), (twice, "is not over")] {

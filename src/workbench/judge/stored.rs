@@ -1,10 +1,12 @@
 //! Judges a stored history for `gloomers check`.
 //!
-//! The verdict differs from Maelstrom's in three ways. A history in which the checker had nothing to check is unknown.
-//! A read that contradicts the requested property is invalid, even if Maelstrom does not check that property. And the
-//! user can turn off the rule that every kind of operation must succeed at least once.
+//! The verdict differs from Maelstrom's in three ways:
+//!
+//! - If the checker had nothing to check, the verdict is unknown.
+//! - A read that contradicts the requested property makes the history invalid, even if Maelstrom does not check that
+//!   property.
+//! - The user can turn off the rule that every kind of operation must succeed at least once.
 
-use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -20,7 +22,7 @@ use crate::history::{History, Op, OpKind};
 use crate::quote::{quote, shell_word};
 use crate::workload::{Data, WorkloadKind, shape};
 
-/// The further fields of operations that a checker reads, or that Maelstrom records and that bear on no verdict.
+/// The extra operation fields that a checker reads, or that Maelstrom records without any effect on the verdict.
 const KNOWN_FIELDS: [&str; 10] = [
     "key",
     "final?",
@@ -34,13 +36,13 @@ const KNOWN_FIELDS: [&str; 10] = [
     "unseen",
 ];
 
-/// The maximum number of unknown fields that a note names.
+/// The maximum number of unknown fields that a note lists.
 const MAX_FIELDS_NAMED: usize = 8;
 
-/// The rules for a stored history, beside the [`Options`] of the checkers.
+/// The rules for judging a stored history, in addition to the checkers' [`Options`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct StoredRules {
-    /// Whether the strict checks count.
+    /// Whether the strict checks affect the verdict.
     pub is_strict: bool,
     /// Whether Maelstrom's statistics rule is turned off.
     pub ignores_stats: bool,
@@ -51,7 +53,7 @@ pub struct StoredRules {
 pub struct StoredJudgement {
     /// The checks and the verdict.
     pub assessment: Assessment,
-    /// The facts that the reader needs in order to interpret the verdict.
+    /// Notes that help the user interpret the verdict.
     pub notes: Vec<Note>,
 }
 
@@ -64,11 +66,11 @@ pub enum Note {
     UnusedOption(&'static str, WorkloadKind),
     /// No checker reads these fields.
     UnusedFields(Vec<String>),
-    /// This many operations have an earlier time than the one before them.
+    /// This many operations have an earlier time than their predecessor.
     TimeStepsBack(usize),
-    /// The history fails the statistics rule for this reason, but the rule does not count.
+    /// The history fails the statistics rule for this reason, but the rule was not applied.
     StatsNotCounted(String),
-    /// A register was found with this value before any write to it.
+    /// A register returned this value before any write to it.
     SuspectedInitialValue(Value),
     /// This many reads of registers returned nil, although the registers have an initial value.
     NilReads(usize),
@@ -76,13 +78,13 @@ pub enum Note {
     OnlyFailedCas,
     /// Transactions are shown with nil in place of this initial value.
     InitialValueAsNil(Value),
-    /// The history of kafka does not record the committed offsets.
+    /// The kafka history does not record committed offsets.
     NoCommittedOffsets,
 }
 
-/// Why a history does not show the property of its workload.
+/// The reason why a history provides no evidence for its workload's property.
 #[derive(Debug, Clone, PartialEq)]
-enum Unjudged {
+enum CoverageGap {
     NoSuccess,
     NoRead,
     /// Knossos accepts a read of nil in every state of a register.
@@ -91,7 +93,7 @@ enum Unjudged {
     NoDependency,
     /// None of the requested consistency models is checked.
     NoModel,
-    /// A counter has no final read; it has this key, if there are several counters.
+    /// A counter has no final read. Holds the counter's key if there are several counters.
     NoFinalRead(Option<Value>),
 }
 
@@ -109,21 +111,22 @@ pub fn judge_stored(
     count_requested_violations(&mut checks, &results);
 
     let is_vacuous = |it: &CheckOutcome| it.check == Check::Workload && it.anomalies == [Anomaly::EmptyGraph.name()];
-    let is_of_reads =
+    let checks_reads =
         |check| matches!(check, Check::Workload | Check::Reads) || rules.is_strict && check == Check::Gloomers;
-    let is_refuted = checks.iter().any(|it| it.verdict == Verdict::False && is_of_reads(it.check) && !is_vacuous(it));
-    let has_checked_guarantees = report::<TxnReport>(&results).is_some_and(|it| it.has_checked_guarantees);
-    let unjudged = unjudged(workload.descriptor().data, history, options, &results)
-        .or_else(|| (checks.iter().any(is_vacuous) && !has_checked_guarantees).then_some(Unjudged::NoDependency))
+    let is_refuted = checks.iter().any(|it| it.verdict == Verdict::False && checks_reads(it.check) && !is_vacuous(it));
+    let has_checked_guarantees = results.workload_as::<TxnReport>().is_some_and(|it| it.has_checked_guarantees);
+    let coverage_gap = coverage_gap(workload.descriptor().data, history, options, &results)
+        .or_else(|| (checks.iter().any(is_vacuous) && !has_checked_guarantees).then_some(CoverageGap::NoDependency))
         .filter(|_| !is_refuted);
     checks.retain(|check| !is_vacuous(check));
-    if let Some(unjudged) = &unjudged {
-        let outcome = CheckOutcome::of(Check::Coverage, &[violation(unjudged.name(), unjudged.to_string())], &[]);
+    if let Some(coverage_gap) = &coverage_gap {
+        let outcome =
+            CheckOutcome::of(Check::Coverage, &[violation(coverage_gap.name(), coverage_gap.to_string())], &[]);
         checks.push(CheckOutcome { verdict: Verdict::Unknown, ..outcome });
     }
 
-    // Status 1 would suggest that a violation was found in a history that nobody could check.
-    if rules.ignores_stats || unjudged.is_some() {
+    // Exit status 1 would suggest that a violation was found, although the history could not be checked.
+    if rules.ignores_stats || coverage_gap.is_some() {
         let stats = checks.extract_if(.., |outcome| outcome.check == Check::Stats);
         notes.extend(stats.filter(|it| it.verdict == Verdict::False).map(|it| Note::StatsNotCounted(it.why)));
     }
@@ -131,12 +134,12 @@ pub fn judge_stored(
 }
 
 impl StoredJudgement {
-    /// Whether the history passes every check except Maelstrom's statistics rule.
+    /// Returns whether the history passes every check except Maelstrom's statistics rule.
     pub fn fails_only_stats(&self) -> bool {
         self.assessment.not_passed().map(|outcome| outcome.check).eq([Check::Stats])
     }
 
-    /// The whole map of results for the history of this name.
+    /// Returns the full results map. `name` identifies the history.
     pub fn to_edn(&self, name: &str) -> Value {
         let Assessment { results, warnings, verdict, .. } = &self.assessment;
         let findings = |outcomes: &mut dyn Iterator<Item = &CheckOutcome>| {
@@ -154,7 +157,7 @@ impl StoredJudgement {
     }
 }
 
-/// Moves the requested violations from the strict check of the workload to a check that always counts.
+/// Moves the requested violations from the workload's strict check to a check that always affects the verdict.
 fn count_requested_violations(checks: &mut Vec<CheckOutcome>, results: &Results) {
     let requested = results.workload.requested_violations();
     if requested.is_empty() {
@@ -166,12 +169,7 @@ fn count_requested_violations(checks: &mut Vec<CheckOutcome>, results: &Results)
     checks.extend([CheckOutcome::of(Check::Reads, &requested, &[]), CheckOutcome::of(Check::Gloomers, &others, &[])]);
 }
 
-/// The report of the workload's checker, if it has this type.
-fn report<T: Any>(results: &Results) -> Option<&T> {
-    (&*results.workload as &dyn Any).downcast_ref()
-}
-
-/// Whether a history of registers has a successful write and a failed `cas`, and no other operation succeeded.
+/// Returns whether a register history has a failed `cas` and at least one success, and all successes are writes.
 fn has_only_failed_cas(history: &History) -> bool {
     let has_failed_cas = history.client_ops().any(|(_, op)| op.f == "cas" && op.kind == OpKind::Fail);
     has_failed_cas && successes(history).next().is_some() && successes(history).all(|op| op.f == "write")
@@ -181,14 +179,14 @@ fn successes(history: &History) -> impl Iterator<Item = &Op> {
     history.client_ops().map(|(_, op)| op).filter(|op| op.kind == OpKind::Ok)
 }
 
-/// Whether an operation on a register returned nil.
+/// Returns whether `op` is a register read that returned nil.
 fn is_nil_read(op: &Op) -> bool {
     op.f == "read" && shape::item(&op.value, 1).is_some_and(|value| value.is_nil())
 }
 
-fn unjudged(data: Data, history: &History, options: &Options, results: &Results) -> Option<Unjudged> {
+fn coverage_gap(data: Data, history: &History, options: &Options, results: &Results) -> Option<CoverageGap> {
     if successes(history).next().is_none() {
-        return Some(Unjudged::NoSuccess);
+        return Some(CoverageGap::NoSuccess);
     }
     if data == Data::Registers && has_only_failed_cas(history) {
         return None;
@@ -202,11 +200,11 @@ fn unjudged(data: Data, history: &History, options: &Options, results: &Results)
         }
     };
     if !successes(history).any(observes) {
-        return Some(Unjudged::NoRead);
+        return Some(CoverageGap::NoRead);
     }
     match data {
         Data::Registers => {
-            successes(history).filter(|op| observes(op)).all(is_nil_read).then_some(Unjudged::OnlyNilReads)
+            successes(history).filter(|op| observes(op)).all(is_nil_read).then_some(CoverageGap::OnlyNilReads)
         }
         Data::Counter => {
             let lacks_final = |history: &History| !successes(history).any(|op| op.f == "read" && op.is_final());
@@ -214,7 +212,7 @@ fn unjudged(data: Data, history: &History, options: &Options, results: &Results)
                 Some(keys) => keys.into_iter().find(|(_, of)| lacks_final(of)).map(|(key, _)| Some(key)),
                 None => lacks_final(history).then_some(None),
             }
-            .map(Unjudged::NoFinalRead)
+            .map(CoverageGap::NoFinalRead)
         }
         Data::Lists | Data::Versions => {
             let caveats = results.workload.caveats();
@@ -222,7 +220,7 @@ fn unjudged(data: Data, history: &History, options: &Options, results: &Results)
                 caveats.iter().any(|it| matches!(it, Caveat::Model(model, ModelGap::Everything(_)) if model == name))
             };
             let models = &options.consistency_models;
-            (!models.is_empty() && models.iter().all(is_unchecked)).then_some(Unjudged::NoModel)
+            (!models.is_empty() && models.iter().all(is_unchecked)).then_some(CoverageGap::NoModel)
         }
         Data::Nothing | Data::Ids | Data::Set | Data::Logs => None,
     }
@@ -252,7 +250,7 @@ fn notes(data: Data, history: &History, options: &Options, results: &Results) ->
     let initial = &options.initial_value;
     match data {
         Data::Registers if initial.is_nil() => {
-            let report = report::<LinearizableReport>(results);
+            let report = results.workload_as::<LinearizableReport>();
             notes.extend(report.and_then(LinearizableReport::suspected_initial_value).map(Note::SuspectedInitialValue));
         }
         Data::Registers => {
@@ -260,7 +258,7 @@ fn notes(data: Data, history: &History, options: &Options, results: &Results) ->
             notes.extend((count > 0).then_some(Note::NilReads(count)));
         }
         Data::Versions if initial.is_nil() => {
-            let suspected = report::<TxnReport>(results).and_then(TxnReport::suspected_initial_value);
+            let suspected = results.workload_as::<TxnReport>().and_then(TxnReport::suspected_initial_value);
             let is_accepted = |value: &Value| shape::with_initial_as_nil(history.clone(), value).is_ok();
             notes.extend(suspected.filter(is_accepted).map(Note::SuspectedInitialValue));
         }
@@ -271,7 +269,7 @@ fn notes(data: Data, history: &History, options: &Options, results: &Results) ->
     notes
 }
 
-impl Unjudged {
+impl CoverageGap {
     const fn name(&self) -> &'static str {
         match self {
             Self::NoSuccess => super::evidence::NO_SUCCESS,
@@ -284,24 +282,24 @@ impl Unjudged {
     }
 }
 
-impl fmt::Display for Unjudged {
+impl fmt::Display for CoverageGap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reason = match self {
             Self::NoSuccess => "no operation succeeded",
             Self::NoRead => "no successful operation read anything",
             Self::OnlyNilReads => "every successful read returned nil, which is legal in any state of a register",
             Self::NoDependency => "no operation depends on another",
-            Self::NoModel => "no requested consistency model has a check",
+            Self::NoModel => "none of the requested consistency models has a checker",
             Self::NoFinalRead(key) => {
                 let of = key.as_ref().map(|key| format!(" of key {}", quoted(key))).unwrap_or_default();
                 return write!(
                     f,
-                    "no successful read{of} is marked :final? true, so lost adds cannot be detected; a read without \
-                     the mark may be stale"
+                    "no successful read{of} is marked :final? true, so lost adds cannot be detected (an unmarked read \
+                     may be stale)"
                 );
             }
         };
-        write!(f, "nothing was judged, because {reason}")
+        write!(f, "nothing was checked, because {reason}")
     }
 }
 
@@ -310,32 +308,31 @@ impl fmt::Display for Note {
         match self {
             Self::NotChecked(caveat) => caveat.fmt(f),
             Self::UnusedOption(option, workload) => {
-                write!(f, "{option} has no effect: the workload {} does not use it", workload.name())
+                write!(f, "{option} has no effect on the {} workload", workload.name())
             }
             Self::UnusedFields(fields) => {
                 let more = if fields.len() > MAX_FIELDS_NAMED { ", …" } else { "" };
                 let named: Vec<_> = fields.iter().take(MAX_FIELDS_NAMED).map(|field| quote(field)).collect();
-                write!(f, "no check reads these fields of the operations: {}{more}", named.join(", "))
+                write!(f, "the checkers ignore these operation fields: {}{more}", named.join(", "))
             }
             Self::TimeStepsBack(count) => write!(
                 f,
-                ":time decreases at {count} of the operations; the order in the file was checked, not the order of the \
-                 times"
+                ":time goes backward at {count} of the operations; they were checked in file order, not in time order"
             ),
-            Self::StatsNotCounted(why) => write!(f, "Maelstrom's statistics rule was not counted: {why}"),
+            Self::StatsNotCounted(why) => write!(f, "Maelstrom's statistics rule was not applied: {why}"),
             Self::SuspectedInitialValue(value) => {
                 let option = shell_word(&value.to_string()).into_owned();
                 let value = quoted(value);
-                write!(f, "if the registers begin with the value {value}, pass --initial-value {}", quote(&option))
+                write!(f, "if the registers start with the value {value}, pass --initial-value {}", quote(&option))
             }
             Self::NilReads(count) => write!(
                 f,
-                "{count} of the reads returned nil, which was not compared with the initial value: as in Knossos, nil \
-                 is legal in any state"
+                "{count} of the reads returned nil instead of the initial value; as in Knossos, a read of nil is legal \
+                 in any state"
             ),
             Self::OnlyFailedCas => f.write_str(
-                "no read or cas succeeded; as in Knossos, a cas may fail in any state, so the failures were only \
-                 checked for reporting a written key as missing, which --strict counts",
+                "no read or cas succeeded. As in Knossos, a cas may fail in any state, so the only check was whether a \
+                 cas reported a written key as missing, which fails with --strict",
             ),
             Self::InitialValueAsNil(value) => {
                 write!(f, "the results show each read of the initial value {} as a read of nil", quoted(value))

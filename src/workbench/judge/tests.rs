@@ -1,4 +1,4 @@
-//! The judge on runs of our own nodes that break down in some way after their first requests.
+//! Tests the judge on built-in nodes that are made to break down after their first requests.
 
 use serde_json::{Value as Json, json};
 
@@ -8,20 +8,21 @@ use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::runner::{Host, OverlapRemedy, Remark, Rules, Subject, Unwatched, execute};
 use crate::scenario::Scenario;
+use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
 use gossip_gloomers_runtime::raft::checked::Shown;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 const SWARM: Rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
 
-/// The treatment that a broken node gives to a client's request.
+/// How a broken node handles a client request.
 #[derive(Debug, Clone, Copy)]
 enum Breakdown {
     Ignores,
     Replies { code: i64 },
 }
 
-/// A node that breaks down at one second, for the requests that `is_hit` selects by their type.
+/// A node that breaks down after one second, for the request types that `is_hit` selects.
 struct BreaksDown {
     engine: Box<dyn StateMachine>,
     how: Breakdown,
@@ -81,7 +82,7 @@ fn breaking(config: TestConfig, how: Breakdown, is_hit: fn(&str) -> bool) -> Tes
 }
 
 fn assessed(config: &TestConfig) -> Assessment {
-    assess(&execute(config, &Host::default(), &mut Unwatched).expect("it runs"), config, Budget::Steps)
+    assess(&execute(config, &Host::default(), &mut Unwatched).expect("the test runs"), config, Budget::Steps)
 }
 
 fn failed(assessment: &Assessment) -> Vec<Check> {
@@ -89,7 +90,7 @@ fn failed(assessment: &Assessment) -> Vec<Check> {
 }
 
 #[test]
-fn a_cluster_that_stops_working_fails_the_rules_of_a_swarm_in_every_workload() {
+fn a_cluster_that_stops_working_fails_the_swarm_rules_in_every_workload() {
     for workload in WorkloadKind::ALL {
         let healthy = assessed(&config(workload, SWARM));
         assert_eq!(healthy.verdict, Verdict::True, "{workload:?}: {:?}", healthy.checks);
@@ -114,7 +115,7 @@ fn a_cluster_that_still_reads_but_no_longer_writes_makes_no_progress() {
 }
 
 #[test]
-fn without_strict_a_stall_keeps_maelstroms_verdict_and_is_its_caveat() {
+fn without_strict_a_stall_adds_a_caveat_to_maelstroms_verdict() {
     let plain = assessed(&breaking(config(WorkloadKind::GSet, Rules::default()), Breakdown::Ignores, |_| true));
     assert_eq!((plain.verdict, plain.strict_verdict(), plain.failure()), (Verdict::True, Verdict::False, None));
     assert_eq!((plain.caveat().map(|caveat| caveat.check), plain.word()), (Some(Check::Progress), "stalled"));
@@ -122,7 +123,7 @@ fn without_strict_a_stall_keeps_maelstroms_verdict_and_is_its_caveat() {
 }
 
 #[test]
-fn a_plain_test_finds_a_stall_even_if_it_ends_soon_after_it_and_in_a_partition() {
+fn a_stall_is_found_even_if_the_test_ends_soon_afterwards_during_a_partition() {
     for workload in WorkloadKind::ALL {
         let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, Rules::default()) };
         let has_stalled = |config| assessed(&config).warnings.iter().any(|warning| warning.check == Check::Progress);
@@ -135,7 +136,7 @@ fn a_plain_test_finds_a_stall_even_if_it_ends_soon_after_it_and_in_a_partition()
 fn a_register_that_declines_every_cas_is_excused_only_in_a_short_test() {
     let fails = |seconds| {
         let config = TestConfig { time_limit: Duration::from_secs(seconds), ..config(WorkloadKind::LinKv, SWARM) };
-        // The first operation comes after the breakdown.
+        // The pause delays the first operation until after the breakdown.
         let scenario = Scenario::parse(
             "[[step]]\nat = \"0s\"\ndo = \"pause n0 n1\"\n[[step]]\nat = \"1s\"\ndo = \"resume\"\n",
             &config.nodes,
@@ -148,7 +149,7 @@ fn a_register_that_declines_every_cas_is_excused_only_in_a_short_test() {
 }
 
 #[test]
-fn a_test_without_operations_shows_nothing() {
+fn a_test_without_operations_is_inconclusive() {
     let idle = assessed(&TestConfig { rate: 0.0, ..config(WorkloadKind::Echo, Rules::default()) });
     assert_eq!((idle.verdict, idle.word()), (Verdict::True, "inconclusive"));
 }
@@ -157,7 +158,7 @@ fn a_test_without_operations_shows_nothing() {
 fn the_fault_free_period_leaves_the_history_of_a_workload_with_final_reads_unchanged() {
     let history = |workload, rules| {
         let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, rules) };
-        execute(&config, &Host::default(), &mut Unwatched).expect("it runs").history
+        execute(&config, &Host::default(), &mut Unwatched).expect("the test runs").history
     };
     for workload in WorkloadKind::ALL {
         let (plain, longer) = (history(workload, Rules::default()), history(workload, SWARM));
@@ -167,7 +168,7 @@ fn the_fault_free_period_leaves_the_history_of_a_workload_with_final_reads_uncha
 }
 
 #[test]
-fn the_losses_of_killed_nodes_are_excused_only_on_request() {
+fn data_lost_by_killed_nodes_is_excused_only_on_request() {
     let judged = |seed, excuses_faults| {
         let config = config(WorkloadKind::Broadcast, Rules { excuses_faults, ..Rules::default() });
         let nemesis_interval = Duration::from_millis(300);
@@ -178,7 +179,7 @@ fn the_losses_of_killed_nodes_are_excused_only_on_request() {
 }
 
 #[test]
-fn a_raft_without_disks_may_stop_only_if_half_of_its_nodes_lose_their_memory() {
+fn raft_without_disks_may_stall_only_if_half_of_its_nodes_lose_their_state() {
     let verdict = |killed: &str, breaks_down| {
         let config =
             TestConfig { nodes: TestConfig::numbered(3), concurrency: 6, ..config(WorkloadKind::LinKv, SWARM) };
@@ -204,5 +205,5 @@ fn a_test_whose_operations_never_overlap_names_the_option_that_helps() {
     assert_eq!(remedy(TestConfig { concurrency: 1, ..jittery.clone() }), Some(OverlapRemedy::Concurrency));
     assert_eq!(remedy(TestConfig { rate: 2.0, ..jittery.clone() }), Some(OverlapRemedy::Rate));
     assert_eq!(remedy(jittery), None);
-    assert_eq!(remedy(config(WorkloadKind::Broadcast, Rules::default())), None, "its checker looks for no races");
+    assert_eq!(remedy(config(WorkloadKind::Broadcast, Rules::default())), None, "broadcast does not look for races");
 }

@@ -1,4 +1,4 @@
-//! What a failure needs, as an explanation and as a scenario that repeats it.
+//! Renders the cause of a failure as an explanation, as a results entry and as a scenario that reproduces it.
 
 use std::fs;
 use std::io::Write as _;
@@ -8,112 +8,118 @@ use serde_json::Value as Json;
 
 use super::store::RunFolder;
 use crate::edn::Value;
-use crate::experiments::{Cause, Deed, Difference, NeededLatency, Thing};
+use crate::experiments::{Cause, Deviation, InjectedFault, NeededLatency, OperationSummary};
 use crate::explain::words::counted;
 use crate::explain::{Explanation, Line, Step, Topic};
 use crate::scenario::{Scenario, ScenarioStep, in_words};
 use gossip_gloomers_runtime::time::Duration;
 
-/// How the title begins if the test fails by itself.
-const NO_FAULT: &str = "it takes no injected fault";
+/// The start of the title if the test fails without any fault.
+const NO_FAULT: &str = "no injected fault is needed";
 
-/// The files of a run with the scenario, and with its explanation.
+/// The file in a run's folder that holds the scenario.
 const SCENARIO: &str = "cause.toml";
+
+/// The file in a run's folder that holds the explanation.
 pub const EXPLANATION: &str = "cause.json";
 
-/// Writes the scenario and its explanation, which has the command that runs it, and returns that.
+/// Writes the scenario and its explanation to the run's folder. Returns the explanation, which includes the command
+/// that runs the scenario.
 pub fn explain(cause: &Cause, store: &mut RunFolder) -> Explanation {
-    let scenario = &cause.config.scenario;
-    // The run's own folder is named after the wall clock, and the same seed must give the same command.
-    let file = (!scenario.steps().is_empty()).then(|| store.share(SCENARIO, &scenario.to_toml()));
+    let toml = cause.config.scenario.to_toml();
+    // The same seed must produce the same command, so the command cannot refer to the run's timestamped folder.
+    let file = (!cause.config.scenario.steps().is_empty()).then(|| store.share(SCENARIO, &toml));
     let command = cause.config.command(file.as_deref());
-    // A scenario file cannot name a node whose name has a space or a separator in it.
-    let can_be_run = cause.is_known() && Scenario::parse(&scenario.to_toml(), &cause.config.nodes).is_ok();
+    // A scenario file cannot refer to a node whose name contains a space or a separator.
+    let can_be_run = cause.is_known() && Scenario::parse(&toml, &cause.config.nodes).is_ok();
     let explanation = Explanation { command: can_be_run.then_some(command), ..explanation(cause) };
     store.write(SCENARIO, |file| {
         let text = Line::texts(&explanation.lines(usize::MAX)).join("\n");
         text.lines().try_for_each(|line| writeln!(file, "# {line}"))?;
-        write!(file, "\n{}", cause.config.scenario.to_toml())
+        write!(file, "\n{toml}")
     });
     store.write(EXPLANATION, |file| Ok(serde_json::to_writer(file, &explanation)?));
     explanation
 }
 
 fn explanation(cause: &Cause) -> Explanation {
-    let Cause { needs, is_smallest, else_valid, config, course, latency, differs, is_cut_short, runs } = cause;
-    let passes = if *else_valid { "is valid" } else { "does not fail like this" };
-    let operations = if course.deeds.is_empty() || !needs.is_empty() { course.operations } else { course.deeds.len() };
-    let test = format!("a test of {} on {}", counted(operations, "operation"), counted(config.nodes.len(), "node"));
-    let title = match (needs.len(), is_smallest) {
+    let Cause { needs, is_minimal, others_are_valid, config, trace, latency, deviation, is_cut_short, runs } = cause;
+    let passes = if *others_are_valid { "passes" } else { "does not fail in this way" };
+    let operations =
+        if trace.summaries.is_empty() || !needs.is_empty() { trace.operations } else { trace.summaries.len() };
+    let test = format!("a test with {} on {}", counted(operations, "operation"), counted(config.nodes.len(), "node"));
+    let title = match (needs.len(), is_minimal) {
         (0, false) => "not found".to_owned(),
-        (0, true) if *differs == Difference::Operations => {
-            format!("{NO_FAULT}: {test} fails in the same way")
-        }
-        (0, true) => format!("{NO_FAULT}; no smaller test was found that fails in the same way"),
+        (0, true) if *deviation == Deviation::Operations => format!("{NO_FAULT}: {test} fails in the same way"),
+        (0, true) => format!("{NO_FAULT}, and no smaller test was found that fails in the same way"),
         (1, true) if needs[0].count() > 1 => {
-            format!("it takes some of these messages, which were not told apart; without them, the same test {passes}")
+            format!(
+                "some of these message faults, which were not tested individually. Without them, the test {passes}."
+            )
         }
-        (1, true) => format!("it takes one thing; without it, the same test {passes}"),
-        (count, true) => format!("it takes {count} things together; without any one of them, the same test {passes}"),
-        (count, false) => format!("of all that went wrong, this is enough ({count}); less may do"),
+        (1, true) => format!("this fault reproduces the failure. Without it, the test {passes}."),
+        (count, true) => {
+            format!("these {count} faults together reproduce the failure. If any one is removed, the test {passes}.")
+        }
+        (1, false) => "this fault reproduces the failure, but it may not be minimal.".to_owned(),
+        (count, false) => format!("these {count} faults reproduce the failure, but fewer may be enough."),
     };
-    let step = |at: Duration, words: &str| Step::remark(words).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX));
-    let mut steps: Vec<_> = needs.iter().map(|need| step(need.at, &need.words)).collect();
+    let step = |at: Duration, description: &str| {
+        Step::remark(description).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX))
+    };
+    let mut steps: Vec<_> = needs.iter().map(|need| step(need.at, &need.description)).collect();
     if needs.is_empty() {
-        steps.extend(course.deeds.iter().map(|Deed { at, words }| step(*at, words)));
-        let idle = course.operations - course.deeds.len();
+        steps.extend(trace.summaries.iter().map(|OperationSummary { at, description }| step(*at, description)));
+        let idle = trace.operations - trace.summaries.len();
         if idle > 0 && !steps.is_empty() {
-            steps.push(Step::remark(format!("{} brought nothing.", counted(idle, "further operation"))));
+            steps.push(Step::remark(format!("Not shown: {} that returned no data.", counted(idle, "operation"))));
         }
     }
     let mean = config.latency.mean_ms;
     steps.extend(latency.map(|latency| {
         Step::remark(match latency {
             NeededLatency::Between([passes, fails]) => format!(
-                "This test is valid with a latency of {passes} ms, and fails with {fails} ms, a round trip of {} ms.",
+                "This test passes with a latency of {passes} ms and fails with {fails} ms (a round trip of {} ms).",
                 2 * fails
             ),
             NeededLatency::Varying if needs.is_empty() => {
-                format!("With a constant latency of {mean} ms, it does not fail like this.")
+                format!("With a constant latency of {mean} ms, the test does not fail in this way.")
             }
-            NeededLatency::Varying => format!("That is in {test}, in which all others have a latency of {mean} ms."),
+            NeededLatency::Varying => format!("This happens in {test}, where every other message takes {mean} ms."),
         })
     }));
-    if *differs == Difference::Messages {
-        steps.push(Step::remark(
-            "Times and types are those of the test that this command runs, in which nothing else goes wrong.",
-        ));
+    if *deviation == Deviation::Messages {
+        steps.push(Step::remark("Times and message types refer to the reduced test, which has no other faults."));
     }
     if *is_cut_short {
-        steps
-            .push(Step::remark(format!("The search was not finished: it had to end after {}.", counted(*runs, "run"))));
+        steps.push(Step::remark(format!("The search stopped early, after {}.", counted(*runs, "run"))));
     }
-    Explanation::new(Topic::Cause { needs_no_fault: needs.is_empty() && *is_smallest }, title, steps)
+    Explanation::new(Topic::Cause { needs_no_fault: needs.is_empty() && *is_minimal }, title, steps)
 }
 
-/// The same for programs, in the results.
-pub fn to_edn(Cause { needs, is_smallest, config, course, is_cut_short, runs, .. }: &Cause, command: &str) -> Value {
+/// Returns the machine-readable form of a cause, for the results map.
+pub fn to_edn(Cause { needs, is_minimal, config, trace, is_cut_short, runs, .. }: &Cause, command: &str) -> Value {
     let step = |step: &ScenarioStep| {
         Value::record([("at", Value::str(in_words(step.at))), ("do", Value::str(step.text.as_str()))])
     };
-    let need = |Thing { words, steps, .. }: &Thing| {
+    let need = |InjectedFault { description, steps, .. }: &InjectedFault| {
         let steps = Value::Vector(steps.iter().map(step).collect());
-        Value::record([("what", Value::str(words.as_str())), ("steps", steps)])
+        Value::record([("what", Value::str(description.as_str())), ("steps", steps)])
     };
-    let deeds = course.deeds.iter().filter(|_| needs.is_empty()).map(|deed| deed.words.clone());
-    let operations = Some(deeds.collect::<Vec<_>>()).filter(|deeds| !deeds.is_empty());
+    let summaries = trace.summaries.iter().filter(|_| needs.is_empty()).map(|summary| summary.description.clone());
+    let operations = Some(summaries.collect::<Vec<_>>()).filter(|summaries| !summaries.is_empty());
     let entries = [
         ("needs", Value::Vector(needs.iter().map(need).collect())),
-        ("smallest", (*is_smallest).into()),
+        ("smallest", (*is_minimal).into()),
         ("time-limit", Value::str(in_words(config.time_limit))),
         ("runs", Value::count(*runs)),
         ("finished", (!is_cut_short).into()),
         ("command", Value::str(command)),
     ];
-    Value::record(entries.into_iter().chain(operations.map(|deeds| ("operations", Value::lines(deeds)))))
+    Value::record(entries.into_iter().chain(operations.map(|summaries| ("operations", Value::lines(summaries)))))
 }
 
-/// The explanation that a stored run has, if experiments were made.
+/// Reads the explanation of the cause from a run's folder. Returns `None` if no experiments were run.
 pub fn stored(run: &Path) -> Option<Explanation> {
     let stored: Json = serde_json::from_slice(&fs::read(run.join(EXPLANATION)).ok()?).ok()?;
     let text = |text: &Json| text.as_str().map(str::to_owned);

@@ -1,42 +1,46 @@
-//! What went wrong in a run, as one list of explanations: the terminal, the page, `JUnit`, Markdown and
-//! `gloomers explain` all show this.
+//! Collects the explanations of a run into one list, which the printed report, the HTML report, `JUnit`, Markdown and
+//! `gloomers explain` all render.
 
 use std::path::Path;
 
 use crate::check::CheckReport;
+use crate::explain::words::counted;
 use crate::explain::{Cases, Evidence, Explanation, Line, Topic, cost};
 use crate::quote::shell_word;
 
-/// How many explanations a report has beside the cause, and how many lines of each.
+/// The maximum number of explanations in a short report, not counting the cause.
 const MAX_SHOWN: usize = 3;
+
+/// The maximum number of lines per explanation in a short report.
 const MAX_LINES: usize = 12;
 
-/// How many lines the cause has.
+/// The maximum number of lines for the cause in a short report.
 const MAX_CAUSE_LINES: usize = 16;
 
-/// The explanations of a run, the most important first.
+/// The explanations of a run.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// The first ones.
+    /// The explanations, most important first.
     pub explanations: Vec<Explanation>,
-    /// How many more there are.
+    /// The number of further findings for which no explanation was generated.
     pub left: usize,
-    /// How many of the first are worth a place in a short report: if some decide the verdict, only these.
+    /// The number of leading explanations that a short report may show. If any explanations decide the verdict, only
+    /// those are counted.
     important: usize,
 }
 
 impl Findings {
-    /// Explains a history and its messages, and what the checker of the workload has found, if it was asked.
+    /// Explains a history and its messages. `report` is the workload checker's report, if the checker ran.
     pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, is_strict: bool) -> Self {
         let Cases { explanations, left, decisive, strict, .. } = Cases::of(evidence, report);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
-        // When a node is dead, all else that went wrong may follow from that.
-        let dead = explanations.iter().take_while(|it| it.topic == Topic::Crashed).count();
-        let important = [dead, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
+        // After a crash, every other finding may be a consequence of the crash.
+        let crashed = explanations.iter().take_while(|it| it.topic == Topic::Crashed).count();
+        let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
         Self { explanations, left, important }
     }
 
-    /// All that there is to say of a run, also of a valid one.
+    /// Returns every available explanation, even for a valid run.
     pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
         let Cases { mut explanations, left, have_values, .. } = Cases::of(evidence, report);
         if !have_values && evidence.journal.deaths().is_empty() {
@@ -45,18 +49,18 @@ impl Findings {
         Self { important: explanations.len(), explanations, left }
     }
 
-    /// Those of a history without its messages.
+    /// Explains a history for which no message journal is available.
     pub fn of_history(report: &dyn CheckReport) -> Self {
         report.paragraphs().into_iter().map(Explanation::of_paragraph).collect::<Vec<_>>().into()
     }
 
-    /// The numbers of the messages that most likely have to do with the failure.
+    /// Returns the IDs of the messages that are most likely involved in the failure.
     pub fn suspects(&self) -> Vec<u64> {
         let first = self.explanations.iter().find(|it| it.value.is_some()).or_else(|| self.explanations.first());
         first.iter().flat_map(|first| &first.steps).flat_map(|step| step.messages.iter().copied()).collect()
     }
 
-    /// For each explanation, the index of the first one that [is like](Explanation::is_like) it.
+    /// Returns, for each explanation, the index of the first [similar](Explanation::is_like) explanation.
     pub fn groups(&self) -> Vec<usize> {
         let all = &self.explanations;
         (0..all.len())
@@ -64,19 +68,22 @@ impl Findings {
             .collect()
     }
 
-    /// Adds what experiments have shown. That is the first thing to know, unless nodes died, threw or wait for each
-    /// other, or it names no fault and says less than the first explanation.
+    /// Inserts the cause that the experiments found.
+    ///
+    /// The cause normally goes first. It follows any explanations of nodes that crashed, threw exceptions or
+    /// deadlocked, and it follows the first explanation if that is more specific.
     pub fn add_cause(&mut self, cause: Explanation) {
-        let is_of_nodes = |it: &&Explanation| it.topic.is_node_failure();
+        let is_node_failure = |it: &&Explanation| it.topic.is_node_failure();
         let has_hint = self.explanations.first().is_some_and(|first| !first.hints.is_empty());
         let needs_no_fault = matches!(cause.topic, Topic::Cause { needs_no_fault: true });
         let is_vague = cause.steps.iter().all(|step| step.time_us.is_none()) || has_hint && needs_no_fault;
-        let place = self.explanations.iter().take_while(is_of_nodes).count().max(usize::from(is_vague));
-        self.explanations.insert(place.min(self.important), cause);
+        let position = self.explanations.iter().take_while(is_node_failure).count().max(usize::from(is_vague));
+        self.explanations.insert(position.min(self.important), cause);
         self.important += 1;
     }
 
-    /// The first explanation of the first kinds and the cause, each after an empty line, and how to see the others.
+    /// Formats the cause and the first explanation of up to three kinds, each after a blank line, followed by the
+    /// command that shows the rest. The caller prints the command that reproduces the cause.
     pub fn briefly(&self, run: &Path) -> Vec<Line> {
         let mut lines = Vec::new();
         let mut shown: Vec<&Explanation> = Vec::new();
@@ -86,23 +93,27 @@ impl Findings {
             if is_cause || shown.len() < MAX_SHOWN && !shown.iter().any(|other| explanation.is_like(other)) {
                 shown.extend((!is_cause).then_some(explanation));
                 lines.push(Line::Blank);
-                lines.extend(explanation.lines(if is_cause { MAX_CAUSE_LINES } else { MAX_LINES }));
+                lines.extend(if is_cause {
+                    Explanation { command: None, ..explanation.clone() }.lines(MAX_CAUSE_LINES)
+                } else {
+                    explanation.lines(MAX_LINES)
+                });
                 left -= 1;
             }
         }
         if left > 0 {
-            lines.extend([
-                Line::Blank,
-                Line::Title(format!("{left} more: gloomers explain {}", shell_word(&run.display().to_string()))),
-            ]);
+            let (more, run) = (counted(left, "more finding"), run.display().to_string());
+            let hint = format!("Run `gloomers explain {}` to see {more}.", shell_word(&run));
+            lines.extend([Line::Blank, Line::Title(hint)]);
         }
         lines
     }
 
-    /// Every explanation, whole, each after an empty line.
+    /// Formats every explanation in full, each after a blank line.
     pub fn in_full(&self) -> Vec<Line> {
         let paragraph = |explanation: &Explanation| std::iter::once(Line::Blank).chain(explanation.lines(usize::MAX));
-        let left = (self.left > 0).then(|| [Line::Blank, Line::Title(format!("{} more are not shown.", self.left))]);
+        let omitted = || Line::Title(format!("{} not shown.", counted(self.left, "more finding")));
+        let left = (self.left > 0).then(|| [Line::Blank, omitted()]);
         self.explanations.iter().flat_map(paragraph).chain(left.into_iter().flatten()).collect()
     }
 }
@@ -123,9 +134,9 @@ mod tests {
     }
 
     #[test]
-    fn the_place_of_the_cause_depends_on_types_and_not_on_titles() {
+    fn the_position_of_the_cause_depends_on_topics_and_not_on_titles() {
         let hinted = Explanation { hints: vec![Hint::NoCommunication], ..explanation(Topic::WrongSum, "") };
-        for (first, needs_no_fault, place) in [
+        for (first, needs_no_fault, position) in [
             (hinted.clone(), true, 1),
             (hinted, false, 0),
             (explanation(Topic::WrongSum, ""), true, 0),
@@ -134,12 +145,12 @@ mod tests {
         ] {
             let mut findings = Findings::from(vec![first]);
             findings.add_cause(explanation(Topic::Cause { needs_no_fault }, ""));
-            assert!(findings.explanations[place].topic.is_cause(), "{findings:?}");
+            assert!(findings.explanations[position].topic.is_cause(), "{findings:?}");
         }
     }
 
     #[test]
-    fn explanations_are_grouped_by_topic_hints_and_symptom_and_not_by_their_words() {
+    fn explanations_are_grouped_by_topic_hints_and_symptom_and_not_by_wording() {
         let failed =
             |title, symptom: &str| Explanation { symptom: symptom.to_owned(), ..explanation(Topic::NoSuccess, title) };
         let findings = Findings::from(vec![

@@ -1,16 +1,21 @@
 //! Finishes a test: writes its files, prints the report, and determines the exit status.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Instant;
+
+use thiserror::Error;
 
 use crate::check::{Availability, Budget, Verdict};
 use crate::cluster::{Halt, can_trace};
 use crate::edn::{self, Value};
 use crate::experiments::Cause;
+use crate::explain::words::counted;
 use crate::explain::{self, Evidence, Line, Setting, deaths_in_one_line, silent_nodes};
-use crate::judge::{Assessment, Check, CheckOutcome, Judgement, Signature, judge};
+use crate::judge::{Assessment, Check, CheckOutcome, Failure, Judgement, Signature, judge};
 use crate::network::{Muted, Unread};
+use crate::quote::one_line;
 use crate::report::Run;
 use crate::report::cause;
 use crate::report::challenges::Challenge;
@@ -19,60 +24,60 @@ use crate::report::junit::{self, Suite};
 use crate::report::markdown::RunSummary;
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
-use crate::report::summary::{Facts, abridged, closing, summary, warnings};
-use crate::runner::{Outcome, Remark, Subject, TestConfig, TestError};
+use crate::report::summary::{Facts, Summary, abridged, closing, crash_summary, summary, warnings};
+use crate::runner::{Outcome, Remark, TestConfig, TestError};
 use crate::terminal::{self, Filter};
 use gossip_gloomers_runtime::time::Duration;
 
-/// Every test was valid.
+/// Exit status: every test was valid.
 pub const VALID: u8 = 0;
-/// A test was invalid.
+/// Exit status: a test was invalid.
 pub const INVALID: u8 = 1;
-/// A test could not be decided.
+/// Exit status: a test's verdict was unknown.
 pub const UNKNOWN: u8 = 2;
-/// The user pressed Ctrl-C.
+/// Exit status: the user pressed Ctrl-C.
 pub const INTERRUPTED: u8 = 130;
-/// A test could not be run to its end.
+/// Exit status: a test could not run to completion.
 pub const BROKEN: u8 = 255;
 
-/// How results are reported.
+/// Options that control how results are reported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReportOptions {
     /// Whether to print the results as JSON and nothing else.
     pub json: bool,
-    /// Whether to print the whole map of results before the summary.
+    /// Whether to print the full results map before the summary.
     pub verbose: bool,
-    /// The file for the outcomes of the checks as `JUnit` XML.
+    /// The file to write a `JUnit` XML report to.
     pub junit: Option<PathBuf>,
-    /// The file that a summary is appended to as Markdown.
+    /// The file to append a Markdown summary to.
     pub markdown: Option<PathBuf>,
-    /// How long the checkers may search after the run.
+    /// The time limit for the checkers' searches.
     pub check_timeout: Duration,
-    /// How the report names the run.
+    /// The path by which suggested commands refer to the run.
     pub name: NameOfRun,
 }
 
-/// A test that failed.
+/// The input to the search for a failure's cause.
 #[derive(Debug)]
 pub struct Failed<'a> {
-    /// What happened.
+    /// The outcome of the failed test.
     pub outcome: &'a Outcome,
-    /// The signature of its failure.
+    /// The signature of the failure.
     pub signature: &'a Signature,
-    /// The numbers of messages that may have to do with it.
+    /// The IDs of messages that may be involved in the failure.
     pub suspects: Vec<u64>,
 }
 
-/// Finds what a failed test needs in order to fail.
+/// A function that searches for the minimal cause of a failure.
 pub type FindCause<'a> = dyn Fn(&Failed<'_>) -> Option<Cause> + 'a;
 
-/// How a report names its run.
+/// The path by which a report refers to its run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum NameOfRun {
-    /// By the link to the latest one.
+    /// The `latest` link.
     #[default]
     Latest,
-    /// By its folder, since others follow.
+    /// The run's own folder, for when later runs will move the `latest` link.
     Folder,
 }
 
@@ -94,25 +99,32 @@ impl Default for ReportOptions {
 pub struct Finished {
     /// The exit status.
     pub status: u8,
-    /// The checks and the verdict, or which nodes crashed.
-    pub assessment: Result<Assessment, String>,
+    /// The checks and the verdict, unless nodes crashed.
+    pub assessment: Result<Assessment, NodesCrashed>,
 }
 
-/// Everything that the reports of a run show. Each exporter renders this one value.
+/// A test has no verdict because nodes crashed. The message names the nodes and their errors.
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub struct NodesCrashed(String);
+
+/// The content of a run's reports. Every output format renders this one value.
 struct RunReport<'a> {
     outcome: &'a Outcome,
     config: &'a TestConfig,
     judgement: &'a Judgement,
-    /// The nodes that crashed, or the warning that the test was cut short.
+    /// A description of the crashes, or the warning that the test was cut short.
     broken: Option<String>,
     findings: Findings,
-    /// The first findings, as lines.
+    /// The most important explanations, followed by the command that reproduces the failure.
     explained: Vec<Line>,
-    /// The map of results, or of the error if a node crashed.
+    /// Whether `explained` ends with such a command.
+    has_command: bool,
+    /// The results map, or an error map if a node crashed.
     edn: Value,
 }
 
-/// The part of the configuration that explanations need.
+/// Extracts the part of the configuration that explanations need.
 fn setting(config: &TestConfig) -> Setting {
     Setting {
         workload: config.workload,
@@ -125,16 +137,16 @@ fn setting(config: &TestConfig) -> Setting {
     }
 }
 
-/// Has a test judged, writes its files, prints the report to `page` and returns the exit status of protocol §4.7. Files
-/// that cannot be written are named in the report, and change nothing else.
+/// Judges a test, writes its files, prints the report to `out` and returns the exit status (protocol §4.7). A file that
+/// cannot be written is listed in the report and has no other effect.
 ///
-/// If a node crashed, there is a history but no verdict. If the test was cut short, the history up to then is checked.
+/// If a node crashed, the history is stored but not checked. If the test was cut short, the partial history is checked.
 pub fn finish(
     mut outcome: Outcome,
     config: &TestConfig,
     options: &ReportOptions,
     store: &mut RunFolder,
-    (page, screen): (&mut dyn Write, Screen),
+    (out, screen): (&mut dyn Write, Screen),
     find: &FindCause<'_>,
 ) -> io::Result<Finished> {
     outcome.extended.remarks.extend(store.write_history(&outcome.history).map(Remark::Reported));
@@ -145,204 +157,228 @@ pub fn finish(
         outcome.extended.remarks.extend(silent_nodes(&evidence).into_iter().map(Remark::Reported));
     }
     let mut judgement = judge(&outcome, config, time_limit(options.check_timeout));
-    let mut findings = match judgement.assessment() {
-        Some(good) if good.verdict == Verdict::True && good.caveat().is_none() => Findings::default(),
-        assessment => Findings::of(&evidence, assessment.map(|it| &*it.results.workload), config.rules.is_strict),
+    let has_passed = judgement.assessment().is_some_and(|it| it.verdict == Verdict::True && it.caveat().is_none());
+    let mut findings = if has_passed {
+        Findings::default()
+    } else {
+        Findings::of(&evidence, judgement.assessment().map(|it| &*it.results.workload), config.rules.is_strict)
     };
-    let cause = judgement.failure().filter(|_| outcome.cut_short.is_none()).and_then(|failure| {
-        let failed = Failed { outcome: &outcome, signature: &failure.signature, suspects: findings.suspects() };
-        add_cause(&find(&failed)?, &mut findings, store)
+    let found = judgement.failure().filter(|_| outcome.cut_short.is_none()).and_then(|failure| {
+        find(&Failed { outcome: &outcome, signature: &failure.signature, suspects: findings.suspects() })
     });
+    let (mut cause, mut reproduction) = (None, None);
+    if let Some(found) = found {
+        let explanation = cause::explain(&found, store);
+        if let Some(command) = &explanation.command {
+            cause = Some(cause::to_edn(&found, command));
+            let is_reduced = found.is_minimal && found.config != *config;
+            let title = if is_reduced { "To reproduce the failure in a minimal test:" } else { REPRODUCE };
+            reproduction = Some((title, command.clone()));
+        }
+        findings.add_cause(explanation);
+    }
+    // A test that the user stopped has not failed, unless its partial history is invalid.
+    let was_stopped = outcome.cut_short.as_ref().is_some_and(TestError::is_requested);
+    let has_failed = judgement.verdict() == Verdict::False || !has_passed && !was_stopped;
+    if reproduction.is_none() && has_failed && config.virtual_time {
+        reproduction = Some(original_test(&outcome, config, store));
+    }
     let (edn, broken, status) = match &mut judgement {
         Judgement::Checked(assessment) => {
-            assessment.results.extended.as_mut().expect("the results of a run").cause = cause;
+            assessment.results.extended.as_mut().expect("a run has extended results").cause = cause;
             let warning = outcome.cut_short.as_ref().map(|error| cut_short(error, seconds(&outcome)));
             (assessment.to_edn(), warning, status_of(assessment.verdict))
         }
         Judgement::Broken(failure) => {
-            let deaths = deaths_in_one_line(&evidence);
-            (error_to_edn(&deaths, Some(&failure.signature), cause), Some(deaths), BROKEN)
+            let crashes = deaths_in_one_line(&evidence);
+            (error_to_edn(&crashes, Some(&failure.signature), cause), Some(crashes), BROKEN)
         }
     };
     let run = if options.name == NameOfRun::Folder { store.folder().to_owned() } else { store.latest() };
-    let explained = findings.briefly(&run);
-    let report = RunReport { outcome: &outcome, config, judgement: &judgement, broken, findings, explained, edn };
+    let (mut explained, has_command) = (findings.briefly(&run), reproduction.is_some());
+    if let Some((title, command)) = reproduction {
+        explained.extend([Line::Blank, Line::Title(title.to_owned()), Line::Command(one_line(&command).into_owned())]);
+    }
+    let report =
+        RunReport { outcome: &outcome, config, judgement: &judgement, broken, findings, explained, has_command, edn };
     report.write_files(options, store);
     if options.json {
-        writeln!(page, "{}", report.edn.to_json())?;
+        writeln!(out, "{}", report.edn.to_json())?;
         for why in store.missing() {
             terminal::note(why);
         }
     } else {
-        report.print(options, store, page, screen)?;
+        report.print(options, store, out, screen)?;
     }
     let RunReport { broken, .. } = report;
     let assessment = match judgement {
         Judgement::Checked(assessment) => Ok(*assessment),
-        Judgement::Broken(_) => Err(broken.expect("the deaths were described")),
+        Judgement::Broken(_) => Err(NodesCrashed(broken.expect("a broken judgement has a description"))),
     };
     Ok(Finished { status: outcome.cut_short.as_ref().map_or(status, status_of_error), assessment })
 }
 
-/// Stores a cause and adds it to the findings; returns its entry for the results, if anything was found.
-fn add_cause(cause: &Cause, findings: &mut Findings, store: &mut RunFolder) -> Option<Value> {
-    let explanation = cause::explain(cause, store);
-    let entry = explanation.command.as_ref().map(|command| cause::to_edn(cause, command));
-    findings.add_cause(explanation);
-    entry
+/// The line above a command that reproduces a failure exactly.
+const REPRODUCE: &str = "To reproduce the failure:";
+
+/// Returns the command that runs the unreduced test again, and the line that introduces it.
+fn original_test(outcome: &Outcome, config: &TestConfig, store: &mut RunFolder) -> (&'static str, String) {
+    let scenario = &config.scenario;
+    let file = (!scenario.steps().is_empty()).then(|| store.share("scenario.toml", &scenario.to_toml()));
+    let title = if outcome.extended.is_repeatable {
+        REPRODUCE
+    } else {
+        "To run the test again with the same seed and options:"
+    };
+    (title, config.command(file.as_deref()))
 }
 
-/// The length of the history.
+/// Returns the duration of the history in seconds.
 fn seconds(outcome: &Outcome) -> f64 {
     outcome.history.ops().last().map_or(0.0, |op| Duration::from_nanos(op.time.unsigned_abs()).as_secs_f64())
 }
 
 impl RunReport<'_> {
-    /// Writes the results, the page, and the `JUnit` and Markdown files if they are wanted.
+    /// Writes the results, the HTML report, and the `JUnit` and Markdown files if they were requested.
     fn write_files(&self, options: &ReportOptions, store: &mut RunFolder) {
         let Self { outcome, config, findings, .. } = self;
         let (assessment, broken) = (self.judgement.assessment(), self.broken.as_deref());
         if assessment.is_some() {
             store.write_results(&self.edn);
         }
-        store.write_page(&Run { outcome, assessment, config, remarks: &self.remarks_of_page(), findings });
+        store.write_page(&Run { outcome, assessment, config, remarks: &self.html_remarks(), findings });
         let explained = &Line::texts(&self.explained);
         let checks = assessment.map_or(&[][..], |assessment| &assessment.checks);
         let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), checks, broken, explained);
-        suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(uncounted(it))));
+        suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(advisory_findings(it))));
         let markdown = RunSummary { config, assessment, broken, explained };
         let errors = [junit::write(&[suite], options.junit.as_deref()), markdown.write(options.markdown.as_deref())];
         errors.into_iter().flatten().for_each(|error| store.miss(error));
     }
 
-    /// The errors of operations, without the ordinary ones if the test is valid.
+    /// Returns the errors that operations ended with. Expected errors are omitted if the test is valid.
     fn errors(&self) -> impl Iterator<Item = String> {
         let is_valid = self.judgement.verdict() == Verdict::True;
         let errors = self.outcome.extended.errors.iter();
         errors.filter(move |error| !is_valid || !error.is_ordinary).map(ToString::to_string)
     }
 
-    /// The remarks on a test in which nodes crashed.
+    /// Returns the remarks on a test in which nodes crashed.
     fn remarks_without_verdict(&self) -> impl Iterator<Item = String> {
         let cut_short = self.outcome.cut_short.iter().map(|error| format!("the test was cut short: {error}"));
-        cut_short.chain(shown(&self.outcome.extended.remarks))
+        cut_short.chain(visible_remarks(&self.outcome.extended.remarks))
     }
 
-    /// The lines that the page shows beside the verdict.
-    fn remarks_of_page(&self) -> Vec<String> {
+    /// Returns the lines that the HTML report shows next to the verdict.
+    fn html_remarks(&self) -> Vec<String> {
         let Some(assessment) = self.judgement.assessment() else {
             return self
                 .broken
                 .iter()
-                .map(|deaths| format!("{deaths}."))
+                .map(|crashes| format!("{crashes}."))
                 .chain(self.remarks_without_verdict())
                 .collect();
         };
-        let extended = assessment.results.extended.as_ref().expect("the results of a run");
-        let short = extended.throughput.shortfall().map(|why| format!("The test is shorter than asked for: {why}."));
-        let is_listed_apart = |outcome: &&CheckOutcome| matches!(outcome.check, Check::Muted | Check::Unread);
-        let failed = assessment.not_passed().filter(|outcome| !is_listed_apart(outcome));
+        let extended = assessment.results.extended.as_ref().expect("a run has extended results");
+        let short = extended.throughput.shortfall().map(|why| format!("The test was shorter than requested: {why}."));
+        let is_listed_separately = |outcome: &&CheckOutcome| matches!(outcome.check, Check::Muted | Check::Unread);
+        let failed = assessment.not_passed().filter(|outcome| !is_listed_separately(outcome));
         (self.broken.iter().cloned().chain(short))
             .chain(extended.muted.iter().map(Muted::in_words))
             .chain(extended.unread.iter().map(Unread::in_words))
-            .chain(failed.map(|failed| format!("{} is {}: {}", failed.check.name(), failed.verdict.word(), failed.why)))
-            .chain(uncounted(assessment))
+            .chain(failed.map(|it| format!("{} check ({}): {}", it.check.name(), it.verdict.word(), it.why)))
+            .chain(advisory_findings(assessment))
             .chain(self.errors())
-            .chain(shown(&extended.remarks))
+            .chain(visible_remarks(&extended.remarks))
             .collect()
     }
 
-    /// Prints the report for people.
-    fn print(
-        &self,
-        options: &ReportOptions,
-        store: &RunFolder,
-        page: &mut dyn Write,
-        screen: Screen,
-    ) -> io::Result<()> {
-        let Self { outcome, config, .. } = self;
+    /// Prints the human-readable report.
+    fn print(&self, options: &ReportOptions, store: &RunFolder, out: &mut dyn Write, screen: Screen) -> io::Result<()> {
+        let Self { outcome, config, has_command, .. } = *self;
+        let facts = Facts {
+            has_command,
+            is_measured: Challenge::measures(config),
+            folder: Some(store.folder().to_owned()),
+            html_report: Some(store.path("report.html")).filter(|path| path.is_file()),
+            write_errors: store.missing().to_vec(),
+            ..Facts::default()
+        };
         let Some(assessment) = self.judgement.assessment() else {
-            print_lines(page, screen, &self.explained)?;
-            writeln!(page)?;
-            let deaths = self.broken.iter().map(|deaths| format!("There is no verdict: {deaths}"));
-            for line in self.remarks_without_verdict().chain(store.missing().iter().cloned()).chain(deaths) {
-                writeln!(page, "{}", screen.wrap(&line, 4))?;
-            }
-            return print_link(page, screen, store);
+            let facts = Facts { notes: self.remarks_without_verdict().collect(), ..facts };
+            let summary = crash_summary(&self.crashed_nodes(), &facts, screen);
+            let closing = "There is no verdict: the history is not checked after a crash.";
+            return print_report(out, screen, None, &self.explained, &summary, closing);
         };
         let mut explained = self.explained.clone();
         if assessment.verdict == Verdict::False && !config.virtual_time && config.has_faults() && can_trace().is_ok() {
-            let hint = "With --virtual-time, experiments say which fault or which message a failure needs.";
+            let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
             explained.extend([Line::Blank, Line::Title(hint.to_owned())]);
         }
-        let facts = Facts {
-            notes: Vec::new(),
-            is_builtin: config.subject == Subject::Builtin,
-            is_measured: Challenge::measures(config),
-            has_files: true,
-            folder: store.folder().to_owned(),
-            missing: store.missing().to_vec(),
-            cut_short: self.broken.clone(),
-        };
-        let (summary, closing) =
-            (summary(assessment, &facts, screen), closing(assessment, outcome.cut_short.as_ref(), screen));
-        print_report(page, screen, options.verbose.then_some(&self.edn), &explained, &summary, &closing)?;
-        print_link(page, screen, store)
+        let summary = summary(assessment, &Facts { cut_short: self.broken.clone(), ..facts }, screen);
+        let closing = closing(assessment, outcome.cut_short.as_ref(), screen);
+        print_report(out, screen, options.verbose.then_some(&self.edn), &explained, &summary, &closing)
+    }
+
+    /// Describes the crashed nodes in a few words: "n2", "3 nodes" or "every node".
+    fn crashed_nodes(&self) -> String {
+        let nodes: BTreeSet<&str> = self.outcome.crashes.iter().map(|crash| &*crash.node).collect();
+        match nodes.len() {
+            1 => nodes.into_iter().collect(),
+            count if count == self.config.nodes.len() => "every node".to_owned(),
+            count => counted(count, "node"),
+        }
     }
 }
 
-/// The findings that do not count for the verdict, the caveat first, a sentence each.
-fn uncounted(assessment: &Assessment) -> impl Iterator<Item = String> {
+/// Returns one sentence for each finding that does not affect the verdict, starting with the caveat.
+fn advisory_findings(assessment: &Assessment) -> impl Iterator<Item = String> {
     let caveat = assessment.caveat().map(|caveat| format!("Maelstrom's rules pass this run, but {}", caveat.why));
     caveat.into_iter().chain(warnings(assessment))
 }
 
-fn shown(remarks: &[Remark]) -> impl Iterator<Item = String> {
+fn visible_remarks(remarks: &[Remark]) -> impl Iterator<Item = String> {
     remarks.iter().filter(|remark| remark.is_shown()).map(ToString::to_string)
 }
 
-/// Prints the report of a run: the whole map of `results` if given, what explains the verdict, the summary, and the
-/// closing line on which scripts rely.
+/// Prints a report in this order: the full `results` map if given, the verdict, the explanations, the figures and
+/// files, and the closing line that scripts rely on.
 pub fn print_report(
-    page: &mut dyn Write,
+    out: &mut dyn Write,
     screen: Screen,
     results: Option<&Value>,
     explained: &[Line],
-    summary: &str,
+    summary: &Summary,
     closing: &str,
 ) -> io::Result<()> {
     if let Some(results) = results {
-        // The filter of a color terminal would let the colors in a string pass.
-        writeln!(page, "\n{}", Filter::default().apply(&edn::pretty(&abridged(results))))?;
+        // Strings in the results may contain color codes, which a color terminal's own filter would let through.
+        writeln!(out, "\n{}\n", Filter::default().apply(&edn::pretty(&abridged(results))))?;
     }
-    print_lines(page, screen, explained)?;
-    if results.is_some() || !explained.is_empty() {
-        writeln!(page)?;
+    write!(out, "{}", summary.verdict)?;
+    print_lines(out, screen, explained)?;
+    if !explained.is_empty() {
+        writeln!(out)?;
     }
-    writeln!(page, "{summary}\n{closing}")
+    writeln!(out, "{}\n{closing}", summary.details)
 }
 
-/// Prints the lines of explanations. A command is never broken, so that it can be copied.
-pub fn print_lines(page: &mut dyn Write, screen: Screen, lines: &[Line]) -> io::Result<()> {
+/// Prints explanations. Commands are never wrapped, so that they can be copied.
+pub fn print_lines(out: &mut dyn Write, screen: Screen, lines: &[Line]) -> io::Result<()> {
     lines.iter().try_for_each(|line| match line {
-        Line::Blank => writeln!(page),
-        Line::Title(text) => writeln!(page, "{}", screen.wrap(text, 4)),
-        Line::Step(text) => writeln!(page, "{}", screen.wrap(text, explain::text::INDENT)),
-        Line::Command(command) => writeln!(page, "{command}"),
+        Line::Blank => writeln!(out),
+        Line::Title(text) => writeln!(out, "{}", screen.wrap(text, 4)),
+        Line::Step(text) => writeln!(out, "{}", screen.wrap(text, explain::text::INDENT)),
+        Line::Command(command) => writeln!(out, "{command}"),
     })
 }
 
-/// Prints the path of `report.html` if it was written: the last line, where a click is near.
-fn print_link(page: &mut dyn Write, screen: Screen, store: &RunFolder) -> io::Result<()> {
-    let path = store.path("report.html");
-    if path.is_file() { writeln!(page, "{}", screen.link(&path)) } else { Ok(()) }
-}
-
-/// The warning above the results of a test that was cut short.
-fn cut_short(failure: &TestError, seconds: f64) -> String {
+/// Returns the warning for a test that `error` cut short after `seconds`.
+fn cut_short(error: &TestError, seconds: f64) -> String {
     format!(
-        "The test was cut short after {seconds:.1} s ({failure}). What it had gathered is judged, but faults were not \
-         healed and the last operations are missing: what looks lost may only be late."
+        "The test ended early, after {seconds:.1} s ({}). The partial history was checked, but faults were not healed \
+         and the final operations are missing, so a value that appears lost may only be delayed.",
+        Failure::of_error(error)
     )
 }
 
@@ -355,21 +391,21 @@ const fn status_of_error(failure: &TestError) -> u8 {
     }
 }
 
-/// A budget that is exhausted after this real time from now on.
-#[expect(clippy::disallowed_methods, reason = "part of a host: no state machine is running, checkers read no clock")]
+/// Returns a budget that runs out after `limit` of real time.
+#[expect(clippy::disallowed_methods, reason = "no state machine is running, and the checkers read no clock themselves")]
 pub fn time_limit(limit: Duration) -> Budget {
-    let begun = Instant::now();
-    Budget::until(move || begun.elapsed() >= limit)
+    let start = Instant::now();
+    Budget::until(move || start.elapsed() >= limit)
 }
 
-/// Reports as JSON, `JUnit` XML and Markdown, where requested, that a test has no verdict and why; `details` are lines
-/// that explain it.
+/// Reports a test that has no verdict in the requested formats: JSON, `JUnit` XML and Markdown. `why` is the reason,
+/// and `details` are further lines of explanation.
 pub fn report_broken(
     config: &TestConfig,
     report: &ReportOptions,
     (why, signature): (&str, Option<&Signature>),
     details: &[String],
-    page: &mut dyn Write,
+    out: &mut dyn Write,
 ) -> io::Result<()> {
     let suite = Suite::of_run(config, None, &[], Some(why), details);
     let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
@@ -377,24 +413,24 @@ pub fn report_broken(
     for error in written.into_iter().flatten() {
         terminal::note(error);
     }
-    if report.json { writeln!(page, "{}", error_to_edn(why, signature, None).to_json()) } else { Ok(()) }
+    if report.json { writeln!(out, "{}", error_to_edn(why, signature, None).to_json()) } else { Ok(()) }
 }
 
-/// The JSON document of a test or history without a verdict.
-pub fn print_json_error(why: &str, page: &mut dyn Write) -> io::Result<()> {
-    writeln!(page, "{}", error_to_edn(why, None, None).to_json())
+/// Prints the JSON document for a test or history that has no verdict.
+pub fn print_json_error(why: &str, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(out, "{}", error_to_edn(why, None, None).to_json())
 }
 
-/// The results of a test without a verdict.
+/// Returns the results map for a test that has no verdict.
 fn error_to_edn(why: &str, signature: Option<&Signature>, cause: Option<Value>) -> Value {
-    let ours = signature.map(|signature| {
+    let extension = signature.map(|signature| {
         let cause = cause.map(|cause| ("cause", cause));
         ("gloomers", Value::record(cause.into_iter().chain([("signature", signature.to_edn())])))
     });
-    Value::record([("valid?", Value::Nil), ("error", Value::str(why))].into_iter().chain(ours))
+    Value::record([("valid?", Value::Nil), ("error", Value::str(why))].into_iter().chain(extension))
 }
 
-/// The exit status of a verdict.
+/// Returns the exit status for a verdict.
 pub const fn status_of(verdict: Verdict) -> u8 {
     match verdict {
         Verdict::True => VALID,

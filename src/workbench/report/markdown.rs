@@ -1,4 +1,4 @@
-//! Markdown, for the summaries of jobs in continuous integration.
+//! Writes Markdown for CI job summaries.
 
 use std::fmt::Write as _;
 use std::fs::OpenOptions;
@@ -12,35 +12,35 @@ use crate::quote::{cut, one_line};
 use crate::report::metrics::Metrics;
 use crate::runner::TestConfig;
 
-/// The size from which on GitHub shows nothing of the file that a step writes.
+/// The maximum size of a step summary in bytes. GitHub does not display a larger file at all.
 const MAX_SUMMARY: u64 = 1 << 20;
-/// The size from which on only headings are added, which have the verdicts: there is room for some thousands.
+/// Beyond this size only headings, which contain the verdicts, are appended. The remaining space holds a few thousand.
 const MAX_DETAILED: u64 = MAX_SUMMARY / 4 * 3;
-/// How much of a reason or a line is shown, in characters: a node's answer may have megabytes.
+/// The maximum length of a reason in characters. A node's reply can be megabytes long.
 const MAX_LINE: usize = 400;
-/// The maximum length of a line of an explanation. It may be a command with long paths, which must stay whole.
+/// The maximum length of an explanation line in characters. The line may be a command with long paths, which must stay
+/// intact.
 const MAX_CODE_LINE: usize = 4_000;
-/// How many lines of an explanation are shown: several nodes may have died, each after a long traceback.
+/// The maximum number of explanation lines. Several nodes may have crashed, each with a long stack trace.
 const MAX_LINES: usize = 60;
 
-/// Why text can be appended to a string.
-const INFALLIBLE: &str = "a string takes everything";
+const INFALLIBLE: &str = "writing to a String cannot fail";
 
-/// One run.
+/// The Markdown summary of one run.
 #[derive(Debug)]
 pub struct RunSummary<'a> {
-    /// Its workload, seed and number of nodes are named.
+    /// The configuration, which supplies the workload, node count and seed for the heading.
     pub config: &'a TestConfig,
-    /// Its checks and verdict, if the history was checked.
+    /// The checks and the verdict, if the history was checked.
     pub assessment: Option<&'a Assessment>,
-    /// Why the test broke off, if it did.
+    /// The reason why the test ended early, if it did.
     pub broken: Option<&'a str>,
-    /// The lines that explain what went wrong.
+    /// The lines that explain the failure.
     pub explained: &'a [String],
 }
 
 impl RunSummary<'_> {
-    /// Appends the summary to the file, if one is wanted; returns the error.
+    /// Appends the summary to `file`, if given. Returns an error message on failure.
     pub fn write(&self, file: Option<&Path>) -> Option<String> {
         let error = append(file?, &self.text()).err()?;
         Some(format!("cannot write {}: {error}", file?.display()))
@@ -69,9 +69,11 @@ impl RunSummary<'_> {
         }
         if !explained.is_empty() {
             text.push('\n');
-            let mut lines: Vec<_> = explained.iter().take(MAX_LINES).map(|line| cut(line, MAX_CODE_LINE)).collect();
-            if explained.len() > MAX_LINES {
-                lines.push(format!("… and {} more lines", explained.len() - MAX_LINES));
+            let mut lines: Vec<_> = explained.iter().map(|line| cut(line, MAX_CODE_LINE)).collect();
+            if lines.len() > MAX_LINES {
+                // The last two lines are kept, because they may be the command that reproduces the failure.
+                let omitted = MAX_LINES - 3..lines.len() - 2;
+                lines.splice(omitted.clone(), [format!("… {} lines omitted", omitted.len())]);
             }
             text.push_str(&code("text", lines.join("\n").trim()));
         }
@@ -80,23 +82,23 @@ impl RunSummary<'_> {
     }
 }
 
-/// What was measured in a run.
+/// Formats the measurements of a run as a table.
 fn table(results: &Results) -> String {
     let OutcomeCounts { ok, fail, info } = results.stats.total;
     let Metrics { msgs_per_op, median_ms, max_ms } = Metrics::of(results);
     let mut columns = vec![("ok", ok.to_string()), ("fail", fail.to_string()), ("info", info.to_string())];
     let measured = [
         ("server messages per operation", msgs_per_op),
-        ("median stable latency, ms", median_ms),
-        ("maximum, ms", max_ms),
+        ("median stable latency (ms)", median_ms),
+        ("max stable latency (ms)", max_ms),
     ];
     columns.extend(measured.into_iter().filter_map(|(name, number)| Some((name, number?.to_string()))));
     let (names, cells): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
     format!("| {} |\n|{}\n| {} |\n\n", names.join(" | "), "--:|".repeat(names.len()), cells.join(" | "))
 }
 
-/// Appends a section to a summary, which is created if it does not exist. A summary that is long gets only its heading,
-/// and one that is full nothing.
+/// Appends a section to a summary file, creating the file if necessary. If the file is nearly full, only the section's
+/// heading is appended; if it is full, nothing is.
 pub fn append(path: &Path, section: &str) -> io::Result<()> {
     let mut file = OpenOptions::new().create(true).append(true).open(path)?;
     let size_after = |text: &str| Ok::<_, io::Error>(file.metadata()?.len() + text.len() as u64);
@@ -111,63 +113,64 @@ pub fn append(path: &Path, section: &str) -> io::Result<()> {
     file.write_all(fitting.as_bytes())
 }
 
-/// A text that reads the same in a paragraph or a cell of a table, on one line and without links.
+/// Escapes text so that it renders literally, on one line and without links, in a paragraph or table cell.
 pub fn escape(text: &str) -> String {
     let text = text.replace(['\n', '\r'], " ");
-    // Indentation would begin a block of code.
+    // Leading whitespace would start a code block.
     let text = one_line(text.trim_start());
     let mut escaped = String::new();
     let first_word = text.split([' ', '\t']).next().unwrap_or_default();
-    let digits = first_word.len() - first_word.trim_start_matches(|letter: char| letter.is_ascii_digit()).len();
-    for (at, letter) in text.char_indices() {
-        let numbers_a_list = at > 0 && at == digits && at + 1 == first_word.len();
-        let is_markup = match letter {
+    let digits = first_word.len() - first_word.trim_start_matches(|c: char| c.is_ascii_digit()).len();
+    for (at, c) in text.char_indices() {
+        let is_list_marker = at > 0 && at == digits && at + 1 == first_word.len();
+        let is_markup = match c {
             '\\' | '`' | '*' | '_' | '[' | ']' | '<' | '>' | '|' | '~' | '#' | '&' | '$' => true,
             '-' | '+' | '=' => at == 0,
-            ')' => numbers_a_list,
-            '.' => numbers_a_list || text[..at].ends_with("www"),
+            ')' => is_list_marker,
+            '.' => is_list_marker || text[..at].ends_with("www"),
             ':' => at == 0 || text[at..].starts_with("://"),
             _ => false,
         };
-        escaped.extend(is_markup.then_some('\\').into_iter().chain([letter]));
+        escaped.extend(is_markup.then_some('\\').into_iter().chain([c]));
     }
     escaped
 }
 
-/// A block of code in a language; its fence is longer than any in it.
+/// Formats a code block whose fence is longer than any run of backticks in `text`.
 pub fn code(language: &str, text: &str) -> String {
-    let fence = "`".repeat(most_backticks(text).max(2) + 1);
+    let fence = "`".repeat(longest_backtick_run(text).max(2) + 1);
     let lines: Vec<_> = text.split('\n').map(one_line).collect();
     format!("{fence}{language}\n{}\n{fence}\n", lines.join("\n"))
 }
 
-/// Code in a cell of a table, where a bar would end the cell even between backticks.
+/// Formats inline code for a table cell, where an unescaped `|` would end the cell even between backticks.
 pub fn code_in_cell(text: &str) -> String {
-    let backticks = most_backticks(text);
+    let backticks = longest_backtick_run(text);
     let (fence, space) = ("`".repeat(backticks + 1), if backticks > 0 { " " } else { "" });
     format!("{fence}{space}{}{space}{fence}", one_line(text).replace('|', "\\|"))
 }
 
-/// The length of the longest run of backticks.
-fn most_backticks(text: &str) -> usize {
-    text.split(|letter| letter != '`').map(str::len).max().unwrap_or(0)
+/// Returns the length of the longest run of backticks.
+fn longest_backtick_run(text: &str) -> usize {
+    text.split(|c| c != '`').map(str::len).max().unwrap_or(0)
 }
 
 #[cfg(all(test, feature = "command"))]
 mod tests {
     use super::*;
+    use crate::judge::testing::assess_results;
     use crate::report::tests::undecided_results;
 
     #[test]
-    fn a_failed_run_is_summarized_with_what_failed_and_why() {
+    fn the_summary_of_a_failed_run_lists_its_findings() {
         let config = &TestConfig { seed: 7, ..TestConfig::default() };
-        let assessment = Some(&Assessment::of(undecided_results(), false));
+        let assessment = Some(&assess_results(undecided_results(), false));
         let explained = &[String::new(), "lost: 4 is lost".to_owned()];
         let text = RunSummary { config, assessment, broken: None, explained }.text();
         let workload = config.workload.name();
         assert!(text.starts_with(&format!("### ❌ {workload}, 5 nodes, seed 7: invalid\n\n")), "{text}");
         assert!(text.contains("| ok | fail | info | server messages per operation |"), "{text}");
-        assert!(text.contains("\n- **workload**: the operation at index 0 is :cas nil: "), "{text}");
+        assert!(text.contains("\n- **workload**: ") && text.contains(":cas nil"), "{text}");
         assert!(text.ends_with("\n```text\nlost: 4 is lost\n```\n\n"), "{text}");
     }
 
@@ -205,16 +208,16 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_of_many_tests_with_long_answers_is_one_that_github_shows() {
+    fn many_tests_with_long_replies_stay_within_githubs_size_limit() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("summary.md");
-        let answer = "<é> ".repeat(300_000);
-        let explained = [vec![answer.clone()], vec!["é".repeat(MAX_LINE); 1_000]].concat();
-        let mut failed = Assessment::of(undecided_results(), false);
-        failed.checks.iter_mut().for_each(|outcome| outcome.why.clone_from(&answer));
+        let reply = "<é> ".repeat(300_000);
+        let explained = [vec![reply.clone()], vec!["é".repeat(MAX_LINE); 1_000]].concat();
+        let mut failed = assess_results(undecided_results(), false);
+        failed.checks.iter_mut().for_each(|outcome| outcome.why.clone_from(&reply));
         let section = |seed| {
             let config = &TestConfig { seed, ..TestConfig::default() };
-            RunSummary { config, assessment: Some(&failed), broken: Some(&answer), explained: &explained }.text()
+            RunSummary { config, assessment: Some(&failed), broken: Some(&reply), explained: &explained }.text()
         };
         let (detailed, tests) = (section(0), 1_000);
         for seed in 0..tests {
@@ -224,7 +227,7 @@ mod tests {
         assert!(text.len() as u64 <= MAX_SUMMARY, "{} bytes", text.len());
         assert_eq!(text.matches("### ❌").count(), tests);
         assert!(text.matches("```text").count() >= 5, "several are shown in full");
-        // A full one stays as it is.
+        // A full summary is left unchanged.
         std::fs::write(&path, vec![b'.'; 1 << 20]).expect("written");
         append(&path, &detailed).expect("written");
         assert_eq!(std::fs::metadata(&path).expect("a file").len(), MAX_SUMMARY);

@@ -1,4 +1,4 @@
-//! The judge against real Maelstrom: histories that Jepsen recorded, with the results it came to.
+//! Compares the judge with real Maelstrom, using histories and results that Jepsen recorded.
 
 #[path = "../../../tests/recordings.rs"]
 mod recordings;
@@ -10,7 +10,8 @@ use crate::check::net::{Counts, Traffic};
 use crate::check::{Availability, Budget, Options, Verdict};
 use crate::edn::{self, Value};
 use crate::history::{Format, History, Op, OpKind};
-use crate::judge::{Note, StoredRules, judge_history, judge_stored};
+use crate::judge::testing::judge_history;
+use crate::judge::{Note, StoredRules, judge_stored};
 use crate::workload::{WorkloadKind, shape};
 use recordings::{Run, runs};
 
@@ -34,7 +35,7 @@ struct Recorded {
     results: Value,
 }
 
-/// All recorded runs; to read them takes longer than to judge them.
+/// All recorded runs. They are shared between tests because parsing them takes longer than judging them.
 static RECORDED: LazyLock<Vec<Recorded>> = LazyLock::new(|| {
     let read = |run: Run| {
         let name = run.name();
@@ -56,9 +57,9 @@ fn every_workload_has_a_recorded_run_and_six_have_an_invalid_one() {
     }
 }
 
-/// No recording of lin-kv is invalid, so this test makes invalid ones of the histories that Knossos accepted. Two reads
-/// of a key, one after the other, must return the same value if no write can have taken effect from the beginning of
-/// the first to the end of the second. If the second returns an older value instead, that read is the violation.
+/// No lin-kv recording is invalid, so this test derives invalid histories from those that Knossos accepted. Two
+/// consecutive reads of a key must return the same value if no write can have taken effect between the start of the
+/// first and the end of the second. Changing the second read to an older value makes that read the violation.
 #[test]
 fn a_recorded_register_history_with_one_outdated_read_is_rejected_at_that_read() {
     let mut tried = 0;
@@ -78,10 +79,11 @@ fn a_recorded_register_history_with_one_outdated_read_is_rejected_at_that_read()
     assert!(tried >= MAX_OUTDATED, "only {tried} reads could be changed");
 }
 
-/// The maximum number of reads of one recording that are changed.
+/// The maximum number of reads to corrupt per recording.
 const MAX_OUTDATED: usize = 10;
 
-/// The positions of reads during which the value of their register was certain, each with an earlier, different result.
+/// Finds the reads during which the register's value was certain. Returns the position of each, with an older value
+/// that differs from its result.
 fn outdated_reads(history: &History) -> Vec<(usize, Value)> {
     let ops = history.ops();
     let key = |op: &Op| op.value.items().and_then(|mut pair| pair.next()).map(std::borrow::Cow::into_owned);
@@ -113,7 +115,7 @@ fn counts(results: &Value) -> Counts {
     Counts { all: traffic("all"), clients: traffic("clients"), servers: traffic("servers") }
 }
 
-fn assert_same(ours: &Value, theirs: &Value, place: &str) {
+fn assert_same(ours: &Value, theirs: &Value, context: &str) {
     let ours = &without_ours(ours);
     if let (Some(our_entries), Some(their_entries)) = (ours.entries(), theirs.entries()) {
         let keys = |entries: &[(Value, Value)]| {
@@ -121,29 +123,29 @@ fn assert_same(ours: &Value, theirs: &Value, place: &str) {
             keys.sort();
             keys
         };
-        assert_eq!(keys(our_entries), keys(their_entries), "keys of {place}");
+        assert_eq!(keys(our_entries), keys(their_entries), "keys of {context}");
         for (key, value) in our_entries {
-            assert_same(value, theirs.entry(key).expect("the keys are equal"), &format!("{place} {key}"));
+            assert_same(value, theirs.entry(key).expect("the keys are equal"), &format!("{context} {key}"));
         }
     } else {
-        assert!(ours.same(theirs), "{place}:\n  ours {ours}\ntheirs {theirs}");
+        assert!(ours.same(theirs), "{context}:\n  ours {ours}\ntheirs {theirs}");
     }
 }
 
 #[test]
 fn our_verdicts_and_statistics_equal_those_of_maelstrom() {
     for Recorded { run, history, results } in RECORDED.iter().filter(|it| !it.run.workload().starts_with("txn-")) {
-        let place = run.name();
+        let context = run.name();
         let ours = judge_history(kind(run), history, &options(run), Some(&counts(results)), false);
-        assert_same(&ours.to_edn(), results, &place);
+        assert_same(&ours.to_edn(), results, &context);
         let invalid = run.is_invalid();
-        assert_eq!(ours.verdict, Verdict::from(!invalid), "{place}");
-        assert!(invalid || ours.warnings.is_empty(), "{place}: {:?}", ours.warnings);
+        assert_eq!(ours.verdict, Verdict::from(!invalid), "{context}");
+        assert!(invalid || ours.warnings.is_empty(), "{context}: {:?}", ours.warnings);
     }
 }
 
 #[test]
-fn gloomers_check_gives_every_recorded_history_the_verdict_of_maelstrom_and_knows_all_its_fields() {
+fn gloomers_check_agrees_with_maelstrom_and_recognizes_all_fields_of_every_recording() {
     for Recorded { run, history, .. } in RECORDED.iter() {
         let history = shape::prepared(kind(run), history.clone()).expect("a history of its workload");
         let judged = judge_stored(kind(run), &history, &options(run), None, StoredRules::default());
@@ -152,14 +154,14 @@ fn gloomers_check_gives_every_recorded_history_the_verdict_of_maelstrom_and_know
     }
 }
 
-/// A map without the entry of our key.
+/// Removes the `:gloomers` entry from a map.
 fn without_ours(value: &Value) -> Value {
     let Some(entries) = value.entries() else { return value.clone() };
     let theirs = entries.iter().filter(|(key, _)| key.as_keyword() != Some("gloomers"));
     Value::Map(theirs.cloned().collect())
 }
 
-/// The elements of a collection in an order that does not depend on it.
+/// Returns the elements of a collection in a canonical order.
 fn sorted(value: Option<&Value>) -> Vec<String> {
     let items = value.and_then(Value::items).into_iter().flatten();
     let mut items: Vec<_> = items.map(|item| item.identity().to_string()).collect();
@@ -170,31 +172,35 @@ fn sorted(value: Option<&Value>) -> Vec<String> {
 #[test]
 fn our_anomalies_equal_those_of_maelstrom() {
     for Recorded { run, history, results } in RECORDED.iter().filter(|it| it.run.workload().starts_with("txn-")) {
-        let place = run.name();
+        let context = run.name();
         let theirs = results.get("workload").expect("recorded");
         let ours = judge_history(kind(run), history, &options(run), Some(&counts(results)), false).results;
-        assert_eq!(ours.verdict(), Verdict::from(!run.is_invalid()), "{place}");
+        assert_eq!(ours.verdict(), Verdict::from(!run.is_invalid()), "{context}");
         let ours = without_ours(&ours.workload.to_edn());
         let (Some(our_anomalies), Some(their_anomalies)) = (ours.get("anomalies"), theirs.get("anomalies")) else {
-            assert_same(&ours, theirs, &place);
+            assert_same(&ours, theirs, &context);
             continue;
         };
         if their_anomalies.is_nil() {
-            assert_same(&ours, theirs, &place);
+            assert_same(&ours, theirs, &context);
             continue;
         }
         for key in ["valid?", "not", "also-not"] {
-            assert_same(ours.get(key).expect("present"), theirs.get(key).expect("recorded"), &format!("{place} {key}"));
+            assert_same(
+                ours.get(key).expect("present"),
+                theirs.get(key).expect("recorded"),
+                &format!("{context} {key}"),
+            );
         }
-        // Maelstrom gives up a class of cycles in a component after a second, or when the first cycle it comes upon
-        // turns out to be of another class. So it finds other, milder classes there; as many components are bad.
+        // Maelstrom abandons a class of cycles in a component after one second, or when the first cycle it finds
+        // belongs to another class. It then reports milder classes there, but the number of bad components is the same.
         let gave_up = their_anomalies.get("cycle-search-timeout").is_some();
         let is_cycle = |name: &str| name.starts_with("G0") || name.starts_with("G-") || name.starts_with("G2");
         let count = |anomalies: &Value| {
             let cycles = anomalies.entries().into_iter().flatten().filter(|(name, _)| is_cycle(&name.to_string()[1..]));
             cycles.map(|(_, cases)| cases.items().map_or(0, |cases| cases.len())).sum::<usize>()
         };
-        assert_eq!(count(our_anomalies), count(their_anomalies), "{place}");
+        assert_eq!(count(our_anomalies), count(their_anomalies), "{context}");
         let others = |anomalies: &Value| {
             let names = anomalies.entries().into_iter().flatten().map(|(name, _)| name.to_string());
             let mut names: Vec<_> =
@@ -202,31 +208,31 @@ fn our_anomalies_equal_those_of_maelstrom() {
             names.sort();
             names
         };
-        assert_eq!(others(our_anomalies), others(their_anomalies), "{place}");
+        assert_eq!(others(our_anomalies), others(their_anomalies), "{context}");
         for (name, _) in our_anomalies.entries().into_iter().flatten() {
-            assert!(gave_up || their_anomalies.entry(name).is_some(), "{place}: {name}");
+            assert!(gave_up || their_anomalies.entry(name).is_some(), "{context}: {name}");
         }
         assert_eq!(
             sorted(our_anomalies.get("lost-update")),
             sorted(their_anomalies.get("lost-update")),
-            "{place} lost-update"
+            "{context} lost-update"
         );
         let keys = |anomalies: &Value| {
             let orders = anomalies.get("incompatible-order").and_then(Value::items).into_iter().flatten();
             sorted(Some(&Value::List(orders.filter_map(|case| case.get("key").cloned()).collect())))
         };
-        assert_eq!(keys(our_anomalies), keys(their_anomalies), "{place} incompatible-order");
+        assert_eq!(keys(our_anomalies), keys(their_anomalies), "{context} incompatible-order");
     }
 }
 
 #[test]
 fn histories_and_results_are_printed_as_jepsen_prints_them() {
     for Recorded { run, history, results } in RECORDED.iter() {
-        let place = run.name();
+        let context = run.name();
         let mut printed = Vec::new();
-        history.write(Format::Edn, &mut printed).expect("memory takes everything");
-        assert!(printed == run.file("history.edn").into_bytes(), "{place}/history.edn");
-        assert_eq!(edn::pretty(results) + "\n", run.file("results.edn"), "{place}/results.edn");
+        history.write(Format::Edn, &mut printed).expect("writing to a Vec cannot fail");
+        assert!(printed == run.file("history.edn").into_bytes(), "{context}/history.edn");
+        assert_eq!(edn::pretty(results) + "\n", run.file("results.edn"), "{context}/results.edn");
     }
 }
 

@@ -1,13 +1,12 @@
-//! The summary of a run for the terminal.
+//! Formats the printed summary of a run: its verdict, figures, files and closing line.
 
-use std::fmt::Write;
 use std::path::PathBuf;
 
 use crate::check::Verdict;
 use crate::check::stats::OutcomeCounts;
 use crate::cluster::Halt;
 use crate::edn::Value;
-use crate::judge::Assessment;
+use crate::judge::{Assessment, Check, CheckOutcome, Results};
 use crate::network::Muted;
 use crate::quote::one_line;
 use crate::report::challenges::Challenge;
@@ -15,141 +14,111 @@ use crate::report::metrics::Metrics;
 use crate::report::screen::{Color, Screen};
 use crate::runner::{Convergence, TestError, Throughput};
 
-/// What the summary shows beside the results.
+/// The information in a summary that does not come from the checkers.
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
-    /// The warning of a test that was cut short.
+    /// The warning to print if the test was cut short.
     pub cut_short: Option<String>,
-    /// Whether the nodes were built-in ones.
-    pub is_builtin: bool,
-    /// Whether the limits of the challenges apply to the run.
+    /// Whether the report includes a command that reproduces the run.
+    pub has_command: bool,
+    /// Whether the limits of the efficiency challenges apply to the run.
     pub is_measured: bool,
-    /// Whether the run wrote its files to `folder`; a stored history that is checked may be there alone.
-    pub has_files: bool,
-    /// The folder of the run; empty for a stored history.
-    pub folder: PathBuf,
-    /// The files that could not be written, and why.
-    pub missing: Vec<String>,
-    /// The notes on a stored history.
+    /// The run's folder, or `None` when checking a stored history.
+    pub folder: Option<PathBuf>,
+    /// The path of `report.html`, if it was written.
+    pub html_report: Option<PathBuf>,
+    /// An error message for each file that could not be written.
+    pub write_errors: Vec<String>,
+    /// Additional notes.
     pub notes: Vec<String>,
 }
 
-/// A list of more than [`MAX_LISTED`] values is abridged to [`LISTED`].
-const MAX_LISTED: usize = 16;
-const LISTED: usize = 8;
+/// The two parts of a summary, which a report prints before and after the explanations. Every line ends in a newline.
+#[derive(Debug)]
+pub struct Summary {
+    /// The verdict and the findings behind it.
+    pub verdict: String,
+    /// The figures, notes and files.
+    pub details: String,
+}
 
-/// The column at which the values of the summary begin.
+/// The longest list that [`abridged`] keeps in full.
+const MAX_LIST_LENGTH: usize = 16;
+
+/// The number of elements that [`abridged`] keeps from a longer list.
+const ABRIDGED_LENGTH: usize = 8;
+
+/// The width of the label column.
 const LABEL_WIDTH: usize = 16;
 
-/// Aligned lines, each with its newline.
-pub fn summary(assessment: &Assessment, facts: &Facts, screen: Screen) -> String {
-    let results = &assessment.results;
-    let mut summary = SummaryText { text: String::new(), screen };
+/// Summarizes a run whose history was checked.
+pub fn summary(assessment: &Assessment, facts: &Facts, screen: Screen) -> Summary {
+    let mut verdict = SummaryText::new(screen);
     if let Some(cut_short) = &facts.cut_short {
-        summary.alarm("!!! CUT SHORT", &[cut_short]);
+        verdict.alarm("!!! CUT SHORT", &[cut_short]);
     }
-    let extended = results.extended.as_ref();
-    let failed: Vec<_> = assessment.not_passed().collect();
-    // Of a test that failed, the explanations begin with them.
-    for muted in extended.into_iter().flat_map(|extended| &extended.muted).filter(|_| failed.is_empty()) {
-        summary.muted(muted);
-    }
-    summary.verdict(assessment);
-    if let Some(extended) = extended {
-        summary.main_phase(&extended.throughput);
-    }
-    let OutcomeCounts { ok, fail, info } = results.stats.total;
-    summary.line("operations", &format!("{ok} ok, {fail} fail, {info} info"));
-    for error in extended.into_iter().flat_map(|extended| extended.errors.iter()) {
-        summary.line("", &error.to_string());
-    }
-    for unread in extended.into_iter().flat_map(|extended| &extended.unread) {
-        summary.line("unread output", &unread.in_words());
-    }
-    let metrics = Metrics::of(results);
-    if let Some(latencies) = results.workload.stable_latencies() {
-        let shown = latencies.iter().filter(|(level, _)| *level > 0.0).map(|(level, ms)| match level {
-            0.5 => format!("median {ms}"),
-            1.0 => format!("maximum {ms}"),
-            _ => format!("{:.0} % within {ms}", level * 100.0),
-        });
-        summary.line("stable latency", &format!("{} ms", shown.collect::<Vec<_>>().join(", ")));
-    }
-    if let Some(msgs_per_op) = metrics.msgs_per_op {
-        summary.line("server messages", &format!("{msgs_per_op} per operation"));
-    }
-    if facts.is_measured {
-        for challenge in Challenge::efficiency() {
-            summary.challenge(challenge, &metrics);
+    // In a failed test, the explanations already report the muted nodes.
+    if assessment.not_passed().next().is_none() {
+        for muted in assessment.results.extended.iter().flat_map(|extended| &extended.muted) {
+            verdict.muted(muted);
         }
     }
-    if let Some(extended) = extended {
-        summary.convergence(extended.convergence.as_ref());
-        let [mean, p99, max] = extended.lateness.in_ms();
-        if max > 0.0 {
-            summary.line("delivery error", &format!("{mean} ms mean, {p99} ms p99, {max} ms max"));
-        }
-        if extended.is_repeatable {
-            summary.line("note", &format!("repeat with --seed {}", extended.seed));
-        }
-        for remark in extended.remarks.iter().filter(|remark| remark.is_shown()) {
-            summary.line("note", &remark.to_string());
-        }
-    }
-    if facts.is_builtin {
-        summary.line("note", "no --bin was given: this was a built-in node, not a program of yours");
-    }
-    for note in &facts.notes {
-        summary.line("note", note);
-    }
-    if !facts.folder.as_os_str().is_empty() {
-        summary.line("results", &facts.folder.display().to_string());
-    }
-    for why in &facts.missing {
-        summary.painted("missing", &screen.paint(Color::Red, why));
-    }
+    verdict.verdict(assessment, facts);
+
+    let mut details = SummaryText::new(screen);
+    details.figures(&assessment.results, facts);
+    details.notes_and_files(facts);
     let mut look_at: Vec<&str> = Vec::new();
-    for file in failed.into_iter().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
+    for file in assessment.not_passed().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
         if !look_at.contains(&&**file) {
             look_at.push(file);
         }
     }
-    if facts.has_files && !look_at.is_empty() {
-        summary.line("look at", &look_at.join(", "));
+    if facts.folder.is_some() && !look_at.is_empty() {
+        details.line("look at", &look_at.join(", "));
     }
-    summary.text
+    Summary { verdict: verdict.text, details: details.text }
 }
 
-/// The strict findings that do not count for the verdict, a sentence each, without the one in the closing line.
+/// Summarizes a run that has no verdict because nodes crashed. `nodes` describes them, as in "n2" or "3 nodes".
+pub fn crash_summary(nodes: &str, facts: &Facts, screen: Screen) -> Summary {
+    let (mut verdict, mut details) = (SummaryText::new(screen), SummaryText::new(screen));
+    verdict.painted("verdict", &format!("{}, because {} crashed", screen.paint(Color::Red, "none"), one_line(nodes)));
+    details.notes_and_files(facts);
+    Summary { verdict: verdict.text, details: details.text }
+}
+
+/// Returns one sentence for each strict finding that does not affect the verdict, except for the caveat.
 pub fn warnings(assessment: &Assessment) -> Vec<String> {
     let others = assessment.warnings.iter().filter(|warning| Some(*warning) != assessment.caveat());
-    others.map(|warning| format!("{}; Maelstrom does not count this, --strict does", warning.brief())).collect()
+    others.map(|warning| format!("{}; Maelstrom ignores this, but it fails with --strict", warning.brief())).collect()
 }
 
-/// The [`warnings`] as aligned lines, each with its newline.
+/// Formats the [`warnings`] as labeled lines.
 pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
-    let mut lines = SummaryText { text: String::new(), screen };
+    let mut lines = SummaryText::new(screen);
     for warning in warnings(assessment) {
         lines.painted("warning", &screen.paint(Color::Yellow, &warning));
     }
     lines.text
 }
 
-/// The end of a report: the warnings, and directly below them the closing line.
+/// Formats the end of a report: the warnings, followed by the closing line.
 pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, screen: Screen) -> String {
-    // The summary of a run that was cut short begins with the warning that its findings may be false.
+    // The report of a run that was cut short already starts with a warning that its findings are unreliable.
     let warnings = if cut_short.is_none() { warning_lines(assessment, screen) } else { String::new() };
-    let line = match (cut_short, assessment.caveat()) {
-        (Some(TestError::Halt(Halt::Interrupted)), _) => "Interrupted; all nodes have been ended.".to_owned(),
-        (Some(TestError::Halt(Halt::Stopped)), _) => "Stopped where it was to; all nodes have been ended.".to_owned(),
-        (_, Some(caveat)) => format!("Maelstrom's rules pass this run, but {}", caveat.why),
-        (Some(error), None) => format!("The test could not be run to its end: {error}"),
-        (None, None) => closing_line(assessment.verdict).to_owned(),
+    let line = match (cut_short, assessment.caveat().map(|caveat| caveat.check)) {
+        (Some(TestError::Halt(Halt::Interrupted)), _) => "Interrupted; all nodes have been stopped.",
+        (Some(TestError::Halt(Halt::Stopped)), _) => "Stopped as requested; all nodes have been stopped.",
+        (Some(_), _) => "The test did not run to completion.",
+        (None, Some(Check::Progress)) => "Maelstrom's rules pass this run, but it stalled.",
+        (None, Some(_)) => "Maelstrom's rules pass this run, but it is inconclusive.",
+        (None, None) => closing_line(assessment.verdict),
     };
-    warnings + &one_line(&line)
+    warnings + line
 }
 
-/// Maelstrom's last line, on which scripts rely (protocol §14.4).
+/// Returns Maelstrom's closing line, which scripts rely on (protocol §14.4).
 const fn closing_line(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::True => "Everything looks good! ヽ(‘ー`)ノ",
@@ -164,72 +133,152 @@ struct SummaryText {
 }
 
 impl SummaryText {
+    const fn new(screen: Screen) -> Self {
+        Self { text: String::new(), screen }
+    }
+
+    fn push(&mut self, line: &str) {
+        self.text.extend([line, "\n"]);
+    }
+
     fn line(&mut self, label: &str, value: &str) {
         self.painted(label, &one_line(value));
     }
 
-    /// A line with colors. Foreign text in it must have passed [`Screen::paint`] or [`one_line`].
+    /// Adds a line that may contain colors. Untrusted text must have gone through [`Screen::paint`] or [`one_line`].
     fn painted(&mut self, label: &str, value: &str) {
-        let line = self.screen.wrap_painted(&format!("{label:<LABEL_WIDTH$}{value}"), LABEL_WIDTH);
-        writeln!(self.text, "{line}").expect("a string takes everything");
+        self.push(&self.screen.wrap_painted(&format!("{label:<LABEL_WIDTH$}{value}"), LABEL_WIDTH));
     }
 
-    /// A paragraph that begins with a warning.
-    fn alarm(&mut self, warning: &str, lines: &[&str]) {
-        let first = self.screen.paint(Color::Alarm, warning);
-        for (place, line) in lines.iter().enumerate() {
+    /// Adds a paragraph that starts with a highlighted `heading`.
+    fn alarm(&mut self, heading: &str, lines: &[&str]) {
+        let heading = self.screen.paint(Color::Alarm, heading);
+        for (index, line) in lines.iter().enumerate() {
             let line = one_line(line);
-            let line = if place == 0 { format!("{first}: {line}") } else { line.into_owned() };
-            writeln!(self.text, "{}", self.screen.wrap_painted(&line, 4)).expect("a string takes everything");
+            let line = if index == 0 { format!("{heading}: {line}") } else { line.into_owned() };
+            self.push(&self.screen.wrap_painted(&line, 4));
         }
-        self.text.push('\n');
+        self.push("");
     }
 
     fn muted(&mut self, Muted { node, reason, line, .. }: &Muted) {
         let (printed, line) = (format!("it printed {reason}:"), format!("    {line}"));
-        let lines = [&*printed, &*line, "Nothing that it printed afterwards was read."];
+        let lines = [&*printed, &*line, "All of its later output was ignored."];
         self.alarm(&format!("!!! NODE {node} WAS MUTED"), &lines);
     }
 
-    /// The verdict, and why each check failed that counts for it.
-    fn verdict(&mut self, assessment: &Assessment) {
+    /// Adds the verdict, followed by the finding of each check that determined it.
+    fn verdict(&mut self, assessment: &Assessment, facts: &Facts) {
         let color = match (assessment.verdict, assessment.caveat()) {
             (Verdict::True, None) => Color::Green,
             (Verdict::True | Verdict::Unknown, _) => Color::Yellow,
             (Verdict::False, _) => Color::Red,
         };
-        let counted = assessment.not_passed().filter(|outcome| !outcome.check.is_strict());
-        let names: Vec<_> = counted.map(|outcome| outcome.check.name()).collect();
         let maelstrom = assessment.results.verdict().word();
-        let because = match (&names[..], assessment.verdict) {
-            ([], Verdict::True) if assessment.caveat().is_none() => String::new(),
-            ([], Verdict::True) => format!("; Maelstrom's verdict is {maelstrom}, and --strict fails the test"),
-            ([], _) => format!(" with --strict; Maelstrom's verdict is {maelstrom}"),
-            (names, _) => format!(", because of {}", names.join(", ")),
+        let qualifier = if assessment.caveat().is_some() {
+            format!("; Maelstrom's verdict is {maelstrom}, but the test fails with --strict")
+        } else if assessment.verdict != Verdict::True && assessment.not_passed().all(|it| it.check.is_strict()) {
+            format!(" with --strict; Maelstrom's verdict is {maelstrom}")
+        } else {
+            String::new()
         };
-        self.painted("verdict", &format!("{}{because}", self.screen.paint(color, assessment.word())));
-        for outcome in assessment.not_passed().filter(|outcome| !outcome.why.is_empty()) {
-            let name = if outcome.check.is_strict() { "--strict" } else { outcome.check.name() };
-            self.line("", &format!("{name}: {}", outcome.brief()));
+        self.painted("verdict", &format!("{}{qualifier}", self.screen.paint(color, assessment.word())));
+        let is_new = |outcome: &&CheckOutcome| outcome.check != Check::Completed || facts.cut_short.is_none();
+        for outcome in assessment.not_passed().filter(is_new) {
+            let finding = if outcome.why.is_empty() { outcome.verdict.word() } else { outcome.brief() };
+            let source = if outcome.check.is_strict() {
+                "--strict".to_owned()
+            } else {
+                format!("{} check", outcome.check.name())
+            };
+            self.line("", &format!("{source}: {finding}"));
+        }
+        if let Some(caveat) = assessment.caveat().filter(is_new) {
+            self.line("", &caveat.why);
+        }
+    }
+
+    /// Adds the measurements of a run and the remarks on it.
+    fn figures(&mut self, results: &Results, facts: &Facts) {
+        let extended = results.extended.as_ref();
+        if let Some(extended) = extended {
+            self.main_phase(&extended.throughput);
+        }
+        let OutcomeCounts { ok, fail, info } = results.stats.total;
+        self.line("operations", &format!("{ok} ok, {fail} fail, {info} info"));
+        for error in extended.into_iter().flat_map(|extended| extended.errors.iter()) {
+            // The finding of the stats check already lists the errors of operations that never succeeded.
+            if results.stats.never_succeeded().all(|(f, _)| f != error.f) {
+                self.line("", &error.to_string());
+            }
+        }
+        for unread in extended.into_iter().flat_map(|extended| &extended.unread) {
+            self.line("unread output", &unread.in_words());
+        }
+        let metrics = Metrics::of(results);
+        if let Some(latencies) = results.workload.stable_latencies() {
+            let quantiles = latencies.iter().filter(|(level, _)| *level > 0.0).map(|(level, ms)| match level {
+                0.5 => format!("{ms} ms median"),
+                1.0 => format!("{ms} ms max"),
+                _ => format!("{ms} ms p{:.0}", level * 100.0),
+            });
+            self.line("stable latency", &quantiles.collect::<Vec<_>>().join(", "));
+        }
+        if let Some(msgs_per_op) = metrics.msgs_per_op {
+            self.line("server messages", &format!("{msgs_per_op} per operation"));
+        }
+        if facts.is_measured {
+            for challenge in Challenge::efficiency() {
+                self.challenge(challenge, &metrics);
+            }
+        }
+        let Some(extended) = extended else { return };
+        self.convergence(extended.convergence.as_ref());
+        let [mean, p99, max] = extended.lateness.in_ms();
+        if max > 0.0 {
+            self.line("delivery error", &format!("{mean} ms mean, {p99} ms p99, {max} ms max"));
+        }
+        if extended.is_repeatable && !facts.has_command {
+            self.line("note", "this run is deterministic: pass its seed to --seed to reproduce it");
+        }
+        for remark in extended.remarks.iter().filter(|remark| remark.is_shown()) {
+            self.line("note", &remark.to_string());
+        }
+    }
+
+    fn notes_and_files(&mut self, facts: &Facts) {
+        for note in &facts.notes {
+            self.line("note", note);
+        }
+        // Paths are not wrapped, because they may contain spaces.
+        if let Some(folder) = &facts.folder {
+            self.push(&format!("{:<LABEL_WIDTH$}{}", "results", one_line(&folder.to_string_lossy())));
+        }
+        if let Some(path) = &facts.html_report {
+            self.push(&format!("{:<LABEL_WIDTH$}{}", "report", self.screen.link(path)));
+        }
+        for error in &facts.write_errors {
+            self.painted("missing", &self.screen.paint(Color::Red, error));
         }
     }
 
     fn main_phase(&mut self, throughput: &Throughput) {
         let mut text = throughput.in_words();
         if let Some(why) = throughput.shortfall() {
-            let alarm = self.screen.paint(Color::Alarm, "!!! SHORTER THAN ASKED FOR");
+            let alarm = self.screen.paint(Color::Alarm, "!!! SHORTER THAN REQUESTED");
             text = format!("{text} {alarm}: {why}");
         }
         self.painted("main phase", &text);
     }
 
-    /// Whether all replicas were equal at the end.
+    /// Adds the result of comparing the replicas after the test.
     fn convergence(&mut self, convergence: Option<&Convergence>) {
         let text = match convergence {
             None => return,
-            Some(Convergence::Equal) => "equal when asked once more, after the test".to_owned(),
+            Some(Convergence::Equal) => "equal when compared after the test".to_owned(),
             Some(Convergence::Different(first)) => {
-                format!("{}, first: {}", self.screen.paint(Color::Red, "different"), one_line(&first.to_string()))
+                let different = self.screen.paint(Color::Red, "different");
+                format!("{different}; first difference: {}", one_line(&first.to_string()))
             }
         };
         self.painted("replicas", &text);
@@ -249,17 +298,17 @@ impl SummaryText {
     }
 }
 
-/// The results with long lists abridged; `results.edn` has them in full.
+/// Shortens the long lists in `results`. The file `results.edn` contains them in full.
 pub fn abridged(results: &Value) -> Value {
     if let Value::Map(entries) = results {
         return Value::Map(entries.iter().map(|(key, value)| (key.clone(), abridged(value))).collect());
     }
     if let Value::List(values) = results
-        && values.len() > MAX_LISTED
+        && values.len() > MAX_LIST_LENGTH
     {
-        let left_out = format!("...and-{}-more", values.len() - LISTED);
-        let shown = values.iter().take(LISTED).cloned();
-        return Value::List(shown.chain([Value::Symbol(left_out.into())]).collect());
+        let omitted = format!("...and-{}-more", values.len() - ABRIDGED_LENGTH);
+        let kept = values.iter().take(ABRIDGED_LENGTH).cloned();
+        return Value::List(kept.chain([Value::Symbol(omitted.into())]).collect());
     }
     results.clone()
 }
@@ -268,18 +317,19 @@ pub fn abridged(results: &Value) -> Value {
 mod tests {
     use super::*;
     use crate::check::Quantiles;
-    use crate::judge::Results;
+    use crate::judge::testing::assess_results;
     use crate::network::BadLine;
     use crate::quote::quote;
     use crate::report::tests::{FixedReport, results, undecided_results};
     use gossip_gloomers_runtime::time::Duration;
 
     fn facts() -> Facts {
-        Facts { is_measured: true, has_files: true, folder: "store/here".into(), ..Facts::default() }
+        Facts { is_measured: true, folder: Some("store/here".into()), ..Facts::default() }
     }
 
     fn summarized(results: Results, facts: &Facts) -> String {
-        summary(&Assessment::of(results, false), facts, Screen::File)
+        let Summary { verdict, details } = summary(&assess_results(results, false), facts, Screen::File);
+        verdict + &details
     }
 
     #[test]
@@ -288,7 +338,7 @@ mod tests {
 verdict         valid
 main phase      0 of about 0 operations in 0.0 s
 operations      1979 ok, 0 fail, 2 info
-stable latency  median 232, 95 % within 429, 99 % within 447, maximum 459 ms
+stable latency  232 ms median, 429 ms p95, 447 ms p99, 459 ms max
 server messages 1.138 per operation
 challenge 3d    met: 1.138 < 30 msgs/op, 232 < 400 ms median, 459 < 600 ms max
 challenge 3e    met: 1.138 < 20 msgs/op, 232 < 1000 ms median, 459 < 2000 ms max
@@ -313,7 +363,7 @@ results         store/here
     }
 
     #[test]
-    fn a_limit_that_is_reached_is_not_met() {
+    fn a_metric_equal_to_its_limit_does_not_meet_it() {
         let latencies = Some(Quantiles::from([0, 232, 429, 447, 600]));
         let text = summarized(results(FixedReport { latencies, ..FixedReport::default() }), &facts());
         let lines: Vec<_> = text.lines().filter(|line| line.starts_with("challenge")).collect();
@@ -329,40 +379,36 @@ results         store/here
         let mut results = results(FixedReport::default());
         results.extended.as_mut().expect("a run").muted.push(muted);
         let text = summarized(results, &facts());
-        let expected = concat!(
-            "!!! NODE n1 WAS MUTED: it printed an empty line on stdout; ",
-            "write exactly one line end after each message:\n    hello\\u{1b} \"x\"\n"
-        );
-        assert!(text.starts_with(expected), "{text}");
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words.starts_with(&format!("!!! NODE n1 WAS MUTED: it printed {}:", BadLine::Empty)), "{text}");
+        assert!(text.contains(":\n    hello\\u{1b} \"x\"\n"), "{text}");
     }
 
     #[test]
-    fn an_invalid_verdict_names_the_failed_checks_and_why() {
+    fn an_invalid_verdict_lists_each_failed_check_with_its_finding() {
         let text = summarized(undecided_results(), &facts());
-        assert!(text.starts_with("verdict         invalid, because of stats, workload\n"), "{text}");
-        assert!(text.contains("                workload: the operation at index 0 is :cas nil: "), "{text}");
+        assert!(text.starts_with("verdict         invalid\n                stats check: "), "{text}");
+        assert!(text.contains("\n                workload check: ") && text.contains(":cas nil"), "{text}");
         assert!(text.ends_with("\nlook at         history.txt, report.html, node-logs, results.edn\n"), "{text}");
     }
 
     #[test]
-    fn a_long_list_is_abridged_for_the_page() {
+    fn a_long_list_is_abridged() {
         let list = |count: i64| Value::record([("lost", Value::List((0..count).map(Value::Int).collect()))]);
         assert_eq!(abridged(&list(16)), list(16));
         assert_eq!(abridged(&list(17)).to_string(), "{:lost (0 1 2 3 4 5 6 7 ...and-9-more)}");
     }
 
     #[test]
-    fn colors_appear_only_if_asked() {
+    fn colors_appear_only_on_a_color_terminal() {
         assert!(!summarized(results(FixedReport::default()), &facts()).contains('\x1b'));
         let terminal = Screen::Terminal { colors: true, width: 80 };
-        assert!(
-            summary(&Assessment::of(results(FixedReport::default()), false), &facts(), terminal)
-                .contains("\x1b[32mvalid\x1b[0m")
-        );
+        let colored = summary(&assess_results(results(FixedReport::default()), false), &facts(), terminal);
+        assert!(colored.verdict.contains("\x1b[32mvalid\x1b[0m"));
     }
 
     #[test]
-    fn the_closing_line_begins_like_maelstroms() {
+    fn the_closing_line_matches_maelstrom() {
         assert!(closing_line(Verdict::True).starts_with("Everything looks good!"));
         assert!(closing_line(Verdict::False).starts_with("Analysis invalid!"));
     }

@@ -1,8 +1,10 @@
-//! Reports of small runs, some with hostile text. How the page looks and behaves is tested in a browser.
+//! Tests the reports of small runs, including runs with hostile text. Browser tests cover how the HTML report looks and
+//! behaves.
 
 use std::ffi::OsString;
 use std::io::Read as _;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value as Json;
 
 use super::*;
@@ -13,7 +15,8 @@ use crate::check::{self, Availability, CheckReport, Quantiles, Verdict, Violatio
 use crate::cli::options::Options;
 use crate::cluster::crash_output::data_races;
 use crate::edn::Value;
-use crate::judge::{Check, CheckOutcome, judge_history};
+use crate::judge::testing::{assess_results, judge_history};
+use crate::judge::{Check, CheckOutcome};
 use crate::network::{BadLine, Conditions, Counts, Delivery, Latency, Muted, Network, Shape, Stderr, Unread};
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
@@ -21,7 +24,7 @@ use crate::runner::{Convergence, Difference, Extended, StaleReader};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// A report with fixed contents in place of a checker's.
+/// A stand-in for a checker's report.
 #[derive(Debug, Clone)]
 pub(super) struct FixedReport {
     pub(super) verdict: Verdict,
@@ -70,12 +73,11 @@ impl CheckReport for FixedReport {
     }
 }
 
-/// A violation with this sentence.
 pub(super) fn violation(anomaly: &'static str, sentence: &str) -> Violation {
     Violation { anomaly, count: 1, sentence: sentence.to_owned() }
 }
 
-/// The results of a run whose workload has this report.
+/// Returns the results of a run whose workload checker produced `report`.
 pub(super) fn results(report: FixedReport) -> Results {
     let total = OutcomeCounts { ok: 1979, fail: 0, info: 2 };
     let counts = Counts { servers: Traffic { msg: 1138, ..Traffic::default() }, ..Counts::default() };
@@ -88,7 +90,7 @@ pub(super) fn results(report: FixedReport) -> Results {
     }
 }
 
-/// The results of a history of one failed operation, which the checker of the workload cannot judge.
+/// Returns the results of a history with one failed operation, which the workload checker cannot judge.
 pub(super) fn undecided_results() -> Results {
     let lines = "{:index 0, :time 0, :type :invoke, :process 0, :f :cas, :value nil}
                  {:index 1, :time 5, :type :fail, :process 0, :f :cas, :value nil}";
@@ -97,11 +99,11 @@ pub(super) fn undecided_results() -> Results {
 }
 
 fn outcomes(results: Results, is_strict: bool) -> Vec<CheckOutcome> {
-    Assessment::of(results, is_strict).checks
+    assess_results(results, is_strict).checks
 }
 
 #[test]
-fn every_check_has_an_outcome_and_a_valid_one_no_reason() {
+fn every_check_has_an_outcome_and_passed_checks_have_no_reason() {
     let outcomes = outcomes(results(FixedReport::default()), false);
     let valid = outcomes.iter().filter(|outcome| outcome.verdict == Verdict::True && outcome.why.is_empty());
     let checks: Vec<_> = valid.map(|outcome| outcome.check.name()).collect();
@@ -109,40 +111,41 @@ fn every_check_has_an_outcome_and_a_valid_one_no_reason() {
 }
 
 #[test]
-fn a_failure_says_why() {
+fn a_failed_check_has_a_reason() {
     let why = |results: Results, check: Check| {
         let outcome = outcomes(results, false).into_iter().find(|outcome| outcome.check == check).expect("a check");
         assert_ne!(outcome.verdict, Verdict::True);
         outcome.why
     };
-    assert_eq!(why(undecided_results(), Check::Stats), "not one of 1 operations cas succeeded");
+    assert_eq!(why(undecided_results(), Check::Stats), undecided_results().stats.violations()[0].sentence);
     let wanted = Some(Availability::Total);
     let unavailable =
         Results { availability: AvailabilityReport { ok_fraction: 0.925, wanted }, ..undecided_results() };
-    let expected = "92.5 % of the operations succeeded, less than was demanded";
+    let expected = unavailable.availability.violations().remove(0).sentence;
+    assert!(expected.contains("92.5"), "{expected}");
     assert_eq!(why(unavailable, Check::Availability), expected);
     let violations = vec![violation("lost", "one"), violation("failed", "two")];
     let outdated = StaleReader { node: "n1".into(), state: Duration::ZERO, read: Duration::from_secs(31) };
     let mut invalid = results(FixedReport { verdict: Verdict::False, violations, ..FixedReport::default() });
     invalid.extended.as_mut().expect("a run").outdated.push(outdated.clone());
     let why = why(invalid, Check::Workload);
-    assert!(why.starts_with("one; two; n1 read seq-kv's state of 0.0 s at 31.0 s"), "{why}");
+    assert_eq!(why, format!("one; two; {outdated}"));
     let mut valid = results(FixedReport::default());
     valid.extended.as_mut().expect("a run").outdated.push(outdated);
-    assert!(outcomes(valid, false).iter().all(|outcome| outcome.why.is_empty()), "a valid one needs no reason");
+    assert!(outcomes(valid, false).iter().all(|outcome| outcome.why.is_empty()), "a passed check has no reason");
 }
 
 #[test]
-fn a_valid_test_says_what_a_strict_one_would_count() {
+fn a_valid_test_warns_about_findings_that_strict_would_count() {
     let with = |extended_verdict| {
         let found = (extended_verdict == Some(Verdict::False)).then(|| violation("invented", "nobody had added 9"));
         let extended_violations = found.into_iter().collect();
         results(FixedReport { extended_verdict, extended_violations, ..FixedReport::default() })
     };
-    let shown = |results, strict| summary::closing(&Assessment::of(results, strict), None, Screen::File);
-    let note = "nobody had added 9; Maelstrom does not count this, --strict does";
+    let shown = |results, strict| summary::closing(&assess_results(results, strict), None, Screen::File);
+    let note = "nobody had added 9; Maelstrom ignores this, but it fails with --strict";
     assert!(shown(with(Some(Verdict::False)), false).contains(note));
-    assert!(!shown(with(Some(Verdict::False)), true).contains(note), "it is judged");
+    assert!(!shown(with(Some(Verdict::False)), true).contains(note), "with --strict it is a failure");
     assert!(!shown(with(Some(Verdict::True)), false).contains(note));
 }
 
@@ -154,6 +157,7 @@ fn a_strict_test_has_more_checks() {
     let extended = results.extended.as_mut().expect("a run");
     let alone = [("n0".to_owned(), vec![Value::Int(1)]), ("n1".to_owned(), Vec::new())];
     let difference = Difference::Values { key: Value::Int(3), alone, equal: 0 };
+    let expected_difference = format!("the replicas differ; first difference: {difference}");
     extended.convergence = Some(Convergence::Different(difference));
     let line = "hello".into();
     extended.muted.push(Muted { node: "n1".into(), line, reason: BadLine::NotAnObject, late_reply: false });
@@ -167,11 +171,7 @@ fn a_strict_test_has_more_checks() {
     assert_eq!(checks, ["gloomers", "converged", "muted", "unread", "races"]);
     assert!(strict.iter().all(|outcome| outcome.verdict == Verdict::False));
     assert_eq!(strict[0].why, "values that nobody had added (1): 9");
-    assert!(
-        strict[1].why.contains("first: key 3: of n0 and n1, n0 alone has 1, n1 alone has nothing"),
-        "{}",
-        strict[1].why
-    );
+    assert_eq!(strict[1].why, expected_difference);
     assert!(strict[2].why.contains("n1") && strict[2].why.contains("hello"), "{}", strict[2].why);
     assert_eq!(strict[2].look_at, ["node-logs/n1.log"]);
     assert_eq!(strict[4].why, "data race in n2: read at /a.go:7, write at /a.go:8");
@@ -189,7 +189,7 @@ fn a_violation_that_maelstrom_reports_does_not_fail_the_strict_check_too() {
     assert_eq!((extended_verdict.verdict, &*extended_verdict.why), (Verdict::True, ""));
 }
 
-/// A network of two nodes on which the first has sent these bodies to the second.
+/// Returns a two-node network in which n0 has sent these message bodies to n1.
 fn network(bodies: &[String]) -> Network {
     let latency = Latency { shape: Shape::Constant, mean_ms: 0 };
     let conditions = Conditions { latency, delivery: Delivery::Free, loss: 0.0, duplication: 0.0 };
@@ -203,12 +203,12 @@ fn network(bodies: &[String]) -> Network {
     network
 }
 
-/// Writes the page of a run; the returned function reads its files.
+/// Writes the HTML report of a run, and returns a function that reads the run's files.
 fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&str) -> String + use<> {
     let root = tempfile::tempdir().expect("a folder");
     let mut store = RunFolder::create(root.path(), "g-set");
     let line = "-w g-set --node-count 2 --seed 7 --latency-dist uniform --latency 3";
-    let config = &Options::parse(line.split_whitespace().map(OsString::from)).expect("a good command line").config;
+    let config = &Options::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line").config;
     let (counts, journal) = (network.counts(), network.take_journal(Time::from_millis(2)));
     let outcome = &Outcome { history: history.parse().expect("a history"), counts, journal, ..Outcome::default() };
     let run = Run { outcome, assessment: None, config, remarks, findings: &super::findings::Findings::default() };
@@ -220,33 +220,25 @@ fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&
     }
 }
 
-/// The data embedded in a page.
+/// Extracts the JSON data embedded in a page.
 fn data(page: &str) -> Json {
-    let (_, rest) = page.split_once("<script type=\"application/json\" id=\"data\">").expect("data begin");
-    let (data, _) = rest.split_once("</script>").expect("data end");
-    serde_json::from_str(data).expect("the data are JSON")
+    let (_, rest) = page.split_once("<script type=\"application/json\" id=\"data\">").expect("an opening tag");
+    let (data, _) = rest.split_once("</script>").expect("a closing tag");
+    serde_json::from_str(data).expect("the data is JSON")
 }
 
-/// The text that is packed in an element.
-fn unpacked(page: &str, id: &str) -> String {
-    let (_, rest) = page.split_once(&format!("<script type=\"text/plain\" id=\"{id}\">")).expect("it begins");
-    let (packed, _) = rest.split_once("</script>").expect("it ends");
-    let digits = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let (mut bytes, mut bits, mut length) = (Vec::new(), 0_u32, 0);
-    for digit in packed.bytes().filter_map(|byte| digits.iter().position(|digit| *digit == byte)) {
-        (bits, length) = (bits << 6 | u32::try_from(digit).expect("small"), length + 6);
-        if length >= 8 {
-            length -= 8;
-            bytes.push((bits >> length & 255) as u8);
-        }
-    }
+/// Decodes and decompresses the contents of the element with this ID.
+fn decompressed(page: &str, id: &str) -> String {
+    let (_, rest) = page.split_once(&format!("<script type=\"text/plain\" id=\"{id}\">")).expect("an opening tag");
+    let (encoded, _) = rest.split_once("</script>").expect("a closing tag");
+    let bytes = BASE64_STANDARD.decode(encoded).expect("Base64");
     let mut text = String::new();
     flate2::read::DeflateDecoder::new(&*bytes).read_to_string(&mut text).expect("text");
     text
 }
 
 fn messages(page: &str) -> Json {
-    serde_json::from_str(&unpacked(page, "messages")).expect("the messages are JSON")
+    serde_json::from_str(&decompressed(page, "messages")).expect("the messages are JSON")
 }
 
 const HISTORY: &str = "\
@@ -275,7 +267,7 @@ fn a_page_holds_operations_and_messages_in_columns() {
         "src": [0], "dest": [1], "kind": [0], "took_us": [7000], "fate": [1], "again": [],
     });
     assert_eq!(messages(&page), expected);
-    assert_eq!(unpacked(&page, "bodies"), "{\"type\":\"tell\"}\n");
+    assert_eq!(decompressed(&page, "bodies"), "{\"type\":\"tell\"}\n");
     assert_eq!(data["lanes"], serde_json::json!(["clients", "n0", "n1"]));
     assert_eq!(data["links"], serde_json::json!({ "total": 1, "cells": [[1, 2, 1]] }));
     assert_eq!((&data["staleness_ms"], &data["stale_values"]), (&serde_json::json!([0]), &serde_json::json!(["5"])));
@@ -288,30 +280,30 @@ fn text_from_nodes_never_becomes_markup() {
     let history = HISTORY.replace("[5]", &format!("[\"{}\"]", evil.replace('"', "\\\"").replace("\\u0000", "")));
     let read = written(network(std::slice::from_ref(&body)), &history, &[evil.to_owned()]);
     let page = read("report.html");
-    assert_eq!(page.matches("</script>").count(), 6, "the page's own");
+    assert_eq!(page.matches("</script>").count(), 6, "only the template's own tags");
     assert_eq!(page.matches("<!--").count(), 0);
     let data = data(&page);
-    assert_eq!((&*unpacked(&page, "bodies"), data["remarks"][0].as_str()), (&*(body + "\n"), Some(evil)));
+    assert_eq!((&*decompressed(&page, "bodies"), data["remarks"][0].as_str()), (&*(body + "\n"), Some(evil)));
 }
 
 #[test]
-fn a_long_body_is_whole() {
+fn a_long_body_is_not_truncated() {
     let body = format!("{{\"value\":\"{}\",\"type\":\"long\"}}", "é".repeat(5_000));
     let page = written(network(std::slice::from_ref(&body)), HISTORY, &[])("report.html");
     let messages = messages(&page);
-    assert_eq!(unpacked(&page, "bodies").trim_end().replace('\u{1}', ""), body, "in pieces");
+    assert_eq!(decompressed(&page, "bodies").trim_end().replace('\u{1}', ""), body);
     assert_eq!(messages["types"][0], "long");
 }
 
 #[test]
-fn the_page_of_a_run_with_very_many_messages_has_all_of_them_whole() {
+fn a_page_contains_every_message_of_a_large_run_in_full() {
     let bodies = vec![format!("{{\"type\":\"{}\"}}", "x".repeat(600)); 50_000];
     let read = written(network(&bodies), HISTORY, &[]);
     let page = read("report.html");
     let messages = messages(&page);
     assert_eq!(messages["total"], 50_000);
     assert_eq!(messages["id"].as_array().map(Vec::len), Some(50_000));
-    let bodies = unpacked(&page, "bodies");
+    let bodies = decompressed(&page, "bodies");
     assert_eq!((bodies.lines().count(), bodies.lines().next().map(str::len)), (50_000, Some(611)));
     assert!(page.len() < 6_000_000, "{}", page.len());
 }

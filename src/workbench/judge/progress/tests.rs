@@ -1,14 +1,14 @@
-//! Logs of requests that are stalls, and logs that only look like them.
+//! Tests the progress check on request logs that contain stalls, and on logs that only resemble stalls.
 
 use super::*;
 use crate::nemesis::{Fault, Turn};
 use crate::runner::RequestResult::{Declined, Error, Refused, Success, Timeout};
 use crate::workload::WorkloadKind;
 
-/// A request: its node, its operation, the second at which it was sent, and its result. A timeout takes five seconds.
+/// A request's node, operation, send time in seconds, and result. A timeout takes five seconds.
 type Request = (usize, &'static str, u64, RequestResult);
 
-/// The log of a test that had a partition during these seconds.
+/// Builds a request log. `partition` is the start and end of a partition, in seconds.
 fn log(partition: Option<(u64, u64)>, requests: &[Request]) -> RequestLog {
     let mut log = RequestLog::default();
     if let Some((from, to)) = partition {
@@ -17,7 +17,7 @@ fn log(partition: Option<(u64, u64)>, requests: &[Request]) -> RequestLog {
     }
     log.requests.extend(requests.iter().map(|&(node, f, second, result)| {
         let sent = Duration::from_secs(second);
-        let ended = sent + if result == Timeout { MIN_LENGTH } else { Duration::ZERO };
+        let ended = sent + if result == Timeout { MIN_DURATION } else { Duration::ZERO };
         RequestRecord { node, f: Some(f), sent, ended, result }
     }));
     log.requests.sort_by_key(|request| request.ended);
@@ -35,12 +35,12 @@ fn anomalies(workload: WorkloadKind, partition: Option<(u64, u64)>, requests: &[
 const NONE: [&str; 0] = [];
 
 #[test]
-fn a_node_is_silent_after_two_timeouts_with_no_later_answer() {
+fn a_node_is_silent_after_two_timeouts_with_no_later_reply() {
     let of = |requests: &[Request]| anomalies(WorkloadKind::Echo, None, requests);
-    let (answered, first, second) = ((0, "echo", 0, Success), (0, "echo", 1, Timeout), (0, "echo", 6, Timeout));
-    assert_eq!(of(&[answered, first, second, (1, "echo", 20, Success)]), ["silent-node"]);
-    assert_eq!(of(&[answered, first]), NONE, "one reply may have been dropped");
-    assert_eq!(of(&[answered, first, second, (0, "echo", 11, Success)]), NONE, "it came back");
+    let (served, first, second) = ((0, "echo", 0, Success), (0, "echo", 1, Timeout), (0, "echo", 6, Timeout));
+    assert_eq!(of(&[served, first, second, (1, "echo", 20, Success)]), ["silent-node"]);
+    assert_eq!(of(&[served, first]), NONE, "one reply may have been dropped");
+    assert_eq!(of(&[served, first, second, (0, "echo", 11, Success)]), NONE, "the node recovered");
 }
 
 #[test]
@@ -51,19 +51,19 @@ fn a_request_counts_only_if_it_was_sent_long_after_the_heal() {
     assert_eq!(last_at(9 + RECOVERY.as_secs()), NONE);
 }
 
-/// Requests to a node that all end alike, a second apart; just enough of them for a stall, which lasts just long
-/// enough.
+/// Returns requests to one node, one second apart and all with the same result. They barely qualify as a stall in both
+/// number and duration.
 fn repeated(node: usize, f: &'static str, first: u64, result: RequestResult) -> Vec<Request> {
     (first..).take(MIN_FAILURES).map(|second| (node, f, second, result)).collect()
 }
 
 #[test]
-fn errors_must_be_many_and_last_five_seconds() {
+fn a_stall_needs_enough_errors_over_at_least_five_seconds() {
     let of = |requests: &[Request]| anomalies(WorkloadKind::GSet, None, requests);
     let errors = repeated(0, "add", 1, Error);
     assert_eq!(of(&errors), ["failing-node"]);
-    assert_eq!(of(&[&errors[..2], &errors[3..]].concat()), NONE, "they are too few");
-    assert_eq!(of(&[&errors[1..], &errors[1..]].concat()), NONE, "they last four seconds");
+    assert_eq!(of(&[&errors[..2], &errors[3..]].concat()), NONE, "too few errors");
+    assert_eq!(of(&[&errors[1..], &errors[1..]].concat()), NONE, "the errors span only four seconds");
 }
 
 #[test]
@@ -72,9 +72,9 @@ fn a_follower_may_refuse_everything_as_long_as_a_leader_might_serve() {
         anomalies(WorkloadKind::LinKv, None, &[&repeated(0, "write", 3, follower), leader].concat())
     };
     let served = (1, "write", 2, Success);
-    assert_eq!(of(Refused, &[served]), NONE, "the leader was not asked again");
+    assert_eq!(of(Refused, &[served]), NONE, "the leader received no further request");
     assert_eq!(of(Refused, &[served, (1, "write", 10, Refused)]), ["no-progress"]);
-    assert_eq!(of(Error, &[served]), ["failing-node"], "a crash is no refusal");
+    assert_eq!(of(Error, &[served]), ["failing-node"], "a crash error is not a refusal");
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_node_that_still_serves_reads_is_not_called_silent() {
 }
 
 #[test]
-fn a_cluster_that_serves_nothing_soon_after_a_heal_shows_nothing() {
+fn a_cluster_that_serves_nothing_shortly_after_a_heal_is_inconclusive() {
     let since = |second| {
         let last = vec![(0, "read", second, Refused), (1, "read", second, Refused)];
         let log = log(Some((0, 10)), &[repeated(0, "read", 1, Refused), last].concat());

@@ -1,4 +1,4 @@
-//! Outcomes, and what is made of them.
+//! Tests the report, files and exit status that `finish` produces for synthetic outcomes.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -7,13 +7,14 @@ use super::*;
 use crate::cli::options::Options;
 use crate::cluster::OutputTail;
 use crate::cluster::crash_output::excerpt;
+use crate::experiments::{Deviation, Trace};
 use crate::network::{BadLine, Death, Journal, Muted};
 use crate::runner::{Crash, Extended};
 use gossip_gloomers_runtime::time::Time;
 
 fn options(line: &str) -> Options {
     let line = format!("{line} --seed 7");
-    Options::parse(line.split_whitespace().map(OsString::from)).expect("a good command line")
+    Options::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line")
 }
 
 fn outcome() -> Outcome {
@@ -25,14 +26,14 @@ fn outcome() -> Outcome {
 fn finished(outcome: Outcome, line: &str) -> (u8, String, tempfile::TempDir) {
     let root = tempfile::tempdir().expect("a folder");
     let mut store = RunFolder::create(root.path(), "unique-ids");
-    let mut page = Vec::new();
+    let mut text = Vec::new();
     let Finished { status, .. } =
-        finish(outcome, &options(line).config, &options(line).report, &mut store, (&mut page, Screen::File), &|_| None)
+        finish(outcome, &options(line).config, &options(line).report, &mut store, (&mut text, Screen::File), &|_| None)
             .expect("written");
-    (status, String::from_utf8(page).expect("text"), root)
+    (status, String::from_utf8(text).expect("text"), root)
 }
 
-/// An outcome in which nodes ended by themselves, each with the last line that it wrote to stderr.
+/// Returns an outcome in which the given nodes crashed, each with the given last line on stderr.
 fn crashed(nodes: &[(&str, &str)]) -> Outcome {
     let crash = |(node, last): &(&str, &str)| Crash {
         node: (*node).to_owned(),
@@ -49,110 +50,165 @@ fn crashed(nodes: &[(&str, &str)]) -> Outcome {
     Outcome { crashes, journal, ..outcome() }
 }
 
-#[test]
-fn a_dead_node_leaves_a_history_but_no_verdict() {
-    let (status, page, root) = finished(crashed(&[("n2", "oh no")]), "-w unique-ids");
-    assert_eq!(status, BROKEN);
-    let expected = "
-crashed: Node n2 crashed with exit status: 3 after 4.20 s
-           n2 wrote to stderr:
-             oh no
-           All that it wrote is in the run's node-logs/n2.log.
+/// Joins wrapped lines and collapses the padding after labels.
+fn unwrapped(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
 
-There is no verdict: n2 died after 4.20 s (exit status: 3): oh no
-";
-    let (before, path) = page.trim_end().rsplit_once('\n').expect("lines");
-    assert_eq!(format!("{before}\n"), expected);
+/// Asserts that the report has lines with these prefixes, in this order.
+#[track_caller]
+fn assert_order(report: &str, prefixes: &[&str]) {
+    let mut lines = report.lines();
+    for prefix in prefixes {
+        assert!(lines.any(|line| line.starts_with(prefix)), "{prefix:?} is missing or out of order:\n{report}");
+    }
+    assert_eq!(lines.next(), None, "{report}");
+}
+
+/// Returns an outcome in which two requests received the same ID.
+fn duplicate_ids() -> Outcome {
+    let lines = "{:index 0, :time 0, :type :invoke, :process 0, :f :generate, :value nil}
+                 {:index 1, :time 5, :type :ok, :process 0, :f :generate, :value 1}
+                 {:index 2, :time 6, :type :invoke, :process 0, :f :generate, :value nil}
+                 {:index 3, :time 9, :type :ok, :process 0, :f :generate, :value 1}";
+    let extended = Extended { is_repeatable: true, ..Extended::default() };
+    Outcome { history: lines.parse().expect("a history"), extended, ..Outcome::default() }
+}
+
+#[test]
+fn a_failure_is_reported_as_verdict_then_command_then_figures_then_closing_line() {
+    let line = "-w unique-ids --virtual-time";
+    let (status, text, _root) = finished(duplicate_ids(), line);
+    assert_eq!(status, INVALID);
+    assert!(text.starts_with("verdict         invalid\n                workload check: "), "{text}");
+    let command = options(line).config.command(None);
+    assert_order(&text, &[REPRODUCE, &command, "operations", "results", "report", "Analysis invalid!"]);
+    assert_eq!(text.matches("--seed").count(), 1, "{text}");
+}
+
+#[test]
+fn a_minimal_test_replaces_the_original_in_the_command() {
+    let Options { config, report, .. } = options("-w unique-ids --virtual-time");
+    let minimal = TestConfig { rate: 2.0, ..config.clone() };
+    let find = |_: &Failed<'_>| {
+        Some(Cause {
+            needs: Vec::new(),
+            is_minimal: true,
+            others_are_valid: true,
+            config: minimal.clone(),
+            trace: Trace::default(),
+            latency: None,
+            deviation: Deviation::Operations,
+            is_cut_short: false,
+            runs: 1,
+        })
+    };
+    let (root, mut text) = (tempfile::tempdir().expect("a folder"), Vec::new());
+    let mut store = RunFolder::create(root.path(), "unique-ids");
+    finish(duplicate_ids(), &config, &report, &mut store, (&mut text, Screen::File), &find).expect("written");
+    let text = String::from_utf8(text).expect("text");
+    let title = "To reproduce the failure in a minimal test:";
+    assert_order(&text, &["verdict", "cause: ", title, &minimal.command(None), "operations", "Analysis invalid!"]);
+    assert_eq!(text.matches("gloomers test").count(), 1, "{text}");
+}
+
+#[test]
+fn only_a_failed_test_in_virtual_time_prints_a_command() {
+    let has_command = |outcome, line| finished(outcome, line).1.contains("\ngloomers test ");
+    assert!(has_command(crashed(&[("n2", "oh no")]), "-w unique-ids --virtual-time"));
+    assert!(!has_command(outcome(), "-w unique-ids --virtual-time"));
+    assert!(!has_command(duplicate_ids(), "-w unique-ids"));
+}
+
+#[test]
+fn a_crash_leaves_a_history_but_no_verdict() {
+    let (status, text, root) = finished(crashed(&[("n2", "oh no")]), "-w unique-ids");
+    assert_eq!(status, BROKEN);
+    assert!(text.starts_with("verdict         none, because n2 crashed\n\ncrashed: "), "{text}");
+    assert_order(&text, &["             oh no", "results", "report", "There is no verdict"]);
+    assert_eq!(text.matches("oh no").count(), 1, "{text}");
+    let path = text.lines().find_map(|line| line.strip_prefix("report          ")).expect("a path");
     assert!(path.ends_with("/report.html") && Path::new(path).is_file(), "{path}");
     let file = |name: &str| root.path().join("latest").join(name).exists();
     assert!(file("history.edn") && !file("results.edn"));
 }
 
 #[test]
-fn each_cause_of_death_is_told_once_with_the_nodes_that_it_hit() {
+fn crashes_with_the_same_cause_are_reported_together() {
     let all = [("n0", "port 81: busy"), ("n1", "port 82: busy"), ("n2", "port 83: busy"), ("n3", "no disk")];
-    let (_, page, _root) = finished(crashed(&all), "-w unique-ids --node-count 4");
-    assert!(page.contains("\ncrashed: Nodes n0 to n2 crashed with exit status: 3, the first after 4.20 s\n"), "{page}");
-    let told = "n0 to n2 died, the first after 4.20 s (exit status: 3): port 81: busy; n3 died after 4.20 s (exit \
-                status: 3): no disk\n";
-    assert!(page.contains(&format!("\nThere is no verdict: every node is dead: {told}")), "{page}");
-    assert!(!page.contains("port 82") && page.lines().count() < 20, "{page}");
+    let (_, text, _root) = finished(crashed(&all), "-w unique-ids --node-count 4");
+    assert!(text.starts_with("verdict         none, because every node crashed\n"), "{text}");
+    assert_eq!(["n0 to n2", "port 81: busy", "no disk"].map(|text| text.matches(text).count()), [1; 3], "{text}");
+    assert!(!text.contains("port 82") && text.lines().count() < 20, "{text}");
 }
 
 #[test]
 fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
-    for (failure, wanted, closing) in [
-        (TestError::Halt(Halt::Interrupted), INTERRUPTED, "Interrupted; all nodes have been ended."),
-        (TestError::Halt(Halt::Stopped), UNKNOWN, "Stopped where it was to; all nodes have been ended."),
-        (
-            TestError::InvalidConfig("no more".into()),
-            BROKEN,
-            "Maelstrom's rules pass this run, but the test was cut short: no more",
-        ),
+    for (failure, expected, closing) in [
+        (TestError::Halt(Halt::Interrupted), INTERRUPTED, "Interrupted; all nodes have been stopped."),
+        (TestError::Halt(Halt::Stopped), UNKNOWN, "Stopped as requested; all nodes have been stopped."),
+        (TestError::InvalidConfig("no more".into()), BROKEN, "The test did not run to completion."),
     ] {
         let why = failure.to_string();
         let extended = Extended { cut_short: Some(why.clone()), ..Extended::default() };
         let cut = Outcome { cut_short: Some(failure), extended, ..outcome() };
-        let (status, page, root) = finished(cut, "-w unique-ids");
-        assert_eq!(status, wanted, "{page}");
-        assert!(page.starts_with(&format!("!!! CUT SHORT: The test was cut short after 0.0 s ({why})")), "{page}");
-        assert!(page.contains("\nverdict         inconclusive; "), "{page}");
-        assert_eq!(page.lines().rev().nth(1), Some(closing), "before the path of the page");
+        let (status, text, root) = finished(cut, "-w unique-ids");
+        assert_eq!(status, expected, "{text}");
+        let warning = format!("!!! CUT SHORT: The test ended early, after 0.0 s ({why})");
+        assert!(unwrapped(&text).starts_with(&warning), "{text}");
+        assert!(text.contains("\nverdict         inconclusive; "), "{text}");
+        assert_eq!(text.lines().last(), Some(closing));
         let read = |name: &str| std::fs::read_to_string(root.path().join("latest").join(name)).expect("a file");
         let results = edn::read(&read("results.edn")).expect("EDN");
         let marked = results.get("gloomers").and_then(|ours| ours.get("cut-short"));
         assert_eq!(marked, Some(&Value::str(why.as_str())));
-        assert!(read("report.html").contains("The test was cut short"), "{why}");
+        assert!(read("report.html").contains("The test ended early"), "{why}");
     }
 }
 
 #[test]
-fn what_is_missing_and_what_else_is_to_be_known_are_in_the_summary() {
+fn the_summary_lists_remarks_and_files_that_could_not_be_written() {
     let root = tempfile::tempdir().expect("a folder");
     let mut store = RunFolder::create(root.path(), "unique-ids");
     store.miss("cannot write history.edn: no room".into());
     let mut noted = outcome();
     noted.extended.remarks.push(Remark::Reported("the log of n1 holds the first 64 MiB".into()));
-    let mut page = Vec::new();
+    let mut text = Vec::new();
     let line = "-w unique-ids --junit /nonexistent/junit.xml";
     let Finished { status, assessment } =
-        finish(noted, &options(line).config, &options(line).report, &mut store, (&mut page, Screen::File), &|_| None)
+        finish(noted, &options(line).config, &options(line).report, &mut store, (&mut text, Screen::File), &|_| None)
             .expect("written");
-    let page = String::from_utf8(page).expect("text");
-    assert_eq!(status, VALID, "{page}");
-    assert!(page.contains("note            the log of n1 holds the first 64 MiB\n"), "{page}");
-    assert!(page.contains("missing         cannot write history.edn: no room\n"), "{page}");
-    assert!(page.contains("missing         cannot write /nonexistent/junit.xml: "), "{page}");
+    let text = String::from_utf8(text).expect("text");
+    assert_eq!(status, VALID, "{text}");
+    assert!(text.contains("note            the log of n1 holds the first 64 MiB\n"), "{text}");
+    assert!(text.contains("missing         cannot write history.edn: no room\n"), "{text}");
+    assert!(text.contains("missing         cannot write /nonexistent/junit.xml: "), "{text}");
     let results = assessment.expect("a verdict").to_edn().to_string();
     assert!(results.contains(":remarks [\"the log of n1 holds the first 64 MiB\"]"), "{results}");
 }
 
 #[test]
 fn a_muted_node_fails_only_a_strict_test_and_never_changes_maelstroms_verdict() {
-    for (line, wanted, closing) in
+    for (line, expected, closing) in
         [("-w unique-ids", VALID, "looks good"), ("-w unique-ids --strict", INVALID, "invalid!")]
     {
         let mut muted = outcome();
-        let (node, line_of_node) = ("n1".into(), "hello".into());
-        muted.extended.muted =
-            vec![Muted { node, line: line_of_node, reason: BadLine::NotAnObject, late_reply: false }];
-        let (status, page, root) = finished(muted, line);
-        assert_eq!(status, wanted, "{page}");
-        let last = page.lines().rev().nth(1);
-        assert_eq!(page.contains("NODE n1 WAS MUTED"), status == VALID, "{page}");
-        assert!(last.is_some_and(|last| last.contains(closing)), "{page}");
-        let verdict = page.lines().find_map(|line| line.strip_prefix("verdict         ")).expect("a verdict");
-        let wanted = if status == VALID { "valid" } else { "invalid with --strict; Maelstrom's verdict is valid" };
-        assert_eq!(verdict, wanted, "it agrees with the last line");
+        let (node, bad_line) = ("n1".into(), "hello".into());
+        muted.extended.muted = vec![Muted { node, line: bad_line, reason: BadLine::NotAnObject, late_reply: false }];
+        let (status, text, root) = finished(muted, line);
+        assert_eq!(status, expected, "{text}");
+        let last = text.lines().last();
+        assert_eq!(text.contains("NODE n1 WAS MUTED"), status == VALID, "{text}");
+        assert!(last.is_some_and(|last| last.contains(closing)), "{text}");
+        let verdict = text.lines().find_map(|line| line.strip_prefix("verdict         ")).expect("a verdict");
+        let expected = if status == VALID { "valid" } else { "invalid with --strict; Maelstrom's verdict is valid" };
+        assert_eq!(verdict, expected, "the verdict must agree with the closing line");
         let results = std::fs::read_to_string(root.path().join("latest/results.edn")).expect("results");
         let results = edn::read(&results).expect("EDN");
-        assert_eq!(Verdict::of(&results), Verdict::from(status == VALID), "it agrees with the exit status");
+        assert_eq!(Verdict::of(&results), Verdict::from(status == VALID), "the results must agree with the status");
         assert_eq!(results.get("gloomers").and_then(|ours| ours.get("maelstrom-valid?")), Some(&true.into()));
         let quoted = results.get("gloomers").and_then(|ours| ours.get("muted")).expect("quoted").to_string();
-        assert_eq!(
-            quoted,
-            "[{:node \"n1\", :line \"hello\", :reason \"a JSON value on stdout that is not an object\"}]"
-        );
+        assert_eq!(quoted, format!("[{{:node \"n1\", :line \"hello\", :reason \"{}\"}}]", BadLine::NotAnObject));
     }
 }
 
@@ -162,8 +218,8 @@ fn lateness_is_reported_in_milliseconds() {
     for us in [100, 100, 2_500] {
         late.extended.lateness.add(Duration::from_micros(us));
     }
-    let (_, page, _) = finished(late, "-w unique-ids");
-    assert!(page.contains("delivery error  0.9 ms mean, 2.5 ms p99, 2.5 ms max\n"), "{page}");
+    let (_, text, _) = finished(late, "-w unique-ids");
+    assert!(text.contains("delivery error  0.9 ms mean, 2.5 ms p99, 2.5 ms max\n"), "{text}");
 }
 
 #[test]
@@ -173,9 +229,9 @@ fn a_strict_finding_is_a_warning_directly_above_the_closing_line() {
                  {:index 2, :time 6, :type :invoke, :process 0, :f :read, :value nil}
                  {:index 3, :time 9, :type :ok, :process 0, :f :read, :value [4 9]}";
     let outcome = Outcome { history: lines.parse().expect("a history"), ..Outcome::default() };
-    let (status, page, _root) = finished(outcome, "-w broadcast");
-    assert!(status == VALID && page.starts_with("verdict         valid\n") && page.contains("looks good"), "{page}");
-    let above_closing = page.lines().rev().nth(2).expect("a line above the closing line and the link");
-    assert!(above_closing.starts_with("warning         "), "{page}");
-    assert!(above_closing.ends_with(": 9; Maelstrom does not count this, --strict does"), "{page}");
+    let (status, text, _root) = finished(outcome, "-w broadcast");
+    assert!(status == VALID && text.starts_with("verdict         valid\n") && text.contains("looks good"), "{text}");
+    let (_, warning) = text.split_once("\n\nwarning         ").expect("a warning");
+    let expected = "9; Maelstrom ignores this, but it fails with --strict Everything looks good!";
+    assert!(unwrapped(warning).contains(expected), "{text}");
 }
