@@ -226,7 +226,7 @@ mod tests {
     fn unpaired_operations_make_the_verdict_unknown() {
         let stray = ["0 invoke generate nil", "0 ok generate 1", "0 ok generate 2"];
         let twice = ["0 invoke generate nil", "0 invoke generate nil", "0 ok generate 1"];
-        for (lines, why) in [(stray, "has no operation under way"), (twice, "is not over")] {
+        for (lines, why) in [(stray, "has no pending operation"), (twice, "is still pending")] {
             let results = judged(&history(&lines)).results;
             assert_eq!(results.verdict(), Verdict::Unknown);
             let why_not = &results.workload.violations()[0].sentence;

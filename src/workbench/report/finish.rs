@@ -205,7 +205,7 @@ pub fn finish(
     if options.json {
         writeln!(out, "{}", report.edn.to_json())?;
         for why in store.missing() {
-            terminal::note(why);
+            terminal::note(Screen::File.wrap(why, 2));
         }
     } else {
         report.print(options, store, out, screen)?;
@@ -411,7 +411,7 @@ pub fn report_broken(
     let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
     let written = [junit::write(&[suite], report.junit.as_deref()), markdown.write(report.markdown.as_deref())];
     for error in written.into_iter().flatten() {
-        terminal::note(error);
+        terminal::note(Screen::File.wrap(&error, 2));
     }
     if report.json { writeln!(out, "{}", error_to_edn(why, signature, None).to_json()) } else { Ok(()) }
 }
