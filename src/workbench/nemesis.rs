@@ -1,7 +1,8 @@
-//! Faults and their ends (protocol §11).
+//! The nemesis, which decides when to inject and heal faults (protocol §11).
 //!
-//! A fault is a stream of alternating starts and stops; kill and pause share one stream, which picks one of them at
-//! random each time. The nemesis decides; `test` carries out the [`Effect`] and records the result.
+//! Each kind of fault is a stream of operations that alternately start and stop it. Kills and pauses share one stream,
+//! which picks one of the two at random each time. The nemesis only makes decisions: the runner applies each [`Effect`]
+//! and records the result.
 
 mod partition;
 mod target;
@@ -18,43 +19,43 @@ pub use partition::{Grudges, Partition};
 pub use target::Target;
 pub(super) use timing_faults::{lag_value, skew_value};
 
-/// The effect of an operation of the nemesis.
+/// The effect of a nemesis operation on the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Each node refuses the senders at its index.
+    /// The network is partitioned: each node drops messages from the senders listed at its index.
     Cut(Grudges),
-    /// No node refuses any sender.
+    /// All partitions are healed.
     Heal,
     /// These nodes are paused.
     Pause(Vec<usize>),
-    /// All paused nodes continue.
+    /// All paused nodes are resumed.
     Resume,
     /// These nodes are killed.
     Kill(Vec<usize>),
     /// All killed nodes are restarted.
     Start,
-    /// These nodes handle input and timers with this lag.
+    /// Each of these nodes handles its input and timers with the given lag.
     Slow(Vec<(usize, Duration)>),
-    /// No node lags.
+    /// All nodes return to normal speed.
     EndSlow,
     /// These nodes' clocks are changed.
     Skew(Vec<(usize, Skew)>),
-    /// All clocks run at their true rate again; none is set back.
+    /// All clocks return to their true rate. No clock is set back.
     EndSkew,
 }
 
-/// One operation of the nemesis.
+/// One nemesis operation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NemesisAction {
-    /// What it begins or ends; the history names it so.
+    /// The fault that the operation starts or stops, which determines its name in the history.
     pub turn: Turn,
-    /// The value with which the history records its beginning.
+    /// The value recorded in the history when the operation is invoked.
     pub wanted: Value,
-    /// What it does.
+    /// The effect on the cluster.
     pub effect: Effect,
 }
 
-/// The kinds of fault.
+/// A kind of fault that the nemesis can inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// The network is partitioned.
@@ -72,15 +73,15 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Lists faults as `--nemesis` takes them.
+    /// Formats faults as the value of `--nemesis`.
     pub(crate) fn list(faults: &[Self]) -> String {
         faults.iter().map(|fault| fault.name()).collect::<Vec<_>>().join(",")
     }
 
-    /// All of them, in the order in which they are healed at the end.
+    /// All kinds of fault, in the order in which they are healed at the end of a test.
     pub const ALL: [Self; 6] = [Self::Partition, Self::OneWay, Self::Pause, Self::Kill, Self::Slow, Self::Skew];
 
-    /// The name on the command line.
+    /// Returns the name used on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -93,7 +94,7 @@ impl Fault {
         }
     }
 
-    /// The names in the history of the operations that begin and end it.
+    /// Returns the names in the history of the operations that start and stop this fault.
     #[must_use]
     pub const fn operations(self) -> (&'static str, &'static str) {
         match self {
@@ -106,36 +107,37 @@ impl Fault {
         }
     }
 
-    /// Whether it exists in virtual time only.
+    /// Returns whether this fault requires virtual time.
     #[must_use]
     pub const fn is_virtual(self) -> bool {
         matches!(self, Self::Slow | Self::Skew)
     }
 
-    /// Whether it cuts the network. There is one cut at a time, since the next would replace it.
+    /// Returns whether this fault partitions the network. Only one partition is active at a time, since a new one would
+    /// replace it.
     #[must_use]
     pub const fn cuts(self) -> bool {
         matches!(self, Self::Partition | Self::OneWay)
     }
 }
 
-/// The beginning or the end of a fault.
+/// The start or the end of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Turn {
-    /// The fault begins.
+    /// The fault is injected.
     Begins(Fault),
-    /// The fault ends.
+    /// The fault is healed.
     Ends(Fault),
 }
 
 impl Turn {
-    /// What the operation of this name in the history does.
+    /// Parses the name of a nemesis operation in the history.
     pub fn of(f: &str) -> Option<Self> {
         let turns = Fault::ALL.into_iter().flat_map(|fault| [Self::Begins(fault), Self::Ends(fault)]);
         turns.into_iter().find(|turn| turn.name() == f)
     }
 
-    /// The operation of the nemesis, as the history names it.
+    /// Returns the name of the nemesis operation in the history.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Begins(fault) => fault.operations().0,
@@ -143,7 +145,7 @@ impl Turn {
         }
     }
 
-    /// The fault that begins or ends.
+    /// Returns the fault that starts or ends.
     pub const fn fault(self) -> Fault {
         let (Self::Begins(fault) | Self::Ends(fault)) = self;
         fault
@@ -164,7 +166,7 @@ struct FaultState {
 }
 
 impl Nemesis {
-    /// A nemesis with these faults; without any it does nothing.
+    /// Creates a nemesis that injects the given kinds of fault. With an empty list, it does nothing.
     pub fn new(faults: &[Fault]) -> Self {
         let stream = |shared: &[Fault]| -> Vec<FaultState> {
             let wanted = shared.iter().filter(|fault| faults.contains(fault));
@@ -177,12 +179,12 @@ impl Nemesis {
         Self { streams }
     }
 
-    /// The number of its streams of operations, each with gaps of its own.
+    /// Returns the number of operation streams, each of which is scheduled independently.
     pub fn streams(&self) -> usize {
         self.streams.len()
     }
 
-    /// The next operation of a stream: the beginning of a fault, or the end of the active one.
+    /// Returns the next operation of a stream, which starts a fault or ends an active one. `count` is the node count.
     pub fn next_action(&mut self, stream: usize, count: usize, rng: &mut ChaCha8Rng) -> NemesisAction {
         let states = &mut self.streams[stream];
         let chosen = rng.random_range(0..states.len());
@@ -192,7 +194,7 @@ impl Nemesis {
         if *active { fault.begin(count, rng) } else { fault.end() }
     }
 
-    /// Whether this is one of its faults.
+    /// Returns whether the nemesis injects this kind of fault.
     pub fn has(&self, fault: Fault) -> bool {
         self.streams.iter().flatten().any(|state| state.fault == fault)
     }
@@ -202,22 +204,23 @@ impl Fault {
     fn begin(self, count: usize, rng: &mut ChaCha8Rng) -> NemesisAction {
         let turn = Turn::Begins(self);
         if self.cuts() {
-            let partition = if self == Self::OneWay { Partition::draw_one_way(rng) } else { Partition::draw(rng) };
+            let partition = if self == Self::OneWay { Partition::random_one_way(rng) } else { Partition::random(rng) };
             let wanted = Value::keyword(partition.name());
             return NemesisAction { turn, wanted, effect: Effect::Cut(partition.grudges(count, rng)) };
         }
-        let target = Target::draw(rng);
+        let target = Target::random(rng);
         let victims = target.victims(count, rng);
         let effect = match self {
             Self::Slow => Effect::Slow(timing_faults::lags(victims, rng)),
             Self::Skew => Effect::Skew(timing_faults::skews(victims, rng)),
             Self::Kill => Effect::Kill(victims),
-            Self::Pause | Self::Partition | Self::OneWay => Effect::Pause(victims),
+            Self::Pause => Effect::Pause(victims),
+            Self::Partition | Self::OneWay => unreachable!("partitions are handled above"),
         };
         NemesisAction { turn, wanted: target.to_value(), effect }
     }
 
-    /// The operation that ends it everywhere.
+    /// Returns the operation that heals this fault on all nodes.
     #[must_use]
     pub fn end(self) -> NemesisAction {
         let turn = Turn::Ends(self);
@@ -232,7 +235,7 @@ impl Fault {
     }
 }
 
-/// The value of a partition in the history: each node with the senders that it refuses.
+/// Returns the history value for a partition, which maps each node to the senders whose messages it drops.
 pub fn isolated(grudges: &[Vec<usize>], nodes: &[String]) -> Value {
     let name = |index: usize| Value::Str(nodes[index].as_str().into());
     let refused = |senders: &Vec<usize>| Value::Set(senders.iter().map(|&sender| name(sender)).collect());
@@ -257,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn every_operation_is_known_by_what_it_begins_or_ends() {
+    fn operation_names_round_trip() {
         let mut rng = ChaCha8Rng::seed_from_u64(5);
         for fault in Fault::ALL {
             assert_eq!(Turn::of(fault.begin(5, &mut rng).turn.name()), Some(Turn::Begins(fault)));
@@ -289,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_one_cut_at_a_time() {
+    fn only_one_partition_is_active_at_a_time() {
         let actions = actions(&[Fault::OneWay, Fault::Partition], 0);
         for action in actions.chunks(2) {
             assert!(matches!((&action[0].effect, &action[1].effect), (Effect::Cut(_), Effect::Heal)), "{action:?}");
@@ -299,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_nodes_and_skewed_clocks_have_streams_of_their_own() {
+    fn slow_and_skew_faults_have_separate_streams() {
         for action in actions(&[Fault::Slow, Fault::Pause], 1).chunks(2) {
             assert_eq!(names(action), ["start-slow", "stop-slow"]);
             assert!(matches!((&action[0].effect, &action[1].effect), (Effect::Slow(_), Effect::EndSlow)));
@@ -311,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_history_lists_every_node_with_those_it_refuses() {
+    fn the_history_lists_the_blocked_senders_of_every_node() {
         let nodes = ["n0", "n1"].map(str::to_owned);
         assert_eq!(isolated(&[vec![1], vec![]], &nodes).to_string(), "[:isolated {\"n0\" #{\"n1\"}, \"n1\" #{}}]");
     }

@@ -1,44 +1,44 @@
-//! Maelstrom's four kinds of partition (protocol §11), and two that cut only one direction.
+//! Maelstrom's four kinds of partition (protocol §11), plus two that block only one direction.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
-/// For each node, by index, the senders that it refuses.
+/// A partition in Jepsen's "grudge" form: for each node, by index, the senders whose messages it drops.
 pub type Grudges = Vec<Vec<usize>>;
 
-/// With more nodes, a ring of majorities is drawn as a random graph.
-const LARGEST_RING: usize = 5;
+/// The largest cluster in which `MajoritiesRing` is an exact ring. Larger clusters use a random graph.
+const MAX_RING_SIZE: usize = 5;
 
 /// A kind of partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Partition {
-    /// One node against all others.
+    /// One node is isolated from all others.
     One,
-    /// Two halves; the first is the smaller one if the number is odd.
+    /// The nodes are split in half. If their number is odd, the first half is the smaller one.
     Majority,
-    /// Fewer than a third against the rest: none of two or three nodes.
+    /// Fewer than a third of the nodes are isolated from the rest. With two or three nodes, none is isolated.
     MinorityThird,
-    /// Each node hears a majority, and no two the same one.
+    /// Each node receives messages from a majority, but no two nodes from the same majority.
     MajoritiesRing,
-    /// One-way: some nodes, not all unless there is one, receive nothing from the others.
+    /// One-way: some nodes receive nothing from the others. Not all nodes are affected, unless there is only one.
     Deaf,
-    /// One-way: the others receive nothing from some nodes.
+    /// One-way: messages from some nodes do not reach the others.
     Mute,
 }
 
 impl Partition {
-    /// Draws one of Maelstrom's four with equal probability.
-    pub fn draw(rng: &mut ChaCha8Rng) -> Self {
+    /// Picks one of Maelstrom's four kinds uniformly at random.
+    pub fn random(rng: &mut ChaCha8Rng) -> Self {
         [Self::One, Self::Majority, Self::MinorityThird, Self::MajoritiesRing][rng.random_range(0..4)]
     }
 
-    /// Draws one of the two that cut one direction with equal probability.
-    pub fn draw_one_way(rng: &mut ChaCha8Rng) -> Self {
+    /// Picks one of the two one-way kinds uniformly at random.
+    pub fn random_one_way(rng: &mut ChaCha8Rng) -> Self {
         if rng.random() { Self::Deaf } else { Self::Mute }
     }
 
-    /// What the history calls it.
+    /// Returns the name used in the history.
     pub fn name(self) -> &'static str {
         match self {
             Self::One => "one",
@@ -50,24 +50,24 @@ impl Partition {
         }
     }
 
-    /// A random partition of this kind among `count` nodes, at least one.
+    /// Generates a random partition of this kind. `count` is the number of nodes, which must be at least 1.
     pub fn grudges(self, count: usize, rng: &mut ChaCha8Rng) -> Grudges {
         let mut order: Vec<usize> = (0..count).collect();
         order.shuffle(rng);
         match self {
-            Self::One => apart(&order, 1, true, true),
-            Self::Majority => apart(&order, count / 2, true, true),
-            Self::MinorityThird => apart(&order, (count - 1) / 3, true, true),
-            Self::Deaf => apart(&order, rng.random_range(1..count.max(2)), true, false),
-            Self::Mute => apart(&order, rng.random_range(1..count.max(2)), false, true),
-            Self::MajoritiesRing if count <= LARGEST_RING => ring(&order),
+            Self::One => split(&order, 1, true, true),
+            Self::Majority => split(&order, count / 2, true, true),
+            Self::MinorityThird => split(&order, (count - 1) / 3, true, true),
+            Self::Deaf => split(&order, rng.random_range(1..count.max(2)), true, false),
+            Self::Mute => split(&order, rng.random_range(1..count.max(2)), false, true),
+            Self::MajoritiesRing if count <= MAX_RING_SIZE => ring(&order),
             Self::MajoritiesRing => graph(count, rng),
         }
     }
 }
 
-/// Between the first `size` nodes and the others: whether the first refuse the others, and the others the first.
-fn apart(order: &[usize], size: usize, first_refuse: bool, others_refuse: bool) -> Grudges {
+/// Separates the first `size` nodes in `order` from the others. The flags select which sides drop incoming messages.
+fn split(order: &[usize], size: usize, first_refuse: bool, others_refuse: bool) -> Grudges {
     let mut grudges = vec![Vec::new(); order.len()];
     let (first, others) = order.split_at(size);
     for (refuses, side, other) in [(first_refuse, first, others), (others_refuse, others, first)] {
@@ -78,7 +78,7 @@ fn apart(order: &[usize], size: usize, first_refuse: bool, others_refuse: bool) 
     grudges
 }
 
-/// Each node hears the majority around it on the ring, and refuses the rest.
+/// Arranges the nodes in a ring. Each node receives from the majority around it and drops messages from the rest.
 fn ring(order: &[usize]) -> Grudges {
     let count = order.len();
     let majority = count / 2 + 1;
@@ -90,15 +90,15 @@ fn ring(order: &[usize]) -> Grudges {
     grudges
 }
 
-/// Links nodes of the smallest degree until each is linked with a majority; links go both ways.
+/// Adds bidirectional links between nodes of the lowest degree until every node is connected to a majority.
 fn graph(count: usize, rng: &mut ChaCha8Rng) -> Grudges {
     let majority = count / 2 + 1;
     let mut linked: Vec<Vec<bool>> = (0..count).map(|a| (0..count).map(|b| a == b).collect()).collect();
     let mut degree = vec![1_usize; count];
     let everyone: Vec<usize> = (0..count).collect();
-    while let Some(a) = least(&degree, &everyone, rng).filter(|&node| degree[node] < majority) {
+    while let Some(a) = lowest_degree(&degree, &everyone, rng).filter(|&node| degree[node] < majority) {
         let unlinked: Vec<usize> = (0..count).filter(|&node| !linked[a][node]).collect();
-        let Some(b) = least(&degree, &unlinked, rng) else { break };
+        let Some(b) = lowest_degree(&degree, &unlinked, rng) else { break };
         (linked[a][b], linked[b][a]) = (true, true);
         degree[a] += 1;
         degree[b] += 1;
@@ -106,8 +106,8 @@ fn graph(count: usize, rng: &mut ChaCha8Rng) -> Grudges {
     linked.iter().map(|row| (0..count).filter(|&node| !row[node]).collect()).collect()
 }
 
-/// A random one of the candidates with the smallest degree.
-fn least(degree: &[usize], candidates: &[usize], rng: &mut ChaCha8Rng) -> Option<usize> {
+/// Picks a random candidate among those with the lowest degree.
+fn lowest_degree(degree: &[usize], candidates: &[usize], rng: &mut ChaCha8Rng) -> Option<usize> {
     let smallest = candidates.iter().map(|&node| degree[node]).min()?;
     let smallest: Vec<usize> = candidates.iter().copied().filter(|&node| degree[node] == smallest).collect();
     smallest.choose(rng).copied()
@@ -119,7 +119,7 @@ mod tests {
 
     use super::*;
 
-    /// Checks a property of many partitions of one kind.
+    /// Checks that a property holds for many random partitions of one kind.
     fn all(kind: Partition, count: usize, holds: impl Fn(&Grudges) -> bool) {
         let mut rng = ChaCha8Rng::seed_from_u64(11);
         for _ in 0..200 {
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_one_way_cut_leaves_the_other_direction_open() {
+    fn a_one_way_partition_leaves_the_other_direction_open() {
         let mut rng = ChaCha8Rng::seed_from_u64(3);
         for (cut, count) in [(Partition::Deaf, 5), (Partition::Mute, 5), (Partition::Deaf, 2), (Partition::Mute, 25)] {
             for _ in 0..100 {
@@ -148,7 +148,7 @@ mod tests {
         (0..grudges.len()).all(|a| grudges[a].iter().all(|&b| grudges[b].contains(&a)))
     }
 
-    /// The sizes of the two sides, the smaller first.
+    /// Returns the sizes of the two sides, smaller first.
     fn sides(grudges: &Grudges) -> (usize, usize) {
         let other = grudges[0].len();
         let mine = grudges.len() - other;
@@ -173,13 +173,13 @@ mod tests {
     }
 
     #[test]
-    fn in_a_ring_of_majorities_everyone_hears_a_majority_and_itself() {
+    fn in_a_ring_every_node_receives_from_a_majority_that_includes_itself() {
         for count in [1, 2, 3, 4, 5, 6, 7, 25] {
             all(Partition::MajoritiesRing, count, |grudges| {
                 let majority = count / 2 + 1;
                 (0..count).all(|node| {
-                    let heard = count - grudges[node].len();
-                    heard >= majority && !grudges[node].contains(&node)
+                    let reachable = count - grudges[node].len();
+                    reachable >= majority && !grudges[node].contains(&node)
                 })
             });
         }
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn with_four_nodes_opposites_refuse_each_other() {
+    fn with_four_nodes_opposite_nodes_are_partitioned() {
         all(Partition::MajoritiesRing, 4, |grudges| {
             symmetric(grudges) && grudges.iter().all(|refused| refused.len() == 1)
         });
@@ -223,14 +223,14 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_have_nothing_to_cut_in_a_ring() {
+    fn a_ring_of_two_nodes_blocks_nothing() {
         all(Partition::MajoritiesRing, 2, |grudges| grudges.iter().all(Vec::is_empty));
     }
 
     #[test]
-    fn all_kinds_come_up_alike() {
+    fn all_kinds_are_equally_likely() {
         let mut rng = ChaCha8Rng::seed_from_u64(2);
-        let ones = (0..4_000).filter(|_| Partition::draw(&mut rng) == Partition::One).count();
+        let ones = (0..4_000).filter(|_| Partition::random(&mut rng) == Partition::One).count();
         assert!((900..1_100).contains(&ones), "{ones}");
     }
 }

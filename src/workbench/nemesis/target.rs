@@ -1,4 +1,4 @@
-//! The targets of a fault of processes (protocol §11.1).
+//! Selects the nodes that a process fault affects (protocol §11.1).
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -6,16 +6,16 @@ use rand::seq::SliceRandom as _;
 
 use crate::edn::Value;
 
-/// A kind of target set.
+/// A rule for choosing the affected nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
-    /// Any nodes, at least one.
+    /// A random non-empty subset of the nodes.
     Any,
     /// One node.
     One,
-    /// Fewer than a third: none of two or three nodes.
+    /// Fewer than a third of the nodes, which is none in a cluster of two or three.
     MinorityThird,
-    /// The largest minority: none of one node.
+    /// The largest minority, which is empty in a cluster of one or two.
     Minority,
     /// The smallest majority.
     Majority,
@@ -26,12 +26,12 @@ pub enum Target {
 impl Target {
     const ALL: [Self; 6] = [Self::Any, Self::One, Self::MinorityThird, Self::Minority, Self::Majority, Self::All];
 
-    /// Draws one of the six with equal probability.
-    pub fn draw(rng: &mut ChaCha8Rng) -> Self {
+    /// Picks one of the six rules uniformly at random.
+    pub fn random(rng: &mut ChaCha8Rng) -> Self {
         Self::ALL[rng.random_range(0..Self::ALL.len())]
     }
 
-    /// What the history calls it.
+    /// Returns the value used in the history.
     pub const fn to_value(self) -> Value {
         match self {
             Self::Any => Value::Nil,
@@ -43,7 +43,7 @@ impl Target {
         }
     }
 
-    /// A random set of this kind among `count` nodes, which is at least 1; in ascending order.
+    /// Picks the affected nodes at random and returns them in ascending order. `count` must be at least 1.
     pub fn victims(self, count: usize, rng: &mut ChaCha8Rng) -> Vec<usize> {
         let size = match self {
             Self::Any => rng.random_range(1..=count),
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_has_its_size_at_every_number_of_nodes() {
+    fn each_target_selects_the_right_number_of_nodes() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut size = |target: Target, count| target.victims(count, &mut rng).len();
         for (count, third, minority, majority) in
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn any_nodes_are_sometimes_few_and_sometimes_all() {
+    fn the_any_target_selects_subsets_of_every_size() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut sizes: Vec<_> = (0..100).map(|_| Target::Any.victims(3, &mut rng).len()).collect();
         sizes.sort_unstable();

@@ -1,4 +1,4 @@
-//! Slow nodes and skewed clocks: faults that exist in virtual time only.
+//! Slow nodes and skewed clocks. These faults require virtual time.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -7,27 +7,27 @@ use crate::cluster::Skew;
 use crate::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The lag of a slow node. Clients wait for 5 s, and nodes reply within 4 s.
+/// The range of a slow node's lag, in milliseconds. Clients time out after 5 s, and nodes reply within 4 s.
 const LAG_MS: std::ops::RangeInclusive<u64> = 10..=500;
 
-/// The largest deviation of a clock's rate, in either direction: far worse than any quartz.
+/// The maximum error of a clock's rate in either direction, in parts per million: far worse than any quartz clock.
 const MAX_PPM: i32 = 50_000;
 
-/// The longest jump of a wall clock. It never goes back: peers ignore an incarnation that is older than its
-/// predecessor.
-const FARTHEST_S: u64 = 4 * 3600;
+/// The maximum forward jump of a wall clock, in seconds. Clocks never jump back, because peers would ignore an
+/// incarnation that appears older than its predecessor.
+const MAX_JUMP_SECS: u64 = 4 * 3600;
 
-/// A lag for each of the victims.
+/// Picks a random lag for each affected node.
 pub(super) fn lags(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Duration)> {
     let mut lag = |_| Duration::from_millis(rng.random_range(LAG_MS));
     victims.into_iter().map(|victim| (victim, lag(victim))).collect()
 }
 
-/// A skew for each of the victims: of the rate, of the time of day, or of both.
+/// Picks a random skew for each affected node, which changes the clock's rate, its time of day, or both.
 pub(super) fn skews(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Skew)> {
     let mut skew = || {
         let faster_ppm = rng.random_range(-MAX_PPM..=MAX_PPM);
-        let ahead = Duration::from_secs(rng.random_range(1..=FARTHEST_S));
+        let ahead = Duration::from_secs(rng.random_range(1..=MAX_JUMP_SECS));
         match rng.random_range(0..3) {
             0 => Skew { faster_ppm, ahead: Duration::ZERO },
             1 => Skew { faster_ppm: 0, ahead },
@@ -37,12 +37,12 @@ pub(super) fn skews(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Sk
     victims.into_iter().map(|victim| (victim, skew())).collect()
 }
 
-/// The value of a lag in the history.
+/// Returns the history value for a lag.
 pub(crate) fn lag_value(lag: Duration) -> Value {
     Value::record([("late-ms", Value::Int(i64::try_from(lag.as_millis()).unwrap_or(i64::MAX)))])
 }
 
-/// The value of a skew in the history.
+/// Returns the history value for a skew.
 pub(crate) fn skew_value(skew: Skew) -> Value {
     let ahead = i64::try_from(skew.ahead.as_secs()).unwrap_or(i64::MAX);
     Value::record([("faster-ppm", Value::Int(skew.faster_ppm.into())), ("ahead-s", Value::Int(ahead))])
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lags_and_skews_are_within_their_bounds_and_strike_only_the_victims() {
+    fn lags_and_skews_are_bounded_and_affect_only_the_selected_nodes() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         for _ in 0..500 {
             let lags = lags(vec![1, 3], &mut rng);
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn the_history_names_their_units() {
+    fn history_values_include_their_units() {
         assert_eq!(lag_value(Duration::from_millis(120)).to_string(), "{:late-ms 120}");
         let skew = Skew { faster_ppm: -200, ahead: Duration::from_secs(60) };
         assert_eq!(skew_value(skew).to_string(), "{:faster-ppm -200, :ahead-s 60}");
