@@ -1,8 +1,8 @@
 //! Maelstrom's services: seq-kv, lin-kv, lww-kv and lin-tso (protocol §8).
 //!
-//! State machines: a request in, at most one reply out; random choices come from the seed. Latency and queues belong to
-//! the network. The staleness of seq-kv and lww-kv is drawn exactly as Maelstrom draws it: fresher answers would hide
-//! bugs of nodes, staler ones would fail correct nodes.
+//! Each service is a state machine that takes a request and returns at most one reply, using the seed for its random
+//! choices. Latency and queueing are handled by the network. seq-kv and lww-kv choose how stale a reply is exactly as
+//! Maelstrom does: fresher replies would hide bugs in the nodes, and staler ones would fail correct nodes.
 
 mod last_write;
 mod request;
@@ -17,7 +17,7 @@ use last_write::LastWriteWins;
 use request::{JsonText, Operation, Reply, ServiceRequest};
 use sequential::Sequential;
 
-/// A read of seq-kv that returned an overwritten value, as a sequentially consistent store may.
+/// A read from seq-kv that returned an overwritten value, which sequential consistency allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StaleRead {
     /// When the state that was read was created.
@@ -37,10 +37,10 @@ pub struct Services {
 }
 
 impl Services {
-    /// The services' ids.
+    /// The node IDs of the services.
     pub const NAMES: [&'static str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
-    /// Empty services; `rng` makes their random choices.
+    /// Creates empty services that use `rng` for their random choices.
     #[must_use]
     pub fn new(rng: ChaCha8Rng) -> Self {
         Self {
@@ -52,8 +52,8 @@ impl Services {
         }
     }
 
-    /// The body of the reply of the service at this position in [`Services::NAMES`] to a message from `caller`; `None`
-    /// for a request of an unknown type.
+    /// Handles a request from `caller` to the service at index `service` in [`Services::NAMES`]. Returns the body of
+    /// the reply, or `None` if the request's type is unknown.
     pub fn handle(&mut self, service: usize, caller: &str, body: &str, now: Time) -> Option<String> {
         let request = request::parse(body)?;
         let reply = match (service, &request.operation) {
@@ -62,22 +62,22 @@ impl Services {
                 Reply::Timestamp(self.timestamp - 1)
             }
             (3, _) | (_, Operation::Timestamp) => return None,
-            (0, _) => self.at_once(&request),
+            (0, _) => self.handle_linearizable(&request),
             (1, _) => self.sequential.handle(caller, &request, now, &mut self.rng),
             _ => self.last_write.handle(&request, &mut self.rng),
         };
         Some(reply.body(&request.msg_id))
     }
 
-    /// The callers of seq-kv whose last read of some key was stale.
+    /// Returns the callers whose last read of some seq-kv key was stale.
     pub fn stale_reads(&self) -> impl Iterator<Item = (&str, StaleRead)> {
         self.sequential.stale_reads()
     }
 
-    fn at_once(&mut self, request: &ServiceRequest) -> Reply {
+    fn handle_linearizable(&mut self, request: &ServiceRequest) -> Reply {
         let (written, reply) = request.operation.apply(self.linearizable.get(&request.key), true);
-        if let Some(datum) = written {
-            self.linearizable.insert(request.key.clone(), datum);
+        if let Some(value) = written {
+            self.linearizable.insert(request.key.clone(), value);
         }
         reply
     }

@@ -7,35 +7,35 @@ use rand::RngExt as _;
 
 use super::request::{JsonText, Reply, ServiceRequest};
 
-/// As in Maelstrom's code; its documentation says five.
+/// The number of replicas, as in Maelstrom's code. Maelstrom's documentation says five.
 const REPLICAS: usize = 2;
 
 #[derive(Debug, Clone, Default)]
-struct Replica {
+struct LwwReplica {
     clock: u64,
     keys: BTreeMap<String, (u64, JsonText)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct LastWriteWins {
-    replicas: [Replica; REPLICAS],
+    replicas: [LwwReplica; REPLICAS],
 }
 
 impl LastWriteWins {
-    /// Merges a random replica into a random one, then applies the request to a random one.
+    /// Merges one random replica into another, then applies the request to a random replica.
     pub(super) fn handle(&mut self, request: &ServiceRequest, rng: &mut ChaCha8Rng) -> Reply {
-        let mut draw = || rng.random_range(0..REPLICAS);
-        let (source, destination, third) = (draw(), draw(), draw());
+        let mut pick = || rng.random_range(0..REPLICAS);
+        let (source, destination, target) = (pick(), pick(), pick());
         if source != destination {
             let source = self.replicas[source].clone();
             self.replicas[destination].merge(source);
         }
-        self.replicas[third].handle(request)
+        self.replicas[target].handle(request)
     }
 }
 
-impl Replica {
-    /// Takes the value with the greater timestamp of each key; on a tie, the other replica's.
+impl LwwReplica {
+    /// Keeps the value with the later timestamp for each key. On a tie, the other replica wins.
     fn merge(&mut self, other: Self) {
         self.clock = self.clock.max(other.clock);
         for (key, theirs) in other.keys {
@@ -47,10 +47,10 @@ impl Replica {
     }
 
     fn handle(&mut self, request: &ServiceRequest) -> Reply {
-        let current = self.keys.get(&request.key).map(|(_, datum)| datum);
+        let current = self.keys.get(&request.key).map(|(_, value)| value);
         let (written, reply) = request.operation.apply(current, false);
-        if let Some(datum) = written {
-            self.keys.insert(request.key.clone(), (self.clock, datum));
+        if let Some(value) = written {
+            self.keys.insert(request.key.clone(), (self.clock, value));
             self.clock += 1;
         }
         reply

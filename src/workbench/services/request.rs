@@ -1,4 +1,4 @@
-//! Requests and replies of the services (the table of protocol §8.1).
+//! The requests and replies of the services (see the table in protocol §8.1).
 
 use std::rc::Rc;
 
@@ -14,12 +14,12 @@ impl JsonText {
         json::value(&self.0).ok()
     }
 
-    /// Equality by value: `1` is not `1.0`, and the order of an object's keys does not matter.
+    /// Compares by value: `1` differs from `1.0`, and the order of an object's keys does not matter.
     pub(super) fn same(&self, other: &Self) -> bool {
         self.0 == other.0 || matches!((self.value(), other.value()), (Some(a), Some(b)) if a.same(&b))
     }
 
-    /// The value as error texts quote it.
+    /// Formats the value for the text of an error reply.
     fn quoted(&self) -> String {
         self.value().map_or_else(|| self.0.to_string(), |value| value.to_string())
     }
@@ -28,7 +28,7 @@ impl JsonText {
 /// A request of a known type.
 #[derive(Debug)]
 pub(super) struct ServiceRequest {
-    /// The key in a canonical form: equal for equal JSON values.
+    /// The key in canonical form, so that equal JSON values give equal strings.
     pub(super) key: String,
     pub(super) operation: Operation,
     /// The text of the `msg_id`, or `null`.
@@ -51,7 +51,7 @@ pub(super) enum Reply {
     Timestamp(u64),
 }
 
-/// Reads a body. A missing field is null.
+/// Parses a request body. Missing fields are treated as null.
 pub(super) fn parse(body: &str) -> Option<ServiceRequest> {
     let members = json::members(body).ok()?;
     let text = |name: &str| members.iter().find(|(key, _)| key == name).map_or("null", |(_, value)| value.get());
@@ -72,7 +72,7 @@ pub(super) fn parse(body: &str) -> Option<ServiceRequest> {
 }
 
 impl Operation {
-    /// The value to store, if any, and the reply, given the key's current value.
+    /// Applies the operation to a key's current value. Returns the value to store, if any, and the reply.
     pub(super) fn apply(&self, current: Option<&JsonText>, may_create: bool) -> (Option<JsonText>, Reply) {
         match (self, current) {
             (Self::Write(value), _) => (Some(value.clone()), Reply::Done("write_ok")),
