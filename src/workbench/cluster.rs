@@ -1,7 +1,8 @@
-//! What a test runs on: real processes in real time, or, in virtual time, engines in this process or real processes.
+//! The environments that a test can run in: processes in real time, in-process engines in virtual time, and traced
+//! processes in virtual time.
 //!
-//! [`Cluster`] is everything that a test needs from the outside world, so that the same loop, network and clients drive
-//! both. Nodes are identified by their index.
+//! The [`Cluster`] trait covers everything that a test needs from the outside world, so the same event loop, network
+//! and clients drive all three. Nodes are identified by their index.
 
 pub mod builtin;
 pub mod crash_output;
@@ -9,7 +10,7 @@ pub mod crash_output;
 pub mod processes;
 #[cfg_attr(
     not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
-    expect(dead_code, reason = "some of it is for programs that are traced")
+    expect(dead_code, reason = "parts of this module are used only for traced programs")
 )]
 pub mod program;
 pub mod simulated;
@@ -22,38 +23,41 @@ pub mod traced;
 use std::io;
 
 use crate::network::jitter::Delays;
-use crate::network::{Stderr, Transfer, Wires};
+use crate::network::{SocketLinks, Stderr, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// The state of a node.
+/// The error message for a cluster in virtual time that is asked to wait for an event that will never come.
+const ALL_IDLE: &str = "the test cannot continue: every node is idle and no event is scheduled";
+
+/// Whether a node is running.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Status {
-    /// It is running or paused.
+    /// The node is running or paused.
     Alive,
-    /// It has ended; the text says how: `exit status: 1`.
+    /// The node is not running. The text describes why, for example `exit status: 1`.
     Dead(String),
 }
 
-/// Why programs cannot run in virtual time on this kind of machine, if they cannot.
+/// Checks that this platform can run programs in virtual time.
 pub fn can_trace() -> Result<(), String> {
     if traced::IS_POSSIBLE {
         return Ok(());
     }
-    Err("--virtual-time with --bin needs Linux on an x86-64 or a 64-bit ARM processor, also in a container; leave out \
-         --virtual-time, or --bin"
+    Err("--virtual-time with --bin needs Linux on x86-64 or 64-bit ARM (a container works too); omit either \
+         --virtual-time or --bin"
         .into())
 }
 
-/// Why a test has to stop.
+/// The reason why a test must stop early.
 #[derive(Debug, thiserror::Error)]
 pub enum Halt {
-    /// Ctrl-C, or a signal to terminate.
+    /// The user pressed Ctrl-C, or the process received a termination signal.
     #[error("interrupted")]
     Interrupted,
-    /// The test was to end here.
-    #[error("it was to end here")]
+    /// The observer stopped the test, at a breakpoint or because of its work limit.
+    #[error("stopped on request")]
     Stopped,
-    /// The host failed.
+    /// An I/O error occurred, or the cluster cannot continue.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -61,123 +65,124 @@ pub enum Halt {
 /// The last lines that a node wrote, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OutputTail {
-    /// To stdout.
+    /// The last lines written to stdout.
     pub stdout: Vec<String>,
-    /// To stderr.
+    /// The last lines written to stderr.
     pub stderr: Vec<String>,
 }
 
 /// A change to a node's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Skew {
-    /// The deviation of its rate from now on, in millionths; negative for slower.
+    /// How much faster the clock runs from now on, in parts per million. A negative value makes it slower.
     pub faster_ppm: i32,
-    /// How far its wall clock jumps forward; the node's next process sees it.
+    /// How far the wall clock jumps forward. The node sees the jump at its next restart.
     pub ahead: Duration,
 }
 
 /// A set of nodes and a clock.
 pub trait Cluster {
-    /// The time, from an arbitrary zero. It never goes back.
+    /// Returns the current time, measured from an arbitrary origin. The clock must be monotonic.
     fn now(&self) -> Time;
 
     /// Starts a node, or restarts one that has been killed.
     ///
     /// # Errors
     ///
-    /// The node cannot be started.
+    /// Fails if the node cannot be started.
     fn start(&mut self, node: usize) -> io::Result<()>;
 
-    /// Whether the node accepts another line now; while it does not, its deliveries wait.
+    /// Returns whether the node can accept another line now. While it cannot, its messages stay queued.
     fn accepts(&self, node: usize) -> bool;
 
-    /// Delivers a line, including its line end. Ignored if the node is not running.
+    /// Delivers a line, including its newline, to a node. Does nothing if the node is not running.
     fn deliver(&mut self, node: usize, line: &[u8]);
 
-    /// Waits until a node has printed something or accepts lines again, at most until the given time. Each line is
-    /// passed to `on_line` with its node and the time, without its line end.
+    /// Waits until a node prints something or can accept input again, but no later than `until`. Calls `on_line` with
+    /// the node, the time and the text of each printed line, without its newline.
     ///
     /// # Errors
     ///
-    /// The test has to stop.
+    /// Fails if the test must stop.
     fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt>;
 
     /// Kills a node.
     fn kill(&mut self, node: usize);
 
-    /// Pauses a node. Deliveries wait for it to be resumed.
+    /// Pauses a node. Its input is held until it is resumed.
     fn pause(&mut self, node: usize);
 
     /// Resumes a paused node.
     fn resume(&mut self, node: usize);
 
-    /// Makes a node handle lines and timers with this lag from now on; zero ends it. Virtual time only; ignored
-    /// elsewhere.
+    /// Makes a node handle its input and timers with this lag from now on. A lag of zero ends the fault. Ignored in
+    /// real time.
     fn slow(&mut self, _node: usize, _lag: Duration) {}
 
-    /// Changes a node's clock. Virtual time only; ignored elsewhere.
+    /// Changes a node's clock. Ignored in real time.
     fn skew(&mut self, _node: usize, _skew: Skew) {}
 
-    /// Lets programs see this many processors, and run as if they had them. Virtual time only; ignored elsewhere.
+    /// Sets the number of CPUs that programs see and are scheduled on. Ignored in real time.
     fn set_processors(&mut self, _processors: u32) {}
 
-    /// Makes each kill of a program a power failure. Virtual time only; ignored elsewhere.
+    /// Makes every kill of a program simulate a power failure. Ignored in real time.
     fn lose_power_at_kills(&mut self) {}
 
-    /// Simulates the delays of a real machine. Virtual time only; ignored elsewhere.
+    /// Simulates the scheduling delays of a real machine. Ignored in real time.
     fn delay(&mut self, _delays: Delays) {}
 
-    /// What nodes send each other over sockets of their own crosses these links. Virtual time only; ignored elsewhere.
-    fn wire(&mut self, _wires: &Wires) {}
+    /// Routes the traffic on the nodes' own sockets over these simulated links. Ignored in real time.
+    fn wire(&mut self, _wires: &SocketLinks) {}
 
-    /// What nodes have sent each other over these links. Virtual time only.
+    /// Returns the transfers that nodes have made over their own sockets. Empty in real time.
     fn transfers(&mut self) -> Vec<Transfer> {
         Vec::new()
     }
 
-    /// The state of a node.
+    /// Returns whether a node is running.
     fn status(&mut self, node: usize) -> Status;
 
-    /// What it has written to stdout since its last line end.
+    /// Returns the bytes that a node has written to stdout since its last newline.
     fn unfinished(&self, _node: usize) -> &[u8] {
         &[]
     }
 
-    /// What holds a node up that its host does not control, as a sentence without its subject.
+    /// Describes anything outside the cluster's control that is blocking a node, for use in an error message.
     fn held_up(&self, _node: usize) -> Option<String> {
         None
     }
 
-    /// The state of a running node as a developer reads it, where it can be seen.
+    /// Returns the internal state of a running node in debug format, if it is accessible.
     fn debug(&self, _node: usize) -> Option<String> {
         None
     }
 
-    /// Its last output, for the report of a crash.
+    /// Returns the last lines of a node's output, for a crash report.
     fn output_tail(&self, node: usize) -> OutputTail;
 
-    /// What it has written to stderr since the test began.
+    /// Returns a node's stderr output since the start of the test.
     fn stderr(&self, _node: usize) -> Stderr {
         Stderr::default()
     }
 
-    /// A node that has ended by itself, once for each start.
+    /// Returns the next node that has exited without being killed. Each exit is reported once.
     fn take_dead(&mut self) -> Option<usize> {
         None
     }
 
-    /// Whether the real clock has decided nothing so far, so that the same seed gives the same run. Virtual time only.
+    /// Returns whether the run has been independent of the real clock so far, so that the same seed reproduces it.
+    /// Meaningful only in virtual time.
     fn is_exact(&self) -> bool {
         true
     }
 
-    /// The work that traced programs have caused so far, in roughly microseconds of processor time on an idle machine.
-    /// It is counted, not measured, so load does not change it. Other clusters return zero.
+    /// Returns the cost of running traced programs so far, in approximate microseconds of CPU time on an idle machine.
+    /// The cost is estimated from event counts, so it does not depend on load. Other clusters return zero.
     fn work(&self) -> u64 {
         0
     }
 
-    /// Remarks for people, such as incomplete logs.
+    /// Returns notes for the user, for example about incomplete logs.
     fn remarks(&self) -> Vec<String> {
         Vec::new()
     }

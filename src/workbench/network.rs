@@ -1,7 +1,8 @@
 //! The simulated network: registered participants, messages in flight, and message counts (protocol §6, §7).
 //!
-//! A state machine without clock or descriptors. Each receiver (nodes first, then services) has a queue; each client
-//! has a mailbox that it reads while it waits. Bodies pass through as text.
+//! The network is a state machine that reads no clock and performs no I/O. Each receiver (the nodes, followed by the
+//! services) has a queue. Each client has a mailbox, which it reads while it waits for a reply. Message bodies are
+//! passed through as text.
 
 mod counts;
 mod inbox;
@@ -10,7 +11,7 @@ mod journal;
 mod latency;
 mod line;
 mod message_faults;
-mod wires;
+mod socket_links;
 
 use std::collections::{HashMap, VecDeque};
 use std::io::Write as _;
@@ -33,39 +34,44 @@ pub use latency::{Latencies, Latency, Shape};
 pub(crate) use line::LONGEST_LINE;
 pub use line::{Array, BadLine, Lines};
 pub use message_faults::MessageFault;
-pub use wires::Wires;
+pub use socket_links::SocketLinks;
 
 /// A message in flight.
 #[derive(Debug, Clone)]
 #[cfg_attr(test, derive(Default))]
 pub struct Message {
-    /// Global number, from 0, in the order of sending.
+    /// The message ID. IDs are assigned from 0 in the order of sending, across the whole network.
     pub id: u64,
-    /// The sender, as the message names it.
+    /// The sender, as given in the message's `src` field.
     pub src: Rc<str>,
     /// The receiver.
     pub dest: Rc<str>,
-    /// The text of a JSON object.
+    /// The body, as the text of a JSON object.
     pub body: Rc<str>,
-    /// The long list of integers in it, if there is one.
+    /// The long list of integers in the body, if there is one.
     pub array: Option<Array>,
-    /// The client that receives it, if a client does.
+    /// The ID of the receiving client, if the message is addressed to a client.
     pub client: Option<usize>,
+    /// When the message was sent.
+    sent: Time,
+    /// When the message's latency has elapsed.
     deadline: Time,
+    /// The index of the sender, unless it is a client.
     from: Option<usize>,
+    /// The message's entry in the journal, if it was recorded.
     slot: Option<Slot>,
 }
 
 impl Message {
-    /// `n0 -> n1 {...}`
+    /// Formats the message as `n0 -> n1 {...}`.
     pub fn in_words(&self) -> String {
         let body = self.array.as_ref().map(|array| array.leave_out(&self.body));
         format!("{} -> {} {}", self.src, self.dest, body.as_deref().unwrap_or(&self.body))
     }
 
-    /// Appends the message as a line for a node, including the line end.
+    /// Appends the message to a buffer as a line of input for a node, including the newline.
     pub fn write(&self, line: &mut Vec<u8>) {
-        // Writing to memory does not fail.
+        // Writing to a `Vec` cannot fail.
         write!(line, "{{\"id\":{},\"src\":", self.id).ok();
         serde_json::to_writer(&mut *line, &*self.src).ok();
         line.extend_from_slice(b",\"dest\":");
@@ -76,71 +82,73 @@ impl Message {
     }
 }
 
-/// What the network does to messages.
+/// The latency, delivery model and random faults of the network.
 #[derive(Debug, Clone, Copy)]
 pub struct Conditions {
     /// One-way latency between servers.
     pub latency: Latency,
-    /// How messages reach a node.
+    /// The delivery model.
     pub delivery: Delivery,
-    /// Probability that a message between servers is lost, until the final heal; 0 in Maelstrom.
+    /// The probability that a message between servers is dropped, until the final heal. Always 0 in Maelstrom.
     pub loss: f64,
-    /// Probability that a message between servers arrives twice, until then; 0 in Maelstrom.
+    /// The probability that a message between servers is duplicated, until the final heal. Always 0 in Maelstrom.
     pub duplication: f64,
 }
 
-/// A node whose output is discarded, and why (protocol §1.7).
+/// A node whose output is ignored because it printed an invalid line (protocol §1.7).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Muted {
-    /// The node's id.
+    /// The node's ID.
     pub node: Rc<str>,
     /// The offending line, shortened and escaped.
     pub line: String,
-    /// What is wrong with it.
+    /// The reason why the line is invalid.
     pub reason: BadLine,
-    /// Whether its destination is a client that has been replaced since.
+    /// Whether the line was addressed to a client that had already been replaced.
     pub late_reply: bool,
 }
 
 impl Muted {
-    /// What happened, in a sentence.
+    /// Describes the event in one sentence.
     #[must_use]
     pub fn in_words(&self) -> String {
-        format!("Node {} was muted: it printed {}: {}", self.node, self.reason, self.line)
+        format!("Node {} was muted because it printed {}: {}", self.node, self.reason, self.line)
     }
 }
 
-/// A node that printed more after a message on the same line, which is ignored (protocol §1.7).
+/// A node that printed extra text after a message on the same line. The extra text is ignored (protocol §1.7).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unread {
-    /// The node's id.
+    /// The node's ID.
     pub node: Rc<str>,
     /// The number of such lines.
     pub lines: usize,
-    /// What followed the first such message, shortened and escaped.
+    /// The extra text on the first such line, shortened and escaped.
     pub first: String,
 }
 
 impl Unread {
-    /// What happened, in a sentence.
+    /// Formats a warning for the user.
     pub fn in_words(&self) -> String {
         let Self { node, lines, first } = self;
         let lines = if *lines == 1 { "on one line".to_owned() } else { format!("on {lines} lines") };
-        format!("Node {node} printed more after a message, {lines}; nobody reads it. The first: {first}")
+        format!("Node {node} printed extra text after a message {lines}, which was ignored. First occurrence: {first}")
     }
 }
 
-/// The random stream of mishaps, which nothing else draws from.
-const MISHAPS: u64 = 100;
-/// The same of segments between sockets.
-const WIRES: u64 = 101;
+/// The ID of the random stream reserved for message loss and duplication.
+const FAULT_STREAM: u64 = 100;
+/// The ID of the random stream reserved for traffic on the nodes' own sockets.
+const SOCKET_STREAM: u64 = 101;
 
-/// How many of the lines after a bad line are kept, and how many bytes of each.
+/// The number of lines that are kept from the output following an invalid line.
 const TRACE_LINES: usize = 3;
+/// The maximum length of each of those lines, in bytes.
 const TRACE_BYTES: usize = 200;
 
+/// The participant that a name refers to.
 #[derive(Debug, Clone, Copy)]
-enum Place {
+enum Participant {
     Receiver(usize),
     Client(usize),
 }
@@ -149,21 +157,22 @@ enum Place {
 struct Receiver {
     name: Rc<str>,
     inbox: Inbox,
-    /// The first `src` of its messages that is not its own name.
-    borrows: Option<Rc<str>>,
-    /// The lines after the one that muted it; none if it is not muted.
-    muted: Option<Trace>,
+    /// The first `src` other than its own name that this receiver used in a message.
+    spoofed_src: Option<Rc<str>>,
+    /// The output that followed the line that muted this receiver; `None` if it is not muted.
+    muted: Option<MutedOutput>,
 }
 
-/// The last lines after a bad line: of a stack trace, the first line alone explains little.
+/// The last lines that followed an invalid line. If the node printed a stack trace, its first line alone explains
+/// little.
 #[derive(Debug, Default)]
-struct Trace {
+struct MutedOutput {
     lines: VecDeque<String>,
-    /// Set by the first line that looks like a message.
+    /// Whether a line that looks like a message has ended the trace.
     is_over: bool,
 }
 
-impl Trace {
+impl MutedOutput {
     fn keep(&mut self, line: &[u8]) {
         self.is_over |= line.starts_with(b"{");
         if self.is_over {
@@ -181,45 +190,46 @@ impl Trace {
 #[derive(Debug)]
 pub struct Network {
     conditions: Conditions,
-    wires: Wires,
+    links: SocketLinks,
     latencies: Latencies,
-    /// Draws mishaps: latencies are the same with and without them.
-    chance: ChaCha8Rng,
-    /// Mishaps of single messages, by sender, receiver and the number of the message on that link, from 1.
+    /// The generator for message faults. It is separate so that faults do not change the latencies.
+    fault_rng: ChaCha8Rng,
+    /// The scripted faults, keyed by sender, receiver and the message's sequence number on that link, starting at 1.
     planned: HashMap<(usize, usize, u32), MessageFault>,
     delays: Delays,
-    places: HashMap<Rc<str>, Place>,
+    participants: HashMap<Rc<str>, Participant>,
     receivers: Vec<Receiver>,
-    /// By receiver, when [`Network::take`] next has something for it: looked up for all whenever time passes.
+    /// For each receiver, when its next message is due. Cached because the router checks all receivers in every turn.
     due: Vec<Option<Time>>,
     mail: Vec<VecDeque<Message>>,
     next_id: u64,
-    /// The body of the latest message: that of a topology is long, and sent to each node.
+    /// The body of the latest message, shared with identical successors. A `topology` body is long and goes to every
+    /// node.
     latest_body: Rc<str>,
     muted: Vec<Muted>,
     unread: Vec<Unread>,
     counts: Counts,
     /// `None` after [`Network::take_journal`].
     journal: Option<Journal>,
-    /// The long lists that nodes have printed.
+    /// The long integer lists that nodes have printed, cached so that only new elements need to be parsed.
     lists: Lists,
-    /// Lines about messages sent and received, if enabled (protocol §6.7).
+    /// Log lines for sent and received messages, if enabled (protocol §6.7).
     log: Vec<String>,
     log_send: bool,
     log_recv: bool,
 }
 
 impl Network {
-    /// A network without participants, whose random choices the seed makes.
+    /// Creates a network with no participants. The seed determines all its random choices.
     pub fn new(conditions: Conditions, seed: u64) -> Self {
         Self {
-            wires: Wires::new(conditions.latency, stream(seed, WIRES)),
+            links: SocketLinks::new(conditions.latency, stream(seed, SOCKET_STREAM)),
             conditions,
             latencies: Latencies::new(conditions.latency, seed),
-            chance: stream(seed, MISHAPS),
+            fault_rng: stream(seed, FAULT_STREAM),
             planned: HashMap::new(),
             delays: Delays::default(),
-            places: HashMap::new(),
+            participants: HashMap::new(),
             receivers: Vec::new(),
             due: Vec::new(),
             mail: Vec::new(),
@@ -236,66 +246,68 @@ impl Network {
         }
     }
 
-    /// Enables a line for each message sent, or received, in [`Network::drain_log`].
+    /// Enables or disables the logging of sent and of received messages. See [`Network::drain_log`].
     pub fn log(&mut self, send: bool, recv: bool) {
         (self.log_send, self.log_recv) = (send, recv);
     }
 
-    /// Delivers messages with the delays of a real machine.
+    /// Adds the scheduling delays of a real machine to deliveries.
     pub fn delay(&mut self, delays: Delays) {
         self.delays = delays;
     }
 
-    /// Registers a node or a service and returns its index, counted from 0 in the order of calls.
+    /// Registers a node or a service and returns its index. Indices are assigned consecutively from 0.
     pub fn add_receiver(&mut self, name: &str) -> usize {
         let index = self.receivers.len();
         let name: Rc<str> = name.into();
-        self.places.insert(Rc::clone(&name), Place::Receiver(index));
+        self.participants.insert(Rc::clone(&name), Participant::Receiver(index));
         let inbox = Inbox::new(self.conditions.delivery);
-        self.receivers.push(Receiver { name, inbox, borrows: None, muted: None });
+        self.receivers.push(Receiver { name, inbox, spoofed_src: None, muted: None });
         self.due.push(None);
         index
     }
 
-    /// Registers a client under the next id (`c0`, `c1`, ...) and returns its number. Ids are not reused.
+    /// Registers a client under the next name (`c0`, `c1`, ...) and returns its numeric ID. IDs are never reused.
     pub fn open_client(&mut self) -> usize {
         let number = self.mail.len();
         self.mail.push(VecDeque::new());
-        self.places.insert(client_name(number).into(), Place::Client(number));
+        self.participants.insert(client_name(number).into(), Participant::Client(number));
         number
     }
 
-    /// Deregisters a client: from now on, a message to it mutes its sender.
+    /// Unregisters a client. From now on, a node that sends it a message is muted.
     pub fn close_client(&mut self, number: usize) {
-        self.places.remove(client_name(number).as_str());
+        self.participants.remove(client_name(number).as_str());
         self.mail[number].clear();
     }
 
-    /// The name of a receiver.
+    /// Returns the name of a receiver.
     pub fn name(&self, receiver: usize) -> &Rc<str> {
         &self.receivers[receiver].name
     }
 
-    /// Takes a line that `node` printed, without its line end; `None` if the node is muted and the line is ignored. The
-    /// error is returned once, for the line that mutes the node.
+    /// Parses and sends a line that `node` printed, given without its newline.
+    ///
+    /// An invalid line mutes the node and returns an error. Later lines from a muted node are ignored and return
+    /// `None`.
     pub fn accept(&mut self, node: usize, line: &[u8], now: Time) -> Result<Option<Message>, &Muted> {
         if let Some(trace) = &mut self.receivers[node].muted {
             trace.keep(line);
             let id = self.next_id;
             if let Some(journal) = &mut self.journal {
-                journal.ignored(|| unheard(line, id, now));
+                journal.ignored(|| ignored_record(line, id, now));
             }
             return Ok(None);
         }
         let line = String::from_utf8_lossy(line);
         let sent = line::parse_with(&line, &mut self.lists).and_then(|envelope| {
-            let sent = self.pass(&envelope.src, &envelope.dest, envelope.body, envelope.array, now)?;
+            let sent = self.route(&envelope.src, &envelope.dest, envelope.body, envelope.array, now)?;
             if !envelope.rest.is_empty() {
                 self.note_unread(node, envelope.rest);
             }
-            let Receiver { name, borrows, .. } = &mut self.receivers[node];
-            if borrows.is_none() && sent.src != *name {
-                *borrows = Some(Rc::clone(&sent.src));
+            let Receiver { name, spoofed_src, .. } = &mut self.receivers[node];
+            if spoofed_src.is_none() && sent.src != *name {
+                *spoofed_src = Some(Rc::clone(&sent.src));
             }
             Ok(sent)
         });
@@ -305,13 +317,13 @@ impl Network {
         };
         let late_reply = matches!(&reason, BadLine::UnknownDest(dest) if self.was_client(dest));
         let receiver = &mut self.receivers[node];
-        receiver.muted = Some(Trace::default());
+        receiver.muted = Some(MutedOutput::default());
         let muted = Muted { node: Rc::clone(&receiver.name), line: quote(&line), reason, late_reply };
         if let Some(journal) = &mut self.journal {
             journal.muted(now, &muted);
         }
         self.muted.push(muted);
-        self.muted.last().map_or(Ok(None), Err)
+        Err(self.muted.last().expect("an entry was just pushed"))
     }
 
     fn note_unread(&mut self, node: usize, rest: &str) {
@@ -322,22 +334,29 @@ impl Network {
         }
     }
 
-    /// Sends a message between registered participants; `body` is the text of a JSON object (protocol §6.2).
+    /// Sends a message between registered participants. `body` is the text of a JSON object (protocol §6.2).
     pub fn send(&mut self, src: &str, dest: &str, body: &str, now: Time) -> Result<Message, BadLine> {
-        self.pass(src, dest, body, None, now)
+        self.route(src, dest, body, None, now)
     }
 
-    fn pass(&mut self, src: &str, dest: &str, body: &str, array: Option<Array>, now: Time) -> Result<Message, BadLine> {
-        let Some((dest, to)) = self.places.get_key_value(dest) else {
+    fn route(
+        &mut self,
+        src: &str,
+        dest: &str,
+        body: &str,
+        array: Option<Array>,
+        now: Time,
+    ) -> Result<Message, BadLine> {
+        let Some((dest, to)) = self.participants.get_key_value(dest) else {
             return Err(BadLine::UnknownDest(quote(dest)));
         };
-        let Some((src, from)) = self.places.get_key_value(src) else {
+        let Some((src, from)) = self.participants.get_key_value(src) else {
             return Err(BadLine::UnknownSrc(quote(src)));
         };
         let (src, dest, to) = (Rc::clone(src), Rc::clone(dest), *to);
         let from = match *from {
-            Place::Receiver(index) => Some(index),
-            Place::Client(_) => None,
+            Participant::Receiver(index) => Some(index),
+            Participant::Client(_) => None,
         };
         let client = touches_client(&src, &dest);
         let deadline = if client { now } else { now + self.latencies.draw() };
@@ -346,11 +365,11 @@ impl Network {
         }
         let (id, body) = (self.next_id, Rc::clone(&self.latest_body));
         let (to_end, addressee) = match to {
-            Place::Receiver(index) => (End::Receiver(index), None),
-            Place::Client(number) => (End::Clients, Some(number)),
+            Participant::Receiver(index) => (End::Receiver(index), None),
+            Participant::Client(number) => (End::Clients, Some(number)),
         };
         let ends = [from.map_or(End::Clients, End::Receiver), to_end];
-        let passage = || MessageRecord {
+        let record = || MessageRecord {
             id,
             src: Rc::clone(&src),
             dest: Rc::clone(&dest),
@@ -360,26 +379,26 @@ impl Network {
             fates: SmallVec::new(),
             twice: false,
         };
-        let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, client, passage));
-        let mut message = Message { id, src, dest, body, array, client: addressee, deadline, from, slot };
+        let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, client, record));
+        let mut message = Message { id, src, dest, body, array, client: addressee, sent: now, deadline, from, slot };
         let sent = message.clone();
         self.next_id += 1;
         self.counts.sent(client);
         if self.log_send {
             self.log.push(log_line(":send", &message));
         }
-        let mishap = if client { None } else { self.mishap(ends) };
-        if mishap == Some(MessageFault::Lost) {
+        let fault = if client { None } else { self.pick_fault(ends) };
+        if fault == Some(MessageFault::Lost) {
             self.settle(slot, now, Fate::Lost);
             return Ok(sent);
         }
-        if let Some(MessageFault::Takes(latency)) = mishap {
+        if let Some(MessageFault::Takes(latency)) = fault {
             message.deadline = now + latency;
         }
         match to {
-            Place::Client(number) => self.mail[number].push_back(message),
-            Place::Receiver(index) => {
-                if mishap == Some(MessageFault::Repeated) {
+            Participant::Client(number) => self.mail[number].push_back(message),
+            Participant::Receiver(index) => {
+                if fault == Some(MessageFault::Repeated) {
                     self.receivers[index].inbox.push(message.clone(), now, &mut self.delays);
                     if let (Some(journal), Some(slot)) = (&mut self.journal, slot) {
                         journal.duplicate(slot);
@@ -392,7 +411,7 @@ impl Network {
         Ok(sent)
     }
 
-    /// The next message for `receiver` and when it was due, if that is by `now`.
+    /// Removes the next message for `receiver` if it is due by `now`, and returns it with its due time.
     pub fn take(&mut self, receiver: usize, now: Time) -> Option<(Time, Message)> {
         let taken = self.receivers[receiver].inbox.take(now, &mut self.delays);
         self.on_inbox_changed(receiver, now, Fate::Refused);
@@ -401,63 +420,63 @@ impl Network {
         Some(taken)
     }
 
-    /// When [`Network::take`] next has something for `receiver`.
+    /// Returns when the next message for `receiver` is due.
     pub fn due(&self, receiver: usize) -> Option<Time> {
         self.due[receiver]
     }
 
-    /// The messages that are under way to a receiver, by time, and when each is due.
-    pub fn under_way(&self, receiver: usize) -> impl Iterator<Item = (Time, &Message)> {
+    /// Returns the messages in flight to a receiver with their due times, in order of delivery.
+    pub fn in_flight(&self, receiver: usize) -> impl Iterator<Item = (Time, &Message)> {
         self.receivers[receiver].inbox.waiting()
     }
 
-    /// The next message for a client, which must be waiting for one: it counts as received now.
+    /// Removes the next message from the mailbox of a waiting client. The message counts as received at `now`.
     pub fn take_mail(&mut self, client: usize, now: Time) -> Option<Message> {
         let message = self.mail[client].pop_front()?;
         self.received(&message, now);
         Some(message)
     }
 
-    /// The links for nodes that have sockets of their own, which have the same faults.
-    pub fn wires(&self) -> &Wires {
-        &self.wires
+    /// Returns the links for the nodes' own sockets, which are subject to the same faults as messages.
+    pub fn socket_links(&self) -> &SocketLinks {
+        &self.links
     }
 
-    /// Makes each receiver refuse exactly the senders listed at its index; without an entry it refuses none.
+    /// Partitions the network: each receiver drops messages from the senders listed at its index, and from no others.
     pub fn cut(&mut self, grudges: &[Vec<usize>]) {
-        self.wires.cut(grudges);
+        self.links.cut(grudges);
         for (index, receiver) in self.receivers.iter_mut().enumerate() {
-            receiver.inbox.refuse(grudges.get(index).map_or(&[], Vec::as_slice));
+            receiver.inbox.block(grudges.get(index).map_or(&[], Vec::as_slice));
         }
     }
 
-    /// The counts so far.
+    /// Returns the message counts so far.
     pub fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// Returns the journal and stops recording. Times of the history count from `zero`.
+    /// Returns the journal and stops recording. `zero` is the start of the history.
     pub fn take_journal(&mut self, zero: Time) -> Journal {
         let mut journal = self.journal.take().unwrap_or_default();
         journal.zero = zero;
         journal
     }
 
-    /// Notes in the journal which thread performs its operations as this client.
+    /// Records in the journal which client thread uses this client.
     pub fn assign(&mut self, client: usize, thread: usize) {
         if let Some(journal) = &mut self.journal {
             journal.assign(client, thread);
         }
     }
 
-    /// Resets a receiver whose node restarts: discards its queue and reads its output again.
+    /// Resets a receiver whose node is restarting: discards its queue and unmutes it.
     pub fn restart(&mut self, receiver: usize, now: Time) {
         self.receivers[receiver].inbox.clear();
         self.receivers[receiver].muted = None;
         self.on_inbox_changed(receiver, now, Fate::Discarded);
     }
 
-    /// Notes when the next message is due, and the fate of those that were dropped.
+    /// Updates a receiver's cached due time, and records `fate` for the messages that its inbox has dropped.
     fn on_inbox_changed(&mut self, receiver: usize, now: Time, fate: Fate) {
         let inbox = &mut self.receivers[receiver].inbox;
         self.due[receiver] = inbox.due();
@@ -473,45 +492,46 @@ impl Network {
         }
     }
 
-    /// The muted nodes, in the order in which they were muted.
+    /// Returns the muted nodes, in the order in which they were muted.
     pub fn muted(&self) -> &[Muted] {
         &self.muted
     }
 
-    /// For each node that signed a message with another's name, a sentence.
-    pub fn borrowed_names(&self) -> impl Iterator<Item = String> {
-        self.receivers.iter().filter_map(|Receiver { name, borrows, .. }| {
-            let other = borrows.as_ref()?;
-            Some(format!("{name} printed messages whose src is {other}: replies to them go there, as in Maelstrom"))
+    /// Returns a remark for each node that sent a message with another participant's name as `src`.
+    pub fn spoofing_remarks(&self) -> impl Iterator<Item = String> {
+        self.receivers.iter().filter_map(|Receiver { name, spoofed_src, .. }| {
+            let other = spoofed_src.as_ref()?;
+            Some(format!("{name} sent messages with src set to {other}, so replies go to {other}, as in Maelstrom"))
         })
     }
 
-    /// For each muted node that printed more, a sentence with the last lines of that.
+    /// Returns a remark for each muted node that quotes the end of the output following its invalid line.
     pub fn traces(&self) -> impl Iterator<Item = String> {
         self.receivers.iter().filter_map(|receiver| {
             let lines = &receiver.muted.as_ref()?.lines;
             let last = lines.iter().map(String::as_str).collect::<Vec<_>>().join(" / ");
-            (!lines.is_empty()).then(|| format!("what {} printed when it was muted ends with: {last}", receiver.name))
+            (!lines.is_empty()).then(|| format!("the output that muted {} ends with: {last}", receiver.name))
         })
     }
 
-    /// Why a node is muted at present, if it is.
+    /// Returns the reason why a node is currently muted, if it is.
     pub fn muted_now(&self, node: usize) -> Option<&Muted> {
         let Receiver { name, muted, .. } = &self.receivers[node];
         self.muted.iter().rev().find(|why| muted.is_some() && why.node == *name)
     }
 
-    /// The nodes that printed more after a message, in the order of the first occurrence.
+    /// Returns the nodes that printed extra text after a message, in order of first occurrence.
     pub fn unread(&self) -> &[Unread] {
         &self.unread
     }
 
-    /// Removes and returns the lines that [`Network::log`] enabled.
+    /// Removes and returns the log lines enabled by [`Network::log`].
     pub fn drain_log(&mut self) -> impl Iterator<Item = String> {
         self.log.drain(..)
     }
 
     fn received(&mut self, message: &Message, now: Time) {
+        assert!(message.sent <= now, "message {} was delivered before it was sent", message.id);
         self.settle(message.slot, now, Fate::Delivered);
         self.counts.received(touches_client(&message.src, &message.dest));
         if self.log_recv {
@@ -524,8 +544,8 @@ impl Network {
     }
 }
 
-/// The message that a muted node printed at `now`, when `id` messages had been sent.
-fn unheard(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
+/// Builds a journal record for a line from a muted node. `id` is the number of messages sent before it.
+fn ignored_record(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
     let line = String::from_utf8_lossy(line);
     let line::Envelope { src, dest, body, .. } = line::parse(&line).ok()?;
     let fates = std::iter::once((now, Fate::Ignored)).collect();
@@ -533,17 +553,17 @@ fn unheard(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
     Some(MessageRecord { id, src, dest, body, array: None, sent: now, fates, twice: false })
 }
 
-/// The id of a client.
+/// Returns the name of the client with this ID, such as `c3`.
 pub fn client_name(number: usize) -> String {
     format!("c{number}")
 }
 
-/// The number in a client's name.
+/// Parses the ID from a client's name.
 pub(crate) fn client_number(name: &str) -> Option<usize> {
     name.strip_prefix('c')?.parse().ok()
 }
 
-/// Whether one end is a client, which its first character alone decides (protocol §1.1).
+/// Returns whether the sender or the receiver is a client, judging only by its first character (protocol §1.1).
 fn touches_client(src: &str, dest: &str) -> bool {
     src.starts_with('c') || dest.starts_with('c')
 }

@@ -1,4 +1,4 @@
-//! Clusters of the nodes that need no `--bin`, in virtual time.
+//! Builds clusters of in-process nodes, which run in virtual time and need no `--bin`.
 
 use gossip_gloomers_runtime::engine::EngineConfig;
 use gossip_gloomers_runtime::node::{Node, Options as _};
@@ -7,8 +7,8 @@ use gossip_gloomers_runtime::raft::checked::Shown;
 
 use crate::cluster::simulated::{SimulatedCluster, Start};
 
-/// A cluster of `count` nodes of this crate, each with these arguments, and with a disk if that is wanted and they use
-/// it.
+/// Builds a cluster of `count` built-in nodes with the given arguments. The nodes get simulated disks if `durable` is
+/// set and they support storage.
 pub fn engines(
     program: Program,
     count: usize,
@@ -29,7 +29,7 @@ pub fn engines(
     })
 }
 
-/// A cluster of nodes of one type: their number, the seed and the command line of each are given.
+/// Builds a cluster of `count` nodes of type `N`, parsing their options from `arguments`.
 pub(crate) fn factory<N>(count: usize, seed: u64, arguments: &[String]) -> Result<SimulatedCluster, String>
 where
     N: Node + 'static,
@@ -45,7 +45,7 @@ mod tests {
     use gossip_gloomers_runtime::nodes::program::BROADCAST;
 
     #[test]
-    fn a_node_judges_its_own_arguments() {
+    fn a_built_in_node_validates_its_arguments() {
         let arguments = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         assert_eq!(BROADCAST.check(&arguments("--max-staleness 1s")), Ok(()));
         assert!(BROADCAST.check(&arguments("--max-staleness soon")).is_err());

@@ -1,4 +1,4 @@
-//! What a program wrote to stderr about its end, and about data races.
+//! Extracts the cause of a crash, and reports of data races, from a program's stderr.
 
 mod frames;
 mod traces;
@@ -8,19 +8,20 @@ use std::rc::Rc;
 
 use crate::network::Stderr;
 use crate::quote::cut;
-use frames::Frame;
+use frames::StackFrame;
 use gossip_gloomers_runtime::time::Time;
 use traces::access;
 
-pub(super) use traces::Traces;
+pub(super) use traces::TraceParser;
 
-/// The maximum length of a line that is shown.
+/// The maximum length of a displayed line, in characters.
 const MAX_CHARS: usize = 200;
 
-/// The lines that say why a program ended: of the last trace those with a cause or a place, or else the last line.
+/// Returns the lines that explain why a program exited: the error messages and source locations of its final stack
+/// trace, or its last line if there is no such trace.
 #[must_use]
 pub fn excerpt(lines: &[String]) -> Vec<String> {
-    let mut traces = Traces::default();
+    let mut traces = TraceParser::default();
     for line in lines {
         traces.read(Time::ZERO, line);
     }
@@ -28,89 +29,90 @@ pub fn excerpt(lines: &[String]) -> Vec<String> {
         Some(trace) => &*trace.lines,
         None => lines.iter().rposition(|line| !line.trim().is_empty()).map_or(&[][..], |last| &lines[last..=last]),
     };
-    let cut_cause = |line: &String| match Frame::of(line) {
+    let cut_cause = |line: &String| match StackFrame::of(line) {
         Some(_) => line.clone(),
         None => cut(line.trim_end(), MAX_CHARS),
     };
     shown.iter().map(cut_cause).collect()
 }
 
-/// Why a program ended, by what it wrote to stderr, with the place in the source; `None` if it wrote nothing.
+/// Returns the cause of a crash and its source location, given the program's stderr. Returns `None` if stderr is empty.
 #[must_use]
 pub fn cause(lines: &[String]) -> Option<String> {
     let lines = excerpt(lines);
     if let Some(race) = race(&lines) {
         return Some(format!("data race: {race}"));
     }
-    let mut causes = lines.iter().filter(|line| Frame::of(line).is_none()).map(|line| line.trim());
-    let place = lines.iter().rev().find_map(|line| Frame::of(line)?.place);
+    let mut causes = lines.iter().filter(|line| StackFrame::of(line).is_none()).map(|line| line.trim());
+    let location = lines.iter().rev().find_map(|line| StackFrame::of(line)?.location);
     let (first, last) = (causes.next()?, causes.next_back());
     let between = if first.ends_with(':') { " " } else { "; " };
     let cause = last.map_or_else(|| first.to_owned(), |last| format!("{first}{between}{last}"));
-    Some(place.map_or_else(|| cause.clone(), |place| format!("{cause} ({place})")))
+    Some(location.map_or_else(|| cause.clone(), |location| format!("{cause} ({location})")))
 }
 
-/// The same for nodes that ended for the same cause: ports, addresses and threads are left out.
+/// Returns the cause without digits, so that crashes compare equal if they differ only in ports, addresses or thread
+/// IDs.
 #[must_use]
 pub fn kind_of_cause(lines: &[String]) -> String {
     cause(lines).unwrap_or_default().replace(|letter: char| letter.is_ascii_digit(), "")
 }
 
-/// Two accesses to the same memory without order, as a race detector reports them.
+/// Two unsynchronized accesses to the same memory, as reported by a race detector.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Race([Access; 2]);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Access {
-    place: Option<String>,
+    location: Option<String>,
     kind: &'static str,
 }
 
-/// The data race that these lines of a trace are about, if they are about one.
+/// Parses the lines of a trace as a data race report. Returns `None` for any other trace.
 #[must_use]
 pub fn race(lines: &[String]) -> Option<Race> {
     let mut accesses: Vec<Access> = Vec::new();
     for line in lines {
         match (access(line), accesses.last_mut()) {
-            (Some(kind), _) => accesses.push(Access { place: None, kind }),
-            (None, Some(last)) => last.place = last.place.take().or_else(|| Frame::of(line)?.place),
+            (Some(kind), _) => accesses.push(Access { location: None, kind }),
+            (None, Some(last)) => last.location = last.location.take().or_else(|| StackFrame::of(line)?.location),
             (None, None) => {}
         }
     }
     let mut race: [Access; 2] = accesses.try_into().ok()?;
-    // Which came first is chance.
+    // The order of the two accesses varies from run to run.
     race.sort();
     Some(Race(race))
 }
 
 impl Display for Race {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let place = |access: &Access| access.place.clone().unwrap_or_else(|| "an unknown place".to_owned());
+        let location = |access: &Access| access.location.clone().unwrap_or_else(|| "an unknown place".to_owned());
         let [first, second] = &self.0;
-        write!(f, "{} at {}, {} at {}", first.kind, place(first), second.kind, place(second))
+        write!(f, "{} at {}, {} at {}", first.kind, location(first), second.kind, location(second))
     }
 }
 
 /// A data race, and the nodes that reported it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataRace {
-    /// The two places.
+    /// The two conflicting accesses.
     pub race: Race,
-    /// The nodes.
+    /// The IDs of the nodes that reported the race.
     pub nodes: Vec<Rc<str>>,
-    /// When the first of them did.
+    /// When the race was first reported.
     pub at: Time,
 }
 
 impl DataRace {
-    /// `data race in n0, n1: write at /src/main.go:18, read at /src/main.go:34`
+    /// Formats the race, as in `data race in n0, n1: write at /src/main.go:18, read at /src/main.go:34`.
     #[must_use]
     pub fn in_words(&self) -> String {
         format!("data race in {}: {}", self.nodes.join(", "), self.race)
     }
 }
 
-/// The data races that nodes reported on stderr, each once.
+/// Returns the distinct data races that the nodes reported on stderr.
 #[must_use]
 pub fn data_races(stderr: &[(Rc<str>, Stderr)]) -> Vec<DataRace> {
     let mut races: Vec<DataRace> = Vec::new();

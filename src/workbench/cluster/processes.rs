@@ -1,9 +1,9 @@
-//! Nodes as real processes in real time: any executable, one poll loop, no threads.
+//! Runs any executable as a cluster of processes in real time, using a single poll loop and no threads.
 //!
-//! epoll counts in milliseconds, rounded up, which would make every hand-over late. So the loop sleeps in
-//! `ppoll` on the epoll descriptor itself, whose time-out is in nanoseconds, and asks epoll only what happened.
+//! epoll rounds its timeout up to whole milliseconds, which would make every delivery late. The loop therefore sleeps
+//! in `ppoll`, which has nanosecond resolution, on the epoll descriptor itself, and uses epoll only to fetch events.
 
-#![expect(clippy::disallowed_methods, reason = "a host: this is where the clock is read")]
+#![expect(clippy::disallowed_methods, reason = "this module provides the real clock to the test")]
 
 mod child;
 mod interrupts;
@@ -28,13 +28,13 @@ use reaper::Reaper;
 
 pub use interrupts::{Caught, Interrupts};
 
-/// Events taken from the kernel at a time; more wait for the next round.
-const EVENTS: usize = 256;
-/// Bytes read from a pipe at a time: what a Linux pipe holds.
-const CHUNK: usize = 64 << 10;
-/// Coalescing window: deliveries wait for the next event if it is due this soon, since a system call takes as long.
+/// The maximum number of events fetched from the kernel at once. The rest wait for the next iteration.
+const MAX_EVENTS: usize = 256;
+/// The number of bytes read from a pipe at once: the default capacity of a Linux pipe.
+const READ_SIZE: usize = 64 << 10;
+/// Deliveries are batched with the next event if it is due within this time, which is about the cost of a system call.
 const COALESCING_WINDOW: Duration = Duration::from_micros(10);
-/// The longest that a delivery waits to be written with others.
+/// The maximum time that a delivery is held back for batching.
 const MAX_COALESCING: Duration = Duration::from_micros(40);
 const INTERRUPTED: Token = Token(usize::MAX);
 const CHILD_ENDED: Token = Token(usize::MAX - 1);
@@ -53,19 +53,19 @@ fn tokens(node: usize) -> [Token; 3] {
     [Token(node * 3), Token(node * 3 + 1), Token(node * 3 + 2)]
 }
 
-/// Processes as a [`Cluster`]. All are killed on drop, or by the reaper if this process is killed.
+/// A [`Cluster`] of processes. They are killed when the cluster is dropped, or by the reaper if this process is killed.
 pub struct Processes<'a> {
     launch: Launch,
     names: Vec<String>,
     children: Vec<Option<Child>>,
-    /// Nodes that ended by themselves and have not been reported yet.
+    /// The nodes that have exited and have not been reported yet.
     dead: VecDeque<usize>,
-    /// Absent where there is no shell for it.
+    /// `None` if the reaper could not be started, for example because there is no shell.
     reaper: Option<Reaper>,
     poll: Poll,
     events: Events,
     started: Instant,
-    /// When the oldest unwritten delivery arrived.
+    /// When the oldest delivery that has not been written yet was queued.
     unwritten: Option<Time>,
     chunk: Vec<u8>,
     interrupts: &'a Interrupts,
@@ -73,8 +73,8 @@ pub struct Processes<'a> {
 }
 
 impl<'a> Processes<'a> {
-    /// Nodes of these names, none of them started yet. From now on Ctrl-C is an error from
-    /// [`Cluster::wait`].
+    /// Creates a cluster with the given node IDs, without starting any node. While the cluster exists, Ctrl-C makes
+    /// [`Cluster::wait`] return an error.
     pub fn new(launch: Launch, names: Vec<String>, interrupts: &'a Interrupts) -> io::Result<Self> {
         let poll = Poll::new()?;
         for (pipe, token) in [(interrupts.pipe(), INTERRUPTED), (interrupts.children(), CHILD_ENDED)] {
@@ -88,23 +88,24 @@ impl<'a> Processes<'a> {
             dead: VecDeque::new(),
             reaper: Reaper::start().ok(),
             poll,
-            events: Events::with_capacity(EVENTS),
+            events: Events::with_capacity(MAX_EVENTS),
             started: Instant::now(),
             unwritten: None,
-            chunk: vec![0; CHUNK],
+            chunk: vec![0; READ_SIZE],
             interrupts,
             _caught: interrupts.catch(),
         })
     }
 
-    /// Handles pending events, a bounded portion of each pipe; returns whether any concerns the test.
-    fn react(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<bool, Halt> {
+    /// Handles pending events, reading a bounded amount from each pipe. Returns whether the test has anything to react
+    /// to.
+    fn handle_events(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<bool, Halt> {
         let Self { poll, events, children, dead, chunk, started, interrupts, .. } = self;
         match poll.poll(events, Some(Duration::ZERO)) {
             Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.into()),
             Ok(()) | Err(_) => {}
         }
-        let mut noted = false;
+        let mut has_activity = false;
         for event in events.iter() {
             if event.token() == INTERRUPTED {
                 if interrupts.take() {
@@ -115,17 +116,17 @@ impl<'a> Processes<'a> {
             if event.token() == CHILD_ENDED {
                 interrupts.take_children();
                 for (node, child) in children.iter_mut().enumerate() {
-                    if child.as_mut().is_some_and(|child| child.has_just_ended(chunk, since(*started))) {
+                    if child.as_mut().is_some_and(|child| child.has_just_exited(chunk, since(*started))) {
                         dead.push_back(node);
                     }
                 }
-                noted |= !dead.is_empty();
+                has_activity |= !dead.is_empty();
                 continue;
             }
             let (node, pipe) = (event.token().0 / 3, PIPES[event.token().0 % 3]);
             let Some(child) = children.get_mut(node).and_then(Option::as_mut) else { continue };
             match pipe {
-                Pipe::Stdin => noted |= child.on_writable(),
+                Pipe::Stdin => has_activity |= child.on_writable(),
                 Pipe::Stdout => child.stdout.ready = true,
                 Pipe::Stderr => child.stderr.ready = true,
             }
@@ -133,14 +134,14 @@ impl<'a> Processes<'a> {
         for (node, child) in children.iter_mut().enumerate() {
             let Some(child) = child else { continue };
             if child.stdout.ready {
-                noted = true;
+                has_activity = true;
                 child.read_stdout(chunk, &mut |line| on_line(node, since(*started), line));
             }
             if child.stderr.ready {
                 child.read_stderr(chunk, since(*started));
             }
         }
-        Ok(noted)
+        Ok(has_activity)
     }
 }
 
@@ -186,7 +187,7 @@ impl Cluster for Processes<'_> {
             self.children.iter_mut().flatten().for_each(Child::flush);
         }
         loop {
-            if self.react(on_line)? {
+            if self.handle_events(on_line)? {
                 return Ok(());
             }
             let left = until.map(|until| until.since(self.now()));
@@ -226,7 +227,7 @@ impl Cluster for Processes<'_> {
 
     fn status(&mut self, node: usize) -> Status {
         let Some(child) = &mut self.children[node] else { return Status::Dead("never started".into()) };
-        if child.has_just_ended(&mut self.chunk, since(self.started)) {
+        if child.has_just_exited(&mut self.chunk, since(self.started)) {
             self.dead.push_back(node);
         }
         child.status()
@@ -241,7 +242,7 @@ impl Cluster for Processes<'_> {
     }
 
     fn stderr(&self, node: usize) -> Stderr {
-        self.children[node].as_ref().map(|child| child.log.words.kept()).unwrap_or_default()
+        self.children[node].as_ref().map(|child| child.log.capture.kept()).unwrap_or_default()
     }
 
     fn take_dead(&mut self) -> Option<usize> {

@@ -1,7 +1,7 @@
-//! A cluster in virtual time within this process: the engines of the real nodes, driven with the same lines.
+//! An in-process cluster in virtual time. It runs the same engines as the real nodes and feeds them the same lines.
 //!
-//! Handling takes no time, except on a slow node; time advances only in [`Cluster::wait`], straight to the next event.
-//! A run depends on the seed alone.
+//! Handling a message takes no time, except on a slow node. Time advances only in [`Cluster::wait`], which jumps to the
+//! next event. A run depends only on the seed.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -18,55 +18,55 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_runtime::wire::PADDING;
 use gossip_gloomers_tracer::clock::{Clock, EPOCH_US};
 
-/// The stream of the seed for [`SimulatedCluster::kills`].
-const KILLS: u64 = 1 << 62;
+/// The ID of the random stream for [`SimulatedCluster::kills`].
+const KILL_STREAM: u64 = 1 << 62;
 
-/// The number of unread bytes at which deliveries to a node are held back, as by the pipe of a process.
+/// The number of unread bytes at which a node stops accepting input, like a process whose stdin pipe is full.
 const PIPE_CAPACITY: usize = 64 << 10;
 
-/// The memory that a node keeps for its next output.
-const KEPT_OUTPUT: usize = 1 << 10;
+/// The capacity in bytes to which a node's output buffer shrinks after it is drained.
+const OUTPUT_CAPACITY: usize = 1 << 10;
 
-/// The start of a node's process.
+/// The parameters with which a node's process starts.
 pub(crate) struct Start {
     /// The node's index.
     pub(crate) node: usize,
-    /// The wall clock in microseconds.
+    /// The wall-clock time, in microseconds.
     pub(crate) incarnation: u64,
-    /// The seed for its random choices.
+    /// The seed for the node's random choices.
     pub(crate) seed: u64,
-    /// What it had stored; `None` if nodes store nothing.
+    /// The contents of the node's disk; `None` if the nodes have no disks.
     pub(crate) stored: Option<Stored>,
 }
 
-/// Makes the state machine of a node.
-type Factory = Box<dyn Fn(Start) -> Box<dyn StateMachine>>;
+/// Creates the state machine for a node that is starting.
+type MachineFactory = Box<dyn Fn(Start) -> Box<dyn StateMachine>>;
 
-/// A cluster of engines.
+/// A cluster of in-process nodes that runs in virtual time.
 pub struct SimulatedCluster {
     now: Time,
-    factory: Factory,
+    factory: MachineFactory,
     seed: u64,
     hosts: Vec<NodeHost>,
     delays: Delays,
-    /// Decides in which moment of its life a node with a disk is killed.
+    /// Decides at which point a kill interrupts a node that has a disk.
     kills: ChaCha8Rng,
     /// The next event of each node that has one.
     wake_ups: BTreeSet<(Time, usize)>,
-    /// Nodes with output that has not been passed on, in the order in which they produced it.
+    /// The nodes with output that has not been forwarded yet, in the order in which they produced it.
     with_output: Vec<usize>,
 }
 
-/// The host of a node, which outlives its processes.
+/// The simulated machine that a node runs on, which persists across restarts.
 struct NodeHost {
     clock: Clock,
-    /// How far the wall clock has jumped forward; a process reads it at its start.
+    /// How far the wall clock has jumped forward. A process reads the wall clock only when it starts.
     wall_clock_offset: Duration,
     /// The lag with which lines and timers are handled.
     lag: Duration,
     /// The simulated delay of the next wake-up.
     wake_up_delay: Duration,
-    /// What survives its processes; `None` if nodes store nothing.
+    /// The disk, which survives restarts; `None` if the nodes have no disks.
     disk: Option<MemoryLog>,
     process: Option<NodeProcess>,
 }
@@ -75,40 +75,40 @@ struct NodeProcess {
     machine: Box<dyn StateMachine>,
     /// When the process started, on the node's own clock.
     started: Time,
-    /// Its entry in `wake_ups`.
+    /// The time of this process's entry in `wake_ups`.
     wake_up: Option<Time>,
-    state: State,
-    /// Unread lines, and when they will be read unless the process is paused.
+    state: ProcessState,
+    /// The unread lines, each with the time at which it will be read unless the process is paused.
     pipe: VecDeque<(Time, Vec<u8>)>,
 }
 
-/// What a process does.
+/// The state of a simulated process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum ProcessState {
     Running,
-    /// It waits for its disk until then, and its output with it.
+    /// The process is waiting for its disk until this time. Its output is held back until then.
     Syncing(Time),
     Paused,
-    /// It is killed in the middle of its next wake-up, or finds its disk full then.
-    Dying,
-    /// Its disk is full, and it ends as soon as it has said so.
-    Failed,
+    /// The process will be killed in the middle of its next wake-up, or will find its disk full at that point.
+    KillPending,
+    /// The disk is full. The process exits as soon as its error replies have been sent.
+    DiskFull,
 }
 
-impl State {
-    /// Whether the nemesis has not ended it.
+impl ProcessState {
+    /// Returns whether the process has not been killed.
     const fn is_alive(self) -> bool {
-        !matches!(self, Self::Dying | Self::Failed)
+        !matches!(self, Self::KillPending | Self::DiskFull)
     }
 }
 
 impl NodeProcess {
-    /// When it next reads a line.
+    /// Returns when the process next reads a line.
     fn next_read(&self) -> Option<Time> {
         self.pipe.front().map(|(due, _)| *due)
     }
 
-    /// When its timers next fire.
+    /// Returns when the process's next timer fires.
     fn next_timer(&self, clock: &Clock, late: Duration) -> Option<Time> {
         let deadline = self.machine.next_deadline()?;
         Some(clock.when(self.started + deadline.since(Time::ZERO)) + late)
@@ -125,7 +125,7 @@ impl std::fmt::Debug for SimulatedCluster {
 }
 
 impl SimulatedCluster {
-    /// A cluster of `count` nodes of type `N`, each with these options.
+    /// Creates a cluster of `count` nodes of type `N`, all with the given options.
     pub fn of<N>(count: usize, seed: u64, options: &N::Options) -> Self
     where
         N: Node + 'static,
@@ -137,7 +137,7 @@ impl SimulatedCluster {
         })
     }
 
-    /// A cluster of `count` nodes of type `N` with simulated disks, each with these options.
+    /// Creates a cluster of `count` nodes of type `N` with simulated disks, all with the given options.
     pub fn durable<N>(count: usize, seed: u64, options: &N::Options) -> Self
     where
         N: Node + 'static,
@@ -150,8 +150,8 @@ impl SimulatedCluster {
         })
     }
 
-    /// A cluster of `count` nodes. `factory` makes the state machine at each start from the node's index, its
-    /// incarnation and the seed for its random choices.
+    /// Creates a cluster of `count` nodes. At each start, `factory` builds the state machine from the node's index,
+    /// incarnation and random seed.
     pub(crate) fn with_factory(
         count: usize,
         seed: u64,
@@ -160,7 +160,7 @@ impl SimulatedCluster {
         Self::with_starts(count, seed, move |start| factory(start.node, start.incarnation, start.seed))
     }
 
-    /// A cluster of `count` nodes without disks.
+    /// Creates a cluster of `count` nodes without disks.
     pub(crate) fn with_starts(
         count: usize,
         seed: u64,
@@ -169,7 +169,7 @@ impl SimulatedCluster {
         Self::new(count, seed, None, Box::new(factory))
     }
 
-    /// A cluster of `count` nodes with simulated disks.
+    /// Creates a cluster of `count` nodes with simulated disks.
     pub(crate) fn with_disks(
         count: usize,
         seed: u64,
@@ -178,7 +178,7 @@ impl SimulatedCluster {
         Self::new(count, seed, Some(&MemoryLog::default()), Box::new(factory))
     }
 
-    fn new(count: usize, seed: u64, disk: Option<&MemoryLog>, factory: Factory) -> Self {
+    fn new(count: usize, seed: u64, disk: Option<&MemoryLog>, factory: MachineFactory) -> Self {
         let zero = Duration::ZERO;
         let host = || NodeHost {
             clock: Clock::ACCURATE,
@@ -192,7 +192,7 @@ impl SimulatedCluster {
             now: Time::ZERO,
             factory,
             seed,
-            kills: stream(seed, KILLS),
+            kills: stream(seed, KILL_STREAM),
             hosts: (0..count).map(|_| host()).collect(),
             delays: Delays::default(),
             wake_ups: BTreeSet::new(),
@@ -200,15 +200,15 @@ impl SimulatedCluster {
         }
     }
 
-    /// Lets a node read what is due, fires its timers, and schedules its next event.
+    /// Feeds a node the lines that are due, fires its timers, and schedules its next event.
     fn run_due(&mut self, node: usize) {
         let NodeHost { clock, lag, wake_up_delay, disk, process: Some(process), .. } = &mut self.hosts[node] else {
             return;
         };
-        if matches!(process.state, State::Syncing(until) if until <= self.now) {
-            process.state = State::Running;
+        if matches!(process.state, ProcessState::Syncing(until) if until <= self.now) {
+            process.state = ProcessState::Running;
         }
-        if matches!(process.state, State::Running | State::Dying) {
+        if matches!(process.state, ProcessState::Running | ProcessState::KillPending) {
             let reads = process.next_read().is_some_and(|due| due <= self.now);
             let fires = process.next_timer(clock, *lag + *wake_up_delay).map(|due| self.delays.node(node, due));
             let fires = fires.is_some_and(|due| due <= self.now);
@@ -227,31 +227,33 @@ impl SimulatedCluster {
             if fires || reads {
                 *wake_up_delay = self.delays.waking();
             }
-            let is_killed = process.state == State::Dying && (fires || reads);
+            let is_killed = process.state == ProcessState::KillPending && (fires || reads);
             match (disk, process.machine.unsaved().filter(|batch| !batch.is_empty())) {
                 (Some(disk), Some(batch)) if is_killed => {
                     disk.tear(batch, &mut self.kills);
                     if self.kills.random() {
                         return self.end(node);
                     }
-                    // It was the disk that was full.
+                    // Simulate a full disk instead of a kill.
                     process.machine.on_unstored(start);
-                    process.state = State::Failed;
+                    process.state = ProcessState::DiskFull;
                 }
                 _ if is_killed => return self.end(node),
                 (Some(disk), Some(batch)) => {
                     disk.commit(batch);
                     let until = self.now + self.delays.syncing();
                     if until > self.now {
-                        process.state = State::Syncing(until);
+                        process.state = ProcessState::Syncing(until);
                     }
                 }
                 _ => {}
             }
             let has_more = match process.state {
-                State::Syncing(_) => false,
-                State::Failed => true,
-                State::Running | State::Paused | State::Dying => !process.machine.output().is_empty(),
+                ProcessState::Syncing(_) => false,
+                ProcessState::DiskFull => true,
+                ProcessState::Running | ProcessState::Paused | ProcessState::KillPending => {
+                    !process.machine.output().is_empty()
+                }
             };
             if has_more && !self.with_output.contains(&node) {
                 self.with_output.push(node);
@@ -265,9 +267,11 @@ impl SimulatedCluster {
         let NodeHost { clock, lag, wake_up_delay, process: Some(process), .. } = &mut self.hosts[node] else { return };
         let fires = process.next_timer(clock, *lag + *wake_up_delay).map(|due| self.delays.node(node, due));
         let next = match process.state {
-            State::Running | State::Dying => [process.next_read(), fires].into_iter().flatten().min(),
-            State::Syncing(until) => Some(until),
-            State::Paused | State::Failed => None,
+            ProcessState::Running | ProcessState::KillPending => {
+                [process.next_read(), fires].into_iter().flatten().min()
+            }
+            ProcessState::Syncing(until) => Some(until),
+            ProcessState::Paused | ProcessState::DiskFull => None,
         };
         if next == process.wake_up {
             return;
@@ -281,14 +285,14 @@ impl SimulatedCluster {
         process.wake_up = next;
     }
 
-    /// Ends the process of a node.
+    /// Removes a node's process and cancels its next event.
     fn end(&mut self, node: usize) {
         if let Some(wake_up) = self.hosts[node].process.take().and_then(|process| process.wake_up) {
             self.wake_ups.remove(&(wake_up, node));
         }
     }
 
-    fn pass_on_output(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) {
+    fn forward_output(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) {
         for node in std::mem::take(&mut self.with_output) {
             let Some(process) = &mut self.hosts[node].process else { continue };
             let output = process.machine.output();
@@ -298,8 +302,8 @@ impl SimulatedCluster {
                 start = end + 1;
             }
             output.clear();
-            output.shrink_to(KEPT_OUTPUT);
-            if process.state == State::Failed {
+            output.shrink_to(OUTPUT_CAPACITY);
+            if process.state == ProcessState::DiskFull {
                 self.end(node);
             }
         }
@@ -320,7 +324,7 @@ impl Cluster for SimulatedCluster {
         let stored = host.disk.as_mut().map(MemoryLog::stored);
         let machine = (self.factory)(Start { node, incarnation, seed, stored });
         let pipe = VecDeque::new();
-        host.process = Some(NodeProcess { machine, started, wake_up: None, state: State::Running, pipe });
+        host.process = Some(NodeProcess { machine, started, wake_up: None, state: ProcessState::Running, pipe });
         Ok(())
     }
 
@@ -354,42 +358,44 @@ impl Cluster for SimulatedCluster {
                 }
                 Some(_) | None => {
                     let Some(until) = until else {
-                        return Err(Halt::Io(io::Error::other("nothing will ever happen again: every node is idle")));
+                        return Err(Halt::Io(io::Error::other(super::ALL_IDLE)));
                     };
                     self.now = self.now.max(until);
                     break;
                 }
             }
         }
-        self.pass_on_output(on_line);
+        self.forward_output(on_line);
         Ok(())
     }
 
-    /// A node with a disk is killed at once, or in the middle of its next wake-up: then what it stores is torn, and
-    /// what it sends is not sent. In half of these cases the disk is full, and it tells its clients.
+    /// Kills a node. A node with a disk is killed either immediately or in the middle of its next wake-up, in which
+    /// case its write is torn and its messages are not sent. In half of the latter cases, the node instead finds its
+    /// disk full and reports that to its clients before it exits.
     fn kill(&mut self, node: usize) {
         let NodeHost { disk: Some(_), process: Some(process), .. } = &mut self.hosts[node] else {
             return self.end(node);
         };
-        if process.state != State::Running || self.kills.random_bool(0.5) {
+        if process.state != ProcessState::Running || self.kills.random_bool(0.5) {
             return self.end(node);
         }
-        process.state = State::Dying;
+        process.state = ProcessState::KillPending;
     }
 
     fn pause(&mut self, node: usize) {
         let process = self.hosts[node].process.as_mut();
         if let Some(process) = process.filter(|process| process.state.is_alive()) {
-            process.state = State::Paused;
+            process.state = ProcessState::Paused;
             self.schedule(node);
         }
     }
 
     fn resume(&mut self, node: usize) {
-        let Some(process) = self.hosts[node].process.as_mut().filter(|process| process.state == State::Paused) else {
+        let Some(process) = self.hosts[node].process.as_mut().filter(|process| process.state == ProcessState::Paused)
+        else {
             return;
         };
-        process.state = State::Running;
+        process.state = ProcessState::Running;
         // A resumed process reads all waiting input before its timers fire, so that it can detect the pause.
         for (due, _) in &mut process.pipe {
             *due = self.now;
@@ -400,7 +406,7 @@ impl Cluster for SimulatedCluster {
     fn slow(&mut self, node: usize, lag: Duration) {
         let host = &mut self.hosts[node];
         host.lag = lag;
-        // Keep the order of lines.
+        // Lines must stay in order when the lag shrinks.
         for (due, _) in host.process.iter_mut().flat_map(|process| &mut process.pipe) {
             *due = (*due).min(self.now + lag);
         }

@@ -1,20 +1,19 @@
-//! Programs in virtual time: real processes whose system calls are trapped if they wait, or ask for the time or for
-//! random bytes.
+//! Runs programs in virtual time, by intercepting the system calls that block, read the clock or return random bytes.
 //!
-//! The programs run unmodified under ptrace, one thread at a time over all nodes. Computing takes no time; when
-//! every thread waits, time advances straight to the next event. At one instant, deliveries come before time-outs.
-//! `docs/programs-in-virtual-time.md` says what is exact and what is not.
+//! The programs run unmodified under ptrace, with only one thread running at a time across all nodes. Computation takes
+//! no virtual time. When every thread is blocked, time jumps to the next event. Deliveries precede timeouts that are
+//! due at the same instant. See `docs/programs-in-virtual-time.md` for the limits of determinism.
 
 use std::collections::VecDeque;
 use std::io;
 
 use crate::cluster::program::Launch;
-use crate::cluster::program::executable::RunBy;
+use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::log::{Log, incomplete_logs};
-use crate::cluster::program::output::{LONGEST_STDERR, Output, flush};
+use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
 use crate::cluster::{Cluster, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::{Delays, ProgramDelays};
-use crate::network::{Fate, Lines, Stderr, Transfer, Wires};
+use crate::network::{Fate, Lines, SocketLinks, Stderr, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_tracer::{self as tracer, Tracer, explain_refusal};
 use mio::unix::pipe::{Receiver, Sender};
@@ -22,66 +21,69 @@ use mio::unix::pipe::{Receiver, Sender};
 #[cfg(feature = "command")]
 pub use gossip_gloomers_tracer::block_stops;
 
-/// Whether programs can be traced on this kind of machine.
+/// Whether programs can be traced on this platform.
 pub const IS_POSSIBLE: bool = true;
-/// The capacity of a pipe: the maximum of Linux for everybody, since nothing is read while a program writes.
+/// The pipe capacity in bytes: the most that Linux grants unprivileged users, because we cannot read while a program
+/// runs.
 const PIPE_CAPACITY: usize = 1 << 20;
-/// The number of unread bytes at which deliveries to a node are held back, as by the pipe of a process in real time.
+/// The number of unread bytes at which a node stops accepting input, like a real-time process whose stdin pipe is full.
 const MAX_UNREAD: usize = 64 << 10;
-/// The maximum of lines that nodes may write within a second of the run: ten times as many as those of a wasteful
-/// broadcast, and written in some ten seconds. More are taken for a flood without an end, in which time hardly passes.
+/// The maximum number of lines that the nodes may write per second of virtual time. This is ten times the rate of a
+/// wasteful broadcast, and takes about ten real seconds. A higher rate is treated as an endless flood in which virtual
+/// time barely advances.
 const MAX_LINES: u64 = 100_000;
-/// How many bytes of messages are written, routed and parsed in one unit of [`Cluster::work`].
+/// The number of message bytes that can be written, routed and parsed in one unit of [`Cluster::work`].
 const BYTES_PER_WORK: u64 = 10;
 
-/// Programs in virtual time. All are killed when it is dropped, and by the kernel if it never is.
+/// A cluster of programs in virtual time. They are killed when it is dropped, or by the kernel if this process exits.
 pub struct TracedCluster {
     tracer: Tracer,
-    /// How late nodes wake up, and when they stall.
+    /// The source of the nodes' wake-up delays and stalls.
     delays: Delays,
     launch: Launch,
     names: Vec<String>,
-    hosts: Vec<Host>,
+    hosts: Vec<NodeIo>,
     dead: VecDeque<usize>,
-    /// The lines that nodes have written since this time.
+    /// The start of the current one-second window, and the number of lines that the nodes have written in it.
     lines: (Time, u64),
-    /// The bytes of all lines that were delivered to nodes or that nodes wrote to stdout.
+    /// The total size of all lines delivered to the nodes or read from their stdout, in bytes.
     piped_bytes: u64,
     chunk: Vec<u8>,
-    /// If kills are power failures, the files that have lost writes, each with its node.
+    /// If kills simulate power failures, the files that have lost writes, each labeled with its node.
     torn: Option<Vec<String>>,
 }
 
-/// The pipes of a node.
-struct Host {
+/// The I/O state of one node.
+struct NodeIo {
     pipes: Option<Pipes>,
     log: Option<Log>,
-    by: RunBy,
-    /// How late a line is read: as a fault, and as the simulated delay of the next wake-up.
+    by: ExecMode,
+    /// The lag with which a slow node reads its input.
     lag: Duration,
+    /// The simulated delay of the node's next wake-up.
     waking: Duration,
 }
 
 struct Pipes {
     stdin: Option<Sender>,
-    /// Lines that are to be read, and when.
+    /// The queued input lines, each with the time at which it is due.
     lines: VecDeque<(Time, Vec<u8>)>,
-    /// The part of the due lines that stdin has not taken.
+    /// The bytes that are due but have not been written to stdin yet.
     outgoing: Vec<u8>,
     stdout: Output,
     stderr: Output,
 }
 
-/// What was read from the pipes of nodes.
+/// The result of reading the nodes' output.
 #[derive(Default)]
 struct Drained {
     bytes: usize,
     lines: u64,
-    /// Whether a node has ended.
+    /// Whether any node has exited.
     has_ended: bool,
 }
 
-impl tracer::Links for Wires {
+impl tracer::Links for SocketLinks {
     fn latency(&mut self, from: usize, to: usize) -> Option<Duration> {
         Self::latency(self, from, to)
     }
@@ -98,14 +100,14 @@ impl std::fmt::Debug for TracedCluster {
 }
 
 impl TracedCluster {
-    /// Nodes of these names, none of them started yet. Several threads of a process may have a cluster each.
+    /// Creates a cluster with the given node IDs, without starting any node. Each thread may have its own cluster.
     ///
     /// # Errors
     ///
-    /// When the system refuses a timer.
+    /// Fails if the operating system cannot create a timer.
     pub fn new(launch: Launch, names: Vec<String>, seed: u64) -> io::Result<Self> {
         let zero = Duration::ZERO;
-        let host = || Host { pipes: None, log: None, by: RunBy::System, lag: zero, waking: zero };
+        let host = || NodeIo { pipes: None, log: None, by: ExecMode::System, lag: zero, waking: zero };
         Ok(Self {
             tracer: Tracer::new(names.clone(), seed)?,
             delays: Delays::default(),
@@ -120,7 +122,7 @@ impl TracedCluster {
         })
     }
 
-    /// Writes the lines that are due; returns whether any was.
+    /// Writes the lines that are due to the nodes' stdin. Returns whether anything was written.
     fn feed(&mut self) -> bool {
         let mut any = false;
         for (node, host) in self.hosts.iter_mut().enumerate() {
@@ -143,7 +145,7 @@ impl TracedCluster {
         any
     }
 
-    /// Reads what nodes have written.
+    /// Reads the output of every node that has run.
     fn drain(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Drained {
         let (mut drained, now) = (Drained::default(), self.tracer.now());
         for node in 0..self.hosts.len() {
@@ -166,7 +168,7 @@ impl TracedCluster {
         drained
     }
 
-    /// Counts lines; the error is that there are too many.
+    /// Counts lines of output, and fails if they exceed [`MAX_LINES`] within one second.
     fn count_lines(&mut self, lines: u64) -> Result<(), Halt> {
         if self.tracer.now().since(self.lines.0) >= Duration::from_secs(1) {
             self.lines = (self.tracer.now(), 0);
@@ -176,23 +178,23 @@ impl TracedCluster {
             return Ok(());
         }
         let what = format!(
-            "nodes wrote more than {MAX_LINES} messages within one second of the test, whose time hardly passes any \
-             more: do they go round without an end?"
+            "the nodes sent more than {MAX_LINES} messages in one second of virtual time, so the test is barely \
+             advancing; check for messages that are forwarded in an endless loop"
         );
         Err(Halt::Io(io::Error::other(what)))
     }
 
-    /// Reads what a node has written; returns how much.
+    /// Reads one node's output. Returns the number of bytes read.
     fn read(&mut self, node: usize, on_line: &mut dyn FnMut(&[u8])) -> usize {
-        let Host { pipes: Some(pipes), log: Some(log), .. } = &mut self.hosts[node] else { return 0 };
-        // One read empties a pipe, and a second one finds its end.
+        let NodeIo { pipes: Some(pipes), log: Some(log), .. } = &mut self.hosts[node] else { return 0 };
+        // One read empties a pipe. If the node has exited, a second read detects the end of the stream.
         let reads = if self.tracer.status(node) == tracer::Status::Alive { 1 } else { 2 };
         let mut bytes = 0;
         pipes.stdout.read(reads, &mut self.chunk, |read| bytes += read.len(), on_line);
         bytes + pipes.stderr.read_stderr(reads, &mut self.chunk, log, self.tracer.now())
     }
 
-    /// When the next line is read by a node.
+    /// Returns when the next queued line is due at any node.
     fn next_line(&self) -> Option<Time> {
         self.hosts.iter().filter_map(|host| Some(host.pipes.as_ref()?.lines.front()?.0)).min()
     }
@@ -219,7 +221,7 @@ impl Cluster for TracedCluster {
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];
         host.by = by;
-        host.log.get_or_insert_with(|| self.launch.log(&self.names[node])).words.restart();
+        host.log.get_or_insert_with(|| self.launch.log(&self.names[node])).capture.restart();
         let stdin = process.stdin.take().map(Sender::from);
         let stdout = process.stdout.take().map(Receiver::from);
         let stderr = process.stderr.take().map(Receiver::from);
@@ -236,7 +238,7 @@ impl Cluster for TracedCluster {
             lines: VecDeque::new(),
             outgoing: Vec::new(),
             stdout: Output::new(stdout, Lines::default()),
-            stderr: Output::new(stderr, Lines::up_to(LONGEST_STDERR)),
+            stderr: Output::new(stderr, Lines::up_to(MAX_STDERR_LINE)),
         });
         started
     }
@@ -268,7 +270,7 @@ impl Cluster for TracedCluster {
             if drained.lines > 0 || drained.has_ended {
                 return self.count_lines(drained.lines);
             }
-            // Threads that wait for room in a pipe run before time passes.
+            // Threads that were blocked on a full pipe must run before time advances.
             if drained.bytes > 0 && self.tracer.is_anyone_untracked() || self.feed() {
                 continue;
             }
@@ -278,12 +280,12 @@ impl Cluster for TracedCluster {
             let next = self.tracer.next_due().into_iter().chain(self.next_line()).min();
             let is_anyone_ready = self.tracer.is_anyone_ready();
             match next.filter(|next| is_anyone_ready || until.is_none_or(|until| *next < until)) {
-                // A thread that computes is ready all the time.
+                // A thread that is computing is always runnable.
                 _ if is_anyone_ready => {
                     if next.is_some_and(|next| next <= self.tracer.now()) && !self.feed() {
                         self.tracer.wake_due()?;
                     }
-                    // That takes real time, in which the test may have been told to end.
+                    // Computation takes real time, so let the caller check whether the test was interrupted.
                     return Ok(());
                 }
                 Some(next) => {
@@ -294,7 +296,7 @@ impl Cluster for TracedCluster {
                 }
                 None => {
                     let Some(until) = until else {
-                        return Err(Halt::Io(io::Error::other("nothing will ever happen again: every node is idle")));
+                        return Err(Halt::Io(io::Error::other(super::ALL_IDLE)));
                     };
                     self.tracer.advance_to(until);
                     return Ok(());
@@ -327,7 +329,7 @@ impl Cluster for TracedCluster {
         let now = self.tracer.now();
         let host = &mut self.hosts[node];
         host.lag = lag;
-        // Keep the order of lines.
+        // Lines must stay in order when the lag shrinks.
         for (due, _) in host.pipes.iter_mut().flat_map(|pipes| &mut pipes.lines) {
             *due = (*due).min(now + lag);
         }
@@ -349,7 +351,7 @@ impl Cluster for TracedCluster {
     fn delay(&mut self, delays: Delays) {
         self.delays = delays;
         self.tracer.set_stalls(self.delays.stalls());
-        match self.delays.of_programs() {
+        match self.delays.for_programs() {
             Some(ProgramDelays { packet, sync, call }) => self.tracer.set_pace(tracer::Pace { packet, sync, call }),
             None => self.tracer.clear_pace(),
         }
@@ -358,8 +360,8 @@ impl Cluster for TracedCluster {
         }
     }
 
-    fn wire(&mut self, wires: &Wires) {
-        self.tracer.set_links(wires.clone());
+    fn wire(&mut self, links: &SocketLinks) {
+        self.tracer.set_links(links.clone());
     }
 
     fn transfers(&mut self) -> Vec<Transfer> {
@@ -397,12 +399,12 @@ impl Cluster for TracedCluster {
     }
 
     fn output_tail(&self, node: usize) -> OutputTail {
-        let Host { pipes: Some(pipes), log: Some(log), .. } = &self.hosts[node] else { return OutputTail::default() };
-        OutputTail { stdout: pipes.stdout.recent.lines(), stderr: log.words.tail(&pipes.stderr.recent) }
+        let NodeIo { pipes: Some(pipes), log: Some(log), .. } = &self.hosts[node] else { return OutputTail::default() };
+        OutputTail { stdout: pipes.stdout.recent.lines(), stderr: log.capture.tail(&pipes.stderr.recent) }
     }
 
     fn stderr(&self, node: usize) -> Stderr {
-        self.hosts[node].log.as_ref().map(|log| log.words.kept()).unwrap_or_default()
+        self.hosts[node].log.as_ref().map(|log| log.capture.kept()).unwrap_or_default()
     }
 
     fn take_dead(&mut self) -> Option<usize> {
@@ -425,9 +427,9 @@ impl Cluster for TracedCluster {
             let more = if later.is_empty() {
                 String::new()
             } else {
-                format!(", the first of {} such losses", later.len() + 1)
+                format!(" (the first of {} such losses)", later.len() + 1)
             };
-            remarks.push(format!("a power failure undid writes to {first} that were not synced{more}"));
+            remarks.push(format!("a simulated power failure discarded unsynced writes to {first}{more}"));
         }
         remarks
     }

@@ -1,4 +1,4 @@
-//! In place of `traced` on machines where programs cannot be traced: a cluster that never exists.
+//! A stub that replaces the `traced` module on platforms where programs cannot be traced.
 
 use std::io;
 
@@ -6,10 +6,10 @@ use crate::cluster::program::Launch;
 use crate::cluster::{Cluster, Halt, OutputTail, Status, can_trace};
 use gossip_gloomers_runtime::time::Time;
 
-/// Whether programs can be traced on this kind of machine.
+/// Whether programs can be traced on this platform.
 pub const IS_POSSIBLE: bool = false;
 
-/// Programs in virtual time, of which there are none here.
+/// An uninhabited type, because programs cannot run in virtual time on this platform.
 #[derive(Debug)]
 pub enum TracedCluster {}
 
@@ -18,13 +18,13 @@ impl TracedCluster {
     ///
     /// # Errors
     ///
-    /// Programs cannot be traced on this kind of machine.
+    /// Programs cannot be traced on this platform.
     pub fn new(_: Launch, _: Vec<String>, _: u64) -> io::Result<Self> {
-        Err(io::Error::other(can_trace().err().unwrap_or_default()))
+        Err(io::Error::other(can_trace().expect_err("this module is compiled only where tracing is unsupported")))
     }
 }
 
-/// Blocks the signal that stops raise: there are none.
+/// Does nothing. Without tracing, there are no ptrace stops whose signal needs to be blocked.
 #[cfg(feature = "command")]
 pub fn block_stops() {}
 

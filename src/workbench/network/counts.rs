@@ -1,24 +1,24 @@
 //! Message counts (protocol §7).
 
-/// The messages of one group of participants.
+/// The message counts for one group of participants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Traffic {
-    /// Messages sent, including those that were lost or refused later.
+    /// The number of messages sent, including those that were later dropped.
     pub send: usize,
-    /// Messages delivered: without those that were lost, refused, or still in flight at the end.
+    /// The number of messages delivered, which excludes those that were dropped or still in flight at the end.
     pub recv: usize,
-    /// Distinct messages.
+    /// The number of distinct messages.
     pub msg: usize,
 }
 
-/// Counts of all messages, of those from or to a client, and of all others.
+/// The message counts of a test, in total and split into client and server traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
-    /// Every message.
+    /// All messages.
     pub all: Traffic,
-    /// Source or destination begins with `c`.
+    /// The messages whose source or destination begins with `c`.
     pub clients: Traffic,
-    /// Between nodes, and between nodes and services.
+    /// The messages between nodes, or between nodes and services.
     pub servers: Traffic,
 }
 

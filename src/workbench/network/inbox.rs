@@ -1,9 +1,9 @@
-//! The queue of one receiver, and a model of the thread that empties it.
+//! The message queue of one receiver, and a model of the Maelstrom thread that drains it.
 //!
-//! Maelstrom has a thread for each node. It takes the message with the earliest deadline, drops it if a partition
-//! refuses its sender, sleeps until the deadline *while it holds the message*, and delivers it (protocol §6.4). In the
-//! meantime nothing else reaches the node. [`Delivery::Held`] models that thread; [`Delivery::Free`] delivers each
-//! message at its own deadline.
+//! Maelstrom runs one thread per node. The thread takes the message with the earliest deadline and drops it if a
+//! partition blocks its sender. Otherwise it sleeps until the deadline *while holding the message*, and then delivers
+//! it (protocol §6.4). No other message reaches the node in the meantime. [`Delivery::Held`] models that thread,
+//! whereas [`Delivery::Free`] delivers each message at its own deadline.
 
 use std::collections::BTreeMap;
 
@@ -12,44 +12,45 @@ use super::journal::Slot;
 use crate::network::jitter::Delays;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// How messages leave a queue.
+/// The delivery model: how messages leave a receiver's queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Delivery {
-    /// As in Maelstrom: one message at a time, held while its latency passes.
+    /// Messages are delivered one at a time, as in Maelstrom. Each blocks the queue until its latency has elapsed.
     #[default]
     Held,
-    /// Each message at its own deadline; partitions are checked then.
+    /// Each message is delivered at its own deadline, which is also when partitions are checked.
     Free,
 }
 
-/// The time until the thread has woken up and read its clock: a latency of exactly 100 ms becomes a sleep of 99 whole
-/// milliseconds, as observed (protocol §6.3).
+/// The time that Maelstrom's thread takes to wake up and read its clock. Because of it, a latency of exactly 100 ms
+/// becomes a sleep of 99 whole milliseconds, as observed in real runs (protocol §6.3).
 const WAKING: Duration = Duration::from_micros(50);
 
 #[derive(Debug)]
 pub(super) struct Inbox {
     delivery: Delivery,
-    /// By deadline and then in the order of sending.
+    /// The queued messages, ordered by deadline and then by the order of sending.
     queue: BTreeMap<(Time, u64), Message>,
-    /// The number of messages so far, which tells those with the same deadline apart.
+    /// The number of messages pushed so far, which breaks ties between equal deadlines.
     pushed: u64,
-    /// `Held` only: the message that the thread holds and when it delivers it. `None` only if the queue is empty.
+    /// With `Held` delivery, the message that the thread is holding and its delivery time; `None` only if the queue is
+    /// empty.
     held: Option<(Time, Message)>,
-    /// The senders, by index, whose messages are dropped.
-    refused: Vec<usize>,
-    /// The messages that were dropped since [`Inbox::dropped`] was called last.
+    /// The indices of the senders whose messages are dropped because of a partition.
+    blocked: Vec<usize>,
+    /// The messages that were dropped since the last call to [`Inbox::dropped`].
     dropped: Vec<Slot>,
 }
 
 impl Inbox {
     pub(super) fn new(delivery: Delivery) -> Self {
-        let (queue, refused, dropped) = (BTreeMap::new(), Vec::new(), Vec::new());
-        Self { delivery, queue, pushed: 0, held: None, refused, dropped }
+        let (queue, blocked, dropped) = (BTreeMap::new(), Vec::new(), Vec::new());
+        Self { delivery, queue, pushed: 0, held: None, blocked, dropped }
     }
 
-    /// Refuses these senders from now on, and no others.
-    pub(super) fn refuse(&mut self, senders: &[usize]) {
-        senders.clone_into(&mut self.refused);
+    /// Replaces the set of blocked senders.
+    pub(super) fn block(&mut self, senders: &[usize]) {
+        senders.clone_into(&mut self.blocked);
     }
 
     /// Drops every message.
@@ -58,12 +59,13 @@ impl Inbox {
         self.dropped.extend(queued.chain(self.held.take().map(|(_, held)| held)).filter_map(|message| message.slot));
     }
 
-    /// The messages that were dropped since the last call.
+    /// Returns the messages that were dropped since the last call.
     pub(super) fn dropped(&mut self) -> std::vec::Drain<'_, Slot> {
         self.dropped.drain(..)
     }
 
     pub(super) fn push(&mut self, mut message: Message, now: Time, delays: &mut Delays) {
+        assert!(message.sent <= message.deadline, "message {} has a negative latency", message.id);
         if self.delivery == Delivery::Free {
             message.deadline = delays.delivery(message.deadline, true);
         }
@@ -72,7 +74,7 @@ impl Inbox {
         self.hold(now, delays);
     }
 
-    /// The next message to hand over and when it was due, if it is due by `now`.
+    /// Removes the next message if it is due by `now`, and returns it with its due time.
     pub(super) fn take(&mut self, now: Time, delays: &mut Delays) -> Option<(Time, Message)> {
         match self.delivery {
             Delivery::Held => {
@@ -83,7 +85,7 @@ impl Inbox {
             Delivery::Free => {
                 while self.due()? <= now {
                     let ((due, _), message) = self.queue.pop_first()?;
-                    if !self.refuses(&message) {
+                    if !self.is_blocked(&message) {
                         return Some((due, message));
                     }
                     self.dropped.extend(message.slot);
@@ -93,7 +95,7 @@ impl Inbox {
         }
     }
 
-    /// When [`Inbox::take`] next has something to do.
+    /// Returns when [`Inbox::take`] will next deliver or drop a message.
     pub(super) fn due(&self) -> Option<Time> {
         match self.delivery {
             Delivery::Held => self.held.as_ref().map(|(due, _)| *due),
@@ -101,19 +103,20 @@ impl Inbox {
         }
     }
 
-    /// The messages that wait, by time, and when each is due.
+    /// Returns the undelivered messages with their due times, in order of delivery.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Time, &Message)> {
         let held = self.held.iter().map(|(due, message)| (*due, message));
         held.chain(self.queue.iter().map(|((due, _), message)| (*due, message)))
     }
 
+    /// With `Held` delivery, lets an idle thread take the next message that is not blocked by a partition.
     fn hold(&mut self, now: Time, delays: &mut Delays) {
         if self.delivery == Delivery::Free {
             return;
         }
         while self.held.is_none() {
             let Some((_, message)) = self.queue.pop_first() else { return };
-            if self.refuses(&message) {
+            if self.is_blocked(&message) {
                 self.dropped.extend(message.slot);
             } else {
                 let sleep = message.deadline.since(now + WAKING).as_millis();
@@ -123,7 +126,7 @@ impl Inbox {
         }
     }
 
-    fn refuses(&self, message: &Message) -> bool {
-        message.from.is_some_and(|from| self.refused.contains(&from))
+    fn is_blocked(&self, message: &Message) -> bool {
+        message.from.is_some_and(|from| self.blocked.contains(&from))
     }
 }

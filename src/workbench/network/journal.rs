@@ -1,8 +1,9 @@
-//! The journal of messages and what became of each, from which diagrams are drawn and failures are explained.
+//! The journal: a record of each message and its fate, used to draw diagrams and explain failures.
 //!
-//! Every run keeps one, so it must be cheap: an entry is a pointer to the body, the two ends and the times; a long list
-//! of integers is shared with those it continues. Messages beyond the bound are only counted. Messages from and to
-//! clients would displace those between servers, so each kind has its own bound.
+//! Every run keeps a journal, so recording must be cheap. An entry holds only pointers to the body and the two
+//! endpoints, plus timestamps. A long list of integers shares its storage with the earlier lists that it extends.
+//! Messages beyond the size limit are only counted. Client messages and server messages have separate limits, so that
+//! the former cannot crowd out the latter.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -13,37 +14,37 @@ use super::{Array, BadLine, Muted};
 use crate::json;
 use gossip_gloomers_runtime::time::Time;
 
-/// How many messages of each kind are kept, the first ones sent: enough for a minute of 25 nodes that send each other
-/// 100,000 messages, twice.
-const MOST: usize = 200_000;
+/// The maximum number of messages recorded for each of clients and servers. This is twice what is needed for a
+/// one-minute test in which 25 nodes exchange 100,000 messages.
+const MAX_RECORDS: usize = 200_000;
 
-/// How many bytes of bodies of each kind are kept, long lists of integers not counted; from the first message that does
-/// not fit, the kind is only counted.
+/// The maximum total size of the bodies recorded for each of clients and servers, in bytes, excluding long integer
+/// lists. Recording stops at the first message that does not fit.
 const MAX_BYTES: usize = 32 << 20;
 
-/// How many messages of muted nodes are kept: enough to show what was not heard.
+/// The maximum number of messages recorded from muted nodes: enough to show what was ignored.
 const MAX_IGNORED: usize = 1_000;
 
-/// What became of one copy of a message that is no longer under way.
+/// The final outcome for one copy of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// Its receiver was given it.
+    /// The message was delivered.
     Delivered,
-    /// Its receiver refused its sender, because of a partition.
+    /// The message was dropped by a partition.
     Refused,
-    /// It was lost at random.
+    /// The message was dropped by random or scripted message loss.
     Lost,
-    /// It waited for a node that was killed, and was thrown away when the node was started again.
+    /// The message was queued for a killed node, and was discarded when the node restarted.
     Discarded,
-    /// Its sender was muted, so that the network did not accept it.
+    /// The message was never sent because its sender was muted.
     Ignored,
 }
 
 impl Fate {
-    /// All of them.
+    /// All fates.
     pub const ALL: [Self; 5] = [Self::Delivered, Self::Refused, Self::Lost, Self::Discarded, Self::Ignored];
 
-    /// A word for it.
+    /// Returns the name used in reports and stored runs.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -56,42 +57,42 @@ impl Fate {
     }
 }
 
-/// One message that was sent.
+/// The journal entry for one message.
 #[derive(Debug, Clone)]
 pub struct MessageRecord {
-    /// Its number among all messages.
+    /// The message ID.
     pub id: u64,
     /// The sender.
     pub src: Rc<str>,
     /// The receiver.
     pub dest: Rc<str>,
-    /// The text of a JSON object, with an empty list in the place of `array`.
+    /// The body as the text of a JSON object, with `array` replaced by an empty list.
     pub body: Rc<str>,
     /// The long list of integers in the body, if there is one.
     pub array: Option<Box<Array>>,
-    /// When it was sent.
+    /// When the message was sent.
     pub sent: Time,
-    /// When each copy ceased to be under way, and how; without an entry it still was at the end.
+    /// The time and fate of each copy. A copy without an entry was still in flight at the end of the test.
     pub fates: SmallVec<[(Time, Fate); 1]>,
-    /// Whether it was duplicated, so that there are two copies.
+    /// Whether the message was duplicated, so that there are two copies.
     pub twice: bool,
 }
 
 impl MessageRecord {
-    /// The `type` of its body, if there is one.
+    /// Returns the `type` field of the body, if there is one.
     pub fn kind(&self) -> Option<String> {
         let members = json::members(&self.body).ok()?;
         let (_, kind) = members.iter().find(|(key, _)| key == "type")?;
         serde_json::from_str(kind.get()).ok()
     }
 
-    /// A member of its body.
+    /// Returns a field of the body.
     pub(crate) fn member(&self, name: &str) -> Option<serde_json::Value> {
         let members = json::members(&self.body).ok()?;
         serde_json::from_str(members.iter().rfind(|(key, _)| key == name)?.1.get()).ok()
     }
 
-    /// Its body without its number: what it has in common with the same message when that is sent again.
+    /// Returns the body without its `msg_id`, which is the same for a message and its retransmissions.
     #[cfg(feature = "command")]
     pub(crate) fn content(&self) -> String {
         match serde_json::from_str(&self.body) {
@@ -103,81 +104,81 @@ impl MessageRecord {
         }
     }
 
-    /// When it was delivered: never, once, or twice.
+    /// Returns the times at which the message was delivered: zero, one or two.
     pub fn arrivals(&self) -> impl Iterator<Item = Time> {
         self.fates.iter().filter(|(_, fate)| *fate == Fate::Delivered).map(|(at, _)| *at)
     }
 
-    /// Whether it was delivered at all.
+    /// Returns whether the message was delivered at least once.
     #[cfg(feature = "command")]
     pub(crate) fn has_arrived(&self) -> bool {
         self.arrivals().next().is_some()
     }
 
-    /// At least the first `most` bytes of its body as it was sent, or all of it, and the length of the whole.
+    /// Returns at least the first `max_bytes` bytes of the original body, and the body's full length.
     #[must_use]
-    pub fn start_of_body(&self, most: usize) -> (Cow<'_, str>, usize) {
+    pub fn start_of_body(&self, max_bytes: usize) -> (Cow<'_, str>, usize) {
         self.array.as_ref().map_or((Cow::Borrowed(&*self.body), self.body.len()), |array| {
-            (Cow::Owned(array.put_back(&self.body, most)), array.whole_length(&self.body))
+            (Cow::Owned(array.reinsert(&self.body, max_bytes)), array.original_length(&self.body))
         })
     }
 }
 
-/// Data that one node sent to another over a socket of its own.
+/// Data that one node sent to another over its own socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Transfer {
-    /// The sender, by its index.
+    /// The index of the sender.
     pub from: usize,
-    /// The receiver.
+    /// The index of the receiver.
     pub to: usize,
-    /// The port of the one that listened.
+    /// The port on the listening side of the connection.
     pub port: u16,
-    /// How much it was.
+    /// The size of the data, in bytes.
     pub bytes: usize,
-    /// When it was sent.
+    /// When the data was sent.
     pub sent: Time,
-    /// When it ceased to be under way, and how; `None` if it still was at the end.
+    /// The time and fate of the transfer; `None` if it was still in flight at the end of the test.
     pub end: Option<(Time, Fate)>,
 }
 
-/// A node that was muted, and when.
+/// The journal entry for a node that was muted.
 #[derive(Debug, Clone)]
 pub struct Mute {
-    /// When it was.
+    /// When the node was muted.
     pub at: Time,
-    /// The node.
+    /// The node's ID.
     pub node: Rc<str>,
     /// The offending line, shortened and escaped.
     pub line: String,
-    /// What is wrong with it.
+    /// The reason why the line is invalid.
     pub reason: String,
-    /// The name in its message that nobody has, if that is what is wrong.
+    /// The unknown `src` or `dest`, if that was the reason.
     pub unknown: Option<String>,
 }
 
-/// A node that ended by itself, and when that was noticed.
+/// The journal entry for a node that exited or crashed without being killed by the nemesis.
 #[derive(Debug, Clone)]
 pub struct Death {
-    /// When it was.
+    /// When the crash was detected.
     pub at: Time,
-    /// The node.
+    /// The node's ID.
     pub node: Rc<str>,
-    /// How it ended.
+    /// A description of the exit status.
     pub status: String,
-    /// What it wrote to stderr about that: the cause, and the lines around it.
+    /// The excerpt of the node's stderr that explains the crash.
     pub wrote: Vec<String>,
 }
 
-/// What a node wrote to stderr.
+/// The captured stderr output of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Stderr {
-    /// Its first lines, each with its end.
+    /// The first lines of the output, each terminated by a newline.
     pub text: String,
-    /// When it wrote each of these.
+    /// When each line in `text` was written.
     pub times: Vec<Time>,
-    /// How many lines followed.
+    /// The number of further lines that were omitted.
     pub left: usize,
-    /// Of each exception, crash or data race the lines with a cause or a place in the source, and when they came.
+    /// Each exception, crash or data race, as its time and the lines that give a cause or a source location.
     pub traces: Vec<(Time, Vec<String>)>,
 }
 
@@ -185,7 +186,7 @@ pub struct Stderr {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Slot(usize);
 
-/// One end of a link: all clients together, or a receiver.
+/// One endpoint of a link. All clients count as a single endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum End {
     /// Any client.
@@ -213,26 +214,26 @@ impl End {
 /// The messages of one test.
 #[derive(Debug, Clone, Default)]
 pub struct Journal {
-    /// The instant from which the history counts.
+    /// The start of the history.
     pub(super) zero: Time,
-    passages: Vec<MessageRecord>,
+    records: Vec<MessageRecord>,
     ignored: Vec<MessageRecord>,
     transfers: Vec<MessageRecord>,
     mutes: Vec<Mute>,
     deaths: Vec<Death>,
-    /// Of each node that wrote anything.
+    /// The stderr output of each node that wrote any.
     stderr: Vec<(Rc<str>, Stderr)>,
-    /// The thread of each client that performs operations, by the number of the client.
+    /// Pairs of a client ID and the thread that uses the client, for all clients that invoke operations.
     threads: Vec<(usize, usize)>,
-    /// When each kind was full, so that later messages are missing: clients, servers.
+    /// When the journal stopped recording client messages and server messages, respectively, because it was full.
     ends: [Option<Time>; 2],
     clients: Quota,
     servers: Quota,
-    /// The number of messages from each end to each.
+    /// The number of messages on each link, indexed by sender and then by receiver.
     links: Vec<Vec<u32>>,
 }
 
-/// What the kept messages of one kind take up.
+/// The space used by the recorded client messages or server messages.
 #[derive(Debug, Clone, Copy, Default)]
 struct Quota {
     messages: usize,
@@ -242,7 +243,7 @@ struct Quota {
 
 impl Quota {
     fn admits(&mut self, bytes: usize) -> bool {
-        self.full = self.full || self.messages == MOST || self.bytes + bytes > MAX_BYTES;
+        self.full = self.full || self.messages == MAX_RECORDS || self.bytes + bytes > MAX_BYTES;
         if !self.full {
             self.messages += 1;
             self.bytes += bytes;
@@ -252,12 +253,13 @@ impl Quota {
 }
 
 impl Journal {
-    /// Counts a message; returns its slot if it is kept. `client` if it is from or to a client.
+    /// Counts a message, records it if there is space, and returns its slot. `client` is whether either end is a
+    /// client.
     pub(super) fn sent(
         &mut self,
         ends: [End; 2],
         client: bool,
-        passage: impl FnOnce() -> MessageRecord,
+        record: impl FnOnce() -> MessageRecord,
     ) -> Option<Slot> {
         let [from, to] = ends.map(End::row);
         if self.links.len() <= from {
@@ -272,29 +274,32 @@ impl Journal {
         if quota.full {
             return None;
         }
-        let passage = passage();
-        if !quota.admits(passage.body.len()) {
-            self.ends[usize::from(!client)] = Some(passage.sent);
+        let record = record();
+        if !quota.admits(record.body.len()) {
+            self.ends[usize::from(!client)] = Some(record.sent);
             return None;
         }
-        self.passages.push(passage);
-        Some(Slot(self.passages.len() - 1))
+        self.records.push(record);
+        Some(Slot(self.records.len() - 1))
     }
 
-    /// A copy of a message ceases to be under way.
+    /// Records the fate of one copy of a message.
     pub(super) fn settle(&mut self, slot: Slot, now: Time, fate: Fate) {
-        self.passages[slot.0].fates.push((now, fate));
+        let record = &mut self.records[slot.0];
+        assert!(record.sent <= now, "message {} was delivered or dropped before it was sent", record.id);
+        assert!(record.fates.len() <= usize::from(record.twice), "message {} has more fates than copies", record.id);
+        record.fates.push((now, fate));
     }
 
-    /// A message goes out twice.
+    /// Records that a message was duplicated.
     pub(super) fn duplicate(&mut self, slot: Slot) {
-        self.passages[slot.0].twice = true;
+        self.records[slot.0].twice = true;
     }
 
-    /// A muted node printed a message.
-    pub(super) fn ignored(&mut self, passage: impl FnOnce() -> Option<MessageRecord>) {
+    /// Records a message that a muted node printed.
+    pub(super) fn ignored(&mut self, record: impl FnOnce() -> Option<MessageRecord>) {
         if self.ignored.len() < MAX_IGNORED {
-            self.ignored.extend(passage());
+            self.ignored.extend(record());
         }
     }
 
@@ -309,18 +314,17 @@ impl Journal {
         self.threads.push((client, thread));
     }
 
-    /// Adds the nodes that ended by themselves.
+    /// Adds the nodes that crashed.
     #[must_use]
     pub fn with_deaths(self, deaths: Vec<Death>) -> Self {
         Self { deaths, ..self }
     }
 
-    /// Adds what nodes of these names sent each other over sockets of their own, as messages whose numbers follow on
-    /// the `messages` before.
+    /// Adds the transfers over the nodes' own sockets as pseudo-messages, with IDs that start at `messages`.
     #[must_use]
     pub fn with_transfers(self, nodes: &[String], messages: usize, transfers: &[Transfer]) -> Self {
         let names: Vec<Rc<str>> = nodes.iter().map(|name| name.as_str().into()).collect();
-        let passage = |(index, transfer): (usize, &Transfer)| {
+        let record = |(index, transfer): (usize, &Transfer)| {
             let Transfer { from, to, port, bytes, sent, end } = *transfer;
             MessageRecord {
                 id: (messages + index) as u64,
@@ -333,104 +337,104 @@ impl Journal {
                 twice: false,
             }
         };
-        Self { transfers: transfers.iter().take(MOST).enumerate().map(passage).collect(), ..self }
+        Self { transfers: transfers.iter().take(MAX_RECORDS).enumerate().map(record).collect(), ..self }
     }
 
-    /// The same, as it was stored.
+    /// Adds the socket transfers loaded from a stored run.
     #[must_use]
     pub fn with_stored_transfers(self, transfers: Vec<MessageRecord>) -> Self {
         Self { transfers, ..self }
     }
 
-    /// Adds what nodes wrote to stderr.
+    /// Adds the nodes' stderr output.
     #[must_use]
     pub fn with_stderr(self, stderr: Vec<(Rc<str>, Stderr)>) -> Self {
         Self { stderr, ..self }
     }
 
-    /// A journal that was stored.
+    /// Rebuilds the journal of a stored run.
     #[must_use]
     pub fn stored(
         zero: Time,
-        passages: Vec<MessageRecord>,
+        records: Vec<MessageRecord>,
         ignored: Vec<MessageRecord>,
         mutes: Vec<Mute>,
         threads: Vec<(usize, usize)>,
         ends: [Option<Time>; 2],
     ) -> Self {
-        Self { zero, passages, ignored, mutes, threads, ends, ..Self::default() }
+        Self { zero, records, ignored, mutes, threads, ends, ..Self::default() }
     }
 
-    /// The first messages of muted nodes, which nobody heard.
+    /// Returns the first messages that muted nodes printed, none of which were sent.
     #[must_use]
     pub fn unheard(&self) -> &[MessageRecord] {
         &self.ignored
     }
 
-    /// What nodes sent each other over sockets of their own: how much, but not what.
+    /// Returns the transfers over the nodes' own sockets. Only their sizes are recorded, not their contents.
     #[must_use]
     pub fn transfers(&self) -> &[MessageRecord] {
         &self.transfers
     }
 
-    /// Whether later ones may be missing.
+    /// Returns whether the limit on socket transfers was reached, so that later ones may be missing.
     #[must_use]
     pub fn forgets_transfers(&self) -> bool {
-        self.transfers.len() == MOST
+        self.transfers.len() == MAX_RECORDS
     }
 
-    /// The nodes that were muted, in that order.
+    /// Returns the muted nodes, in the order in which they were muted.
     #[must_use]
     pub fn mutes(&self) -> &[Mute] {
         &self.mutes
     }
 
-    /// The nodes that ended by themselves.
+    /// Returns the nodes that crashed.
     #[must_use]
     pub fn deaths(&self) -> &[Death] {
         &self.deaths
     }
 
-    /// What each node wrote to stderr; nothing of those that wrote nothing.
+    /// Returns the stderr output of each node that wrote any.
     #[must_use]
     pub fn stderr(&self) -> &[(Rc<str>, Stderr)] {
         &self.stderr
     }
 
-    /// The clients that perform operations, each with its thread, in the order in which they were opened.
+    /// Returns the ID and thread of each client that invoked operations, in the order in which the clients were opened.
     #[must_use]
     pub fn threads(&self) -> &[(usize, usize)] {
         &self.threads
     }
 
-    /// From when on messages of clients, and those between servers, are missing; `None` if none are.
+    /// Returns when recording stopped for client messages and for server messages, or `None` where all were recorded.
     #[must_use]
     pub const fn ends(&self) -> [Option<Time>; 2] {
         self.ends
     }
 
-    /// Whether nodes, which come before the services, have sent each other messages, and no partition has dropped any;
-    /// not if some are forgotten.
+    /// Returns whether the nodes exchanged messages and no partition dropped any. Returns false if some server messages
+    /// were not recorded. `nodes` is the node count; higher indices are services.
     #[must_use]
-    pub fn shows_no_partition(&self, nodes: usize) -> bool {
+    pub fn partitions_dropped_nothing(&self, nodes: usize) -> bool {
         let is_node = |end: End| matches!(end, End::Receiver(index) if index < nodes);
-        let is_refused = |passage: &MessageRecord| passage.fates.iter().any(|(_, fate)| *fate == Fate::Refused);
+        let is_refused = |record: &MessageRecord| record.fates.iter().any(|(_, fate)| *fate == Fate::Refused);
         let has_traffic = self.links().any(|(from, to, _)| is_node(from) && is_node(to));
-        has_traffic && !self.servers.full && !self.passages.iter().any(is_refused)
+        has_traffic && !self.servers.full && !self.records.iter().any(is_refused)
     }
 
-    /// The remembered messages in the order of sending.
+    /// Returns the recorded messages in the order of sending.
     pub fn passages(&self) -> &[MessageRecord] {
-        &self.passages
+        &self.records
     }
 
-    /// How many messages went from one end to another so far.
+    /// Returns the number of messages sent over a link so far.
     pub(super) fn count(&self, ends: [End; 2]) -> u32 {
         let [from, to] = ends.map(End::row);
         self.links.get(from).and_then(|row| row.get(to)).copied().unwrap_or_default()
     }
 
-    /// How many messages went from where to where, the links without any left out.
+    /// Returns the sender, receiver and message count of each link that carried any messages.
     pub fn links(&self) -> impl Iterator<Item = (End, End, u32)> {
         let row = |(from, row): (usize, &Vec<u32>)| {
             let cells: Vec<_> =
@@ -440,15 +444,15 @@ impl Journal {
         self.links.iter().enumerate().flat_map(row).filter(|(_, _, count)| *count > 0)
     }
 
-    /// The zero of the history in nanoseconds of the times here.
+    /// Returns the start of the history, in nanoseconds on the cluster's clock.
     #[must_use]
     pub const fn zero_ns(&self) -> u64 {
         self.zero.as_nanos()
     }
 
-    /// Microseconds from the zero of the history to `time`; below zero before it.
+    /// Converts `time` to microseconds since the start of the history. Earlier times are negative.
     pub fn us(&self, time: Time) -> i64 {
-        let us = |time: Time| i64::try_from(time.as_nanos() / 1000).unwrap_or(i64::MAX);
+        let us = |time: Time| i64::try_from(time.as_nanos() / 1000).expect("u64::MAX / 1000 fits in an i64");
         us(time) - us(self.zero)
     }
 }
@@ -457,7 +461,7 @@ impl Journal {
 mod tests {
     use super::*;
 
-    fn passage(id: u64, body: &Rc<str>) -> MessageRecord {
+    fn record(id: u64, body: &Rc<str>) -> MessageRecord {
         let (src, dest) = ("n0".into(), "n1".into());
         let (body, fates) = (Rc::clone(body), SmallVec::new());
         MessageRecord { id, src, dest, body, array: None, sent: Time::ZERO, fates, twice: false }
@@ -465,27 +469,27 @@ mod tests {
 
     fn send(journal: &mut Journal, count: usize, client: bool, body: &Rc<str>) -> usize {
         let ends = [End::Receiver(0), if client { End::Clients } else { End::Receiver(1) }];
-        (0..count).filter(|_| journal.sent(ends, client, || passage(7, body)).is_some()).count()
+        (0..count).filter(|_| journal.sent(ends, client, || record(7, body)).is_some()).count()
     }
 
     #[test]
-    fn the_first_messages_of_each_kind_are_remembered_and_all_are_counted() {
+    fn the_first_messages_of_each_kind_are_recorded_and_all_are_counted() {
         let mut journal = Journal::default();
         let body = "{}".into();
-        assert_eq!(send(&mut journal, MOST + 5, true, &body), MOST);
+        assert_eq!(send(&mut journal, MAX_RECORDS + 5, true, &body), MAX_RECORDS);
         assert_eq!(send(&mut journal, 3, false, &body), 3);
-        assert_eq!(journal.passages().len(), MOST + 3);
+        assert_eq!(journal.passages().len(), MAX_RECORDS + 3);
         let links: Vec<_> = journal.links().collect();
-        let most = u32::try_from(MOST).expect("small");
+        let max_records = u32::try_from(MAX_RECORDS).expect("the limit fits in a u32");
         let here = End::Receiver(0);
-        assert_eq!(links, [(here, End::Clients, most + 5), (here, End::Receiver(1), 3)]);
+        assert_eq!(links, [(here, End::Clients, max_records + 5), (here, End::Receiver(1), 3)]);
     }
 
     #[test]
-    fn the_bodies_that_are_remembered_have_a_bound() {
+    fn the_total_size_of_recorded_bodies_is_bounded() {
         let mut journal = Journal::default();
         let large = "x".repeat(MAX_BYTES / 4 + 1).into();
         assert_eq!(send(&mut journal, 10, false, &large), 3);
-        assert_eq!(send(&mut journal, 10, false, &"{}".into()), 0, "there is no gap in what is remembered");
+        assert_eq!(send(&mut journal, 10, false, &"{}".into()), 0, "recording does not resume after a gap");
     }
 }

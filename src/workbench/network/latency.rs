@@ -6,12 +6,12 @@ use rand::RngExt as _;
 use super::jitter::stream;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The shape of the distribution.
+/// The shape of a latency distribution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
-    /// Always the mean.
+    /// Every message takes exactly the mean latency.
     Constant,
-    /// A whole number of milliseconds from zero up to, not including, twice the mean.
+    /// Uniform over whole milliseconds, from zero up to but excluding twice the mean.
     Uniform,
     /// Exponential, rounded down to whole milliseconds.
     Exponential,
@@ -22,17 +22,17 @@ pub enum Shape {
 pub struct Latency {
     /// The distribution's shape.
     pub shape: Shape,
-    /// The mean in milliseconds; [`Shape::Constant`] alone may have a mean of zero.
+    /// The mean in milliseconds. Only [`Shape::Constant`] may have a mean of zero.
     pub mean_ms: u64,
 }
 
 impl Latency {
-    /// Draws a latency, in whole milliseconds.
+    /// Samples a latency, in whole milliseconds.
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "milliseconds of a test, rounded down on purpose"
+        reason = "latencies are small and are deliberately rounded down"
     )]
     pub(super) fn draw(self, rng: &mut ChaCha8Rng) -> Duration {
         Duration::from_millis(match self.shape {
@@ -47,18 +47,18 @@ impl Latency {
     }
 }
 
-/// The latencies of the messages between servers, in the order in which they are sent.
+/// Generates the latencies of the messages between servers, in the order in which the messages are sent.
 #[derive(Debug)]
 pub struct Latencies(Latency, ChaCha8Rng);
 
 impl Latencies {
-    /// Those of a test with this seed.
+    /// Creates the generator that a test with this seed uses.
     #[must_use]
     pub fn new(latency: Latency, seed: u64) -> Self {
         Self(latency, stream(seed, 0))
     }
 
-    /// That of the next message.
+    /// Returns the latency of the next message.
     pub fn draw(&mut self) -> Duration {
         self.0.draw(&mut self.1)
     }
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn means_are_the_mean_less_half_a_millisecond_where_rounded() {
+    fn rounding_down_lowers_the_mean_by_half_a_millisecond() {
         assert!((mean(Shape::Constant) - 100.0).abs() < 1e-6);
         assert!((mean(Shape::Uniform) - 99.5).abs() < 1.5);
         assert!((mean(Shape::Exponential) - 99.5).abs() < 2.5);

@@ -1,4 +1,4 @@
-//! Validation of the lines that a node prints: the envelope of protocol §1.4, and the errors of §1.7.
+//! Parses and validates the lines that a node prints: the envelope of protocol §1.4, and the errors of §1.7.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -9,139 +9,139 @@ use crate::edn::{Ints, Lists, Separator};
 use crate::json;
 use crate::quote::quote;
 
-/// A valid line, in the parts that the network needs.
+/// The parts of a valid line that the network needs.
 #[derive(Debug)]
 pub(super) struct Envelope<'a> {
     pub(super) src: Cow<'a, str>,
     pub(super) dest: Cow<'a, str>,
-    /// The text of a JSON object.
+    /// The body, as the text of a JSON object.
     pub(super) body: &'a str,
     /// The long list of integers in the body, if there is one.
     pub(super) array: Option<Array>,
-    /// What follows the message on the line; it is ignored.
+    /// Any text that follows the message on the same line, which is ignored.
     pub(super) rest: &'a str,
 }
 
-/// A long list of integers within a body, read already.
+/// A long list of integers in a message body, in parsed form.
 #[derive(Debug, Clone)]
 pub struct Array {
-    /// Where in the body it begins, and how many bytes it takes.
+    /// The byte offset of the list in the body.
     at: usize,
+    /// The length of the list's text, in bytes.
     length: usize,
     list: Ints,
 }
 
 impl Array {
-    /// The body with an empty list in its place.
+    /// Returns `body` with this list replaced by an empty one.
     pub fn leave_out(&self, body: &str) -> String {
         without(body, self.at, self.length)
     }
 
-    /// The body whose list was left out, with the list in its place, unless that is beyond its first `most` bytes.
+    /// Reinserts the list into a body from which it was removed. The result may be truncated after `max_bytes` bytes.
     #[must_use]
-    pub fn put_back(&self, short: &str, most: usize) -> String {
+    pub fn reinsert(&self, short: &str, max_bytes: usize) -> String {
         let (before, after) = short.split_at(self.at + 1);
         let mut text = before.to_owned();
         for (place, element) in self.list.iter().enumerate() {
-            if text.len() > most {
+            if text.len() > max_bytes {
                 return text;
             }
-            write!(text, "{}{element}", if place > 0 { "," } else { "" }).expect("a string takes everything");
+            write!(text, "{}{element}", if place > 0 { "," } else { "" }).expect("writing to a String cannot fail");
         }
         text + after
     }
 
-    /// The length of the body whose list was left out.
+    /// Returns the original length of a body from which this list was removed.
     #[must_use]
-    pub const fn whole_length(&self, short: &str) -> usize {
+    pub const fn original_length(&self, short: &str) -> usize {
         short.len() - EMPTY.len() + self.length
     }
 
-    /// A list at the place in a body at which it was left out.
+    /// Rebuilds a list from the offset, text length and elements saved in a stored run.
     #[must_use]
     pub const fn restored(at: usize, length: usize, list: Ints) -> Self {
         Self { at, length, list }
     }
 
-    /// Where in the body it begins, and how many bytes it took.
+    /// Returns the byte offset of the list in the body and the length of its text.
     #[must_use]
     pub const fn place(&self) -> (usize, usize) {
         (self.at, self.length)
     }
 
-    /// The list.
+    /// Returns the elements.
     #[must_use]
     pub const fn list(&self) -> &Ints {
         &self.list
     }
 
-    /// The list, if a part of the text without it is what stands in its place.
+    /// Returns the elements if `part`, a slice of the shortened body `text`, is the placeholder for this list.
     pub fn list_at(&self, text: &str, part: &str) -> Option<&Ints> {
         (part == EMPTY && place(text, part) == Some(self.at)).then_some(&self.list)
     }
 }
 
-/// The text that replaces a list that is left out.
+/// The placeholder for a list that was removed from a body.
 const EMPTY: &str = "[]";
 
 fn without(text: &str, at: usize, length: usize) -> String {
     [&text[..at], EMPTY, &text[at + length..]].concat()
 }
 
-/// Where in a text a part of it begins.
+/// Returns the byte offset of `part` if it is a slice of `text`.
 fn place(text: &str, part: &str) -> Option<usize> {
     let at = part.as_ptr().addr().checked_sub(text.as_ptr().addr())?;
     (at + part.len() <= text.len()).then_some(at)
 }
 
-/// Why a line mutes the node that printed it. Quotations are shortened and escaped.
+/// The reason why a line is invalid and mutes the node that printed it. Quoted text is shortened and escaped.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadLine {
-    /// Not JSON: debug output, a panic's text.
-    #[error("a line on stdout that is not well-formed JSON ({0}); print such things to stderr")]
+    /// The line is not JSON, for example debug output or a panic message.
+    #[error("a line on stdout that is not well-formed JSON ({0}); write log output to stderr instead")]
     NotJson(String),
-    /// A line beyond the bound, of which the end was not read.
-    #[error("a line of more than {} MiB, which nobody reads to its end; send less at once", LONGEST_LINE >> 20)]
+    /// The line exceeds the length limit and was truncated.
+    #[error("a line longer than the limit of {} MiB; send smaller messages", LONGEST_LINE >> 20)]
     TooLong,
-    /// A value that continues on the next line: pretty-printed JSON.
-    #[error("a JSON value that does not end on its line; a message must be one line, without line breaks inside")]
+    /// The JSON value continues on the next line, for example because it is pretty-printed.
+    #[error("an incomplete JSON value; each message must be on a single line, so do not pretty-print it")]
     Unfinished,
-    /// U+FEFF, which some editors and libraries put at the beginning of a text.
+    /// The line starts with U+FEFF, which some editors and libraries put at the beginning of a text.
     #[error("a byte order mark (U+FEFF) before its message; write UTF-8 without one")]
     ByteOrderMark,
-    /// Nothing before the line's end.
-    #[error("an empty line on stdout; write exactly one line end after each message")]
+    /// The line is empty or contains only whitespace.
+    #[error("an empty line on stdout; write exactly one newline after each message")]
     Empty,
-    /// A scalar or an array.
+    /// The JSON value is a scalar or an array.
     #[error("a JSON value on stdout that is not an object")]
     NotAnObject,
     /// `src` or `dest` is absent or not a string.
     #[error("a message whose {0:?} is missing or not a string")]
     NoAddress(&'static str),
-    /// The schema of the envelope is closed.
+    /// The envelope contains a key that the protocol does not allow.
     #[error("a message with the unknown top-level key {0:?}; only src, dest, body and id are allowed")]
     UnknownKey(String),
-    /// `id` may be given, but only as an integer.
+    /// The optional `id` field is not an integer.
     #[error("a message whose \"id\" is not an integer")]
     IdNotInteger,
-    /// A body has to be an object.
+    /// The body is not an object.
     #[error("a message whose \"body\" is not an object")]
     BodyNotAnObject,
-    /// No participant has this name: a typo, or a client that has stopped waiting.
-    #[error("a message to {0:?}, who does not exist (any more)")]
+    /// No participant has the name in `dest`. It may be a typo, or a client that was replaced after a timeout.
+    #[error("a message to {0:?}, which does not exist or no longer exists")]
     UnknownDest(String),
-    /// No participant has this name.
-    #[error("a message from {0:?}, who does not exist (any more)")]
+    /// No participant has the name in `src`.
+    #[error("a message from {0:?}, which does not exist or no longer exists")]
     UnknownSrc(String),
 }
 
-/// Reads one line of a node's stdout, without its line end; if there is a long list of integers on it, parses only what
-/// is new in that list.
+/// Like [`parse`], but if the line contains a long list of integers, parses only the part of the list that is new.
 pub(super) fn parse_with<'a>(line: &'a str, lists: &mut Lists) -> Result<Envelope<'a>, BadLine> {
     parse_around_list(line, lists).map_or_else(|| parse(line), Ok)
 }
 
-/// A line is parsed with its first list left out, unless that is no member of a well-formed body.
+/// Parses a line with its first list removed. Returns `None` unless that list is a field of a well-formed body.
 fn parse_around_list<'a>(line: &'a str, lists: &mut Lists) -> Option<Envelope<'a>> {
     let start = memchr::memchr(b'[', line.as_bytes())?;
     let (list, length) = lists.read(&line[start..], Separator::Comma)?;
@@ -158,7 +158,7 @@ fn parse_around_list<'a>(line: &'a str, lists: &mut Lists) -> Option<Envelope<'a
     Some(Envelope { src, dest, body, array: Some(array), rest: "" })
 }
 
-/// Reads one line of a node's stdout, without its line end.
+/// Parses one line of a node's stdout, given without its newline.
 pub(super) fn parse(line: &str) -> Result<Envelope<'_>, BadLine> {
     let line = line.trim_matches(BLANK);
     if line.is_empty() {
@@ -208,35 +208,35 @@ fn string(value: &RawValue) -> Option<Cow<'_, str>> {
     if inner.contains('\\') { serde_json::from_str(text).ok().map(Cow::Owned) } else { Some(Cow::Borrowed(inner)) }
 }
 
-/// The longest line that is read, in bytes: a node that prints without end cannot fill the memory. No reply of a sane
-/// test comes near it.
+/// The maximum length of a line in bytes, so that a node that prints endlessly cannot exhaust our memory. No reply in a
+/// realistic test comes close to this.
 pub(crate) const LONGEST_LINE: usize = 64 << 20;
 
-/// The size in bytes to which the buffer shrinks after a longer line.
-const ROUTINE: usize = 64 << 10;
+/// The capacity in bytes to which the buffer shrinks after a longer line.
+const RETAINED_CAPACITY: usize = 64 << 10;
 
 /// Splits a stream of bytes into lines that end with `\n`, `\r` or `\r\n` (protocol §1.3).
 #[derive(Debug)]
 pub struct Lines {
     partial: Vec<u8>,
     after_return: bool,
-    longest: usize,
+    max_length: usize,
 }
 
 impl Default for Lines {
     fn default() -> Self {
-        // One byte more, to detect a line that is too long.
+        // Keep one extra byte so that an overlong line can be detected.
         Self::up_to(LONGEST_LINE + 1)
     }
 }
 
 impl Lines {
-    /// Lines of which at most `longest` bytes are kept.
-    pub fn up_to(longest: usize) -> Self {
-        Self { partial: Vec::new(), after_return: false, longest }
+    /// Creates a splitter that buffers at most `max_length` bytes of a line.
+    pub fn up_to(max_length: usize) -> Self {
+        Self { partial: Vec::new(), after_return: false, max_length }
     }
 
-    /// Takes the next bytes of the stream and passes each line that they complete to `on_line`, without its end.
+    /// Consumes the next bytes of the stream and calls `on_line` with each completed line, without its terminator.
     pub fn feed(&mut self, mut bytes: &[u8], mut on_line: impl FnMut(&[u8])) {
         if self.after_return && !bytes.is_empty() {
             self.after_return = false;
@@ -249,7 +249,7 @@ impl Lines {
                 self.keep(&bytes[..end]);
                 on_line(&self.partial);
                 self.partial.clear();
-                self.partial.shrink_to(ROUTINE);
+                self.partial.shrink_to(RETAINED_CAPACITY);
             }
             let returned = bytes[end] == b'\r';
             bytes = &bytes[end + 1..];
@@ -262,16 +262,16 @@ impl Lines {
     }
 
     fn keep(&mut self, bytes: &[u8]) {
-        let room = self.longest.saturating_sub(self.partial.len());
-        self.partial.extend_from_slice(&bytes[..bytes.len().min(room)]);
+        let capacity = self.max_length.saturating_sub(self.partial.len());
+        self.partial.extend_from_slice(&bytes[..bytes.len().min(capacity)]);
     }
 
-    /// The bytes since the last line end.
+    /// Returns the bytes received since the last line terminator.
     pub fn unfinished(&self) -> &[u8] {
         &self.partial
     }
 
-    /// Ends the stream: bytes after the last line end are a line as well.
+    /// Ends the stream. Any bytes after the last terminator are passed to `on_line` as a final line.
     pub fn finish(&mut self, mut on_line: impl FnMut(&[u8])) {
         if !self.partial.is_empty() {
             on_line(&self.partial);
@@ -304,12 +304,12 @@ mod tests {
     }
 
     #[test]
-    fn escaped_names_are_read() {
+    fn escaped_names_are_decoded() {
         assert_eq!(parse(r#"{"src":"\u006e1","dest":"a\"b"}"#).expect("valid").dest, "a\"b");
     }
 
     #[test]
-    fn only_the_first_value_of_a_line_counts_and_the_rest_is_told() {
+    fn text_after_the_first_value_is_returned_separately() {
         for (rest, expected) in
             [(r#" {"src":"#, r#"{"src":"#), (r#"{"src":"c"}"#, r#"{"src":"c"}"#), (" and\t", "and"), ("\t ", "")]
         {
@@ -320,14 +320,14 @@ mod tests {
     }
 
     #[test]
-    fn of_a_key_given_twice_the_last_value_counts() {
+    fn the_last_value_of_a_duplicate_key_wins() {
         let line = r#"{"src":7,"body":5,"dest":"x","src":"a","dest":"b","body":{"type":"y"}}"#;
         let envelope = parse(line).expect("valid");
         assert_eq!((&*envelope.src, &*envelope.dest, envelope.body), ("a", "b", r#"{"type":"y"}"#));
     }
 
     #[test]
-    fn every_bad_line_has_its_reason() {
+    fn each_invalid_line_is_rejected_with_the_right_reason() {
         assert!(matches!(fault("thread main panicked"), BadLine::NotJson(_)));
         for line in [r#"{"src":"n1","#, "{", "[1,", "\"a"] {
             assert_eq!(fault(line), BadLine::Unfinished, "{line}");
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_reason_names_of_a_line_is_short() {
+    fn errors_quote_only_a_short_part_of_the_line() {
         let long = "k".repeat(1 << 20);
         for line in [format!(r#"{{"src":"n1","dest":"n2","{long}":1}}"#), format!("{long}\u{1b}")] {
             assert!(fault(&line).to_string().len() < 2_000);
@@ -355,18 +355,18 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_is_cut_off() {
+    fn an_overlong_line_is_truncated() {
         let mut lines = Lines::default();
-        let mut longest = 0;
+        let mut max_length = 0;
         for _ in 0..70 {
             lines.feed(&vec![b'x'; 1 << 20], |_| {});
         }
-        lines.feed(b"\nnext\n", |line| longest = longest.max(line.len()));
-        assert_eq!(longest, LONGEST_LINE + 1);
+        lines.feed(b"\nnext\n", |line| max_length = max_length.max(line.len()));
+        assert_eq!(max_length, LONGEST_LINE + 1);
     }
 
     #[test]
-    fn lines_end_with_newline_return_or_both_wherever_the_reads_fall() {
+    fn lf_cr_and_crlf_end_a_line_regardless_of_read_boundaries() {
         let stream = b"a\nbb\rccc\r\n\nlast";
         for cut in 0..stream.len() {
             let mut lines = Lines::default();

@@ -1,31 +1,31 @@
-//! What happens to single messages between servers: by chance, or since a scenario says so.
+//! Faults that affect individual messages between servers, either at random or as scripted by a scenario.
 
 use rand::RngExt as _;
 
 use super::{Conditions, End, Network};
 use gossip_gloomers_runtime::time::Duration;
 
-/// What can happen to one message between servers.
+/// A fault that affects one message between servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MessageFault {
-    /// It never arrives.
+    /// The message is dropped.
     Lost,
-    /// It arrives twice.
+    /// The message is delivered twice.
     Repeated,
-    /// It takes this long, whatever the latency is.
+    /// The message has this latency instead of the usual one.
     Takes(Duration),
 }
 
 impl Network {
-    /// Lets this happen to a message from one receiver to another: to the one with this number among all that go there,
-    /// counted from 1, or to the next one.
-    pub fn plan(&mut self, [from, to]: [usize; 2], number: Option<u32>, mishap: MessageFault) {
+    /// Schedules a fault for one message on the link from `from` to `to`. `number` is the message's sequence number on
+    /// that link, starting at 1; `None` selects the next message.
+    pub fn plan(&mut self, [from, to]: [usize; 2], number: Option<u32>, fault: MessageFault) {
         let sent = self.journal.as_ref().map_or(0, |journal| journal.count([from, to].map(End::Receiver)));
-        self.planned.insert((from, to, number.unwrap_or(sent + 1)), mishap);
+        self.planned.insert((from, to, number.unwrap_or(sent + 1)), fault);
     }
 
-    /// What happens to the message that was just sent.
-    pub(super) fn mishap(&mut self, ends: [End; 2]) -> Option<MessageFault> {
+    /// Picks the fault, if any, for the message that was just sent.
+    pub(super) fn pick_fault(&mut self, ends: [End; 2]) -> Option<MessageFault> {
         if let [End::Receiver(from), End::Receiver(to)] = ends
             && !self.planned.is_empty()
             && let Some(journal) = &self.journal
@@ -34,14 +34,14 @@ impl Network {
             return Some(*planned);
         }
         let Conditions { loss, duplication, .. } = self.conditions;
-        let mut happens = |probability: f64| probability > 0.0 && self.chance.random_bool(probability);
+        let mut happens = |probability: f64| probability > 0.0 && self.fault_rng.random_bool(probability);
         if happens(loss) { Some(MessageFault::Lost) } else { happens(duplication).then_some(MessageFault::Repeated) }
     }
 
-    /// Loses this share of messages between servers, and of segments between their sockets, from now on.
+    /// Sets the fraction of server messages, and of segments on the nodes' own sockets, that are dropped from now on.
     pub fn lose(&mut self, share: f64) {
         self.conditions.loss = share;
-        self.wires.lose(share);
+        self.links.lose(share);
     }
 
     /// Ends random loss and duplication.

@@ -1,4 +1,4 @@
-//! The network as a state machine: time is whatever the test says.
+//! Tests of the network as a state machine, with the time supplied by each test.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn network(delivery: Delivery, mean_ms: u64) -> Network {
     network_of(&["n0", "n1", "n2"], Conditions { latency, delivery, loss: 0.0, duplication: 0.0 })
 }
 
-/// A network of these nodes and one client.
+/// Builds a network with the given nodes and one client.
 fn network_of(nodes: &[&str], conditions: Conditions) -> Network {
     let mut network = Network::new(conditions, 1);
     for name in nodes {
@@ -30,17 +30,17 @@ fn ids(network: &mut Network, receiver: usize, at: Time) -> Vec<u64> {
 }
 
 #[test]
-fn a_stack_trace_is_quoted_by_its_last_lines() {
+fn the_last_lines_of_a_stack_trace_are_quoted() {
     let mut network = network(Delivery::Held, 0);
     for line in ["Traceback:", "  a", "  b", "  c", "KeyError: 'x'\r", r#"{"src":"n0"}"#, "later"] {
         network.accept(0, line.as_bytes(), Time::ZERO).ok();
     }
     let traces: Vec<_> = network.traces().collect();
-    assert_eq!(traces, ["what n0 printed when it was muted ends with:   b /   c / KeyError: 'x'"]);
+    assert_eq!(traces, ["the output that muted n0 ends with:   b /   c / KeyError: 'x'"]);
 }
 
 #[test]
-fn a_held_latency_is_slept_in_whole_milliseconds() {
+fn held_delivery_sleeps_for_whole_milliseconds() {
     let mut network = network(Delivery::Held, 100);
     send(&mut network, "n0", "n1", "{}", Time::ZERO);
     assert_eq!(network.due(1), Some(ms(99)));
@@ -69,20 +69,20 @@ fn after_a_held_message_the_overdue_ones_follow_by_deadline() {
 }
 
 #[test]
-fn a_partition_is_looked_at_when_the_thread_takes_the_message() {
+fn held_delivery_checks_partitions_when_a_message_is_dequeued() {
     let mut network = network(Delivery::Held, 100);
     send(&mut network, "n0", "n1", "{}", Time::ZERO);
     send(&mut network, "n0", "n1", "{}", ms(1));
     network.cut(&[vec![], vec![0]]);
-    assert_eq!(ids(&mut network, 1, ms(99)), [0], "the one in hand is delivered, the next is refused");
+    assert_eq!(ids(&mut network, 1, ms(99)), [0], "the held message is delivered and the next one is dropped");
     send(&mut network, "n0", "n1", "{}", ms(99));
-    assert_eq!(network.due(1), None, "refused at once, delaying no other");
+    assert_eq!(network.due(1), None, "the message is dropped immediately and delays no others");
     send(&mut network, "n1", "n0", "{}", ms(99));
     assert_eq!(ids(&mut network, 0, ms(199)), [3], "the other direction is open");
 }
 
 #[test]
-fn a_message_queued_while_cut_passes_if_the_heal_comes_first() {
+fn a_queued_message_is_delivered_if_the_partition_heals_first() {
     let mut network = network(Delivery::Held, 100);
     send(&mut network, "n2", "n1", "{}", Time::ZERO);
     network.cut(&[vec![], vec![0]]);
@@ -92,7 +92,7 @@ fn a_message_queued_while_cut_passes_if_the_heal_comes_first() {
 }
 
 #[test]
-fn a_free_network_looks_at_partitions_at_the_deadline() {
+fn free_delivery_checks_partitions_at_the_deadline() {
     let mut network = network(Delivery::Free, 100);
     send(&mut network, "n0", "n1", "{}", Time::ZERO);
     network.cut(&[vec![], vec![0]]);
@@ -102,7 +102,7 @@ fn a_free_network_looks_at_partitions_at_the_deadline() {
 }
 
 #[test]
-fn partitions_never_cut_clients_or_oneself() {
+fn partitions_never_drop_client_or_loopback_messages() {
     let mut network = network(Delivery::Held, 0);
     network.cut(&[vec![1, 2], vec![0, 2], vec![0, 1]]);
     send(&mut network, "c0", "n1", "{}", Time::ZERO);
@@ -111,7 +111,7 @@ fn partitions_never_cut_clients_or_oneself() {
 }
 
 #[test]
-fn clients_are_told_apart_by_their_first_letter_and_counted_when_they_read() {
+fn messages_to_clients_count_as_received_when_they_are_read() {
     let mut network = network(Delivery::Held, 10);
     send(&mut network, "n0", "c0", "{\"a\":1}", Time::ZERO);
     assert_eq!(network.counts().clients, Traffic { send: 1, recv: 0, msg: 1 });
@@ -133,7 +133,7 @@ fn a_node_reads_id_src_dest_body_in_that_order_and_the_body_as_it_was_written() 
 }
 
 #[test]
-fn one_bad_line_mutes_its_node_alone_and_for_good() {
+fn an_invalid_line_permanently_mutes_only_its_node() {
     let mut network = network(Delivery::Held, 0);
     let good = br#"{"src":"n0","dest":"n1","body":{}}"#;
     let muted = network.accept(0, b"oops", ms(0)).expect_err("not JSON").clone();
@@ -161,7 +161,7 @@ fn addresses_must_exist_and_a_closed_client_does_not() {
 }
 
 #[test]
-fn loss_and_duplication_touch_servers_only() {
+fn loss_and_duplication_affect_only_server_messages() {
     let latency = Latency { shape: Shape::Constant, mean_ms: 0 };
     let conditions = Conditions { latency, delivery: Delivery::Held, loss: 0.25, duplication: 0.5 };
     let mut network = network_of(&["n0", "n1"], conditions);
@@ -176,7 +176,7 @@ fn loss_and_duplication_touch_servers_only() {
 }
 
 #[test]
-fn a_node_that_begins_anew_is_listened_to_again_and_finds_nothing_waiting() {
+fn a_restart_unmutes_a_node_and_clears_its_queue() {
     for delivery in [Delivery::Held, Delivery::Free] {
         let mut network = network(delivery, 10);
         send(&mut network, "n0", "n1", "{}", ms(0));
@@ -186,12 +186,12 @@ fn a_node_that_begins_anew_is_listened_to_again_and_finds_nothing_waiting() {
         assert_eq!(network.due(1), None);
         network.accept(1, br#"{"src":"n1","dest":"n1"}"#, ms(20)).expect("valid");
         assert_eq!(ids(&mut network, 1, ms(40)), [2]);
-        assert_eq!(network.muted().len(), 1, "what happened stays on record");
+        assert_eq!(network.muted().len(), 1, "the earlier muting is still reported");
     }
 }
 
 #[test]
-fn the_journal_tells_when_each_message_arrived_how_often_and_over_which_link() {
+fn the_journal_records_every_delivery_and_its_link() {
     let latency = Latency { shape: Shape::Constant, mean_ms: 10 };
     let conditions = Conditions { latency, delivery: Delivery::Free, loss: 0.0, duplication: 1.0 };
     let mut network = network_of(&["n0", "n1"], conditions);
@@ -202,7 +202,7 @@ fn the_journal_tells_when_each_message_arrived_how_often_and_over_which_link() {
     network.take_mail(0, ms(6)).expect("there is mail");
     let journal = network.take_journal(ms(4));
     let arrived: Vec<Vec<i64>> =
-        journal.passages().iter().map(|passage| passage.arrivals().map(|at| journal.us(at)).collect()).collect();
+        journal.passages().iter().map(|record| record.arrivals().map(|at| journal.us(at)).collect()).collect();
     assert_eq!(arrived, [vec![9_000, 9_000], vec![2_000], vec![]]);
     let (here, there) = (End::Receiver(0), End::Receiver(1));
     let links: Vec<_> = journal.links().collect();
@@ -211,7 +211,7 @@ fn the_journal_tells_when_each_message_arrived_how_often_and_over_which_link() {
 }
 
 #[test]
-fn a_node_whose_name_begins_with_c_has_no_latency_counts_as_a_client_and_is_cut_off_like_a_node() {
+fn a_node_whose_name_begins_with_c_is_treated_as_a_client_except_by_partitions() {
     let conditions = Conditions {
         latency: Latency { shape: Shape::Constant, mean_ms: 100 },
         delivery: Delivery::Held,
@@ -223,15 +223,15 @@ fn a_node_whose_name_begins_with_c_has_no_latency_counts_as_a_client_and_is_cut_
         send(&mut network, src, dest, "{}", Time::ZERO);
     }
     let arrived = [1, 2, 0].map(|receiver| ids(&mut network, receiver, Time::ZERO).len());
-    assert_eq!(arrived, [1, 1, 1], "at once, none lost, none twice");
+    assert_eq!(arrived, [1, 1, 1], "no message is delayed, dropped or duplicated");
     assert_eq!((network.counts().clients.msg, network.counts().servers), (3, Traffic::default()));
     network.cut(&[vec![1], vec![]]);
     send(&mut network, "cat", "n0", "{}", ms(1));
-    assert_eq!(network.due(0), None, "a partition knows no clients but those of the test");
+    assert_eq!(network.due(0), None, "only real clients are exempt from partitions");
 }
 
 #[test]
-fn only_a_client_that_there_was_is_answered_late() {
+fn only_a_message_to_a_former_client_counts_as_a_late_reply() {
     let mut network = network(Delivery::Held, 0);
     network.open_client();
     network.close_client(1);

@@ -1,8 +1,8 @@
-//! Prints a test as the command line that runs it. A property test reads these lines back with the real parser.
+//! Formats a test configuration as a command line. A property test parses these lines back with the real parser.
 
 use std::path::Path;
 
-use super::{Subject, TestConfig};
+use super::TestConfig;
 use crate::check::{Availability, txn};
 use crate::nemesis::Fault;
 use crate::network::{Delivery, Shape};
@@ -11,17 +11,22 @@ use crate::workload::topology::Topology;
 use gossip_gloomers_runtime::time::Duration;
 
 impl TestConfig {
-    /// The `gloomers test` command for a shell; `scenario` is the file that holds the test's scenario, if it has one.
+    /// Returns the `gloomers test` command, quoted for a shell. `scenario` is the path of the test's scenario file, if
+    /// any.
     pub fn command(&self, scenario: Option<&Path>) -> String {
         let words: Vec<_> = self.to_arguments(scenario).iter().map(|word| shell_word(word).into_owned()).collect();
         format!("gloomers test {}", words.join(" "))
     }
 
-    /// The arguments of [`TestConfig::command`], without most of those that are defaults.
+    /// Returns the arguments of [`TestConfig::command`]. Most options are omitted if they have their default value.
     pub fn to_arguments(&self, scenario: Option<&Path>) -> Vec<String> {
-        assert_eq!(scenario.is_some(), !self.scenario.steps().is_empty(), "a scenario needs its file");
+        assert_eq!(
+            scenario.is_some(),
+            !self.scenario.steps().is_empty(),
+            "a path is required if and only if there is a scenario"
+        );
         let default = Self::default();
-        let mut words = Words(vec!["-w".to_owned(), self.workload.name().to_owned()]);
+        let mut words = Arguments(vec!["-w".to_owned(), self.workload.name().to_owned()]);
         words.flag("virtual-time", self.virtual_time);
         words.flag("strict", self.rules.is_strict);
         words.flag("excuse-faults", self.rules.excuses_faults);
@@ -54,7 +59,7 @@ impl TestConfig {
         words.flag("durable=false", !self.durable && self.has_disks_by_default());
         words.flag("power-loss", self.power_loss);
         words.option("scenario", scenario.map(|path| path.display().to_string()));
-        let Words(mut words) = words;
+        let Arguments(mut words) = words;
         if !self.arguments.is_empty() {
             words.push("--".to_owned());
             words.extend_from_slice(&self.arguments);
@@ -62,20 +67,14 @@ impl TestConfig {
         words
     }
 
-    /// Whether the nodes get disks unless `--durable=false` is given. A nemesis may kill all nodes at once, and the
-    /// built-in ones would then forget what they had acknowledged.
-    pub fn has_disks_by_default(&self) -> bool {
-        self.subject == Subject::Builtin && self.nemesis.contains(&Fault::Kill) && self.workload.node().stores()
-    }
-
-    fn add_nodes(&self, words: &mut Words) {
+    fn add_nodes(&self, words: &mut Arguments) {
         let count = self.nodes.len();
         if self.nodes == Self::numbered(count) {
             words.option("node-count", Some(count.to_string()));
         } else if self.nodes.iter().all(|name| !name.contains(',') && name.trim() == name) {
             words.option("nodes", Some(self.nodes.join(",")));
         } else {
-            // A list would split or trim these names.
+            // `--nodes` would split these names at commas or trim their whitespace.
             for name in &self.nodes {
                 words.option("node", Some(name.clone()));
             }
@@ -88,7 +87,7 @@ impl TestConfig {
         words.option("concurrency", concurrency);
     }
 
-    fn add_network(&self, words: &mut Words) {
+    fn add_network(&self, words: &mut Arguments) {
         words.option("latency", changed(&self.latency.mean_ms, &0, u64::to_string));
         let shape = match self.latency.shape {
             Shape::Constant => None,
@@ -107,17 +106,17 @@ impl TestConfig {
     }
 }
 
-/// The words of a command line.
-struct Words(Vec<String>);
+/// A command line under construction.
+struct Arguments(Vec<String>);
 
-impl Words {
+impl Arguments {
     fn flag(&mut self, name: &str, is_set: bool) {
         self.0.extend(is_set.then(|| format!("--{name}")));
     }
 
     fn option(&mut self, name: &str, value: Option<String>) {
         match value {
-            // As a word of its own, the parser would take such a value for an option.
+            // If the value were a separate argument, the parser would mistake it for an option.
             Some(value) if value.starts_with('-') => self.0.push(format!("--{name}={value}")),
             Some(value) => self.0.extend([format!("--{name}"), value]),
             None => {}
@@ -129,7 +128,7 @@ fn seconds(time: &Duration) -> String {
     time.as_secs_f64().to_string()
 }
 
-/// Prints a value unless it is the default.
+/// Formats a value, or returns `None` if it equals the default.
 fn changed<T: PartialEq>(value: &T, default: &T, print: impl Fn(&T) -> String) -> Option<String> {
     (value != default).then(|| print(value))
 }

@@ -1,7 +1,7 @@
-//! What one test is: nodes, clients, network, faults and demands.
+//! The configuration of a test: its nodes, clients, network, faults and requirements.
 //!
-//! The command line, the test kit, the swarm and the challenges all make a [`TestConfig`]; whether a test can be run
-//! with it is decided here alone.
+//! The command line, the test kit, the swarm and the challenges all build a [`TestConfig`]. This module is the only
+//! place where a configuration is validated.
 
 use std::ops::Range;
 
@@ -17,89 +17,89 @@ use crate::workload::topology::Topology;
 use crate::workload::{WorkloadKind, WorkloadOptions};
 use gossip_gloomers_runtime::time::Duration;
 
-/// Thirty years: twice as long still fits every clock.
-const FOREVER: Duration = Duration::from_secs(1_000_000_000);
-/// As many nodes as a test may have, and as many operations as one in virtual time may come to: both live in memory.
+/// The upper bound on durations, about thirty years. Twice this value still fits in every clock.
+const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
+/// The maximum number of nodes in a test, which bounds memory use.
 pub const MAX_NODES: usize = 10_000;
-/// See [`MAX_NODES`].
+/// The maximum number of operations in a test in virtual time, whose history must fit in memory.
 const MAX_VIRTUAL_OPERATIONS: f64 = 2e7;
-/// Client threads: each has a client and at least one id.
+/// The maximum number of client threads. Each thread uses a client and at least one client ID.
 const MAX_THREADS: usize = 100_000;
-/// Live keys: all are in memory, and hardly one beyond the last twenty is ever drawn.
+/// The maximum number of active keys. All are held in memory, although keys beyond the last twenty are rarely picked.
 const MAX_KEYS: u64 = 1_000_000;
-/// Operations of one transaction: a line of a megabyte.
+/// The maximum number of operations in a transaction, at which a message is about a megabyte long.
 const MAX_TXN_LENGTH: u64 = 10_000;
-/// Processors that programs see: as many as one word of a mask has.
+/// The maximum number of CPUs that a program can see: the number of bits in one word of an affinity mask.
 const MAX_PROCESSORS: u32 = 64;
-/// A nemesis that acts more often than every millisecond does nothing else.
-const INTERVALS: Range<Duration> = Duration::from_millis(1)..FOREVER;
+/// The valid nemesis intervals. Below a millisecond, the test would do nothing but inject faults.
+const NEMESIS_INTERVALS: Range<Duration> = Duration::from_millis(1)..MAX_DURATION;
 
-/// One test. The default is Maelstrom's, on real processes; [`problems`] says whether it can be run.
+/// The configuration of one test. The defaults are Maelstrom's, in real time. Use [`problems`] to validate it.
 ///
 /// [`problems`]: Self::problems
 #[derive(Debug, Clone, PartialEq)]
 pub struct TestConfig {
-    /// The workload.
+    /// The workload to run.
     pub workload: WorkloadKind,
     /// The nodes under test.
     pub subject: Subject,
-    /// The nodes' ids, in order.
+    /// The node IDs, in order.
     pub nodes: Vec<String>,
-    /// The command line of each node.
+    /// The command-line arguments passed to each node.
     pub arguments: Vec<String>,
-    /// How many client threads.
+    /// The number of client threads.
     pub concurrency: usize,
-    /// Operations of all clients together, per second.
+    /// The target number of operations per second, across all clients.
     pub rate: f64,
     /// The length of the main phase.
     pub time_limit: Duration,
-    /// How long nodes may take to answer `init`.
+    /// How long a node may take to reply to `init`.
     pub init_timeout: Duration,
     /// Latency between servers.
     pub latency: Latency,
-    /// How messages reach nodes.
+    /// The delivery model of the network.
     pub delivery: Delivery,
-    /// The probability that a message between servers is lost.
+    /// The probability that a message between servers is dropped.
     pub loss: f64,
-    /// The probability that a message between servers arrives twice.
+    /// The probability that a message between servers is duplicated.
     pub duplication: f64,
-    /// The neighbors that broadcast's nodes are sent.
+    /// The topology that the broadcast workload sends to the nodes.
     pub topology: Topology,
-    /// What goes wrong.
+    /// The kinds of fault that the nemesis injects.
     pub nemesis: Vec<Fault>,
-    /// The mean time between operations of the nemesis.
+    /// The mean time between nemesis operations.
     pub nemesis_interval: Duration,
-    /// What is done at which time, besides.
+    /// Scripted faults and requests, in addition to those of the nemesis and the workload.
     pub scenario: Scenario,
-    /// How many operations must succeed, if that matters.
+    /// The fraction of operations that must succeed; `None` if availability is not checked.
     pub availability: Option<Availability>,
-    /// Names of consistency models that transactions must satisfy.
+    /// The names of the consistency models that transactions must satisfy.
     pub consistency_models: Vec<String>,
-    /// Live keys of transactions and logs.
+    /// The number of keys in use at any one time, in the transaction and log workloads.
     pub key_count: u64,
-    /// The longest transaction.
+    /// The maximum number of operations in a transaction.
     pub max_txn_length: u64,
-    /// Writes to a key before it is retired.
+    /// The number of writes after which a key is retired.
     pub max_writes_per_key: u64,
-    /// Whether each node is given a folder for what it must remember, which it keeps over restarts.
+    /// Whether each node gets a data folder that survives restarts.
     pub durable: bool,
-    /// Whether nodes live in this process and time passes as they need it. Only then can clocks and speeds be changed,
-    /// and the replicas be compared when all is over.
+    /// Whether the test runs on a simulated clock that jumps from event to event. Clock skew, slow nodes and the final
+    /// comparison of the replicas all require virtual time.
     pub virtual_time: bool,
-    /// How late everything is, in virtual time.
+    /// The simulated scheduling delays. Virtual time only.
     pub jitter: Jitter,
-    /// How many processors programs see in virtual time. With more than one, their threads are also switched while they
+    /// The number of CPUs that programs see in virtual time. With more than one, threads are also preempted while they
     /// compute.
     pub processors: u32,
-    /// Whether a program that is killed may lose what it has written to its folder and not synced.
+    /// Whether killing a program may discard writes to its data folder that it has not synced.
     pub power_loss: bool,
-    /// The rules beyond Maelstrom's by which the test is judged.
+    /// The options that make the verdict stricter or more lenient than Maelstrom's.
     pub rules: Rules,
-    /// Decides every random choice.
+    /// The seed of all random choices.
     pub seed: u64,
 }
 
-/// The rules that a test can add to Maelstrom's, or take away. By default there are none.
+/// Options that make the verdict stricter or more lenient than Maelstrom's. All are off by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Rules {
     /// `--strict`: findings that Maelstrom does not report fail the test.
@@ -145,37 +145,37 @@ impl Default for TestConfig {
     }
 }
 
-/// Why a test cannot be run.
+/// A reason why a configuration is invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Problem {
-    /// One value is wrong: the name of its option, and the words that follow "must" in its requirement.
+    /// An option has an invalid value. Holds the option's name and its requirement, worded to follow "must".
     Value(&'static str, String),
-    /// A consistency model is unknown, as the sentence says.
+    /// A consistency model is unknown. Holds the error message.
     Models(String),
-    /// A distribution that needs a positive mean has none.
+    /// A random latency distribution was requested with a mean of zero.
     NoLatency,
-    /// Values do not fit together, in a sentence with the names of options.
+    /// Options conflict with each other. Holds an error message that names them.
     Conflict(String),
 }
 
-/// The requirement for the value of an option, as a sentence of Maelstrom's.
+/// Returns the requirement for an option's value, in the style of Maelstrom's messages ("Must be …").
 pub fn requirement(option: &str) -> String {
     format!("Must {}", must(option))
 }
 
-/// The words that follow "must" in the requirement of an option.
+/// Returns the requirement for an option's value, worded to follow "must".
 fn must(option: &str) -> String {
-    let positive = |most: u64| format!("be a positive integer, at most {most}");
+    let positive = |max: u64| format!("be a positive integer, at most {max}");
     match option {
         "node-count" => positive(MAX_NODES as u64),
         "concurrency" => {
-            format!("be a positive integer, or one followed by n, and come to at most {MAX_THREADS}")
+            format!("be a positive integer, optionally followed by n (per node), and at most {MAX_THREADS} in total")
         }
-        "rate" => "be a number not below 0".to_owned(),
-        "time-limit" => positive(FOREVER.as_secs()),
-        "init-timeout" => "be a number of seconds above 0".to_owned(),
+        "rate" => "be a non-negative number".to_owned(),
+        "time-limit" => positive(MAX_DURATION.as_secs()),
+        "init-timeout" => "be a positive number of seconds".to_owned(),
         "latency" => format!("be an integer from 0 to {}, in milliseconds", u32::MAX),
-        "nemesis-interval" => "be a number of seconds from a thousandth to a thousand million".to_owned(),
+        "nemesis-interval" => "be a number of seconds, at least 0.001 and less than one billion".to_owned(),
         "availability" => "be total, or a number from 0 to 1".to_owned(),
         "key-count" => positive(MAX_KEYS),
         "max-txn-length" => positive(MAX_TXN_LENGTH),
@@ -186,12 +186,12 @@ fn must(option: &str) -> String {
 }
 
 impl TestConfig {
-    /// This many nodes, named n0, n1, ...
+    /// Returns the default node IDs: n0, n1, and so on.
     pub fn numbered(count: usize) -> Vec<String> {
         (0..count).map(|index| format!("n{index}")).collect()
     }
 
-    /// What matters to the workload.
+    /// Returns the options that the workload needs.
     pub const fn workload_options(&self) -> WorkloadOptions {
         WorkloadOptions {
             topology: self.topology,
@@ -202,22 +202,28 @@ impl TestConfig {
         }
     }
 
-    /// Whether anything is to go wrong.
+    /// Returns whether the test injects any fault.
     pub fn has_faults(&self) -> bool {
         let has_steps = self.scenario.steps().iter().any(|step| !matches!(step.action, Action::Send { .. }));
         !self.nemesis.is_empty() || self.loss > 0.0 || self.duplication > 0.0 || has_steps
     }
 
-    /// What the network is like.
+    /// Returns whether the nodes get disks unless `--durable=false` is given. The nemesis may kill all nodes at once,
+    /// and without disks the built-in nodes would then lose acknowledged writes.
+    pub fn has_disks_by_default(&self) -> bool {
+        self.subject == Subject::Builtin && self.nemesis.contains(&Fault::Kill) && self.workload.node().stores()
+    }
+
+    /// Returns the settings of the simulated network.
     pub(super) const fn conditions(&self) -> Conditions {
         let Self { latency, delivery, loss, duplication, .. } = *self;
         Conditions { latency, delivery, loss, duplication }
     }
 
-    /// Everything that is wrong, but for what [`TestConfig::misfit`] says.
+    /// Returns all problems with this configuration, except those that [`TestConfig::misfit`] reports.
     pub fn problems(&self) -> Vec<Problem> {
         let is_probability = |number: f64| (0.0..=1.0).contains(&number);
-        let least = Duration::from_nanos(1);
+        let shortest = Duration::from_nanos(1);
         let available = match self.availability {
             Some(Availability::AtLeast(share)) => is_probability(share),
             Some(Availability::Total) | None => true,
@@ -226,10 +232,10 @@ impl TestConfig {
             ("node-count", (1..=MAX_NODES).contains(&self.nodes.len())),
             ("concurrency", (1..=MAX_THREADS).contains(&self.concurrency)),
             ("rate", self.rate.is_finite() && self.rate >= 0.0),
-            ("time-limit", (least..=FOREVER).contains(&self.time_limit)),
-            ("init-timeout", (least..FOREVER).contains(&self.init_timeout)),
+            ("time-limit", (shortest..=MAX_DURATION).contains(&self.time_limit)),
+            ("init-timeout", (shortest..MAX_DURATION).contains(&self.init_timeout)),
             ("latency", u32::try_from(self.latency.mean_ms).is_ok()),
-            ("nemesis-interval", INTERVALS.contains(&self.nemesis_interval)),
+            ("nemesis-interval", NEMESIS_INTERVALS.contains(&self.nemesis_interval)),
             ("availability", available),
             ("key-count", (1..=MAX_KEYS).contains(&self.key_count)),
             ("max-txn-length", (1..=MAX_TXN_LENGTH).contains(&self.max_txn_length)),
@@ -246,7 +252,7 @@ impl TestConfig {
         problems
     }
 
-    /// Where values contradict each other.
+    /// Returns a message for each invalid node name and each conflict between options.
     fn conflicts(&self) -> Vec<String> {
         let mut conflicts = Vec::new();
         for (index, id) in self.nodes.iter().enumerate() {
@@ -257,27 +263,27 @@ impl TestConfig {
             }
         }
         if !self.virtual_time {
-            let why = "real processes share the speed and the clock of the machine";
+            let why = "real processes use the machine's own speed and clock";
             let beyond = self.nemesis.iter().filter(|fault| fault.is_virtual());
             conflicts.extend(beyond.map(|fault| format!("--nemesis {} needs --virtual-time: {why}", fault.name())));
             if self.jitter != Jitter::None {
-                let why = "real processes have the jitter of the machine that they run on";
+                let why = "real processes are subject to the machine's own jitter";
                 conflicts.push(format!("--jitter {} needs --virtual-time: {why}", self.jitter.name()));
             }
             if self.power_loss {
-                conflicts.push("--power-loss needs --virtual-time: only there are writes to files seen".to_owned());
+                conflicts.push("--power-loss needs --virtual-time: file writes are not traced in real time".to_owned());
             }
             if self.processors != 1 {
-                let why = "real processes have the processors of the machine that they run on";
+                let why = "real processes use the machine's own CPUs";
                 conflicts.push(format!("--processors {} needs --virtual-time: {why}", self.processors));
             }
         }
         for step in self.scenario.steps() {
             let virtual_only = step.action.fault().is_some_and(Fault::is_virtual) && !self.virtual_time;
-            // A message is known by its number.
-            let counts = !matches!(step.action, Action::Message { number: Some(_), .. });
-            let why = if step.at >= self.time_limit && counts {
-                format!("is not before the end of the main phase, --time-limit {}", self.time_limit.as_secs_f64())
+            // A step that selects a message by its sequence number applies regardless of its time.
+            let is_timed = !matches!(step.action, Action::Message { number: Some(_), .. });
+            let why = if step.at >= self.time_limit && is_timed {
+                format!("must come before the end of the main phase (--time-limit {})", self.time_limit.as_secs_f64())
             } else if virtual_only {
                 "needs --virtual-time".to_owned()
             } else {
@@ -288,33 +294,36 @@ impl TestConfig {
         let operations = self.rate * self.time_limit.as_secs_f64();
         if self.virtual_time && operations > MAX_VIRTUAL_OPERATIONS {
             conflicts.push(format!(
-                "--rate and --time-limit come to {operations:.0} operations; in virtual time, which does not wait, at \
-                 most {MAX_VIRTUAL_OPERATIONS:.0} are possible"
+                "--rate and --time-limit would generate {operations:.0} operations, but a test in virtual time is \
+                 limited to {MAX_VIRTUAL_OPERATIONS:.0}"
             ));
         }
         conflicts
     }
 
-    /// Why the workload cannot be run like this, where nothing else is wrong.
+    /// Returns the problems with the latency distribution and the workload. Requires that [`Self::problems`] found
+    /// none.
     pub fn misfit(&self) -> Vec<Problem> {
         let Latency { shape, mean_ms } = self.latency;
-        let pointless = (mean_ms == 0 && shape != Shape::Constant).then_some(Problem::NoLatency);
+        let no_latency = (mean_ms == 0 && shape != Shape::Constant).then_some(Problem::NoLatency);
         let fits = self.workload.begin(&self.workload_options()).fits(self.nodes.len(), self.concurrency);
-        pointless.into_iter().chain(fits.err().map(Problem::Conflict)).collect()
+        no_latency.into_iter().chain(fits.err().map(Problem::Conflict)).collect()
     }
 }
 
-/// Why a test cannot have a node of this name. Any other will do, also one that begins with a `c`, though Maelstrom
-/// takes such a node for a client where it counts messages and draws latencies, and so do we.
+/// Returns an error message if `id` cannot be used as a node ID.
+///
+/// Most IDs that begin with `c` are allowed. Like Maelstrom, we treat such a node as a client when counting messages
+/// and choosing latencies.
 fn name_problem(id: &str) -> Option<String> {
     if id.is_empty() {
-        return Some("A node has an empty name; are there two commas in a row?".to_owned());
+        return Some("A node name is empty; check for two commas in a row".to_owned());
     }
     if Services::NAMES.contains(&id) {
-        return Some(format!("No node can be named \"{id}\": that is the name of a service"));
+        return Some(format!("A node cannot be named \"{id}\": that is the name of a service"));
     }
     let number = id.strip_prefix('c')?;
     let is_client = number.bytes().all(|byte| byte.is_ascii_digit()) && (number == "0" || !number.starts_with('0'));
     (is_client && !number.is_empty())
-        .then(|| format!("No node can be named \"{id}\": clients are named c0, c1, c2, ... as they come"))
+        .then(|| format!("A node cannot be named \"{id}\": c0, c1, c2, ... are reserved for clients"))
 }

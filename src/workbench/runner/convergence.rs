@@ -1,7 +1,7 @@
-//! Whether all replicas are equal after the test, which Maelstrom's checkers hardly look at.
+//! Checks that all replicas have converged after the test, which Maelstrom's checkers barely examine.
 //!
-//! The history is closed, the messages are counted, all faults are healed and the recovery pause is over. Then every
-//! running node is asked for all its state that clients can read, and the first difference is reported.
+//! The check runs after the history is closed, the messages are counted, all faults are healed and the recovery period
+//! is over. It reads all client-visible state from every running node and reports the first difference.
 
 use std::fmt::{self, Display};
 use std::rc::Rc;
@@ -15,55 +15,56 @@ use crate::workload::ConvergenceProbe;
 use crate::workload::client::ErrorPolicy;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The maximum number of listed values in which two replicas differ.
+/// The maximum number of differing values that are listed for each of two replicas.
 const MAX_LISTED: usize = 8;
-/// The maximum length of one of them in the summary, and of the whole list.
+/// The maximum length of a listed value in the summary, in characters.
 const MAX_CHARS: usize = 60;
+/// The maximum length of a replica's whole list in the summary, in characters.
 const MAX_LIST_CHARS: usize = 160;
 
-/// How often a probe is sent before a node counts as unresponsive: messages may still be lost.
-const TRIES: u32 = 5;
+/// How many times a probe is sent before the node is considered unresponsive. Messages may still be dropped.
+const MAX_ATTEMPTS: u32 = 5;
 
-/// The number of nodes that are asked at the same time: their answers may be long.
-const AT_ONCE: usize = 100;
+/// The maximum number of nodes that are probed concurrently, because their replies can be large.
+const MAX_CONCURRENT_PROBES: usize = 100;
 
 /// The result of comparing all replicas.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Convergence {
-    /// All answers were equal.
+    /// All replicas returned the same state.
     Equal,
-    /// The answers were not all equal; this is the first difference.
+    /// The replicas differ or could not be compared. Holds the first difference.
     Different(Difference),
 }
 
-/// Where replicas differ. Keys are nil where there are none.
+/// A difference between replicas. The key is nil in workloads that have no keys.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Difference {
-    /// Two nodes answered differently.
+    /// Two nodes returned different values.
     Values {
-        /// What was asked for.
+        /// The key that was read.
         key: Value,
-        /// Each node, and some of the values that the other lacks.
+        /// Each of the two nodes, with a sample of the values that the other node lacks.
         alone: [(String, Vec<Value>); 2],
-        /// How many questions all nodes answered equally.
+        /// The number of probes on which all nodes agreed.
         equal: usize,
     },
-    /// A node did not answer.
+    /// A node did not reply successfully.
     Silent {
-        /// What was asked for.
+        /// The key that was read.
         key: Value,
-        /// The node.
+        /// The node's ID.
         node: String,
-        /// What it did instead.
+        /// The error with which the last attempt failed.
         error: Value,
     },
-    /// The nodes could not be asked.
-    Unasked(String),
+    /// The comparison was aborted. Holds the reason.
+    Aborted(String),
 }
 
 impl Difference {
-    /// A map, as in `results.edn`.
+    /// Converts the difference to a map for `results.edn`.
     pub fn to_edn(&self) -> Value {
         match self {
             Self::Values { key, alone, .. } => {
@@ -73,7 +74,7 @@ impl Difference {
             Self::Silent { key, node, error } => {
                 Value::record([("key", key.clone()), ("node", node.as_str().into()), ("error", error.clone())])
             }
-            Self::Unasked(why) => Value::record([("error", why.as_str().into())]),
+            Self::Aborted(why) => Value::record([("error", why.as_str().into())]),
         }
     }
 }
@@ -84,129 +85,136 @@ impl Display for Difference {
         let brief = |value: &Value| cut(&value.to_json(), MAX_CHARS);
         match self {
             Self::Values { key, alone, .. } => {
-                let lists = alone.each_ref().map(|(node, values)| {
-                    let values: Vec<_> = values.iter().map(brief).collect();
-                    let values = if values.is_empty() { "nothing".to_owned() } else { values.join(", ") };
-                    format!("{node} alone has {}", cut(&values, MAX_LIST_CHARS))
+                let lists = alone.iter().filter(|(_, values)| !values.is_empty()).map(|(node, values)| {
+                    let values = values.iter().map(brief).collect::<Vec<_>>().join(", ");
+                    format!("only {node} has {}", cut(&values, MAX_LIST_CHARS))
                 });
-                write!(f, "{}of {} and {}, {}", of(key), alone[0].0, alone[1].0, lists.join(", "))
+                let lists: Vec<_> = lists.collect();
+                let detail = if lists.is_empty() {
+                    "they have the same values, but in a different order or with duplicates".to_owned()
+                } else {
+                    lists.join("; ")
+                };
+                write!(f, "{}{} and {} differ: {detail}", of(key), alone[0].0, alone[1].0)
             }
             Self::Silent { key, node, error } => {
                 let error = error.as_str().or(error.as_keyword()).map_or_else(|| brief(error), str::to_owned);
-                write!(f, "{}{node} did not answer ({error})", of(key))
+                write!(f, "{}{node} did not return its state ({error})", of(key))
             }
-            Self::Unasked(why) => write!(f, "the nodes could not be asked ({why})"),
+            Self::Aborted(why) => write!(f, "the nodes could not be queried ({why})"),
         }
     }
 }
 
-/// A node and its answers.
-struct Replica {
+/// The progress of reading one node's state.
+struct ReplicaReader {
     node: usize,
     client: usize,
-    answers: Vec<Rc<[Value]>>,
-    /// The values received so far of the next answer.
+    /// The values returned for each completed probe.
+    replies: Vec<Rc<[Value]>>,
+    /// The values received so far for the current probe, which may take several requests.
     received: Vec<Value>,
-    /// Failed attempts of the current probe.
+    /// The number of consecutive failed attempts at the current request.
     failures: u32,
     /// When the current attempt was sent.
     sent: Duration,
 }
 
 impl Test<'_> {
-    /// Probes all running nodes and compares the answers; `None` if the workload has no probes.
+    /// Probes all running nodes and compares their state. Returns `None` if the workload defines no probes.
     pub(super) fn compare(&mut self, history: &[Op]) -> Option<Convergence> {
-        let questions = self.workload.convergence_probes(history);
-        if questions.is_empty() {
+        let probes = self.workload.convergence_probes(history);
+        if probes.is_empty() {
             return None;
         }
-        let difference = self.survey(&questions, history.len());
-        let difference = difference.unwrap_or_else(|failure| Some(Difference::Unasked(failure.to_string())));
+        let difference = self.probe_replicas(&probes, history.len());
+        let difference = difference.unwrap_or_else(|failure| Some(Difference::Aborted(failure.to_string())));
         Some(difference.map_or(Convergence::Equal, Convergence::Different))
     }
 
-    fn survey(
+    /// Sends every probe to every running node, reading at most about `max_values` values per probe.
+    fn probe_replicas(
         &mut self,
-        questions: &[Box<dyn ConvergenceProbe>],
-        most: usize,
+        probes: &[Box<dyn ConvergenceProbe>],
+        max_values: usize,
     ) -> Result<Option<Difference>, TestError> {
         self.recover()?;
-        let living = (0..self.config.nodes.len()).filter(|node| self.router.cluster.status(*node) == Status::Alive);
-        let living: Vec<usize> = living.collect();
-        let mut replicas: Vec<Replica> = Vec::new();
-        for node in living {
+        let running = (0..self.config.nodes.len()).filter(|node| self.router.cluster.status(*node) == Status::Alive);
+        let running: Vec<usize> = running.collect();
+        let mut replicas: Vec<ReplicaReader> = Vec::new();
+        for node in running {
             let client = self.router.open_client(replicas.len(), node);
-            let sent = self.age();
-            replicas.push(Replica { node, client, answers: Vec::new(), received: Vec::new(), failures: 0, sent });
+            let sent = self.elapsed();
+            replicas.push(ReplicaReader { node, client, replies: Vec::new(), received: Vec::new(), failures: 0, sent });
         }
         let policy = ErrorPolicy { maps_errors: true, idempotent: &[], reusable: true };
-        let mut first_answers: Vec<Option<Rc<[Value]>>> = vec![None; questions.len()];
-        let mut unasked = 0..replicas.len();
+        let mut first_replies: Vec<Option<Rc<[Value]>>> = vec![None; probes.len()];
+        let mut unprobed = 0..replicas.len();
         let (mut busy, mut silent) = (0, None);
         loop {
-            for replica in unasked.by_ref().take(if silent.is_none() { AT_ONCE - busy } else { 0 }) {
-                replicas[replica].sent = self.age();
-                self.router.ask(replicas[replica].client, &questions[0].request(&[]));
+            for replica in unprobed.by_ref().take(if silent.is_none() { MAX_CONCURRENT_PROBES - busy } else { 0 }) {
+                replicas[replica].sent = self.elapsed();
+                self.router.send_request(replicas[replica].client, &probes[0].request(&[]));
                 busy += 1;
             }
             if busy == 0 {
                 break;
             }
             self.router.turn(None)?;
-            while let Some((owner, client, answer)) = self.router.next_answer() {
-                if self.stepping.asked(client) {
-                    self.on_answer(client, owner, answer);
+            while let Some((owner, client, reply)) = self.router.next_reply() {
+                if self.scenario.awaits(client) {
+                    self.on_scenario_reply(client, owner, reply);
                     continue;
                 }
-                let Replica { node, client, answers, received, failures, sent } = &mut replicas[owner];
-                let question = &questions[answers.len()];
-                let judged = policy.judge("compare", answer, &question.request(received).reply);
+                let ReplicaReader { node, client, replies, received, failures, sent } = &mut replicas[owner];
+                let probe = &probes[replies.len()];
+                let judged = policy.judge("compare", reply, &probe.request(received).reply);
                 let failure = judged.as_ref().err();
                 let result =
                     failure.map_or(RequestResult::Success, |it| RequestResult::of_failure(&it.reason, |_| false));
-                let ended = self.age();
+                let ended = self.elapsed();
                 let sent = std::mem::replace(sent, ended);
                 self.log.requests.push(RequestRecord { node: *node, f: None, sent, ended, result });
                 match judged {
                     Ok(reply) => {
                         *failures = 0;
-                        // A log that is longer than the history would never end.
-                        if !question.receive(reply, received) || received.len() > most {
-                            // Most answers are equal, and stored once.
-                            let answer = std::mem::take(received);
-                            answers.push(match &mut first_answers[answers.len()] {
-                                Some(first) if **first == *answer => Rc::clone(first),
-                                Some(_) => answer.into(),
-                                first => Rc::clone(first.insert(answer.into())),
+                        // A log cannot be longer than the history, so stop reading one that never ends.
+                        if !probe.receive(reply, received) || received.len() > max_values {
+                            // Most nodes return the same values, which are stored only once.
+                            let reply = std::mem::take(received);
+                            replies.push(match &mut first_replies[replies.len()] {
+                                Some(first) if **first == *reply => Rc::clone(first),
+                                Some(_) => reply.into(),
+                                first => Rc::clone(first.insert(reply.into())),
                             });
                         }
                     }
-                    Err(_) if *failures + 1 < TRIES => *failures += 1,
+                    Err(_) if *failures + 1 < MAX_ATTEMPTS => *failures += 1,
                     Err(failure) => {
-                        let (key, node) = (question.key(), self.config.nodes[*node].clone());
+                        let (key, node) = (probe.key(), self.config.nodes[*node].clone());
                         silent.get_or_insert(Difference::Silent { key, node, error: failure.error });
                     }
                 }
-                // After a node has failed, the requests that are outstanding are awaited and no more are sent.
-                match questions.get(answers.len()).filter(|_| silent.is_none()) {
-                    Some(question) => self.router.ask(*client, &question.request(received)),
+                // Once a node has failed, wait for the outstanding requests but send no more.
+                match probes.get(replies.len()).filter(|_| silent.is_none()) {
+                    Some(probe) => self.router.send_request(*client, &probe.request(received)),
                     None => busy -= 1,
                 }
             }
         }
-        Ok(silent.or_else(|| self.first_difference(questions, &replicas)))
+        Ok(silent.or_else(|| self.first_difference(probes, &replicas)))
     }
 
-    fn first_difference(&self, questions: &[Box<dyn ConvergenceProbe>], replicas: &[Replica]) -> Option<Difference> {
+    fn first_difference(&self, probes: &[Box<dyn ConvergenceProbe>], replicas: &[ReplicaReader]) -> Option<Difference> {
         let (first, others) = replicas.split_first()?;
-        let differs = |at: usize| others.iter().find(|other| other.answers[at] != first.answers[at]);
-        let (at, other) = (0..questions.len()).find_map(|at| Some((at, differs(at)?)))?;
-        let shown = |of: &Replica, beside: &Replica| {
-            let (mine, theirs) = (&of.answers[at], &beside.answers[at]);
+        let differs = |at: usize| others.iter().find(|other| other.replies[at] != first.replies[at]);
+        let (at, other) = (0..probes.len()).find_map(|at| Some((at, differs(at)?)))?;
+        let shown = |of: &ReplicaReader, beside: &ReplicaReader| {
+            let (mine, theirs) = (&of.replies[at], &beside.replies[at]);
             let alone = mine.iter().filter(|value| !theirs.contains(value));
             (self.config.nodes[of.node].clone(), alone.take(MAX_LISTED).cloned().collect())
         };
-        let equal = (at + 1..questions.len()).filter(|at| differs(*at).is_none()).count() + at;
-        Some(Difference::Values { key: questions[at].key(), alone: [shown(first, other), shown(other, first)], equal })
+        let equal = (at + 1..probes.len()).filter(|at| differs(*at).is_none()).count() + at;
+        Some(Difference::Values { key: probes[at].key(), alone: [shown(first, other), shown(other, first)], equal })
     }
 }

@@ -1,34 +1,36 @@
-//! The fault-free period at the end of a test, in which clients find out whether the cluster still works.
+//! The fault-free period at the end of a test, in which clients check that the cluster still makes progress.
 //!
-//! A test has one if `--check-progress` asks for it, and in virtual time also if its last requests failed.
+//! The period runs if `--check-progress` is given. In virtual time, it also runs if the last requests of the test
+//! failed.
 //!
-//! New writes can repair what a fault broke: a node that forwards its whole state with each new value would never seem
-//! to lose one. So the period comes after the final reads and the comparison of the replicas, outside the history. Only
-//! with `--check-progress`, and in a workload that has neither, it is the last part of the history.
+//! New writes can repair the damage done by a fault: a node that forwards its whole state with each new value would
+//! never appear to lose one. The period therefore comes after the final reads and the replica comparison, and is not
+//! recorded in the history. The exception is `--check-progress` with a workload that has neither final reads nor a
+//! comparison, where the period is the last part of the history.
 
 use super::{Convergence, Difference, Outcome, RECOVERY, Test, TestError};
 use crate::generator::Stagger;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// The period consists of batches of this many rounds. A batch is longer than a client's timeout of 5 s.
+/// The number of rounds in a batch, chosen so that a batch outlasts the client timeout of 5 s.
 const ROUNDS_PER_BATCH: u32 = 6;
 
-/// Another batch follows while some node has failed its last request of some kind, up to this many. So a node that only
-/// fails now and then has many chances to succeed.
+/// The maximum number of batches. Another batch runs as long as any node has failed its latest request of some kind, so
+/// a node that fails only occasionally gets many chances to succeed.
 const MAX_BATCHES: u32 = 5;
 
-/// Each client thread begins about one operation in a round, and all of them together at least this many.
+/// The minimum number of operations in a round. Otherwise, each client thread invokes about one per round.
 const MIN_OPERATIONS_PER_ROUND: u32 = 10;
 
-/// A round lasts a second plus this many latencies, so that optimistic retries do not starve each other on a slow
-/// network, but no longer than [`MAX_ROUND`].
+/// A round lasts one second plus this many mean latencies, up to [`MAX_ROUND`], so that optimistic retries do not
+/// starve each other on a slow network.
 const LATENCIES_PER_ROUND: u64 = 20;
 const MAX_ROUND: Duration = Duration::from_secs(5);
 
 impl Test<'_> {
-    /// Heals all faults, gives the nodes time to recover, and runs operations.
+    /// Heals all faults, lets the nodes recover, and then runs batches of operations.
     pub(super) fn run_fault_free_period(&mut self) -> Result<(), TestError> {
-        if !self.log.fault_free.covers(self.age()..self.age(), RECOVERY) {
+        if !self.log.fault_free.covers(self.elapsed()..self.elapsed(), RECOVERY) {
             self.recover()?;
         }
         let round = Duration::from_millis(1_000 + LATENCIES_PER_ROUND * self.config.latency.mean_ms).min(MAX_ROUND);
@@ -44,7 +46,7 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Begins operations until `end`, and waits for their completion.
+    /// Invokes operations until `end`, then waits for them to complete.
     fn run_operations_until(&mut self, end: Time, clients: &mut Stagger) -> Result<(), TestError> {
         loop {
             self.handle_replies()?;
@@ -63,22 +65,25 @@ impl Test<'_> {
         }
     }
 
-    /// Compares the replicas and runs the fault-free period, after the history was closed; `is_wanted` says whether the
-    /// period must be run in any case. A node that dies now is not among the outcome's crashes, so the log records it.
-    pub(super) fn examine_nodes(&mut self, outcome: &mut Outcome, is_wanted: bool) {
+    /// Compares the replicas and, if `is_required` or if the last requests failed, runs the fault-free period.
+    ///
+    /// The history is already closed. A node that crashes now is not among the outcome's crashes, so the crash is
+    /// recorded in the request log.
+    pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, is_required: bool) {
         let is_suspect = self.config.virtual_time && self.log.last_results().any(|result| !result.is_served());
         if self.config.virtual_time {
             outcome.extended.convergence = self.compare(outcome.history.ops());
         }
-        let can_go_on = !matches!(outcome.extended.convergence, Some(Convergence::Different(Difference::Unasked(_))));
-        if (is_wanted || is_suspect) && can_go_on {
+        let can_continue =
+            !matches!(outcome.extended.convergence, Some(Convergence::Different(Difference::Aborted(_))));
+        if (is_required || is_suspect) && can_continue {
             match self.run_fault_free_period() {
                 Err(error) if error.is_requested() => outcome.cut_short = Some(error),
                 result => self.log.aborted = result.err().map(|error| error.to_string()),
             }
         }
         if let Some(crash) = self.crashes().first() {
-            self.log.aborted = Some(format!("{} died ({})", crash.node, crash.status));
+            self.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
         }
     }
 }

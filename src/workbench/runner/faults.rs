@@ -1,4 +1,4 @@
-//! Carries out the operations of the nemesis and records them (protocol §11).
+//! Executes nemesis operations and records them in the history (protocol §11).
 
 use super::{RECOVERY, Test, TestError};
 use crate::cluster::{Skew, Status};
@@ -7,32 +7,32 @@ use crate::nemesis::{Effect, Fault, NemesisAction, Turn, isolated, lag_value, sk
 use crate::workload::client::ClientReply;
 use gossip_gloomers_runtime::time::Duration;
 
-/// Restarted nodes that have not answered `init` yet; until they have, the nemesis is busy.
+/// A restart in progress. The nemesis is busy until every restarted node has replied to `init`.
 #[derive(Debug, Default)]
-pub(super) struct Restart {
-    /// Pairs of the client that sent `init` and the node.
+pub(super) struct PendingRestart {
+    /// The outstanding `init` requests, as pairs of client ID and node index.
     awaited: Vec<(usize, usize)>,
-    /// The value to record then.
+    /// The value to record in the history when the restart completes.
     done: Value,
 }
 
-impl Restart {
+impl PendingRestart {
     pub(super) fn is_over(&self) -> bool {
         self.awaited.is_empty()
     }
 
     pub(super) fn awaits(&self, client: usize) -> bool {
-        self.awaited.iter().any(|(asking, _)| *asking == client)
+        self.awaited.iter().any(|(sender, _)| *sender == client)
     }
 }
 
 impl Test<'_> {
-    /// Carries out an operation. A restart completes when [`Test::on_restarted`] has seen every reply.
+    /// Executes a nemesis operation. A restart completes later, once [`Test::on_restarted`] has seen every reply.
     pub(super) fn inject(&mut self, action: NemesisAction) -> Result<(), TestError> {
         let NemesisAction { turn, wanted, effect } = action;
         let f = turn.name();
         self.record_nemesis(f, wanted);
-        self.log.fault_free.on_turn(turn, self.age());
+        self.log.fault_free.on_turn(turn, self.elapsed());
         let everyone = 0..self.config.nodes.len();
         let done = match effect {
             Effect::Cut(grudges) => {
@@ -43,14 +43,14 @@ impl Test<'_> {
                 self.router.network.cut(&[]);
                 Value::keyword("network-healed")
             }
-            Effect::Pause(victims) => self.each(victims, |test, node| Ok(test.pause(node)))?,
-            Effect::Resume => self.each(everyone, |test, node| Ok(test.resume(node)))?,
-            Effect::Kill(victims) => self.each(victims, |test, node| Ok(test.kill(node)))?,
-            Effect::Start => self.each(everyone, Self::start_again)?,
-            Effect::Slow(lags) => self.named(lags, Self::slow),
-            Effect::EndSlow => self.named(everyone.map(|node| (node, Duration::ZERO)), Self::slow),
-            Effect::Skew(skews) => self.named(skews, Self::skew),
-            Effect::EndSkew => self.named(everyone.map(|node| (node, Skew::default())), Self::skew),
+            Effect::Pause(victims) => self.apply_to_nodes(victims, |test, node| Ok(test.pause(node)))?,
+            Effect::Resume => self.apply_to_nodes(everyone, |test, node| Ok(test.resume(node)))?,
+            Effect::Kill(victims) => self.apply_to_nodes(victims, |test, node| Ok(test.kill(node)))?,
+            Effect::Start => self.apply_to_nodes(everyone, Self::restart_node)?,
+            Effect::Slow(lags) => self.apply_with_argument(lags, Self::slow),
+            Effect::EndSlow => self.apply_with_argument(everyone.map(|node| (node, Duration::ZERO)), Self::slow),
+            Effect::Skew(skews) => self.apply_with_argument(skews, Self::skew),
+            Effect::EndSkew => self.apply_with_argument(everyone.map(|node| (node, Skew::default())), Self::skew),
         };
         if self.restart.is_over() {
             self.record_nemesis(f, done);
@@ -60,32 +60,32 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Makes the network lose this share of the messages between servers from now on.
-    pub(super) fn lose_messages(&mut self, share: f64) {
+    /// Sets the fraction of messages between servers that the network drops from now on.
+    pub(super) fn set_message_loss(&mut self, share: f64) {
         self.router.network.lose(share);
-        self.log.fault_free.on_network(share > 0.0 || self.config.duplication > 0.0, self.age());
+        self.log.fault_free.on_network(share > 0.0 || self.config.duplication > 0.0, self.elapsed());
     }
 
-    /// Heals all faults, and pauses.
+    /// Heals all faults and waits for the recovery period.
     pub(super) fn recover(&mut self) -> Result<(), TestError> {
-        let happened = |fault: &Fault| self.nemesis.has(*fault) || self.stepping.began(*fault);
+        let happened = |fault: &Fault| self.nemesis.has(*fault) || self.scenario.has_injected(*fault);
         let faults: Vec<_> = Fault::ALL.into_iter().filter(happened).collect();
         for fault in faults {
             self.inject(fault.end())?;
             self.drain()?;
         }
         self.router.network.end_random_faults();
-        self.log.fault_free.on_network(false, self.age());
-        self.rest(RECOVERY)
+        self.log.fault_free.on_network(false, self.elapsed());
+        self.idle_for(RECOVERY)
     }
 
     /// Handles the result of a restarted node's `init`.
-    pub(super) fn on_restarted(&mut self, client: usize, answer: ClientReply) -> Result<(), TestError> {
+    pub(super) fn on_restarted(&mut self, client: usize, reply: ClientReply) -> Result<(), TestError> {
         self.router.close_client(client);
-        let Some(place) = self.restart.awaited.iter().position(|(asking, _)| *asking == client) else { return Ok(()) };
-        let (_, node) = self.restart.awaited.swap_remove(place);
-        if let Some(what) = self.init_fault(node, answer) {
-            return Err(self.unready(node, format!("{what}, after it was killed and started again")));
+        let index = self.restart.awaited.iter().position(|(sender, _)| *sender == client);
+        let (_, node) = self.restart.awaited.swap_remove(index.expect("the client sent `init` to a restarted node"));
+        if let Some(what) = self.init_problem(node, reply) {
+            return Err(self.startup_error(node, format!("{what} (after it was killed and restarted)")));
         }
         if self.restart.is_over() {
             let done = std::mem::take(&mut self.restart.done);
@@ -94,8 +94,8 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Applies an action to each of the nodes; returns the map of its outcomes.
-    fn each(
+    /// Applies an action to each of the nodes. Returns a map from node ID to the keyword that the action returned.
+    fn apply_to_nodes(
         &mut self,
         nodes: impl IntoIterator<Item = usize>,
         mut act: impl FnMut(&mut Self, usize) -> Result<&'static str, TestError>,
@@ -108,14 +108,15 @@ impl Test<'_> {
         Ok(Value::Map(outcomes))
     }
 
-    /// Applies an action with an argument to each of the nodes; returns the map of the values.
-    fn named<T>(
+    /// Applies an action with a per-node argument. Returns a map from node ID to the value that the action returned.
+    fn apply_with_argument<T>(
         &mut self,
         nodes: impl IntoIterator<Item = (usize, T)>,
         act: fn(&mut Self, usize, T) -> Value,
     ) -> Value {
-        let named = |(node, how): (usize, T)| (Value::str(self.config.nodes[node].as_str()), act(self, node, how));
-        Value::Map(nodes.into_iter().map(named).collect())
+        let apply_with_argument =
+            |(node, argument): (usize, T)| (Value::str(self.config.nodes[node].as_str()), act(self, node, argument));
+        Value::Map(nodes.into_iter().map(apply_with_argument).collect())
     }
 
     fn slow(&mut self, node: usize, lag: Duration) -> Value {
@@ -128,7 +129,7 @@ impl Test<'_> {
         skew_value(skew)
     }
 
-    /// Whether the nemesis can act on a node. One that died by itself is left for the report at the end.
+    /// Returns whether the nemesis can act on a node. A crashed node is left alone, to be reported at the end.
     fn is_running(&mut self, node: usize) -> bool {
         !self.router.down[node] && self.router.cluster.status(node) == Status::Alive
     }
@@ -158,7 +159,7 @@ impl Test<'_> {
         "killed"
     }
 
-    fn start_again(&mut self, node: usize) -> Result<&'static str, TestError> {
+    fn restart_node(&mut self, node: usize) -> Result<&'static str, TestError> {
         if !self.router.down[node] {
             return Ok("already-running");
         }

@@ -1,25 +1,26 @@
-//! How late messages were delivered, which shows a loaded machine.
+//! Measures how late the workbench delivers messages, which reveals an overloaded machine.
 
 use hdrhistogram::Histogram;
 
 use gossip_gloomers_runtime::time::Duration;
 
-/// The 99th percentile is exact to this many digits, at most a hundredth too high, and reaches up to an hour.
+/// The significant digits of the histogram. With two, the 99th percentile is at most 1% too high.
 const DIGITS: u8 = 2;
+/// The largest lateness that the histogram can represent: one hour, in microseconds.
 const MAX_US: u64 = 3_600_000_000;
 
-/// The distribution of actual less due hand-over times.
+/// The distribution of the time between when a message was due and when it was delivered.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Lateness {
     max: Duration,
     total: Duration,
-    /// In microseconds.
+    /// The lateness of each delivery, in microseconds.
     histogram: Histogram<u32>,
 }
 
 impl Default for Lateness {
     fn default() -> Self {
-        let histogram = Histogram::new_with_max(MAX_US, DIGITS).expect("a good range");
+        let histogram = Histogram::new_with_max(MAX_US, DIGITS).expect("the bounds are valid");
         Self { max: Duration::ZERO, total: Duration::ZERO, histogram }
     }
 }
@@ -32,7 +33,7 @@ impl Lateness {
         self.histogram.saturating_record(u64::try_from(late.as_micros()).unwrap_or(u64::MAX));
     }
 
-    /// The mean, the 99th percentile and the maximum in milliseconds; zero without deliveries.
+    /// Returns the mean, the 99th percentile and the maximum in milliseconds, or zeros if nothing was delivered.
     pub fn in_ms(&self) -> [f64; 3] {
         let mean = u32::try_from(self.histogram.len()).ok().and_then(|count| self.total.checked_div(count));
         let p99 = Duration::from_micros(self.histogram.value_at_quantile(0.99)).min(self.max);

@@ -1,34 +1,34 @@
-//! Why operations did not succeed: each reason once, with a count and an example.
+//! Groups failed operations by reason, with a count and an example for each group.
 
 use std::fmt::{self, Display};
 
 use crate::workload::client::Reason;
 
-/// How many reasons are distinguished: a node with ever new ones must not fill the summary.
-const MOST: usize = 40;
+/// The maximum number of distinct reasons, so that a node that keeps producing new ones cannot flood the summary.
+const MAX_REASONS: usize = 40;
 
 /// The errors of operations, grouped by reason.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OperationErrors(Vec<OperationError>);
 
-/// Operations of one name that did not succeed for one reason.
+/// A group of operations of the same type that failed for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OperationError {
-    /// Their name.
+    /// The operation type, such as `read`.
     pub f: &'static str,
-    /// How many there were.
+    /// The number of operations in the group.
     pub count: usize,
-    /// The reason of the first of them, in words.
+    /// The error message of the first operation in the group.
     pub example: String,
-    /// Whether a correct node may answer like this.
+    /// Whether a correct node may return this error.
     pub is_ordinary: bool,
     kind: String,
 }
 
 impl OperationErrors {
-    /// Records an operation that did not succeed for this reason.
+    /// Records a failed operation.
     pub fn note(&mut self, f: &'static str, reason: &Reason) {
-        let kind = if self.0.len() < MOST { reason.kind() } else { "whatever else".to_owned() };
+        let kind = if self.0.len() < MAX_REASONS { reason.kind() } else { "other".to_owned() };
         if let Some(error) = self.0.iter_mut().find(|error| error.f == f && error.kind == kind) {
             error.count += 1;
         } else {
@@ -37,7 +37,7 @@ impl OperationErrors {
         }
     }
 
-    /// All of them, in the order of their first occurrence.
+    /// Returns the groups in order of first occurrence.
     pub fn iter(&self) -> impl Iterator<Item = &OperationError> {
         self.0.iter()
     }
@@ -73,12 +73,12 @@ mod tests {
     }
 
     #[test]
-    fn reasons_without_end_have_a_bound_and_all_are_counted() {
+    fn the_number_of_groups_is_bounded_and_every_error_is_counted() {
         let mut errors = OperationErrors::default();
         for code in 0..1_000 {
             errors.note("read", &Reason::Error { code: Some(code), text: Value::Nil });
         }
-        assert_eq!(errors.iter().count(), MOST + 1);
+        assert_eq!(errors.iter().count(), MAX_REASONS + 1);
         assert_eq!(errors.iter().map(|error| error.count).sum::<usize>(), 1_000);
     }
 }

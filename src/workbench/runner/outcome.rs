@@ -9,108 +9,109 @@ use crate::nemesis::NemesisAction;
 use crate::network::{Counts, Delivery, Journal, Muted, Unread};
 use gossip_gloomers_runtime::time::Duration;
 
-/// A node that died before the test was over.
+/// A node that exited or crashed before the end of the test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Crash {
-    /// Its id.
+    /// The node's ID.
     pub node: String,
-    /// How it ended.
+    /// A description of the exit status.
     pub status: String,
-    /// When that was noticed, in the time of the history.
+    /// When the crash was detected, measured from the start of the history.
     pub after: Duration,
-    /// Its last lines of output.
+    /// The last lines of the node's output.
     pub output_tail: OutputTail,
 }
 
-/// A test that ran, to its end or until it was cut short.
+/// The data recorded by a test that ran to completion or was aborted midway.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Outcome {
-    /// The error that ended it after its first operation; faults may be active and the final operations missing.
+    /// The error that aborted the test after its first operation. If set, faults may still be active and the final
+    /// operations may be missing.
     pub cut_short: Option<TestError>,
-    /// The operations of clients and nemesis.
+    /// The operations of the clients and the nemesis.
     pub history: History,
     /// Message counts.
     pub counts: Counts,
-    /// Nodes found dead at the end: if any, there is a history but no verdict, and the status is 255.
+    /// The nodes that crashed. If there are any, the test has a history but no verdict, and the exit code is 255.
     pub crashes: Vec<Crash>,
-    /// The messages, up to the journal's bounds.
+    /// The recorded messages, up to the journal's size limits.
     pub journal: Journal,
-    /// The requests of clients and their results.
+    /// The clients' requests and their results.
     pub requests: RequestLog,
-    /// The counted work of the test, in roughly microseconds of an idle machine.
+    /// The estimated cost of the test, in approximate microseconds on an idle machine.
     pub work: u64,
-    /// The facts that Maelstrom does not record.
+    /// Additional results that Maelstrom does not record.
     pub extended: Extended,
 }
 
-/// The facts that a test records beyond Maelstrom's results; `:gloomers` in the results.
+/// The results that a test records in addition to Maelstrom's. They are stored under the `:gloomers` key.
 #[derive(Debug, Clone, Default)]
 pub struct Extended {
     /// The seed of every random choice.
     pub seed: u64,
-    /// Whether time was virtual.
+    /// Whether the test ran in virtual time.
     pub virtual_time: bool,
-    /// Whether time was virtual and the real clock decided nothing.
+    /// Whether the test ran in virtual time and never depended on the real clock.
     pub is_exact: bool,
-    /// Whether the same seed gives the same test again.
+    /// Whether running again with the same seed reproduces the test.
     pub is_repeatable: bool,
-    /// How messages reached nodes.
+    /// The delivery model of the network.
     pub delivery: Delivery,
-    /// How many of the requested operations the main phase began.
+    /// How many of the requested operations were invoked in the main phase.
     pub throughput: Throughput,
-    /// How late the workbench delivered messages, which is due to the machine and not to the nodes.
+    /// How late the workbench delivered messages. This measures the machine, not the nodes.
     pub lateness: Lateness,
-    /// Nodes whose output was ignored from a malformed line on.
+    /// The nodes whose output was ignored after they printed an invalid line.
     pub muted: Vec<Muted>,
-    /// Nodes that printed more after a message on the same line, which was ignored.
+    /// The nodes that printed extra text after a message on the same line. The extra text was ignored.
     pub unread: Vec<Unread>,
-    /// Data races that nodes reported on stderr, as a race detector in them does.
+    /// The data races that a race detector in the nodes reported on stderr.
     pub races: Vec<DataRace>,
-    /// Errors of operations, by operation and reason.
+    /// The failed operations, grouped by type and reason.
     pub errors: OperationErrors,
-    /// Nodes whose last read of seq-kv returned an old state.
+    /// The nodes whose last read from seq-kv was stale.
     pub outdated: Vec<StaleReader>,
     /// Whether all replicas were equal at the end; `None` if they were not compared.
     pub convergence: Option<Convergence>,
-    /// Why the test ended early.
+    /// The reason why the test was aborted, if it was.
     pub cut_short: Option<String>,
-    /// Further facts about the run.
+    /// Notes about the run that do not affect the verdict.
     pub remarks: Vec<Remark>,
     /// The bodies of the scenario's requests, which are not in the history.
     pub sent: Vec<String>,
     /// The cause of a failure, if the experiments found one.
     pub cause: Option<Value>,
-    /// The actions of the nemesis, with their times.
+    /// The nemesis operations, with their times.
     pub faults: Vec<(Duration, NemesisAction)>,
 }
 
-/// Why a test did not run to its end; the status is 255.
+/// An error that prevented a test from running to completion. The exit code is 255.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TestError {
     /// A node could not be started.
-    #[error("{node} cannot be started: {source}")]
+    #[error("could not start {node}: {source}")]
     Start {
-        /// Its id.
+        /// The node's ID.
         node: String,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A node did not answer `init` or the set-up request.
+    /// A node did not reply correctly to `init` or to the setup request.
     #[error("{node} {what}")]
     Unready {
-        /// Its id.
+        /// The node's ID.
         node: String,
-        /// A description of its failure, which follows its name.
+        /// A description of the problem, worded to follow the node's ID.
         what: String,
-        /// Its last lines of output.
+        /// The last lines of the node's output.
         output_tail: OutputTail,
     },
-    /// Every node has ended by itself. A test that comes so far has an outcome, which says how each did.
-    #[error("every node is dead")]
+    /// Every node has crashed. The test still has an outcome, which describes each crash.
+    #[error("every node has crashed")]
     Deserted,
-    /// It cannot be run like this.
+    /// The configuration is invalid, or the program cannot be run.
     #[error("{0}")]
     InvalidConfig(String),
     /// The test was stopped.
@@ -119,7 +120,7 @@ pub enum TestError {
 }
 
 impl TestError {
-    /// Whether the user or the caller ended the test, so that the error says nothing about the nodes.
+    /// Returns whether the user or the caller stopped the test, in which case the nodes are not at fault.
     pub(crate) const fn is_requested(&self) -> bool {
         matches!(self, Self::Halt(Halt::Interrupted | Halt::Stopped))
     }

@@ -1,4 +1,4 @@
-//! Remarks: facts about a run that are worth knowing and do not change its verdict.
+//! Remarks: notes about a run that are worth knowing but do not affect its verdict.
 
 use std::fmt;
 
@@ -7,19 +7,19 @@ use crate::check::Caveat;
 /// A remark on a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Remark {
-    /// A program ran in virtual time, and the real clock decided nothing.
+    /// A program ran in virtual time and never depended on the real clock.
     Exact,
     /// The nemesis partitioned the network, but no message was dropped.
     PartitionsDroppedNothing,
-    /// The workload looks for races, but its operations ran one after the other.
+    /// The workload looks for races, but no two operations were concurrent.
     NoOverlap(OverlapRemedy),
     /// A part of the requested property was not checked.
     NotChecked(Caveat),
-    /// A sentence from the cluster, the network, the run's folder or the explanations, which is only passed on.
+    /// A preformatted message from the cluster, the network, the run's folder or the explanations.
     Reported(String),
 }
 
-/// The option that makes operations overlap.
+/// The option to change so that operations overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OverlapRemedy {
     /// There is only one client thread.
@@ -31,7 +31,7 @@ pub enum OverlapRemedy {
 }
 
 impl Remark {
-    /// Whether reports for people show it. They say how to repeat an exact run instead of [`Remark::Exact`].
+    /// Returns whether human-readable reports show this remark. They replace [`Remark::Exact`] with a replay command.
     pub fn is_shown(&self) -> bool {
         *self != Self::Exact
     }
@@ -40,14 +40,14 @@ impl Remark {
 impl fmt::Display for Remark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Exact => f.write_str("the real clock decided nothing: the same seed gives the same test"),
+            Self::Exact => f.write_str("the run never depended on the real clock, so the same seed reproduces it"),
             Self::PartitionsDroppedNothing => {
-                f.write_str("no partition dropped any message: test with more nodes, or for longer")
+                f.write_str("the partitions did not drop any messages; try more nodes or a longer test")
             }
             Self::NoOverlap(remedy) => {
                 let remedy = match remedy {
                     OverlapRemedy::Concurrency => "add clients with --concurrency",
-                    OverlapRemedy::Jitter => "let operations take time with --jitter quiet",
+                    OverlapRemedy::Jitter => "use --jitter quiet so that operations take time",
                     OverlapRemedy::Rate => "raise --rate",
                 };
                 write!(f, "no two operations overlapped, so this test could not find a race between them; {remedy}")

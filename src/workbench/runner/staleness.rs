@@ -1,23 +1,23 @@
-//! Nodes whose last read of seq-kv was stale, which seq-kv allows and a counter must take into account.
+//! Reports nodes whose last read from seq-kv was stale. seq-kv allows stale reads, so a counter must handle them.
 
 use std::fmt::{self, Display};
 
 use crate::services::StaleRead;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// A node whose last read of some key of seq-kv was stale, in times of the history.
+/// A node whose last read of some seq-kv key was stale. Times are measured from the start of the history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StaleReader {
-    /// The node's id.
+    /// The node's ID.
     pub node: String,
-    /// When the state that it read was created.
+    /// When the state that the node read was created.
     pub state: Duration,
-    /// When it read it.
+    /// When the node read that state.
     pub read: Duration,
 }
 
 impl StaleReader {
-    /// Converts to times of a history that began at `zero`.
+    /// Converts the times of a stale read so that they are measured from `zero`.
     pub(super) fn of(node: &str, StaleRead { state, read }: StaleRead, zero: Time) -> Self {
         Self { node: node.to_owned(), state: state.since(zero), read: read.since(zero) }
     }
@@ -29,8 +29,8 @@ impl Display for StaleReader {
         let (state, read) = (state.as_secs_f64(), read.as_secs_f64());
         write!(
             f,
-            "{node} read seq-kv's state of {state:.1} s at {read:.1} s, though it had been written again since; \
-             after a write of its own that changes a value, it would have been shown the newest"
+            "{node} got a stale read from seq-kv at {read:.1} s: it saw the state as of {state:.1} s, which had since \
+             been overwritten. A node sees the latest state after it makes a write that changes a value"
         )
     }
 }
@@ -40,9 +40,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outdated_read_is_told_in_times_of_the_history() {
+    fn a_stale_read_is_reported_in_history_time() {
         let read = StaleRead { state: Time::from_millis(13_300), read: Time::from_millis(32_200) };
         let text = StaleReader::of("n1", read, Time::from_millis(1_000)).to_string();
-        assert!(text.starts_with("n1 read seq-kv's state of 12.3 s at 31.2 s, "), "{text}");
+        assert!(
+            text.starts_with("n1 got a stale read from seq-kv at 31.2 s: it saw the state as of 12.3 s,"),
+            "{text}"
+        );
     }
 }

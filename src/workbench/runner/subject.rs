@@ -1,4 +1,4 @@
-//! The nodes under test, and the one function that builds a cluster of them.
+//! Selects the nodes under test and builds a cluster of them.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -14,59 +14,59 @@ use crate::cluster::traced::TracedCluster;
 use crate::cluster::{Cluster, Halt, can_trace};
 use crate::network::jitter::Jitter;
 
-/// The nodes that a test runs.
+/// The implementation under test.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Subject {
-    /// This crate's node for the workload.
+    /// The built-in node for the workload.
     #[default]
     Builtin,
     /// An executable, with its path as the user gave it.
     Program(PathBuf),
-    /// Nodes in this process that the test kit or a test supplies. No command line can name them.
-    Engines(Factory),
+    /// In-process nodes supplied by the test kit or by a test. These cannot be selected on the command line.
+    Engines(ClusterFactory),
 }
 
-/// Creates simulated nodes from their number, the seed and their arguments.
+/// Creates a simulated cluster from the node count, the seed and the nodes' arguments.
 #[derive(Clone)]
-pub struct Factory(Arc<Create>);
+pub struct ClusterFactory(Arc<CreateCluster>);
 
-type Create = dyn Fn(usize, u64, &[String]) -> Result<SimulatedCluster, String> + Send + Sync;
+type CreateCluster = dyn Fn(usize, u64, &[String]) -> Result<SimulatedCluster, String> + Send + Sync;
 
-impl PartialEq for Factory {
+impl PartialEq for ClusterFactory {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-impl Eq for Factory {}
+impl Eq for ClusterFactory {}
 
-impl fmt::Debug for Factory {
+impl fmt::Debug for ClusterFactory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Factory")
+        f.write_str("ClusterFactory")
     }
 }
 
 impl Subject {
-    /// Nodes that `create` makes from their number, the seed and their arguments.
+    /// Returns in-process nodes that `create` builds from the node count, the seed and the nodes' arguments.
     pub fn engines(
         create: impl Fn(usize, u64, &[String]) -> Result<SimulatedCluster, String> + Send + Sync + 'static,
     ) -> Self {
-        Self::Engines(Factory(Arc::new(create)))
+        Self::Engines(ClusterFactory(Arc::new(create)))
     }
 
-    /// The program that `--bin` names, or the built-in node if the option is absent.
+    /// Returns the program given by `--bin`, or the built-in node if the option is absent.
     pub fn of_bin(bin: Option<&String>) -> Self {
         bin.map_or(Self::Builtin, |bin| Self::Program(bin.into()))
     }
 
-    /// The path of the executable, if the nodes are a program.
+    /// Returns the path of the executable if the nodes are an external program.
     pub fn program(&self) -> Option<&Path> {
         if let Self::Program(path) = self { Some(path) } else { None }
     }
 }
 
-/// The resources that a test may use outside this process. By default a test leaves no files and runs in virtual time
-/// only.
+/// The operating system resources that a test may use. With the defaults, a test leaves no files behind and can run
+/// only in virtual time.
 #[derive(Debug, Default)]
 pub struct Host<'a> {
     /// An existing folder for the nodes' stderr.
@@ -75,35 +75,35 @@ pub struct Host<'a> {
     pub data: Option<PathBuf>,
     /// Whether to copy the nodes' stderr to our own.
     pub log_stderr: bool,
-    /// The signal handlers that processes in real time need.
+    /// The signal handlers, which are required to run processes in real time.
     pub interrupts: Option<&'a Interrupts>,
 }
 
-/// Without the command there are no processes in real time, and so no signal handlers.
+/// A placeholder: without the `command` feature, tests never run in real time and need no signal handlers.
 #[cfg(not(feature = "command"))]
 #[derive(Debug)]
 pub enum Interrupts {}
 
 impl TestConfig {
-    /// Names the nodes for a report: the program's path, or `built-in echo node (no --bin)`.
+    /// Describes the nodes for a report: the program's path, or for example `built-in echo node (no --bin)`.
     pub fn tested(&self) -> String {
         match &self.subject {
             Subject::Builtin => format!("built-in {} node (no --bin)", self.workload.name()),
             Subject::Program(path) => path.display().to_string(),
-            Subject::Engines(_) => "nodes in this process".to_owned(),
+            Subject::Engines(_) => "in-process nodes".to_owned(),
         }
     }
 
-    /// The jitter of this test unless the user chooses one. A program needs it: without jitter its operations take no
-    /// virtual time, so they never overlap and no race can show.
+    /// Returns the jitter to use if the user does not choose one. Programs need jitter: without it their operations
+    /// take no virtual time, so they never overlap and no race can occur.
     pub const fn default_jitter(&self) -> Jitter {
         if self.virtual_time && matches!(self.subject, Subject::Program(_)) { Jitter::Quiet } else { Jitter::None }
     }
 
-    /// Builds the cluster of this test, with no node started yet. Dropping the cluster ends its processes.
+    /// Builds the cluster for this test without starting any node. Dropping the cluster kills its processes.
     ///
     /// # Errors
-    /// The program cannot be executed or traced, or the nodes reject their arguments.
+    /// Fails if the program cannot be executed or traced, or if the nodes reject their arguments.
     pub fn cluster<'a>(&self, host: &Host<'a>) -> Result<Box<dyn Cluster + 'a>, TestError> {
         if self.virtual_time && self.subject.program().is_none() {
             return Ok(Box::new(self.simulated_cluster()?));
@@ -120,24 +120,24 @@ impl TestConfig {
         Ok(Box::new(Processes::new(launch, self.nodes.clone(), interrupts).map_err(Halt::Io)?))
     }
 
-    /// Builds the cluster of nodes that run in this process.
+    /// Builds a cluster of in-process nodes.
     ///
     /// # Errors
-    /// The nodes reject their arguments, or they are a program.
+    /// Fails if the nodes reject their arguments or are an external program.
     pub fn simulated_cluster(&self) -> Result<SimulatedCluster, TestError> {
         let Self { seed, arguments, .. } = self;
         let cluster = match &self.subject {
             Subject::Builtin => engines(*self.workload.node(), self.nodes.len(), *seed, arguments, self.durable),
-            Subject::Engines(Factory(create)) => create(self.nodes.len(), *seed, arguments),
-            Subject::Program(_) => Err("a program does not run in this process; use Simulation::run".to_owned()),
+            Subject::Engines(ClusterFactory(create)) => create(self.nodes.len(), *seed, arguments),
+            Subject::Program(_) => Err("an external program cannot run in-process; use Simulation::run".to_owned()),
         };
         cluster.map_err(TestError::InvalidConfig)
     }
 
-    /// The executable of the nodes. The built-in nodes are a subcommand of the running program.
+    /// Returns the path of the nodes' executable. The built-in nodes are a subcommand of the current executable.
     ///
     /// # Errors
-    /// It cannot be executed.
+    /// Fails if the file cannot be executed.
     pub fn executable(&self) -> Result<PathBuf, TestError> {
         let path = match self.subject.program() {
             Some(bin) => executable(bin).map_err(|why| format!("{} cannot be executed: {why}", bin.display())),

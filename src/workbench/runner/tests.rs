@@ -1,4 +1,4 @@
-//! Whole tests in virtual time, on nodes that are closures.
+//! Complete tests in virtual time, on nodes implemented as closures.
 
 mod calibration;
 
@@ -10,18 +10,18 @@ use std::rc::Rc;
 use serde_json::{Value as Json, json};
 
 use super::*;
-use crate::cluster::Halt;
+use crate::cluster::{Halt, OutputTail, Status};
 use crate::edn::Value;
-use crate::history::{OpKind, Process};
+use crate::history::{Op, OpKind, Process};
 use crate::nemesis::Fault;
 use crate::network::{Delivery, Latency, Shape, Traffic};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Time;
 
-/// A node: what it prints on a message, or (given null) when its alarm goes off.
+/// A node: returns the lines to print in response to a message, or to its alarm if the argument is null.
 type Script = Box<dyn FnMut(&Json) -> Vec<String>>;
 
-/// Nodes that answer within no time, on a clock that jumps.
+/// A cluster of nodes that reply instantly, on a virtual clock.
 struct Scripted {
     clock: Rc<Cell<Time>>,
     /// When each node next wants to be woken.
@@ -30,11 +30,11 @@ struct Scripted {
     printed: VecDeque<(usize, String)>,
     dead: Vec<usize>,
     paused: Vec<usize>,
-    /// Nodes that die as soon as a client asks them anything after `init`.
-    frail: Vec<usize>,
-    /// Those of them whose end has not been taken notice of.
+    /// The nodes that crash on their first request after `init`.
+    crashing: Vec<usize>,
+    /// The crashed nodes that have not been reported yet.
     ended: VecDeque<usize>,
-    /// Until when the first node takes no line.
+    /// The first node accepts no input until this time.
     full_until: Time,
 }
 
@@ -50,7 +50,7 @@ impl Scripted {
             printed: VecDeque::new(),
             dead: Vec::new(),
             paused: Vec::new(),
-            frail: Vec::new(),
+            crashing: Vec::new(),
             ended: VecDeque::new(),
             full_until: Time::ZERO,
         }
@@ -74,9 +74,9 @@ impl Cluster for Scripted {
 
     fn deliver(&mut self, node: usize, line: &[u8]) {
         let message = serde_json::from_slice(line).expect("the network writes JSON");
-        let is_frail = self.frail.contains(&node);
-        assert!(!self.dead.contains(&node) || is_frail, "a killed node is left alone");
-        if is_frail && kind_of(&message) != "init" {
+        let is_crashing = self.crashing.contains(&node);
+        assert!(!self.dead.contains(&node) || is_crashing, "nothing is delivered to a killed node");
+        if is_crashing && kind_of(&message) != "init" {
             if !self.dead.contains(&node) {
                 self.dead.push(node);
                 self.ended.push_back(node);
@@ -160,7 +160,7 @@ fn echo(_: usize) -> Script {
     })
 }
 
-/// Broadcast straight to everyone, once.
+/// A broadcast node that sends each value directly to every peer, without retries.
 fn broadcast(count: usize) -> impl FnMut(usize) -> Script {
     move |me| {
         let mut seen: Vec<Json> = Vec::new();
@@ -173,9 +173,9 @@ fn broadcast(count: usize) -> impl FnMut(usize) -> Script {
                 "broadcast" => {
                     seen.push(news.clone());
                     let body = json!({"type": "news", "message": news});
-                    let tell = |peer| json!({"src": format!("n{me}"), "dest": format!("n{peer}"), "body": body});
+                    let message_to = |peer| json!({"src": format!("n{me}"), "dest": format!("n{peer}"), "body": body});
                     let peers = (0..count).filter(|peer| *peer != me);
-                    let mut lines: Vec<String> = peers.map(|peer| tell(peer).to_string()).collect();
+                    let mut lines: Vec<String> = peers.map(|peer| message_to(peer).to_string()).collect();
                     lines.push(reply(message, json!({"type": "broadcast_ok"})));
                     lines
                 }
@@ -197,8 +197,8 @@ fn count(outcome: &Outcome, kind: OpKind) -> usize {
 }
 
 #[test]
-fn a_whole_echo_test_passes_in_virtual_time() {
-    let outcome = test(&config(3), WorkloadKind::Echo, &mut Scripted::new(3, echo)).expect("it runs");
+fn an_echo_test_passes_in_virtual_time() {
+    let outcome = test(&config(3), WorkloadKind::Echo, &mut Scripted::new(3, echo)).expect("the test runs");
     let invoked = count(&outcome, OpKind::Invoke);
     assert!((740..870).contains(&invoked), "{invoked}");
     assert_eq!(count(&outcome, OpKind::Ok), invoked);
@@ -210,10 +210,10 @@ fn a_whole_echo_test_passes_in_virtual_time() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_history_and_another_another() {
+fn the_seed_determines_the_history() {
     let history = |seed| {
         let config = TestConfig { seed, nemesis: vec![Fault::Partition], ..config(5) };
-        test(&config, WorkloadKind::Broadcast, &mut Scripted::new(5, broadcast(5))).expect("it runs").history
+        test(&config, WorkloadKind::Broadcast, &mut Scripted::new(5, broadcast(5))).expect("the test runs").history
     };
     assert!(history(1) == history(1));
     assert!(history(1) != history(2));
@@ -222,7 +222,7 @@ fn the_same_seed_gives_the_same_history_and_another_another() {
 #[test]
 fn broadcast_sets_up_a_topology_and_reads_once_per_thread_ten_seconds_after_the_end() {
     let mut cluster = Scripted::new(5, broadcast(5));
-    let outcome = test(&config(5), WorkloadKind::Broadcast, &mut cluster).expect("it runs");
+    let outcome = test(&config(5), WorkloadKind::Broadcast, &mut cluster).expect("the test runs");
     let (before, last): (Vec<_>, Vec<_>) = outcome.history.ops().iter().partition(|op| op.extra.is_empty());
     assert_eq!(last.len(), 10);
     assert!(last[0].time - before[before.len() - 1].time >= 10_000_000_000);
@@ -240,7 +240,7 @@ fn clients_are_delayed_by_held_messages_only_under_held_delivery() {
         let latency = Latency { shape: Shape::Constant, mean_ms: 100 };
         let config = TestConfig { latency, delivery, ..config(5) };
         let mut cluster = Scripted::new(5, broadcast(5));
-        let history = test(&config, WorkloadKind::Broadcast, &mut cluster).expect("it runs").history;
+        let history = test(&config, WorkloadKind::Broadcast, &mut cluster).expect("the test runs").history;
         let mut begun = std::collections::BTreeMap::new();
         let mut slowest = 0;
         for op in history.ops() {
@@ -256,16 +256,16 @@ fn clients_are_delayed_by_held_messages_only_under_held_delivery() {
 }
 
 #[test]
-fn partitions_cut_what_passes_between_nodes_and_end_with_a_heal() {
+fn partitions_drop_server_messages_and_are_healed_at_the_end() {
     let config = TestConfig { nemesis: vec![Fault::Partition], ..config(5) };
     let mut cluster = Scripted::new(5, broadcast(5));
-    let outcome = test(&config, WorkloadKind::Broadcast, &mut cluster).expect("it runs");
+    let outcome = test(&config, WorkloadKind::Broadcast, &mut cluster).expect("the test runs");
     assert!(outcome.counts.servers.recv < outcome.counts.servers.send);
     assert_eq!(outcome.counts.clients.recv, outcome.counts.clients.send);
-    let acts: Vec<_> = outcome.history.ops().iter().filter(|op| op.process == Process::Nemesis).collect();
-    assert_eq!(acts.len() % 2, 0);
-    assert!(acts[0].f == "start-partition" && acts[0].time < 20_000_000);
-    assert_eq!(acts[acts.len() - 1].value, Value::Keyword("network-healed".into()));
+    let nemesis_ops: Vec<_> = outcome.history.ops().iter().filter(|op| op.process == Process::Nemesis).collect();
+    assert_eq!(nemesis_ops.len() % 2, 0);
+    assert!(nemesis_ops[0].f == "start-partition" && nemesis_ops[0].time < 20_000_000);
+    assert_eq!(nemesis_ops[nemesis_ops.len() - 1].value, Value::Keyword("network-healed".into()));
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn a_late_reply_to_a_replaced_client_mutes_the_node() {
             if asked.len() == 2 { vec![reply(&asked[0], json!({"type": "echo_ok", "echo": 1}))] } else { vec![] }
         })
     };
-    let outcome = test(&config(1), WorkloadKind::Echo, &mut Scripted::new(1, script)).expect("it runs");
+    let outcome = test(&config(1), WorkloadKind::Echo, &mut Scripted::new(1, script)).expect("the test runs");
     assert_eq!(outcome.extended.muted.len(), 1);
     assert!(outcome.extended.muted[0].late_reply);
     let infos: Vec<_> = outcome.history.ops().iter().filter(|op| op.kind == OpKind::Info).collect();
@@ -290,7 +290,7 @@ fn a_late_reply_to_a_replaced_client_mutes_the_node() {
 }
 
 #[test]
-fn a_reusable_client_goes_on_after_a_time_out() {
+fn a_reusable_client_is_kept_after_a_timeout() {
     let script = |_: usize| -> Script {
         let mut asked = Vec::new();
         Box::new(move |message| {
@@ -303,8 +303,8 @@ fn a_reusable_client_goes_on_after_a_time_out() {
             Vec::new()
         })
     };
-    let outcome = test(&config(1), WorkloadKind::UniqueIds, &mut Scripted::new(1, script)).expect("it runs");
-    assert_eq!(count(&outcome, OpKind::Info), 2, "five seconds each, and none begins after eight");
+    let outcome = test(&config(1), WorkloadKind::UniqueIds, &mut Scripted::new(1, script)).expect("the test runs");
+    assert_eq!(count(&outcome, OpKind::Info), 2, "each times out after 5 s, and none is invoked after 8 s");
 }
 
 #[test]
@@ -321,63 +321,63 @@ fn silence_garbage_or_an_error_instead_of_init_ok_ends_the_test() {
 }
 
 #[test]
-fn a_node_found_dead_at_the_end_is_a_crash_with_a_history() {
+fn a_crash_is_reported_along_with_the_history() {
     let config = TestConfig { time_limit: Duration::from_secs(1), ..config(2) };
     let mut cluster = Scripted::new(2, echo);
-    cluster.frail = vec![1];
+    cluster.crashing = vec![1];
     let outcome = test(&config, WorkloadKind::Echo, &mut cluster);
     assert!(outcome.is_ok_and(|outcome| outcome.crashes.len() == 1 && !outcome.history.ops().is_empty()));
 }
 
 #[test]
-fn a_node_that_takes_no_line_holds_up_its_own_deliveries_and_loses_none() {
+fn a_blocked_node_delays_only_its_own_messages_and_loses_none() {
     let mut cluster = Scripted::new(2, echo);
     cluster.full_until = Time::from_millis(3_005);
-    let outcome = test(&config(2), WorkloadKind::Echo, &mut cluster).expect("it runs");
+    let outcome = test(&config(2), WorkloadKind::Echo, &mut cluster).expect("the test runs");
     let [_, p99, max] = outcome.extended.lateness.in_ms();
-    assert!(p99 <= 0.0 && max >= 3_000.0, "all but the first node's init are in time: {p99}, {max}");
+    assert!(p99 <= 0.0 && max >= 3_000.0, "only the first node's init is late: {p99}, {max}");
     assert_eq!(count(&outcome, OpKind::Ok), count(&outcome, OpKind::Invoke));
 }
 
 #[test]
-fn killed_nodes_are_given_init_again_and_all_run_in_the_final_phase() {
+fn killed_nodes_are_reinitialized_and_all_nodes_run_in_the_final_phase() {
     let config =
         TestConfig { nemesis: vec![Fault::Kill, Fault::Pause], time_limit: Duration::from_secs(60), ..config(5) };
     let mut cluster = Scripted::new(5, broadcast(5));
-    let outcome = test(&config, WorkloadKind::Broadcast, &mut cluster).expect("it runs");
+    let outcome = test(&config, WorkloadKind::Broadcast, &mut cluster).expect("the test runs");
     assert!(outcome.crashes.is_empty(), "{:?}", outcome.crashes);
-    let acts: Vec<_> = outcome.history.ops().iter().filter(|op| op.process == Process::Nemesis).collect();
-    for pair in acts.chunks(2) {
-        assert_eq!(pair[0].f, pair[1].f, "the nemesis does one thing at a time");
+    let nemesis_ops: Vec<_> = outcome.history.ops().iter().filter(|op| op.process == Process::Nemesis).collect();
+    for pair in nemesis_ops.chunks(2) {
+        assert_eq!(pair[0].f, pair[1].f, "nemesis operations do not overlap");
         assert!(matches!(pair[0].value, Value::Keyword(_) | Value::Nil) && matches!(pair[1].value, Value::Map(_)));
     }
-    let last: Vec<_> = acts[acts.len() - 4..].iter().map(|op| &*op.f).collect();
+    let last: Vec<_> = nemesis_ops[nemesis_ops.len() - 4..].iter().map(|op| &*op.f).collect();
     assert_eq!(last, ["resume", "resume", "start", "start"]);
-    let said = |f: &str, outcome: &'static str| {
-        let outcomes = acts.iter().filter(|op| op.f == f).filter_map(|op| op.value.entries()).flatten();
-        outcomes.filter(|(_, said)| *said == Value::keyword(outcome)).count()
+    let reported = |f: &str, outcome: &'static str| {
+        let outcomes = nemesis_ops.iter().filter(|op| op.f == f).filter_map(|op| op.value.entries()).flatten();
+        outcomes.filter(|(_, reported)| *reported == Value::keyword(outcome)).count()
     };
-    assert!(said("kill", "killed") > 0);
-    assert_eq!(said("kill", "killed"), said("start", "started"));
-    assert!(said("pause", "paused") > 0);
+    assert!(reported("kill", "killed") > 0);
+    assert_eq!(reported("kill", "killed"), reported("start", "started"));
+    assert!(reported("pause", "paused") > 0);
     assert_eq!(outcome.history.ops().iter().filter(|op| op.is_final() && op.kind == OpKind::Ok).count(), 5);
     assert!(count(&outcome, OpKind::Info) + count(&outcome, OpKind::Fail) > 0, "some operations failed");
 }
 
 #[test]
-fn a_node_that_died_by_itself_is_not_restarted_by_the_nemesis() {
+fn the_nemesis_does_not_restart_a_crashed_node() {
     let config = TestConfig { nemesis: vec![Fault::Kill], time_limit: Duration::from_secs(30), ..config(3) };
     let mut cluster = Scripted::new(3, echo);
-    cluster.frail = vec![1];
-    let outcome = test(&config, WorkloadKind::Echo, &mut cluster).expect("it runs");
+    cluster.crashing = vec![1];
+    let outcome = test(&config, WorkloadKind::Echo, &mut cluster).expect("the test runs");
     assert_eq!(outcome.crashes.iter().map(|crash| &*crash.node).collect::<Vec<_>>(), ["n1"]);
 }
 
 #[test]
-fn a_test_ends_when_every_node_has_ended_by_itself() {
+fn a_test_ends_when_every_node_has_crashed() {
     let config = TestConfig { time_limit: Duration::from_secs(60), ..config(3) };
     let mut cluster = Scripted::new(3, echo);
-    cluster.frail = vec![0, 1, 2];
+    cluster.crashing = vec![0, 1, 2];
     let outcome = test(&config, WorkloadKind::Echo, &mut cluster).expect("a history");
     assert_eq!(outcome.crashes.len(), 3);
     let last = outcome.history.ops().last().expect("an operation");
@@ -385,17 +385,17 @@ fn a_test_ends_when_every_node_has_ended_by_itself() {
 }
 
 #[test]
-fn a_test_goes_on_while_the_nemesis_will_start_a_node_again() {
+fn a_test_continues_while_a_killed_node_awaits_its_restart() {
     let config = TestConfig { nemesis: vec![Fault::Kill], time_limit: Duration::from_secs(30), ..config(2) };
     let mut cluster = Scripted::new(2, echo);
-    cluster.frail = vec![1];
-    let outcome = test(&config, WorkloadKind::Echo, &mut cluster).expect("it runs");
+    cluster.crashing = vec![1];
+    let outcome = test(&config, WorkloadKind::Echo, &mut cluster).expect("the test runs");
     let killed = Value::Map(vec![(Value::str("n0"), Value::keyword("killed"))]);
     let kills = outcome
         .history
         .ops()
         .iter()
         .filter(|op| op.value.entries().is_some_and(|all| all.contains(&killed.entries().expect("a map")[0])));
-    assert!(kills.count() > 1, "n0 was killed while n1 was dead, and lived again");
+    assert!(kills.count() > 1, "n0 was killed and restarted after n1 had crashed");
     assert_eq!(outcome.crashes.len(), 1);
 }

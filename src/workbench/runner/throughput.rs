@@ -1,24 +1,24 @@
-//! How many of the requested operations the main phase began, and the cause of a shortfall.
+//! Compares the number of invoked operations with the requested rate, and explains a shortfall.
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// The least share of the requested operations that must begin for the test to count as the one requested.
-const ENOUGH: f64 = 0.8;
-/// The gaps between operations are random: up to this many standard deviations fewer than asked for are no shortfall.
-const CHANCE: f64 = 3.0;
-/// The standard deviation of a gap that is uniform up to twice its mean, in means.
-const SPREAD: f64 = 0.577;
-/// The longest mean time of an operation that ordinary round trips explain: some 30 calls of a service.
-const ROUND_TRIPS: Duration = Duration::from_millis(25);
+/// The fraction of the requested operations that must be invoked for the test to count as having reached its rate.
+const MIN_FRACTION: f64 = 0.8;
+/// The number of standard deviations by which the count may fall short, since the gaps between operations are random.
+const TOLERATED_DEVIATIONS: f64 = 3.0;
+/// The standard deviation of a gap relative to its mean. Gaps are uniform between zero and twice the mean.
+const GAP_DEVIATION: f64 = 0.577;
+/// The longest mean operation latency that ordinary round trips can explain: about 30 calls to a service.
+const MAX_PROMPT_LATENCY: Duration = Duration::from_millis(25);
 
-/// Figures of the main phase.
+/// Throughput statistics of the main phase.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Throughput {
-    /// The expected number of operations: rate times limit.
+    /// The expected number of operations: the rate multiplied by the time limit.
     pub asked: f64,
-    /// The number of operations that clients began.
+    /// The number of operations that clients invoked.
     pub begun: u64,
-    /// From the first operation, a client's or the nemesis', until nothing was outstanding at the end.
+    /// The time from the first client or nemesis operation until the last one completed.
     pub lasted: Duration,
     /// The time limit.
     pub limit: Duration,
@@ -26,27 +26,27 @@ pub struct Throughput {
     pub threads: usize,
     /// How long an operation was due while no thread was free.
     pub saturated: Duration,
-    /// From the first operation, of a client or the nemesis, to the first of a client.
+    /// The time from the start of the first client or nemesis operation to the start of the first client operation.
     pub late_start: Duration,
     /// The total time that operations were overdue, for any reason.
     pub overdue: Duration,
 }
 
 impl Throughput {
-    /// Operations begun and expected: `1969 of about 2000 operations in 20.0 s`.
+    /// Formats the invoked and expected counts, as in `1969 of about 2000 operations in 20.0 s`.
     pub fn in_words(&self) -> String {
         let Self { asked, begun, lasted, .. } = self;
         let decimals = usize::from(*asked < 10.0 && asked.fract() > 0.0);
         format!("{begun} of about {asked:.decimals$} operations in {:.1} s", lasted.as_secs_f64())
     }
 
-    /// The figures before the first operation.
+    /// Returns the initial statistics for a test with the given rate, time limit and thread count.
     pub(super) fn asked(rate: f64, limit: Duration, threads: usize) -> Self {
         Self { asked: rate * limit.as_secs_f64(), limit, threads, ..Self::default() }
     }
 
-    /// Records that a client begins an operation that was due at `due`.
-    pub(super) fn on_begin(&mut self, due: Option<Time>, phase_began: Option<Time>, now: Time) {
+    /// Records that a client invokes an operation that was due at `due`.
+    pub(super) fn on_invoke(&mut self, due: Option<Time>, phase_began: Option<Time>, now: Time) {
         if self.begun == 0 {
             self.late_start = phase_began.map_or(Duration::ZERO, |began| now.since(began));
         } else {
@@ -55,30 +55,32 @@ impl Throughput {
         self.begun += 1;
     }
 
-    /// Records a time in which an operation was due and no thread was free.
+    /// Records an interval in which an operation was due but no thread was free.
     pub(super) fn on_busy(&mut self, from: Time, to: Time) {
         self.saturated += to.since(from);
     }
 
-    /// Whether the clients began an operation every [`ROUND_TRIPS`] each, or more often. A few clients cannot reach a
-    /// rate of 1,000 if each operation takes some milliseconds, in Maelstrom as here.
+    /// Returns whether each client invoked an operation at least once per [`MAX_PROMPT_LATENCY`] on average. Here as in
+    /// Maelstrom, a few clients cannot reach a rate of 1,000 if each operation takes several milliseconds.
     #[expect(clippy::cast_precision_loss, reason = "counts of operations")]
     pub(crate) fn has_prompt_answers(&self) -> bool {
-        self.begun as f64 >= self.threads as f64 * self.limit.div_duration_f64(ROUND_TRIPS)
+        self.begun as f64 >= self.threads as f64 * self.limit.div_duration_f64(MAX_PROMPT_LATENCY)
     }
 
-    /// The cause if significantly fewer operations began than requested; otherwise `None`.
+    /// Returns an explanation if significantly fewer operations were invoked than requested.
     #[expect(clippy::cast_precision_loss, reason = "counts of operations")]
     pub fn shortfall(&self) -> Option<String> {
         let begun = self.begun as f64;
-        if begun >= (self.asked * ENOUGH).min(self.asked - CHANCE * SPREAD * self.asked.sqrt()) {
+        if begun
+            >= (self.asked * MIN_FRACTION).min(self.asked - TOLERATED_DEVIATIONS * GAP_DEVIATION * self.asked.sqrt())
+        {
             return None;
         }
         let half_of_missing = self.limit.mul_f64((1.0 - begun / self.asked) / 2.0);
         let late = self.overdue.saturating_sub(self.saturated);
-        Some(if self.lasted < self.limit.mul_f64(ENOUGH) {
+        Some(if self.lasted < self.limit.mul_f64(MIN_FRACTION) {
             let (lasted, limit) = (self.lasted.as_secs_f64(), self.limit.as_secs_f64());
-            format!("the main phase was ended after {lasted:.1} s of {limit:.0} s")
+            format!("the main phase was stopped after {lasted:.1} s of {limit:.0} s")
         } else if self.saturated >= half_of_missing {
             let threads = match self.threads {
                 1 => "the only client thread was".to_owned(),
@@ -86,14 +88,13 @@ impl Throughput {
             };
             let saturated = self.saturated.as_secs_f64();
             format!(
-                "{threads} busy for {saturated:.1} s while operations were due: the answers they waited for came late \
-                 or never"
+                "{threads} busy for {saturated:.1} s while operations were due, because replies were late or missing"
             )
         } else if self.late_start >= half_of_missing {
-            format!("the first operation began {:.1} s late", self.late_start.as_secs_f64())
+            format!("the first operation started {:.1} s late", self.late_start.as_secs_f64())
         } else {
             let late = late.as_secs_f64();
-            format!("this machine is too slow or too busy: operations began {late:.1} s late in sum")
+            format!("this machine is too slow or too busy: operations were delayed by {late:.1} s in total")
         })
     }
 }
@@ -109,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn four_fifths_of_what_was_asked_are_enough() {
+    fn four_fifths_of_the_requested_operations_are_enough() {
         assert_eq!(run(2100).shortfall(), None);
         assert_eq!(run(1600).shortfall(), None);
         assert!(run(1599).shortfall().is_some());
@@ -118,35 +119,35 @@ mod tests {
     }
 
     #[test]
-    fn what_was_asked_is_an_average() {
+    fn the_requested_count_is_shown_as_approximate() {
         assert_eq!(run(1994).in_words(), "1994 of about 2000 operations in 20.0 s");
         let seldom = Throughput { asked: 0.2, begun: 1, ..run(1) };
         assert_eq!(seldom.in_words(), "1 of about 0.2 operations in 20.0 s");
     }
 
     #[test]
-    fn few_operations_are_a_matter_of_chance() {
+    fn random_variation_in_a_small_count_is_not_a_shortfall() {
         let few = |begun| Throughput { asked: 4.0, begun, ..run(0) }.shortfall();
         assert_eq!(few(1), None);
-        assert_eq!(Throughput::default().shortfall(), None, "nothing was asked for");
+        assert_eq!(Throughput::default().shortfall(), None, "no operations were requested");
     }
 
     #[test]
-    fn answers_are_prompt_if_each_client_gets_forty_a_second() {
+    fn replies_are_prompt_if_each_client_gets_forty_per_second() {
         assert!(run(4_000).has_prompt_answers() && !run(3_999).has_prompt_answers());
     }
 
     #[test]
-    fn a_shortfall_has_its_cause() {
+    fn a_shortfall_is_explained_by_its_cause() {
         let second = Duration::from_secs(1);
         for (run, expected) in [
             (Throughput { saturated: second * 15, ..run(500) }, "all 5 client threads were busy for 15.0 s"),
             (Throughput { saturated: second * 15, threads: 1, ..run(500) }, "the only client thread was busy"),
-            (Throughput { overdue: second * 12, ..run(500) }, "too busy: operations began 12.0 s late"),
-            (Throughput { late_start: second * 15, ..run(500) }, "the first operation began 15.0 s late"),
-            (Throughput { lasted: second * 3, ..run(300) }, "was ended after 3.0 s of 20 s"),
+            (Throughput { overdue: second * 12, ..run(500) }, "too busy: operations were delayed by 12.0 s"),
+            (Throughput { late_start: second * 15, ..run(500) }, "the first operation started 15.0 s late"),
+            (Throughput { lasted: second * 3, ..run(300) }, "was stopped after 3.0 s of 20 s"),
         ] {
-            let why = run.shortfall().expect("far fewer than were asked for");
+            let why = run.shortfall().expect("far fewer operations than requested");
             assert!(why.contains(expected), "{why}");
         }
     }

@@ -1,34 +1,22 @@
-//! Client threads, and the recorder of the history (protocol §2.4, §2.5).
+//! The client threads, which invoke and complete operations (protocol §2.4).
 
-use super::{OperationErrors, RequestRecord, RequestResult, Test};
+use super::recorder::op;
+use super::{RequestRecord, RequestResult, Test};
 use crate::edn::Value;
 use crate::generator::Threads;
-use crate::history::{History, Op, OpKind, Process};
-use crate::nemesis::NemesisAction;
+use crate::history::{Op, OpKind, Process};
 use crate::workload::client::{ClientReply, Schema};
 use crate::workload::{ClientAction, Invocation};
-use gossip_gloomers_runtime::time::{Duration, Time};
-
-/// Records the history, with times relative to `zero`.
-#[derive(Debug, Default)]
-pub(super) struct Recorder {
-    pub(super) zero: Time,
-    pub(super) history: History,
-    pub(super) errors: OperationErrors,
-    /// What the nemesis did, and when.
-    pub(super) faults: Vec<(Duration, NemesisAction)>,
-    /// Whether the history is complete; then nothing more is recorded.
-    pub(super) closed: bool,
-}
+use gossip_gloomers_runtime::time::Duration;
 
 #[derive(Debug, Clone, Default)]
 struct Worker {
     process: u64,
     client: Option<usize>,
-    /// Whether its client is to be replaced before the next operation.
-    spent: bool,
-    /// Its operation, the reply that it waits for, and when it sent the request.
-    doing: Option<(Invocation, Schema, Duration)>,
+    /// Whether the client must be replaced before the next operation.
+    needs_new_client: bool,
+    /// The current operation, the expected reply, and the time at which the request was sent.
+    pending: Option<(Invocation, Schema, Duration)>,
 }
 
 /// The client threads.
@@ -45,30 +33,12 @@ impl Workers {
     }
 }
 
-/// An operation without its index and time.
-fn op(kind: OpKind, process: Process, f: &'static str, value: Value, extra: Vec<(Value, Value)>) -> Op {
-    Op { index: 0, time: 0, kind, process, f: f.into(), value, error: None, extra }
-}
-
 impl Test<'_> {
-    /// Records an operation of the nemesis.
-    pub(super) fn record_nemesis(&mut self, f: &'static str, value: Value) {
-        self.record(op(OpKind::Info, Process::Nemesis, f, value, Vec::new()));
-    }
-
-    /// Appends an operation to the history, with its index and time.
-    fn record(&mut self, op: Op) {
-        let Recorder { zero, history, closed, .. } = &mut self.recorder;
-        if !*closed {
-            let time = i64::try_from(self.router.cluster.now().since(*zero).as_nanos()).unwrap_or(i64::MAX);
-            self.router.watch.on_op(history.push(Op { time, ..op }));
-        }
-    }
-
-    /// Begins an operation on a free thread.
+    /// Invokes an operation on a free thread.
     pub(super) fn begin(&mut self, thread: usize, invocation: Invocation) {
         let worker = &mut self.workers.workers[thread];
-        if std::mem::take(&mut worker.spent)
+        assert!(worker.pending.is_none(), "thread {thread} already has an outstanding request");
+        if std::mem::take(&mut worker.needs_new_client)
             && let Some(client) = worker.client.take()
         {
             self.router.close_client(client);
@@ -88,14 +58,15 @@ impl Test<'_> {
 
     /// Handles the result of a thread's request.
     pub(super) fn on_reply(&mut self, thread: usize, reply: ClientReply) {
-        let Some((mut invocation, schema, sent)) = self.workers.workers[thread].doing.take() else { return };
+        let pending = self.workers.workers[thread].pending.take();
+        let (mut invocation, schema, sent) = pending.expect("only a thread with an outstanding request gets a reply");
         let f = invocation.f;
         let judged = self.workload.error_policy().judge(f, reply, &schema);
         let result = judged.as_ref().err().map_or(RequestResult::Success, |failure| {
             RequestResult::of_failure(&failure.reason, |code| self.workload.is_regular_error(f, code))
         });
         let node = thread % self.router.nodes();
-        self.log.requests.push(RequestRecord { node, f: Some(f), sent, ended: self.age(), result });
+        self.log.requests.push(RequestRecord { node, f: Some(f), sent, ended: self.elapsed(), result });
         match judged {
             Ok(reply) => {
                 let action = self.workload.on_reply(thread, &invocation, reply);
@@ -110,16 +81,15 @@ impl Test<'_> {
         }
     }
 
-    /// Performs an action of a thread's client.
+    /// Performs the next action that the workload chose for a thread.
     fn perform(&mut self, thread: usize, mut invocation: Invocation, action: ClientAction) {
         let (kind, value) = match action {
             ClientAction::Send(request) => {
-                let sent = self.age();
+                let sent = self.elapsed();
                 let worker = &mut self.workers.workers[thread];
-                worker.doing = Some((invocation, request.reply, sent));
-                if let Some(client) = worker.client {
-                    self.router.ask(client, &request);
-                }
+                worker.pending = Some((invocation, request.reply, sent));
+                self.router
+                    .send_request(worker.client.expect("a client is opened before an operation is invoked"), &request);
                 return;
             }
             ClientAction::Complete(value) => (OpKind::Ok, value),
@@ -144,7 +114,7 @@ impl Test<'_> {
         let op = op(kind, Process::Client(worker.process), invocation.f, value, invocation.marks);
         if kind == OpKind::Info {
             worker.process += count;
-            worker.spent = !self.workload.error_policy().reusable;
+            worker.needs_new_client = !self.workload.error_policy().reusable;
         }
         threads.end(thread);
         let op = Op { error, ..op };

@@ -1,7 +1,7 @@
-//! Recognizes the frames of stack traces in the form of each runtime, and whose code they are in.
+//! Parses the stack frames of many language runtimes, and tells user code from library code.
 
-/// What the path of code has in it that is not the user's own: of languages, of their packages, of the system.
-const LIBRARIES: [&str; 18] = [
+/// Path fragments that identify library code: standard libraries, third-party packages and system libraries.
+const LIBRARY_PATHS: [&str; 18] = [
     "/go/pkg/mod/",
     "/vendor/",
     "/usr/lib/",
@@ -22,12 +22,12 @@ const LIBRARIES: [&str; 18] = [
     "@v",
 ];
 
-/// How functions begin that come with a language.
-const STANDARD: [&str; 10] =
+/// Prefixes of function names that belong to a standard library.
+const STDLIB_PREFIXES: [&str; 10] =
     ["java.", "javax.", "jdk.", "sun.", "kotlin.", "scala.", "clojure.", "System.", "Microsoft.", "Interop."];
 
-/// The modules of Erlang that its traces end in; unlike others, they have no folder.
-const ERLANG: [&str; 12] = [
+/// Standard Erlang modules that commonly appear in traces. Erlang frames have no directory to recognize them by.
+const ERLANG_STDLIB: [&str; 12] = [
     "erlang",
     "lists",
     "maps",
@@ -44,22 +44,25 @@ const ERLANG: [&str; 12] = [
 
 /// One line of a stack trace.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Frame {
-    /// The file and the line, as in `/src/main.go:33`; `None` if the runtime does not know it.
-    pub(super) place: Option<String>,
-    /// Whether it is in the user's own code, as far as its path and the name of its function show.
-    pub(super) is_own: bool,
+pub(super) struct StackFrame {
+    /// The file and line, as in `/src/main.go:33`; `None` if the runtime did not print them.
+    pub(super) location: Option<String>,
+    /// Whether the frame is in the user's own code, judging by its path and function name.
+    pub(super) is_user_code: bool,
 }
 
-impl Frame {
-    fn at(place: &str, function: &str) -> Self {
-        let is_library = LIBRARIES.iter().any(|library| place.contains(library)) || is_of_go(place);
+impl StackFrame {
+    fn at(location: &str, function: &str) -> Self {
+        let is_library = LIBRARY_PATHS.iter().any(|library| location.contains(library)) || is_go_stdlib(location);
         let function = function.split_once('/').map_or(function, |(_, function)| function);
-        let is_standard = STANDARD.iter().any(|package| function.starts_with(package));
-        Self { place: Some(place.to_owned()), is_own: !is_library && !is_standard && !place.starts_with("..") }
+        let is_standard = STDLIB_PREFIXES.iter().any(|package| function.starts_with(package));
+        Self {
+            location: Some(location.to_owned()),
+            is_user_code: !is_library && !is_standard && !location.starts_with(".."),
+        }
     }
 
-    /// The frame in a line, if it is one.
+    /// Parses a line as a stack frame.
     pub(super) fn of(line: &str) -> Option<Self> {
         let text = line.trim_start();
         if text.len() == line.len() {
@@ -71,16 +74,19 @@ impl Frame {
             return Some(Self::at(&format!("{path}:{}", digits(rest)), ""));
         }
         if let Some(called) = text.strip_prefix("at ") {
-            // In Node.js, the fields of an error follow.
-            return of_call(called.strip_suffix(" {").unwrap_or(called));
+            // Node.js appends " {" to the last frame if the error's fields follow.
+            return parse_call(called.strip_suffix(" {").unwrap_or(called));
         }
         if let Some(rest) = text.strip_prefix("from ") {
-            return rest.split_once(":in ").and_then(|(place, _)| numbered(place)).map(|place| Self::at(place, ""));
+            return rest
+                .split_once(":in ")
+                .and_then(|(location, _)| with_line_number(location))
+                .map(|location| Self::at(location, ""));
         }
         if text.starts_with('#') {
-            return of_sanitizer(text);
+            return parse_sanitizer(text);
         }
-        of_go(text).or_else(|| of_elixir(text)).or_else(|| of_erlang(text))
+        parse_go(text).or_else(|| parse_elixir(text)).or_else(|| parse_erlang(text))
     }
 }
 
@@ -88,31 +94,38 @@ fn digits(text: &str) -> &str {
     &text[..text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len())]
 }
 
-/// The text, if it ends with the number of a line, and perhaps that of a column.
-fn numbered(text: &str) -> Option<&str> {
+/// Returns the text if it ends with a line number, optionally followed by a column number.
+fn with_line_number(text: &str) -> Option<&str> {
     let (path, number) = text.rsplit_once(':')?;
     (!path.is_empty() && !number.is_empty() && digits(number) == number).then_some(text)
 }
 
-/// Java: `Node.handle(Node.java:12)`, Node.js: `handle (/src/node.js:2:44)` or `/src/node.js:2:44`, Rust:
-/// `./src/main.rs:3:5`, .NET: `Node.Handle(Int32 i) in /src/Node.cs:line 12`.
-fn of_call(called: &str) -> Option<Frame> {
-    if let Some((place, number)) = called.rsplit_once(":line ") {
-        let (function, path) = place.split_once(") in ")?;
-        return Some(Frame::at(&format!("{path}:{}", digits(number)), function));
+/// Parses the text after "at ":
+///
+/// - Java: `Node.handle(Node.java:12)`
+/// - Node.js: `handle (/src/node.js:2:44)` or `/src/node.js:2:44`
+/// - Rust: `./src/main.rs:3:5`
+/// - .NET: `Node.Handle(Int32 i) in /src/Node.cs:line 12`
+fn parse_call(called: &str) -> Option<StackFrame> {
+    if let Some((location, number)) = called.rsplit_once(":line ") {
+        let (function, path) = location.split_once(") in ")?;
+        return Some(StackFrame::at(&format!("{path}:{}", digits(number)), function));
     }
-    if let Some(place) = numbered(called) {
-        return Some(Frame::at(place, ""));
+    if let Some(location) = with_line_number(called) {
+        return Some(StackFrame::at(location, ""));
     }
-    let (function, place) = called.strip_suffix(')')?.rsplit_once('(')?;
-    if function.contains(char::is_whitespace) && numbered(place).is_none() {
+    let (function, location) = called.strip_suffix(')')?.rsplit_once('(')?;
+    if function.contains(char::is_whitespace) && with_line_number(location).is_none() {
         return None;
     }
-    Some(numbered(place).map_or(Frame { place: None, is_own: false }, |place| Frame::at(place, function)))
+    Some(
+        with_line_number(location)
+            .map_or(StackFrame { location: None, is_user_code: false }, |location| StackFrame::at(location, function)),
+    )
 }
 
-/// `#0 0x56080d9921ca in main /src/node.c:3:7`, `#1 add /src/node.c:4 (node+0x11e9) (BuildId: 1e83)`
-fn of_sanitizer(text: &str) -> Option<Frame> {
+/// Parses `#0 0x56080d9921ca in main /src/node.c:3:7` or `#1 add /src/node.c:4 (node+0x11e9) (BuildId: 1e83)`.
+fn parse_sanitizer(text: &str) -> Option<StackFrame> {
     let (number, call) = text[1..].split_once(' ')?;
     if number.is_empty() || digits(number) != number {
         return None;
@@ -120,48 +133,55 @@ fn of_sanitizer(text: &str) -> Option<Frame> {
     let module = call.find("+0x").and_then(|offset| call[..offset].rfind(" ("));
     let call = &call[..module.unwrap_or(call.len())];
     let path = call.find(" /").or_else(|| call.rfind(' ')).map_or("", |space| &call[space + 1..]);
-    Some(numbered(path).map_or(Frame { place: None, is_own: false }, |place| Frame::at(place, "")))
+    Some(
+        with_line_number(path)
+            .map_or(StackFrame { location: None, is_user_code: false }, |location| StackFrame::at(location, "")),
+    )
 }
 
-/// `/src/main.go:33 +0x1d`
-fn of_go(text: &str) -> Option<Frame> {
-    let place = text.split_once(" +0x").map_or(text, |(place, _)| place);
-    numbered(place).filter(|place| place.contains(".go:")).map(|place| Frame::at(place, ""))
+/// Parses `/src/main.go:33 +0x1d`.
+fn parse_go(text: &str) -> Option<StackFrame> {
+    let location = text.split_once(" +0x").map_or(text, |(location, _)| location);
+    with_line_number(location).filter(|location| location.contains(".go:")).map(|location| StackFrame::at(location, ""))
 }
 
-/// Whether a path is in Go's standard library: below the folder `src` of an installation, in a package whose name has
-/// no host. With `-trimpath` only that name is left.
-fn is_of_go(place: &str) -> bool {
-    let package = match place.split_once("/src/") {
+/// Returns whether a path is in Go's standard library: under the `src` folder of a Go installation, in a package whose
+/// import path has no host name. With `-trimpath`, only the import path is printed.
+fn is_go_stdlib(location: &str) -> bool {
+    let package = match location.split_once("/src/") {
         Some((root, package)) if root.split('/').any(|folder| folder == "go" || folder.starts_with("go1")) => package,
         Some((root, package)) if root.split('/').any(|folder| folder.starts_with("go-")) => package,
-        _ if place.starts_with(['/', '.']) => return false,
-        _ => place,
+        _ if location.starts_with(['/', '.']) => return false,
+        _ => location,
     };
     package.contains(".go:") && package.split_once('/').is_some_and(|(first, _)| !first.contains('.'))
 }
 
-/// `node.exs:2: Node.handle/1`, `(node 0.1.0) lib/node.ex:12: Node.handle/1`, `(elixir 1.19.4) lib/enum.ex:975: …`
-fn of_elixir(text: &str) -> Option<Frame> {
+/// Parses `node.exs:2: Node.handle/1`, optionally preceded by a package such as `(node 0.1.0)` or `(elixir 1.19.4)`.
+fn parse_elixir(text: &str) -> Option<StackFrame> {
     let is_standard = ["(elixir ", "(stdlib ", "(kernel ", "(mix "].iter().any(|package| text.starts_with(package));
     let text = if text.starts_with('(') { text.split_once(") ")?.1 } else { text };
-    let (place, _) = text.split_once(": ")?;
-    let is_source = place.contains(".ex:") || place.contains(".exs:");
-    let place = numbered(place).filter(|_| is_source)?;
-    Some(Frame { place: Some(place.to_owned()), is_own: !is_standard })
+    let (location, _) = text.split_once(": ")?;
+    let is_source = location.contains(".ex:") || location.contains(".exs:");
+    let location = with_line_number(location).filter(|_| is_source)?;
+    Some(StackFrame { location: Some(location.to_owned()), is_user_code: !is_standard })
 }
 
-/// `{node,handle,1,[{file,"node.erl"},{line,4}]}` among others, `in call from node:handle/1 (node.erl, line 4)`
-fn of_erlang(text: &str) -> Option<Frame> {
+/// Parses a line containing `{node,handle,1,[{file,"node.erl"},{line,4}]}`, or `in call from node:handle/1 (node.erl,
+/// line 4)`.
+fn parse_erlang(text: &str) -> Option<StackFrame> {
     if let Some((before, rest)) = text.split_once("[{file,\"") {
         let (file, rest) = rest.split_once("\"},{line,")?;
         let module = before.rsplit_once('{')?.1.split(',').next()?;
-        return Some(Frame { place: Some(format!("{file}:{}", digits(rest))), is_own: !ERLANG.contains(&module) });
+        return Some(StackFrame {
+            location: Some(format!("{file}:{}", digits(rest))),
+            is_user_code: !ERLANG_STDLIB.contains(&module),
+        });
     }
     let call = text.strip_prefix("in function ").or_else(|| text.strip_prefix("in call from "))?.trim_start();
     let module = call.split_once(':').map_or("", |(module, _)| module);
-    let place = call.strip_suffix(')').and_then(|call| call.rsplit_once('(')).map(|(_, place)| place);
-    let place = place.map(|place| place.replace(", line ", ":"));
-    let place = place.filter(|place| numbered(place).is_some());
-    Some(Frame { is_own: place.is_some() && !ERLANG.contains(&module), place })
+    let location = call.strip_suffix(')').and_then(|call| call.rsplit_once('(')).map(|(_, location)| location);
+    let location = location.map(|location| location.replace(", line ", ":"));
+    let location = location.filter(|location| with_line_number(location).is_some());
+    Some(StackFrame { is_user_code: location.is_some() && !ERLANG_STDLIB.contains(&module), location })
 }

@@ -1,4 +1,4 @@
-//! What each runtime writes, in its true form and shortened.
+//! Tests on shortened samples of real crash output from each language runtime.
 
 use super::*;
 
@@ -6,8 +6,8 @@ fn lines(text: &str) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// The runtime, what it writes, and what is said of that.
-const FORMS: [(&str, &str, &str); 24] = [
+/// The test cases: a description, the crash output, and the expected cause.
+const SAMPLES: [(&str, &str, &str); 24] = [
     (
         "Go, a map without a lock",
         "2026/12/24 16:47:26 Received {c3 n1}
@@ -261,9 +261,9 @@ WARNING: ThreadSanitizer: data race (pid=12905)
     #1 main /home/me/node.cpp:5 (node+0x1276)",
         "data race: read at /home/me/node.cpp:4:7, write at /home/me/src/main.rs:6:9",
     ),
-    ("a program's own words", "started\nERROR: token too long\n\n", "ERROR: token too long"),
+    ("the program's own error message", "started\nERROR: token too long\n\n", "ERROR: token too long"),
     (
-        "an option that it does not know",
+        "an unknown option",
         "error: unexpected argument '--fast' found
 
 Usage: node [OPTIONS]
@@ -272,7 +272,7 @@ For more information, try '--help'.",
         "error: unexpected argument '--fast' found",
     ),
     (
-        "an exception that did not end it",
+        "an exception that the program survived",
         "Traceback (most recent call last):
   File \"/home/me/node.py\", line 8, in <module>
 KeyError: 4
@@ -283,15 +283,15 @@ out of memory",
 ];
 
 #[test]
-fn the_cause_and_the_place_are_found_in_the_form_of_each_runtime() {
-    let wrong = FORMS.iter().filter_map(|(runtime, text, expected)| {
+fn the_cause_and_location_are_extracted_for_each_runtime() {
+    let wrong = SAMPLES.iter().filter_map(|(runtime, text, expected)| {
         let found = cause(&lines(text)).unwrap_or_default();
         (found != *expected).then(|| format!("{runtime}: {found}"))
     });
     assert_eq!(wrong.collect::<Vec<_>>(), [""; 0]);
-    for (runtime, text, expected) in FORMS {
+    for (runtime, text, expected) in SAMPLES {
         let written = lines(text);
-        // What is stored of a run says the same.
+        // A saved run keeps only the excerpt, which must yield the same cause.
         let stored = excerpt(&written);
         assert!(stored.len() <= 6 && stored.iter().all(|line| written.contains(line)), "{runtime}: {stored:?}");
         assert_eq!(cause(&stored).as_deref(), Some(expected), "{runtime}: {stored:?}");

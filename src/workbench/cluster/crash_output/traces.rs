@@ -1,66 +1,66 @@
-//! Finds in the lines of a program what went wrong in it: crashes, exceptions and data races, in the words of its
-//! runtime, with the first place in the user's own code.
+//! Finds crashes, exceptions and data races in a program's stderr, each with the innermost location in the user's code.
 //!
-//! Go, Java, Rust and Node.js name the cause first, and a trace follows that may be long; Python names it last. Of each
-//! trace only the lines with a cause or a place are kept, and whoever reads these finds the same trace.
+//! Go, Java, Rust and Node.js print the cause first, followed by a possibly long stack trace. Python prints the cause
+//! last. Only the lines with a cause or a source location are kept, and parsing those lines again yields the same
+//! trace.
 
 use std::collections::VecDeque;
 
-use super::frames::Frame;
+use super::frames::StackFrame;
 use crate::quote::cut;
 use gossip_gloomers_runtime::time::Time;
 
-/// How many traces are kept of a program: seldom does a node have more than one kind of trouble.
+/// The maximum number of traces kept per node. A node rarely has more than one kind of error.
 const MAX_TRACES: usize = 16;
-/// How many lines of each: a cause, what caused that, and their places; or the two accesses of a data race.
+/// The maximum number of lines kept per trace: enough for chained causes with their locations, or for a data race.
 const MAX_LINES: usize = 6;
-/// The maximum length of each line.
+/// The maximum length of a kept line, in characters.
 const MAX_CHARS: usize = 1_000;
-/// How many lines before the first frame may name the cause.
+/// How many lines before the first frame are searched for the cause.
 const MAX_ABOVE: usize = 4;
 
-/// How the lines of a trace follow each other.
+/// The layout of a trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Form {
-    /// The cause, then frames, the innermost first.
+enum TraceLayout {
+    /// The cause, followed by the frames, innermost first.
     CauseFirst,
-    /// The same, and the process ends with it, whatever its threads still write.
+    /// Like `CauseFirst`, but the error is fatal, even if other threads print more lines afterwards.
     Crash,
-    /// Frames, the innermost last, then the cause.
+    /// The frames, innermost last, followed by the cause.
     CauseLast,
     /// A data race: two accesses, each with its frames.
     Race,
 }
 
-/// How the first lines of traces begin.
-const BEGINNINGS: [(&str, Form); 20] = [
-    ("panic: ", Form::Crash),
-    ("fatal error: ", Form::Crash),
-    ("fatal runtime error: ", Form::Crash),
-    ("Fatal Python error: ", Form::Crash),
-    ("Unhandled exception. ", Form::Crash),
-    ("Exception in thread \"main\" ", Form::Crash),
-    ("thread 'main' ", Form::Crash),
-    ("terminate called ", Form::Crash),
-    ("Runtime terminating during boot", Form::Crash),
-    ("Exception in thread \"", Form::CauseFirst),
-    ("thread '", Form::CauseFirst),
-    ("Error in process <", Form::CauseFirst),
-    ("escript: exception ", Form::CauseFirst),
-    ("** (", Form::CauseFirst),
-    ("Error: ", Form::CauseFirst),
-    ("error: ", Form::CauseFirst),
-    ("Traceback (most recent call last):", Form::CauseLast),
-    ("  File \"", Form::CauseLast),
-    ("WARNING: DATA RACE", Form::Race),
-    ("WARNING: ThreadSanitizer: data race ", Form::Race),
+/// The prefixes of lines that start a trace.
+const START_PREFIXES: [(&str, TraceLayout); 20] = [
+    ("panic: ", TraceLayout::Crash),
+    ("fatal error: ", TraceLayout::Crash),
+    ("fatal runtime error: ", TraceLayout::Crash),
+    ("Fatal Python error: ", TraceLayout::Crash),
+    ("Unhandled exception. ", TraceLayout::Crash),
+    ("Exception in thread \"main\" ", TraceLayout::Crash),
+    ("thread 'main' ", TraceLayout::Crash),
+    ("terminate called ", TraceLayout::Crash),
+    ("Runtime terminating during boot", TraceLayout::Crash),
+    ("Exception in thread \"", TraceLayout::CauseFirst),
+    ("thread '", TraceLayout::CauseFirst),
+    ("Error in process <", TraceLayout::CauseFirst),
+    ("escript: exception ", TraceLayout::CauseFirst),
+    ("** (", TraceLayout::CauseFirst),
+    ("Error: ", TraceLayout::CauseFirst),
+    ("error: ", TraceLayout::CauseFirst),
+    ("Traceback (most recent call last):", TraceLayout::CauseLast),
+    ("  File \"", TraceLayout::CauseLast),
+    ("WARNING: DATA RACE", TraceLayout::Race),
+    ("WARNING: ThreadSanitizer: data race ", TraceLayout::Race),
 ];
 
-/// How lines begin that say what caused an exception.
-const CAUSES: [&str; 3] = ["Caused by: ", "---> ", "what(): "];
+/// The prefixes of lines that give the underlying cause of an exception.
+const CAUSE_PREFIXES: [&str; 3] = ["Caused by: ", "---> ", "what(): "];
 
-/// What runtimes write after a trace.
-const ENDINGS: [&str; 10] = [
+/// The prefixes of lines that runtimes print after a trace.
+const TRAILER_PREFIXES: [&str; 10] = [
     "}",
     "Node.js v",
     "note: ",
@@ -73,29 +73,29 @@ const ENDINGS: [&str; 10] = [
     "For more information",
 ];
 
-/// What Python writes between two exceptions of which the second counts.
+/// The lines that Python prints between chained exceptions. Only the second exception is kept.
 const CHAINED: [&str; 2] = ["During handling of the above exception", "The above exception was the direct cause"];
 
-/// The form of the trace that begins with this line, if one does.
-fn begins(line: &str) -> Option<Form> {
+/// Returns the layout of the trace that this line starts, if it starts one.
+fn starting_layout(line: &str) -> Option<TraceLayout> {
     if line.starts_with("==") && line.contains("==ERROR: ") {
-        return Some(Form::Crash);
+        return Some(TraceLayout::Crash);
     }
-    // In Ruby, the first line has the first frame, too.
+    // Ruby prints the first frame on the same line as the cause.
     if line.ends_with(')') && (line.contains(":in '") || line.contains(":in `")) && !is_indented(line) {
-        return Some(Form::CauseFirst);
+        return Some(TraceLayout::CauseFirst);
     }
-    let (_, form) = BEGINNINGS.iter().find(|(start, _)| line.starts_with(start))?;
+    let (_, layout) = START_PREFIXES.iter().find(|(start, _)| line.starts_with(start))?;
     let is_panic = line.contains(" panicked at ") || line.contains(" has overflowed its stack");
-    (is_panic || !line.starts_with("thread '")).then_some(*form)
+    (is_panic || !line.starts_with("thread '")).then_some(*layout)
 }
 
 pub(super) fn is_indented(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }
 
-/// Whether a heading in the report of a data race is about a read or a write: `Read at 0x00c00007c180 by goroutine
-/// 10:`, `Previous atomic write of size 4 at 0x55e8eee6c05c by thread T1:`
+/// Returns "read" or "write" for a heading in a data race report, such as `Read at 0x00c00007c180 by goroutine 10:` or
+/// `Previous atomic write of size 4 at 0x55e8eee6c05c by thread T1:`.
 pub(super) fn access(heading: &str) -> Option<&'static str> {
     let heading = heading.trim().to_ascii_lowercase();
     let access = heading.strip_prefix("previous ").unwrap_or(&heading);
@@ -104,48 +104,51 @@ pub(super) fn access(heading: &str) -> Option<&'static str> {
     ["read", "write"].into_iter().find(|kind| is_access && access.starts_with(kind))
 }
 
+/// How far a trace has been parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    /// Frames that come are of what is kept.
-    TakesFrames,
-    /// What comes may belong to it, but does not matter.
-    Known,
-    /// Something else was written after it.
-    Over,
-    /// So was the process.
-    Past,
+enum ParseState {
+    /// The following frames are candidates for the source location.
+    SeekingLocation,
+    /// The location has been found. More lines may belong to the trace, but further frames are skipped.
+    Located,
+    /// Unrelated output has followed the trace.
+    Ended,
+    /// The node has restarted since the trace was printed.
+    Restarted,
 }
 
 /// One crash, exception or data race.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cluster) struct Trace {
-    /// When it was written.
+    /// When the trace was printed.
     pub(in crate::cluster) at: Time,
-    /// The lines with a cause or a place, as they were written.
+    /// The lines that contain a cause or a source location, verbatim.
     pub(in crate::cluster) lines: Vec<String>,
-    form: Form,
-    state: State,
+    layout: TraceLayout,
+    state: ParseState,
 }
 
 impl Trace {
-    fn new(at: Time, form: Form) -> Self {
-        Self { at, lines: Vec::new(), form, state: State::TakesFrames }
+    fn new(at: Time, layout: TraceLayout) -> Self {
+        Self { at, lines: Vec::new(), layout, state: ParseState::SeekingLocation }
     }
 
-    /// Whether it is why the process ended, if that has: nothing else was written since, or it always is.
+    /// Returns whether this trace would explain an exit of the process: it is the latest output, or it is always fatal.
     pub(in crate::cluster) fn is_last(&self) -> bool {
         match self.state {
-            State::TakesFrames | State::Known => self.lines.iter().any(|line| Frame::of(line).is_none()),
-            State::Over => self.form == Form::Crash,
-            State::Past => false,
+            ParseState::SeekingLocation | ParseState::Located => {
+                self.lines.iter().any(|line| StackFrame::of(line).is_none())
+            }
+            ParseState::Ended => self.layout == TraceLayout::Crash,
+            ParseState::Restarted => false,
         }
     }
 
-    /// What it has in common with others of the same cause.
+    /// Returns a key that is equal for traces with the same cause.
     fn kind(&self) -> Vec<String> {
-        let kind = |line: &String| match Frame::of(line) {
-            Some(frame) => frame.place.unwrap_or_default(),
-            None if self.form == Form::Race => String::new(),
+        let kind = |line: &String| match StackFrame::of(line) {
+            Some(frame) => frame.location.unwrap_or_default(),
+            None if self.layout == TraceLayout::Race => String::new(),
             None => line.replace(|letter: char| letter.is_ascii_digit(), ""),
         };
         self.lines.iter().map(kind).collect()
@@ -153,53 +156,55 @@ impl Trace {
 
     fn keep(&mut self, line: &str) {
         if self.lines.len() == MAX_LINES {
-            // The first says what happened, the last ones why.
+            // Keep the first line, which names the error, and the last lines, which give the root cause.
             self.lines.remove(1);
         }
         self.lines.push(cut(line.trim_end(), MAX_CHARS));
     }
 
-    /// Keeps the innermost frame in the user's own code, or else the innermost.
-    fn take_frame(&mut self, line: &str, frame: &Frame) {
-        if self.state != State::TakesFrames || frame.place.is_none() {
+    /// Keeps the innermost frame in the user's own code, or the innermost frame if all are in libraries.
+    fn take_frame(&mut self, line: &str, frame: &StackFrame) {
+        if self.state != ParseState::SeekingLocation || frame.location.is_none() {
             return;
         }
-        let is_last = self.form == Form::CauseLast;
-        if let Some(kept) = self.lines.last().and_then(|last| Frame::of(last)) {
-            if !frame.is_own && (kept.is_own || !is_last) {
+        let is_last = self.layout == TraceLayout::CauseLast;
+        if let Some(kept) = self.lines.last().and_then(|last| StackFrame::of(last)) {
+            if !frame.is_user_code && (kept.is_user_code || !is_last) {
                 return;
             }
             self.lines.pop();
         }
         self.keep(line);
-        if frame.is_own && !is_last {
-            self.state = State::Known;
+        if frame.is_user_code && !is_last {
+            self.state = ParseState::Located;
         }
     }
 
-    /// Reads the next line; `above` is the one before it.
+    /// Parses the next line. `above` is the previous line.
     fn read(&mut self, line: &str, above: &str) {
-        if let Some(mut frame) = Frame::of(line) {
-            // Go has the function in a line of its own.
-            frame.is_own |= above.trim_start().starts_with("main.");
+        if let Some(mut frame) = StackFrame::of(line) {
+            // Go prints the function name on the preceding line.
+            frame.is_user_code |= above.trim_start().starts_with("main.");
             return self.take_frame(line, &frame);
         }
         let text = line.trim();
-        let has_frame = self.lines.last().is_some_and(|last| Frame::of(last).is_some());
-        let is_cause = || CAUSES.iter().any(|start| text.starts_with(start));
+        let has_frame = self.lines.last().is_some_and(|last| StackFrame::of(last).is_some());
+        let is_cause = || CAUSE_PREFIXES.iter().any(|start| text.starts_with(start));
         let is_announced = self.lines.len() == 1 && self.lines[0].ends_with(':');
-        let next = match self.form {
-            _ if text.is_empty() => has_frame.then_some(State::Known),
-            Form::Race if text.starts_with("=====") => Some(State::Over),
-            Form::Race => access(text).map(|_| State::TakesFrames),
-            Form::CauseLast if self.state == State::TakesFrames => (!is_indented(line)).then_some(State::Known),
-            _ if is_cause() || is_announced => Some(State::TakesFrames),
-            Form::Crash => None,
-            _ if is_indented(line) || ENDINGS.iter().any(|ending| text.starts_with(ending)) => None,
-            Form::CauseFirst | Form::CauseLast => Some(State::Over),
+        let next = match self.layout {
+            _ if text.is_empty() => has_frame.then_some(ParseState::Located),
+            TraceLayout::Race if text.starts_with("=====") => Some(ParseState::Ended),
+            TraceLayout::Race => access(text).map(|_| ParseState::SeekingLocation),
+            TraceLayout::CauseLast if self.state == ParseState::SeekingLocation => {
+                (!is_indented(line)).then_some(ParseState::Located)
+            }
+            _ if is_cause() || is_announced => Some(ParseState::SeekingLocation),
+            TraceLayout::Crash => None,
+            _ if is_indented(line) || TRAILER_PREFIXES.iter().any(|ending| text.starts_with(ending)) => None,
+            TraceLayout::CauseFirst | TraceLayout::CauseLast => Some(ParseState::Ended),
         };
         if let Some(next) = next {
-            if next != State::Over && !text.is_empty() {
+            if next != ParseState::Ended && !text.is_empty() {
                 self.keep(line);
             }
             self.state = next;
@@ -207,54 +212,55 @@ impl Trace {
     }
 }
 
-/// Reads the lines of a program, and keeps the traces in them: of those that say the same the last.
+/// Collects the traces in a program's stderr. If a trace repeats, only the last occurrence is kept.
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct Traces {
+pub(in crate::cluster) struct TraceParser {
     found: Vec<Trace>,
-    /// The last lines since the last trace, or the last line in it.
+    /// The most recent lines outside a trace, or the previous line while inside one.
     above: VecDeque<String>,
 }
 
-impl Traces {
-    /// The traces, each said once.
+impl TraceParser {
+    /// Returns the distinct traces.
     pub(in crate::cluster) fn found(&self) -> Vec<Trace> {
         let mut found = self.found.clone();
-        settle(&mut found);
+        prune(&mut found);
         found
     }
 
-    /// The last one.
+    /// Returns the most recent trace.
     pub(in crate::cluster) fn last(&self) -> Option<&Trace> {
         self.found.last()
     }
 
-    /// The lines that follow are of another process.
+    /// Notes that the node has restarted, so that the following lines come from a new process.
     pub(in crate::cluster) fn restart(&mut self) {
         self.above.clear();
         if let Some(last) = self.found.last_mut() {
-            last.state = State::Past;
+            last.state = ParseState::Restarted;
         }
     }
 
-    /// Reads the next line.
+    /// Parses the next line.
     pub(in crate::cluster) fn read(&mut self, at: Time, line: &str) {
         let above = self.above.back().map_or("", String::as_str);
-        let open = self.found.last_mut().filter(|last| !matches!(last.state, State::Over | State::Past));
-        let is_within = open.as_ref().is_some_and(|open| open.form == Form::CauseLast && is_indented(line));
+        let open =
+            self.found.last_mut().filter(|last| !matches!(last.state, ParseState::Ended | ParseState::Restarted));
+        let is_within = open.as_ref().is_some_and(|open| open.layout == TraceLayout::CauseLast && is_indented(line));
         let is_open = open.is_some();
         if CHAINED.iter().any(|text| line.starts_with(text)) {
-            // The exception that was handled does not count.
+            // Discard the first exception of the chain, which the program caught.
             self.found.pop();
-        } else if let Some(form) = begins(line).filter(|_| !is_within) {
-            self.begin(Trace::new(at, form), line);
+        } else if let Some(layout) = starting_layout(line).filter(|_| !is_within) {
+            self.begin(Trace::new(at, layout), line);
         } else if let Some(open) = open {
             open.read(line, above);
-        } else if let Some(frame) = Frame::of(line).filter(|_| line.trim_start().starts_with("at ")) {
-            let mut trace = Trace::new(at, Form::CauseFirst);
+        } else if let Some(frame) = StackFrame::of(line).filter(|_| line.trim_start().starts_with("at ")) {
+            let mut trace = Trace::new(at, TraceLayout::CauseFirst);
             trace.lines.extend(self.cause_above());
             trace.take_frame(line, &frame);
             self.found.push(trace);
-            settle(&mut self.found);
+            prune(&mut self.found);
         }
         if is_open {
             self.above.clear();
@@ -267,15 +273,16 @@ impl Traces {
     }
 
     fn begin(&mut self, mut trace: Trace, line: &str) {
-        settle(&mut self.found);
-        // The first line of a Python trace says nothing, unless it is a frame.
-        if trace.form != Form::CauseLast || is_indented(line) {
+        prune(&mut self.found);
+        // Python's "Traceback" header carries no information, but a trace may also start with a frame.
+        if trace.layout != TraceLayout::CauseLast || is_indented(line) {
             trace.keep(line);
         }
         self.found.push(trace);
     }
 
-    /// The line above the first frame that names its cause: an error, or else the last.
+    /// Returns the line before the first frame that gives the cause: the nearest that names an error, or else the
+    /// nearest.
     fn cause_above(&self) -> Option<String> {
         let is_error = |line: &&String| {
             let name = line.split([':', ' ']).next().unwrap_or_default();
@@ -285,14 +292,15 @@ impl Traces {
     }
 }
 
-/// Forgets the traces that say the same as the last one, and if they are too many the first that is no data race.
-fn settle(found: &mut Vec<Trace>) {
+/// Removes an earlier duplicate of the latest trace. If there is none and there are too many traces, removes the oldest
+/// one that is not a data race.
+fn prune(found: &mut Vec<Trace>) {
     let Some((last, others)) = found.split_last() else { return };
     let kind = last.kind();
     let same = others.iter().position(|other| other.kind() == kind);
-    let is_race = |trace: &Trace| trace.form == Form::Race;
+    let is_race = |trace: &Trace| trace.layout == TraceLayout::Race;
     let excess = (found.len() > MAX_TRACES).then(|| found.iter().position(|trace| !is_race(trace)).unwrap_or(0));
-    if let Some(place) = same.or(excess) {
-        found.remove(place);
+    if let Some(index) = same.or(excess) {
+        found.remove(index);
     }
 }

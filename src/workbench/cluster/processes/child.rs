@@ -1,4 +1,4 @@
-//! One process and its three pipes, none of which ever blocks.
+//! A node's process and its three non-blocking pipes.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt as _;
@@ -10,63 +10,64 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, kill_pro
 
 use super::reaper::Reaper;
 use crate::cluster::program::Launch;
-use crate::cluster::program::executable::RunBy;
+use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::log::Log;
-use crate::cluster::program::output::{LONGEST_STDERR, Output, WHOLE_PIPE, flush};
+use crate::cluster::program::output::{MAX_STDERR_LINE, Output, READS_TO_DRAIN, flush};
 use crate::cluster::{OutputTail, Status};
 use crate::network::Lines;
 use gossip_gloomers_runtime::time::Time;
 
-/// The number of bytes of deliveries that are written at once: the default capacity of a Linux pipe.
-const FULL: usize = 64 << 10;
-/// How often stdout is read before others have their turn: 1 MiB of a node that prints without end.
+/// The number of queued bytes that triggers an immediate write: the default capacity of a Linux pipe.
+const FLUSH_THRESHOLD: usize = 64 << 10;
+/// The maximum number of consecutive reads from one node's stdout (1 MiB), so that a flood cannot starve other nodes.
 const STDOUT_READS: usize = 16;
-/// The same for stderr, which is not urgent.
+/// The maximum number of consecutive reads from one node's stderr, which is not urgent.
 const STDERR_READS: usize = 1;
 
 /// The life cycle of a process.
 #[derive(Clone, Copy)]
 enum ChildState {
     Running,
-    /// Ended by itself, and not yet waited for, so that its group, which may have other members, keeps its number.
-    Ended(ExitStatus),
-    /// Ended, with its whole group, and waited for.
-    Gone(ExitStatus),
+    /// The process has exited but is not reaped yet, which reserves the ID of its group. The group may have other
+    /// members.
+    Exited(ExitStatus),
+    /// The whole group has been killed, and the process has been reaped.
+    Reaped(ExitStatus),
 }
 
 pub(super) struct Child {
     process: std::process::Child,
     state: ChildState,
     stdin: Option<Sender>,
-    /// Deliveries that stdin has not taken yet.
+    /// The bytes that have not been written to stdin yet.
     outgoing: Vec<u8>,
-    /// Whether stdin takes nothing more for now.
-    stuck: bool,
+    /// Whether the stdin pipe is full.
+    stdin_full: bool,
     pub(super) stdout: Output,
     pub(super) stderr: Output,
     pub(super) log: Log,
-    by: RunBy,
+    by: ExecMode,
 }
 
 impl Child {
-    /// Starts a node, whose log is appended to.
+    /// Starts a node that appends to the given log.
     pub(super) fn spawn(launch: &Launch, name: &str, mut log: Log) -> io::Result<Self> {
         let (mut process, by) = launch.spawn(name)?;
-        log.words.restart();
+        log.capture.restart();
         Ok(Self {
             state: ChildState::Running,
             stdin: process.stdin.take().map(Sender::from),
             outgoing: Vec::new(),
-            stuck: false,
+            stdin_full: false,
             stdout: Output::new(process.stdout.take().map(Receiver::from), Lines::default()),
-            stderr: Output::new(process.stderr.take().map(Receiver::from), Lines::up_to(LONGEST_STDERR)),
+            stderr: Output::new(process.stderr.take().map(Receiver::from), Lines::up_to(MAX_STDERR_LINE)),
             log,
             by,
             process,
         })
     }
 
-    /// Registers the pipes with a poll.
+    /// Registers the pipes for polling.
     pub(super) fn register(
         &mut self,
         registry: &Registry,
@@ -85,35 +86,35 @@ impl Child {
         Ok(())
     }
 
-    /// The number of the process and of its group.
+    /// Returns the process ID, which is also the ID of the process group.
     pub(super) fn group(&self) -> Pid {
         Pid::from_child(&self.process)
     }
 
     pub(super) fn accepts(&self) -> bool {
-        !self.stuck
+        !self.stdin_full
     }
 
-    /// Queues a line for the next [`Child::flush`]; a full buffer is written at once.
+    /// Queues a line for the next [`Child::flush`], or flushes immediately if the buffer is full.
     pub(super) fn deliver(&mut self, line: &[u8]) {
         self.outgoing.extend_from_slice(line);
-        if self.outgoing.len() >= FULL {
+        if self.outgoing.len() >= FLUSH_THRESHOLD {
             self.flush();
         }
     }
 
-    /// Writes the queued lines, as far as the pipe accepts them. Ignored if the node has closed its stdin.
+    /// Writes as much of the queue as the pipe accepts. The queue is discarded if the node has closed its stdin.
     pub(super) fn flush(&mut self) {
-        if !self.stuck {
-            self.stuck = flush(&mut self.stdin, &mut self.outgoing).is_stuck;
+        if !self.stdin_full {
+            self.stdin_full = flush(&mut self.stdin, &mut self.outgoing).is_full;
         }
     }
 
-    /// Handles a writable pipe; returns whether the node accepts deliveries again.
+    /// Handles stdin becoming writable. Returns whether the node was blocked and can now accept input again.
     pub(super) fn on_writable(&mut self) -> bool {
-        let was_stuck = std::mem::take(&mut self.stuck);
+        let was_full = std::mem::take(&mut self.stdin_full);
         self.flush();
-        was_stuck && !self.stuck
+        was_full && !self.stdin_full
     }
 
     pub(super) fn read_stdout(&mut self, chunk: &mut [u8], on_line: &mut dyn FnMut(&[u8])) {
@@ -124,31 +125,31 @@ impl Child {
         self.stderr.read_stderr(STDERR_READS, chunk, &mut self.log, now);
     }
 
-    /// Whether the process has ended by itself since the last call; if so, its stderr has been read to the end.
-    pub(super) fn has_just_ended(&mut self, chunk: &mut [u8], now: Time) -> bool {
+    /// Returns whether the process has exited since the last call. If so, also reads the rest of its stderr.
+    pub(super) fn has_just_exited(&mut self, chunk: &mut [u8], now: Time) -> bool {
         let ChildState::Running = self.state else { return false };
         let ended = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         let Ok(Some(status)) = waitid(WaitId::Pid(self.group()), ended) else { return false };
-        self.state = ChildState::Ended(exit_status(&status));
-        self.stderr.read_stderr(WHOLE_PIPE, chunk, &mut self.log, now);
+        self.state = ChildState::Exited(exit_status(&status));
+        self.stderr.read_stderr(READS_TO_DRAIN, chunk, &mut self.log, now);
         self.stdout.ready = true;
         true
     }
 
-    /// The state of the process as last observed.
+    /// Returns the last observed status of the process.
     pub(super) fn status(&self) -> Status {
         match self.state {
             ChildState::Running => Status::Alive,
-            ChildState::Ended(status) | ChildState::Gone(status) => self.by.dead(status),
+            ChildState::Exited(status) | ChildState::Reaped(status) => self.by.dead(status),
         }
     }
 
-    /// Kills the process group, even if the process itself has ended.
+    /// Kills the process group, even if the process itself has already exited.
     pub(super) fn kill(&mut self, reaper: Option<&mut Reaper>, chunk: &mut [u8], now: Time) {
         let own = match self.state {
             ChildState::Running => None,
-            ChildState::Ended(status) => Some(status),
-            ChildState::Gone(_) => return,
+            ChildState::Exited(status) => Some(status),
+            ChildState::Reaped(_) => return,
         };
         kill_process_group(self.group(), Signal::KILL).ok();
         self.process.kill().ok();
@@ -156,18 +157,18 @@ impl Child {
             reaper.forget(self.group());
         }
         let status = self.process.wait().unwrap_or_default();
-        self.state = ChildState::Gone(own.unwrap_or(status));
-        self.stderr.read_stderr(WHOLE_PIPE, chunk, &mut self.log, now);
-        self.stdout.read(WHOLE_PIPE, chunk, |_| {}, |_| {});
+        self.state = ChildState::Reaped(own.unwrap_or(status));
+        self.stderr.read_stderr(READS_TO_DRAIN, chunk, &mut self.log, now);
+        self.stdout.read(READS_TO_DRAIN, chunk, |_| {}, |_| {});
         self.stdin = None;
         self.stdout.close();
         self.stderr.close();
     }
 
-    /// Sends a signal to the process and what it started, unless it has ended.
+    /// Sends a signal to the process group, unless the process has exited.
     pub(super) fn signal(&self, signal: Signal) {
         if let ChildState::Running = self.state {
-            // It may have ended without our knowledge; until it is waited for, its number is not reused.
+            // This is safe even if the process has just exited, because its ID is not reused until it is reaped.
             kill_process_group(self.group(), signal).ok();
         }
     }
@@ -177,7 +178,7 @@ impl Child {
     }
 
     pub(super) fn output_tail(&self) -> OutputTail {
-        OutputTail { stdout: self.stdout.recent.lines(), stderr: self.log.words.tail(&self.stderr.recent) }
+        OutputTail { stdout: self.stdout.recent.lines(), stderr: self.log.capture.tail(&self.stderr.recent) }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Signals as bytes in pipes: Ctrl-C, a polite request to end, and the end of a child.
+//! Turns signals into readable pipes: Ctrl-C, termination requests, and the exit of a child process.
 
 use std::io::{self, Read as _};
 use std::os::fd::AsFd;
@@ -10,8 +10,8 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 
-/// Signals that would end this process. While a [`Caught`] lives they make a pipe readable; otherwise they end the
-/// process as usual.
+/// Handlers for the signals that terminate this process. While a [`Caught`] exists, these signals make a pipe readable.
+/// At other times they terminate the process as usual.
 #[derive(Debug)]
 pub struct Interrupts {
     pipe: UnixStream,
@@ -20,12 +20,12 @@ pub struct Interrupts {
     raised: Arc<AtomicBool>,
 }
 
-/// The signals are caught as long as this lives.
+/// A guard that keeps termination signals caught until it is dropped.
 #[derive(Debug)]
 pub struct Caught<'a>(&'a Interrupts);
 
 impl Interrupts {
-    /// Takes over the signals. Once in a process is enough.
+    /// Installs the signal handlers. This needs to be done only once per process.
     pub fn new() -> io::Result<Self> {
         let (pipe, signalled) = UnixStream::pair()?;
         let (children, ended) = UnixStream::pair()?;
@@ -41,29 +41,29 @@ impl Interrupts {
         Ok(Self { pipe, children, uncaught, raised })
     }
 
-    /// Catches the signals from now on.
+    /// Catches termination signals until the returned guard is dropped.
     pub fn catch(&self) -> Caught<'_> {
         self.uncaught.store(false, Ordering::SeqCst);
         Caught(self)
     }
 
-    /// Readable when a signal has come.
+    /// Returns the pipe that becomes readable when a termination signal arrives.
     pub(super) fn pipe(&self) -> &UnixStream {
         &self.pipe
     }
 
-    /// Readable when any child of this process has ended.
+    /// Returns the pipe that becomes readable when any child process exits.
     pub(super) fn children(&self) -> &UnixStream {
         &self.children
     }
 
-    /// Makes that pipe wait for the next end of a child.
+    /// Drains the pipe of child exits, so that it becomes readable again at the next exit.
     pub(super) fn take_children(&self) {
         let mut bytes = [0; 256];
         while matches!((&self.children).read(&mut bytes), Ok(1..)) {}
     }
 
-    /// Whether a signal has come since the last call.
+    /// Returns whether a termination signal has arrived since the last call.
     pub(super) fn take(&self) -> bool {
         let mut bytes = [0; 16];
         matches!((&self.pipe).read(&mut bytes), Ok(1..))
@@ -71,12 +71,12 @@ impl Interrupts {
 }
 
 impl Caught<'_> {
-    /// Whether a signal has come, ever.
+    /// Returns whether a termination signal has ever arrived.
     pub fn is_raised(&self) -> bool {
         self.0.raised.load(Ordering::Relaxed)
     }
 
-    /// Waits until there is something to read, or its end; false if a signal comes first.
+    /// Waits until `input` is readable or closed. Returns false if a termination signal arrives first.
     pub fn wait_for(&self, input: &impl AsFd) -> bool {
         while !self.is_raised() {
             let mut both = [PollFd::new(input, PollFlags::IN), PollFd::new(&self.0.pipe, PollFlags::IN)];

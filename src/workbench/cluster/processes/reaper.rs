@@ -1,9 +1,11 @@
 //! A helper process that outlives the workbench and kills its nodes, even if the workbench is killed.
 //!
-//! It reads from a pipe which process groups start and end. When the workbench ends, even by SIGKILL, the pipe closes
-//! and the reaper kills the remaining groups. It is a shell in a group of its own, so that neither Ctrl-C nor a signal
-//! to all processes of this program's name reaches it. Two things escape: a node between its start and its
-//! announcement, and processes that have left their node's group. Without a shell there is no reaper.
+//! The workbench writes to a pipe whenever a process group starts or ends. When the workbench exits, even through
+//! SIGKILL, the pipe closes and the reaper kills the remaining groups. The reaper is a shell in its own process group,
+//! so it receives neither Ctrl-C nor a signal sent to all processes with this program's name.
+//!
+//! The reaper misses a node that has started but is not registered yet, and any process that has left its node's group.
+//! If no shell is available, tests run without a reaper.
 
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -13,7 +15,7 @@ use rustix::process::Pid;
 
 use crate::cluster::program::executable::SHELL;
 
-/// A line is `+ GROUP` or `- GROUP`; a group is known by the id of its first process.
+/// The reaper's script. Each input line is `+ GROUP` or `- GROUP`, where GROUP is a process group ID.
 const SCRIPT: &str = r#"
 groups=' '
 while read -r change group; do
@@ -29,7 +31,7 @@ done
 
 pub(super) struct Reaper {
     process: Child,
-    /// When this closes, the groups that the reaper knows are killed.
+    /// The reaper's stdin. Closing it kills all registered groups.
     changes: Option<ChildStdin>,
 }
 
@@ -47,19 +49,19 @@ impl Reaper {
         Ok(Self { process, changes })
     }
 
-    /// Adds a group, to be killed when this process ends.
+    /// Registers a process group to be killed when this process exits.
     pub(super) fn watch(&mut self, group: Pid) {
-        self.tell('+', group);
+        self.send_change('+', group);
     }
 
-    /// Removes a group, whose number may be reused from now on.
+    /// Unregisters a process group, whose ID may be reused from now on.
     pub(super) fn forget(&mut self, group: Pid) {
-        self.tell('-', group);
+        self.send_change('-', group);
     }
 
-    fn tell(&mut self, change: char, group: Pid) {
+    fn send_change(&mut self, change: char, group: Pid) {
         if let Some(changes) = &mut self.changes {
-            // One write, so that no partial line is left. It fails if the reaper has been killed.
+            // A single write cannot leave a partial line. The write fails if the reaper has been killed.
             changes.write_all(format!("{change} {}\n", group.as_raw_nonzero()).as_bytes()).ok();
         }
     }
@@ -81,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn the_groups_that_are_left_when_the_pipe_closes_are_killed_and_no_other() {
+    fn closing_the_pipe_kills_only_the_registered_groups() {
         let mut reaper = Reaper::start().expect("a shell");
         let mut nodes = [(); 4].map(|()| sleeper());
         for node in &nodes {
@@ -94,8 +96,9 @@ mod tests {
             assert!(!status.success(), "{status}");
         }
         reaper.process.wait().expect("a child");
-        assert!(nodes[2].try_wait().expect("a child").is_none(), "it was forgotten");
-        rustix::process::kill_process_group(Pid::from_child(&nodes[2]), rustix::process::Signal::KILL).expect("ours");
+        assert!(nodes[2].try_wait().expect("a child").is_none(), "the unregistered group is still running");
+        rustix::process::kill_process_group(Pid::from_child(&nodes[2]), rustix::process::Signal::KILL)
+            .expect("the group exists");
         nodes[2].wait().expect("a child");
     }
 }

@@ -1,10 +1,10 @@
-//! Real processes, all of them `sh`.
+//! Tests with real processes, using `sh` scripts as nodes.
 
 use super::*;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A node named n1 that is not started. Each cluster has its own signals, which last as long as the process.
+/// Returns a cluster with one node, n1, that is not started. Its signal handlers last until the process exits.
 fn launched(program: &str, arguments: &[&str], logs: &std::path::Path) -> Processes<'static> {
     let interrupts = Box::leak(Box::new(Interrupts::new().expect("signals")));
     let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
@@ -18,7 +18,7 @@ fn cluster(script: &str, logs: &std::path::Path) -> Processes<'static> {
     cluster
 }
 
-/// Waits until something holds.
+/// Runs the cluster until a condition holds or the timeout expires.
 fn wait_until(cluster: &mut Processes, holds: impl Fn(&mut Processes) -> bool) {
     let timeout = cluster.now() + TIMEOUT;
     while !holds(cluster) && cluster.now() < timeout {
@@ -26,7 +26,7 @@ fn wait_until(cluster: &mut Processes, holds: impl Fn(&mut Processes) -> bool) {
     }
 }
 
-/// Waits for this many lines.
+/// Runs the cluster until it has printed `count` lines or the timeout expires.
 fn lines(cluster: &mut Processes, count: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let timeout = cluster.now() + TIMEOUT;
@@ -39,7 +39,7 @@ fn lines(cluster: &mut Processes, count: usize) -> Vec<String> {
 }
 
 #[test]
-fn a_node_reads_lines_and_its_lines_come_back() {
+fn a_node_receives_input_and_its_output_is_captured() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = cluster("while read -r line; do echo \"got $line\"; echo told >&2; done", folder.path());
     cluster.deliver(0, b"one\n");
@@ -54,7 +54,7 @@ fn a_node_reads_lines_and_its_lines_come_back() {
 }
 
 #[test]
-fn waiting_ends_within_a_millisecond_of_the_time_asked_for() {
+fn wait_returns_within_a_millisecond_of_its_deadline() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = cluster("read line", folder.path());
     let best = (0..20)
@@ -69,7 +69,7 @@ fn waiting_ends_within_a_millisecond_of_the_time_asked_for() {
 }
 
 #[test]
-fn a_node_that_does_not_read_holds_its_deliveries_up_and_loses_nothing() {
+fn input_is_held_back_without_loss_while_a_node_does_not_read() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = cluster("sleep 0.3; head -c 1048577 | wc -c", folder.path());
     let line = vec![b'x'; 1 << 20];
@@ -88,7 +88,7 @@ fn a_delivery_is_held_for_batching_no_longer_than_one_wait() {
     let mut received = false;
     let timeout = cluster.now() + TIMEOUT;
     while !received && cluster.now() < timeout {
-        // Something is always due at once.
+        // Simulate a test in which another event is always due immediately.
         let now = cluster.now();
         cluster.wait(Some(now), &mut |_, _, line| received = line == b"one").expect("no interrupt");
     }
@@ -96,7 +96,7 @@ fn a_delivery_is_held_for_batching_no_longer_than_one_wait() {
 }
 
 #[test]
-fn the_end_of_a_node_is_reported_with_the_tail_of_its_output() {
+fn an_exit_is_reported_with_the_tail_of_the_output() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = cluster("echo out; seq 40 >&2; printf unfinished; exit 3", folder.path());
     assert_eq!(lines(&mut cluster, 2), ["out", "unfinished"]);
@@ -108,38 +108,38 @@ fn the_end_of_a_node_is_reported_with_the_tail_of_its_output() {
     cluster.deliver(0, b"ignored\n");
     assert_eq!(cluster.take_dead(), None, "reported once");
     cluster.kill(0);
-    assert_eq!(cluster.status(0), Status::Dead("exit status: 3".into()), "how it ended stays known");
+    assert_eq!(cluster.status(0), Status::Dead("exit status: 3".into()), "the exit status is preserved");
 }
 
-/// Whether a process runs. A zombie does not.
+/// Returns whether a process exists and is not a zombie.
 fn is_running(pid: &str) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"));
     stat.is_ok_and(|stat| stat.rsplit(')').next().is_some_and(|rest| !rest.trim_start().starts_with('Z')))
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "/proc tells which processes run")]
-fn processes_that_a_node_started_are_killed_with_it_even_if_it_ended_by_itself() {
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn killing_a_node_kills_its_subprocesses_even_if_it_has_exited() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = cluster("sleep 60 >/dev/null 2>&1 & echo $!; exit 3", folder.path());
     let started = lines(&mut cluster, 1).remove(0);
     wait_until(&mut cluster, |cluster| cluster.take_dead().is_some());
     let timeout = cluster.now() + TIMEOUT;
-    assert!(is_running(&started), "the test goes on with it, as Maelstrom does");
+    assert!(is_running(&started), "the subprocess outlives its node during the test, as in Maelstrom");
     cluster.kill(0);
     while is_running(&started) && cluster.now() < timeout {}
     assert!(!is_running(&started));
 }
 
 #[test]
-fn a_node_that_floods_stderr_is_served_all_the_same_and_its_log_stays_in_bounds() {
+fn a_node_that_floods_stderr_still_works_and_its_log_is_bounded() {
     let folder = tempfile::tempdir().expect("a folder");
     let script = "yes no end >&2 & while read -r line; do echo \"$line\"; done";
     let mut cluster = cluster(script, folder.path());
     for round in 0..20 {
         cluster.deliver(0, format!("{round}\n").as_bytes());
         assert_eq!(lines(&mut cluster, 1), [round.to_string()]);
-        // Time passes, too, while there is always more to read.
+        // `wait` must return on time even though there is always more to read.
         let until = cluster.now() + Duration::from_millis(5);
         while cluster.now() < until {
             cluster.wait(Some(until), &mut |_, _, _| {}).expect("no interrupt");
@@ -147,21 +147,21 @@ fn a_node_that_floods_stderr_is_served_all_the_same_and_its_log_stays_in_bounds(
     }
     cluster.kill(0);
     let length = std::fs::metadata(folder.path().join("n1.log")).expect("a log").len();
-    assert!(0 < length && length < log::LOG_BYTES + 1_000, "{length}");
+    assert!(0 < length && length < log::MAX_LOG_BYTES + 1_000, "{length}");
 }
 
 #[test]
-fn a_log_that_cannot_be_written_is_a_remark_and_no_error() {
+fn an_unwritable_log_causes_a_remark_but_no_error() {
     let mut cluster = cluster("echo lost >&2; echo done", "/nonexistent".as_ref());
     assert_eq!(lines(&mut cluster, 1), ["done"]);
     cluster.kill(0);
     let remarks = cluster.remarks();
     assert!(remarks[0].starts_with("the log of n1 could not be written (No such file"), "{remarks:?}");
-    assert!(remarks[0].ends_with("5 bytes that went to stderr are left out"), "{remarks:?}");
+    assert!(remarks[0].ends_with("5 bytes of stderr output were dropped"), "{remarks:?}");
 }
 
 #[test]
-fn what_cannot_be_executed_is_an_error_at_once() {
+fn starting_a_missing_program_fails_immediately() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = launched("/nonexistent/node", &[], folder.path());
     assert!(cluster.start(0).is_err());

@@ -12,79 +12,116 @@ use rustix::io::Errno;
 
 use crate::cluster::Status;
 
-/// What executes a file without a `#!` line.
+/// The shell that runs scripts without a `#!` line.
 pub(in crate::cluster) const SHELL: &str = "/bin/sh";
-/// How much of a script's first line Linux reads, in bytes.
-const FIRST_LINE: u64 = 256;
+/// The number of bytes that Linux reads of a script's `#!` line.
+const MAX_SHEBANG_BYTES: u64 = 256;
 
-/// The absolute path, without symbolic links, of a file that appears to be executable; or what is wrong with it and
-/// what to do, to follow the file's name.
-pub fn executable(path: &Path) -> Result<PathBuf, String> {
+/// The reason why a file cannot be executed. Each message is worded to follow the file's name and a colon.
+#[derive(Debug, thiserror::Error)]
+pub enum ExecutableError {
+    /// The path is a dangling symbolic link.
+    #[error("it is a symbolic link to a file that does not exist")]
+    DanglingLink,
+    /// The file does not exist, and the path looks like a command with arguments.
+    #[error("no such file; to run a command with arguments, wrap it in a script")]
+    CommandLine,
+    /// The file does not exist.
+    #[error("no such file; relative paths are resolved from the folder in which gloomers was started")]
+    NotFound,
+    /// A folder in the path cannot be searched.
+    #[error("permission denied for one of the folders in its path")]
+    PermissionDenied,
+    /// The path is a folder.
+    #[error("it is a folder; give the path of the executable inside it")]
+    Folder,
+    /// The path is a special file.
+    #[error("it is a device, pipe or socket; give the path of an executable file")]
+    SpecialFile,
+    /// The file lacks execute permission.
+    #[error("it is not executable; run chmod +x {}, or copy it if its file system is noexec", .0.display())]
+    NotExecutable(PathBuf),
+    /// A byte order mark hides the `#!` line.
+    #[error("it has a byte order mark (U+FEFF) before its #! line; save it as UTF-8 without a byte order mark")]
+    ByteOrderMark,
+    /// The `#!` line is empty.
+    #[error("its #! line does not name an interpreter")]
+    NoInterpreter,
+    /// The interpreter in the `#!` line cannot be run.
+    #[error("its #! line names {name}, which {problem}; {remedy}")]
+    BadInterpreter {
+        /// The interpreter, as the script names it.
+        name: String,
+        /// The problem, worded to follow "which".
+        problem: &'static str,
+        /// Advice for the user.
+        remedy: &'static str,
+    },
+    /// The path could not be resolved for another reason.
+    #[error(transparent)]
+    Io(io::Error),
+}
+
+/// Checks that a file appears to be executable, and returns its absolute path with symbolic links resolved.
+pub fn executable(path: &Path) -> Result<PathBuf, ExecutableError> {
     let file = path.canonicalize().map_err(|error| match Errno::from_io_error(&error) {
-        Some(Errno::NOENT) if path.is_symlink() => "it is a link to a file that does not exist".to_owned(),
-        Some(Errno::NOENT) if path.to_string_lossy().contains(' ') => {
-            "no such file; it must be one executable: put a command with arguments into a script".to_owned()
-        }
-        Some(Errno::NOENT) => "no such file; a path begins at the folder in which gloomers is started".to_owned(),
-        Some(Errno::ACCESS) => "you may not look into one of the folders on the way to it".to_owned(),
-        _ => error.to_string(),
+        Some(Errno::NOENT) if path.is_symlink() => ExecutableError::DanglingLink,
+        Some(Errno::NOENT) if path.to_string_lossy().contains(' ') => ExecutableError::CommandLine,
+        Some(Errno::NOENT) => ExecutableError::NotFound,
+        Some(Errno::ACCESS) => ExecutableError::PermissionDenied,
+        _ => ExecutableError::Io(error),
     })?;
     if file.is_dir() {
-        return Err("it is a folder; name the executable in it".into());
+        return Err(ExecutableError::Folder);
     }
     if !file.is_file() {
-        return Err("it is not a file, but a device, pipe or socket; name an executable".into());
+        return Err(ExecutableError::SpecialFile);
     }
     if access(&file, Access::EXEC_OK).is_err() {
-        return Err(format!(
-            "it is not executable; run chmod +x {}, or, where its file system forbids execution, copy it elsewhere",
-            path.display()
-        ));
+        return Err(ExecutableError::NotExecutable(path.to_owned()));
     }
-    // Where it may be executed but not read, the system will find out.
-    let first = beginning(&file).unwrap_or_default();
+    // A file can be executable without being readable. In that case, leave the checks to the kernel.
+    let first = read_header(&file).unwrap_or_default();
     if first.starts_with("\u{feff}#!".as_bytes()) {
-        return Err("it begins with a byte order mark (U+FEFF), not with #!; save it as UTF-8 without one".into());
+        return Err(ExecutableError::ByteOrderMark);
     }
     match first.strip_prefix(b"#!") {
-        Some(line) => interpreter(line).map(|()| file),
+        Some(line) => check_interpreter(line).map(|()| file),
         None => Ok(file),
     }
 }
 
-/// What reads a program's file.
+/// How a program is executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::cluster) enum RunBy {
-    /// The system: a binary, or a script whose first line names its interpreter.
+pub(in crate::cluster) enum ExecMode {
+    /// Directly by the kernel: the file is a binary or a script with a `#!` line.
     System,
-    /// [`SHELL`], as the file has no such line.
+    /// By [`SHELL`], because the file is a script without a `#!` line.
     Shell,
 }
 
-impl RunBy {
-    /// The state of a process that ended with this status.
+impl ExecMode {
+    /// Converts an exit status to a node status.
     pub(in crate::cluster) fn dead(self, status: ExitStatus) -> Status {
         Status::Dead(match self {
             Self::System => status.to_string(),
-            Self::Shell => format!("{status}; it has no #! line, so {SHELL} ran it"),
+            Self::Shell => format!("{status}; it has no #! line, so it was run with {SHELL}"),
         })
     }
-}
 
-impl RunBy {
-    /// What reads the file if the system knows no formats but its own.
+    /// Determines how to execute a file from its first bytes, assuming that the kernel runs only native formats.
     ///
     /// # Errors
-    /// It is a program for another system or processor.
+    /// Fails if the file is a binary for another operating system or architecture.
     pub(in crate::cluster) fn of(program: &Path) -> io::Result<Self> {
-        // Where it may be executed but not read, the system will find out.
-        let Ok(first) = beginning(program) else { return Ok(Self::System) };
+        // A file can be executable without being readable. In that case, leave the checks to the kernel.
+        let Ok(first) = read_header(program) else { return Ok(Self::System) };
         match first.as_slice() {
             [b'#', b'!', ..] => Ok(Self::System),
             [0x7f, b'E', b'L', b'F', header @ ..] if header.get(14..16) == Some(&MACHINE.to_le_bytes()) => {
                 Ok(Self::System)
             }
-            // The tracer has a sentence of its own for a program of 32 bits.
+            // Let 32-bit programs through, because the tracer has a more specific error for them.
             [0x7f, b'E', b'L', b'F', 1, header @ ..] if header.get(13..15) == Some(&MACHINE_32.to_le_bytes()) => {
                 Ok(Self::System)
             }
@@ -93,7 +130,7 @@ impl RunBy {
         }
     }
 
-    /// The command that starts a program.
+    /// Builds the command that starts a program.
     pub(super) fn command(self, program: &Path) -> Command {
         match self {
             Self::System => Command::new(program),
@@ -106,93 +143,93 @@ impl RunBy {
     }
 }
 
-/// The processor of this system in an executable file, and that of its programs of 32 bits.
+/// The ELF `e_machine` values of this architecture and of its 32-bit variant.
 const MACHINE: u16 = if cfg!(target_arch = "aarch64") { 183 } else { 62 };
 const MACHINE_32: u16 = if cfg!(target_arch = "aarch64") { 40 } else { 3 };
 
 fn foreign() -> io::Error {
-    io::Error::other("it is a program for another system or processor; build it for this one")
+    io::Error::other("it was built for another operating system or architecture; rebuild it for this machine")
 }
 
-/// Starts a program; one that is in no format that the system knows is taken for a shell script, as Java does it.
-pub(super) fn spawn(program: &Path, prepare: impl Fn(&mut Command)) -> io::Result<(Child, RunBy)> {
-    let start = |by: RunBy| {
+/// Starts a program. Like Java, falls back to the shell if the kernel does not recognize the file's format.
+pub(super) fn spawn(program: &Path, prepare: impl Fn(&mut Command)) -> io::Result<(Child, ExecMode)> {
+    let start = |by: ExecMode| {
         let mut command = by.command(program);
         prepare(&mut command);
         command.spawn().map(|child| (child, by))
     };
-    start(RunBy::System).or_else(|error| match Errno::from_io_error(&error) {
-        Some(Errno::NOEXEC) if beginning(program).is_ok_and(|bytes| bytes.contains(&0)) => Err(foreign()),
-        Some(Errno::NOEXEC) => start(RunBy::Shell),
-        _ => Err(explained(error, program)),
+    start(ExecMode::System).or_else(|error| match Errno::from_io_error(&error) {
+        Some(Errno::NOEXEC) if read_header(program).is_ok_and(|bytes| bytes.contains(&0)) => Err(foreign()),
+        Some(Errno::NOEXEC) => start(ExecMode::Shell),
+        _ => Err(add_advice(error, program)),
     })
 }
 
-/// As [`spawn`], for a command whose preparation runs in the new process: then the C library, not the system, is asked
-/// to start it, and takes everything that the system refuses for a shell script.
-pub(super) fn spawn_prepared(program: &Path, prepare: impl Fn(&mut Command)) -> io::Result<(Child, RunBy)> {
-    let by = RunBy::of(program)?;
+/// Like [`spawn`], for a command with a hook that runs in the child process. Such a command is started through the C
+/// library, which would pass every unrecognized file to the shell, so the format is checked in advance.
+pub(super) fn spawn_prepared(program: &Path, prepare: impl Fn(&mut Command)) -> io::Result<(Child, ExecMode)> {
+    let by = ExecMode::of(program)?;
     let mut command = by.command(program);
     prepare(&mut command);
-    command.spawn().map(|child| (child, by)).map_err(|error| explained(error, program))
+    command.spawn().map(|child| (child, by)).map_err(|error| add_advice(error, program))
 }
 
-/// The error of a start, with what to do about it.
-fn explained(error: io::Error, program: &Path) -> io::Error {
+/// Adds advice to an error from starting a program.
+fn add_advice(error: io::Error, program: &Path) -> io::Error {
     match Errno::from_io_error(&error) {
         Some(Errno::NOENT) if program.exists() => io::Error::other(
-            "the file is there, but not what it needs to start (its loader or C library); link it statically, or build \
-             it for this system",
+            "the file exists, but its dynamic loader or C library is missing; link it statically, or rebuild it for \
+             this system",
         ),
         Some(Errno::MFILE | Errno::NFILE) => {
-            io::Error::other("too many files are open, three for each node; raise the limit with ulimit -n")
+            io::Error::other("too many open files (each node needs three); raise the limit with ulimit -n")
         }
         _ => error,
     }
 }
 
-/// The first bytes of a file.
-fn beginning(file: &Path) -> io::Result<Vec<u8>> {
+/// Reads the first bytes of a file.
+fn read_header(file: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(file)?.take(FIRST_LINE).read_to_end(&mut bytes)?;
+    File::open(file)?.take(MAX_SHEBANG_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// Checks that the interpreter in the first line of a script exists, also if `env` is to find it.
-fn interpreter(line: &[u8]) -> Result<(), String> {
+/// Checks that the interpreter in a script's `#!` line exists, including one that is looked up through `env`.
+fn check_interpreter(line: &[u8]) -> Result<(), ExecutableError> {
     let blank = |byte: &u8| matches!(byte, b' ' | b'\t');
     let line = line.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let mut words = line.split(blank).filter(|word| !word.is_empty()).map(OsStr::from_bytes);
-    let program = words.next().ok_or("its first line, #!, names no program")?;
-    // A relative path begins where nodes run.
+    let program = words.next().ok_or(ExecutableError::NoInterpreter)?;
+    // A relative path is resolved from the nodes' working directory.
     let found = std::env::temp_dir().join(program);
     if access(&found, Access::EXEC_OK).is_err() || found.is_dir() {
-        let what = if found.is_file() { "may not be executed" } else { "does not exist" };
-        return Err(wanted(program, what));
+        let problem = if found.is_file() { "is not executable" } else { "does not exist" };
+        return Err(bad_interpreter(program, problem));
     }
     let (first, more) = (words.next(), words.next());
     match first {
         Some(name) if found.file_name() == Some(OsStr::new("env")) && more.is_none() && is_name(name) => {
             let path = std::env::var_os("PATH").unwrap_or_default();
-            let there = std::env::split_paths(&path).any(|folder| access(folder.join(name), Access::EXEC_OK).is_ok());
-            if there { Ok(()) } else { Err(wanted(name, "is not on the PATH")) }
+            let exists = std::env::split_paths(&path).any(|folder| access(folder.join(name), Access::EXEC_OK).is_ok());
+            if exists { Ok(()) } else { Err(bad_interpreter(name, "is not on the PATH")) }
         }
         Some(_) | None => Ok(()),
     }
 }
 
-/// Whether `env` looks for it along the `PATH`: it is not an option, a setting or a path.
+/// Returns whether `env` would look this argument up on the `PATH`: it is not an option, an assignment or a path.
 fn is_name(name: &OsStr) -> bool {
     !name.as_bytes().starts_with(b"-") && !name.as_bytes().iter().any(|byte| matches!(byte, b'=' | b'/'))
 }
 
-fn wanted(program: &OsStr, what: &str) -> String {
+fn bad_interpreter(program: &OsStr, problem: &'static str) -> ExecutableError {
     let name = program.display().to_string();
     let (name, remedy) = match name.strip_suffix('\r') {
-        Some(name) => (name, "the line ends with a carriage return, as on Windows: save the file with plain line ends"),
-        None => (name.as_str(), "install it, or change the line"),
+        Some(name) => (name, "the file has Windows (CRLF) line endings, so save it with Unix (LF) line endings"),
+        None => (name.as_str(), "install it or change the line"),
     };
-    format!("its first line asks for {name}, which {what}; {remedy}")
+    ExecutableError::BadInterpreter { name: name.to_owned(), problem, remedy }
 }
 
 #[cfg(test)]
@@ -211,13 +248,13 @@ mod tests {
         fn file(&self, text: &str, mode: u32) -> PathBuf {
             let path = self.0.path().join("node");
             std::fs::write(&path, text).expect("written");
-            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).expect("it is ours");
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).expect("we own the file");
             path
         }
     }
 
-    /// Another test that starts a process at this moment holds the file we have just written open for an instant.
-    fn spawned(path: &Path) -> io::Result<(Child, RunBy)> {
+    /// Spawns a program, retrying while a process forked by a concurrent test briefly holds the new file open.
+    fn spawned(path: &Path) -> io::Result<(Child, ExecMode)> {
         loop {
             match spawn(path, |_| {}) {
                 Err(error) if error.kind() == io::ErrorKind::ExecutableFileBusy => {}
@@ -227,27 +264,28 @@ mod tests {
     }
 
     fn error_of(path: &Path) -> String {
-        executable(path).expect_err("it cannot be executed")
+        executable(path).expect_err("the file is not executable").to_string()
     }
 
     #[test]
-    fn what_can_be_executed_is_named_by_its_absolute_path_without_links() {
+    fn an_executable_resolves_to_its_canonical_path() {
         let folder = Folder::new();
         for text in ["#!/bin/sh\n", "#! /usr/bin/env sh\n", "#!/usr/bin/env -S sh -e\n", "echo no first line\n", ""] {
             let path = folder.file(text, 0o755);
-            assert_eq!(executable(&path), Ok(path.canonicalize().expect("it exists")), "{text}");
+            assert_eq!(executable(&path).expect(text), path.canonicalize().expect("the file exists"), "{text}");
         }
         let link = folder.0.path().join("link");
         symlink("node", &link).expect("a link");
-        assert_eq!(executable(&link), Ok(folder.0.path().join("node").canonicalize().expect("it exists")));
+        let target = folder.0.path().join("node").canonicalize().expect("the file exists");
+        assert_eq!(executable(&link).expect("the target is executable"), target);
     }
 
     #[test]
-    fn what_is_no_executable_file_is_told_with_what_to_do() {
+    fn a_path_that_is_not_executable_is_rejected_with_advice() {
         let folder = Folder::new();
-        assert!(error_of(folder.0.path()).contains("it is a folder; name the executable in it"));
-        assert!(error_of(&folder.0.path().join("none")).starts_with("no such file; a path"));
-        assert!(error_of("python3 node.py".as_ref()).contains("into a script"));
+        assert!(error_of(folder.0.path()).contains("it is a folder; give the path of the executable inside it"));
+        assert!(error_of(&folder.0.path().join("none")).starts_with("no such file; relative paths"));
+        assert!(error_of("python3 node.py".as_ref()).contains("wrap it in a script"));
         assert!(error_of("/dev/null".as_ref()).contains("device"));
         let path = folder.file("#!/bin/sh\n", 0o644);
         assert!(error_of(&path).contains(&format!("run chmod +x {}", path.display())));
@@ -257,16 +295,16 @@ mod tests {
     }
 
     #[test]
-    fn a_first_line_that_asks_for_what_is_not_there_is_told() {
+    fn a_bad_shebang_line_is_rejected_with_advice() {
         let folder = Folder::new();
         for (line, wanted) in [
-            ("#!/usr/bin/pythn3", "asks for /usr/bin/pythn3, which does not exist; install it, or change the line"),
-            ("#!/usr/bin/env no-such-thing", "asks for no-such-thing, which is not on the PATH; install it"),
-            ("#!/bin/sh\r", "asks for /bin/sh, which does not exist; the line ends with a carriage return"),
-            ("#!/usr/bin/env sh\r", "asks for sh, which is not on the PATH; the line ends with a carriage return"),
-            ("#!/etc/passwd", "asks for /etc/passwd, which may not be executed"),
-            ("#!", "names no program"),
-            ("\u{feff}#!/bin/sh", "begins with a byte order mark"),
+            ("#!/usr/bin/pythn3", "names /usr/bin/pythn3, which does not exist; install it or change the line"),
+            ("#!/usr/bin/env no-such-thing", "names no-such-thing, which is not on the PATH; install it"),
+            ("#!/bin/sh\r", "names /bin/sh, which does not exist; the file has Windows (CRLF) line endings"),
+            ("#!/usr/bin/env sh\r", "names sh, which is not on the PATH; the file has Windows (CRLF) line endings"),
+            ("#!/etc/passwd", "names /etc/passwd, which is not executable"),
+            ("#!", "does not name an interpreter"),
+            ("\u{feff}#!/bin/sh", "has a byte order mark"),
         ] {
             let why = error_of(&folder.file(&format!("{line}\nexit\n"), 0o755));
             assert!(why.contains(wanted), "{line:?}: {why}");
@@ -274,23 +312,23 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_a_first_line_that_says_how_is_run_by_the_shell() {
+    fn a_script_without_a_shebang_line_is_run_by_the_shell() {
         let folder = Folder::new();
         let path = folder.file("exit 7\n", 0o755);
         let (mut child, by) = spawned(&path).expect("the shell runs it");
-        assert_eq!((child.wait().expect("it ends").code(), by), (Some(7), RunBy::Shell));
+        assert_eq!((child.wait().expect("the child exits").code(), by), (Some(7), ExecMode::Shell));
         let path = folder.file("\u{7f}ELF\0\0\0", 0o755);
         let why = spawned(&path).expect_err("no shell script").to_string();
-        assert!(why.contains("for another system or processor"), "{why}");
+        assert!(why.contains("for another operating system or architecture"), "{why}");
     }
 
     #[test]
-    fn programs_for_other_systems_and_processors_are_known_by_their_first_bytes() {
+    fn foreign_binaries_are_recognized_by_their_header() {
         let folder = Folder::new();
         let by = |bytes: &[u8]| {
             let path = folder.0.path().join("node");
             std::fs::write(&path, bytes).expect("written");
-            RunBy::of(&path).map_err(|error| error.to_string())
+            ExecMode::of(&path).map_err(|error| error.to_string())
         };
         let elf = |class: u8, machine: u16| {
             let mut bytes = [b"\x7fELF".as_slice(), &[class, 1, 1], &[0; 9], &[2, 0]].concat();
@@ -298,21 +336,21 @@ mod tests {
             bytes
         };
         for native in [elf(2, MACHINE), elf(1, MACHINE_32), b"#!/bin/sh\n\0".to_vec()] {
-            assert_eq!(by(&native), Ok(RunBy::System), "{native:?}");
+            assert_eq!(by(&native), Ok(ExecMode::System), "{native:?}");
         }
-        assert_eq!(by(b"exit 7\n"), Ok(RunBy::Shell));
-        assert_eq!(by(b""), Ok(RunBy::Shell));
+        assert_eq!(by(b"exit 7\n"), Ok(ExecMode::Shell));
+        assert_eq!(by(b""), Ok(ExecMode::Shell));
         let (windows, mac) = (b"MZ\x90\0\x03".to_vec(), b"\xcf\xfa\xed\xfe\x07\0\0\x01".to_vec());
         for foreign in [elf(2, 243), elf(2, 21), windows, mac] {
-            assert!(by(&foreign).is_err_and(|why| why.contains("another system or processor")), "{foreign:?}");
+            assert!(by(&foreign).is_err_and(|why| why.contains("operating system or architecture")), "{foreign:?}");
         }
     }
 
     #[test]
-    fn a_program_whose_loader_is_missing_is_not_said_to_be_missing_itself() {
+    fn a_missing_loader_is_not_reported_as_a_missing_program() {
         let folder = Folder::new();
         let path = folder.file("#!/nonexistent/loader\n", 0o755);
         let why = spawned(&path).expect_err("no loader").to_string();
-        assert!(why.contains("the file is there"), "{why}");
+        assert!(why.contains("the file exists"), "{why}");
     }
 }

@@ -1,21 +1,22 @@
-//! The folders of nodes, which keep their files when they are killed.
+//! The nodes' data folders, whose contents survive a kill and restart.
 
 use std::path::PathBuf;
 
-/// The variable by which a node finds its folder.
-pub(super) const VARIABLE: &str = "GLOOMERS_NODE_DIR";
+/// The environment variable that holds the path of a node's data folder.
+pub(super) const DATA_DIR_VARIABLE: &str = "GLOOMERS_NODE_DIR";
 
-/// Where the folders of one test are.
+/// The parent folder of the data folders of one test.
 #[derive(Debug)]
 pub enum Folders {
-    /// They stay after the test.
+    /// The folder is kept after the test.
     Kept(PathBuf),
-    /// They are removed when this is dropped.
+    /// The folder is removed when this value is dropped.
     Temporary(PathBuf),
 }
 
 impl Folders {
-    /// New ones. Their paths all have one length, on which the addresses in a program depend.
+    /// Picks a new temporary path. All such paths have the same length, because the length affects a program's memory
+    /// addresses.
     pub fn temporary() -> Self {
         let name = format!("gloomers-{:016x}", rand::random::<u64>());
         Self::Temporary(std::env::temp_dir().join(name))

@@ -1,39 +1,39 @@
-//! The log of a node: what all its processes write to stderr, as a file and with the time of each line.
+//! A node's log: the stderr output of all its processes, both as a file and as timestamped lines in memory.
 //!
-//! The size of the file is bounded, and a test continues if it cannot be written. The report mentions both.
+//! The file has a size limit, and the test continues if it cannot be written. Both cases are mentioned in the report.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use super::words::Words;
+use super::stderr_capture::StderrCapture;
 
-/// The maximum size of a log: enough for a node that logs every message of a long test. 25 logs of a runaway program
-/// take 1.6 GB.
-pub(in crate::cluster) const LOG_BYTES: u64 = 64 << 20;
+/// The maximum size of a log file, in bytes: enough for a node that logs every message of a long test, while 25 runaway
+/// nodes write only 1.6 GB.
+pub(in crate::cluster) const MAX_LOG_BYTES: u64 = 64 << 20;
 
 pub(in crate::cluster) struct Log {
     pub(super) file: LogFile,
-    pub(in crate::cluster) words: Words,
+    pub(in crate::cluster) capture: StderrCapture,
 }
 
 pub(super) struct LogFile {
-    state: State,
+    state: LogState,
     /// The number of bytes that were not written.
     dropped: u64,
 }
 
-enum State {
-    /// The number of bytes that still fit.
+enum LogState {
+    /// The open file, and its remaining capacity in bytes.
     Open(File, u64),
     Full,
     Broken(io::Error),
-    /// Everything is discarded.
+    /// No file was requested, so all output is discarded.
     Discard,
 }
 
-/// Why a log is incomplete.
+/// The reason why a log file is incomplete.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Incomplete {
     Full,
@@ -46,46 +46,46 @@ impl LogFile {
         let open = || {
             let file = OpenOptions::new().create(true).append(true).open(path)?;
             let length = file.metadata()?.len();
-            Ok(State::Open(file, LOG_BYTES.saturating_sub(length)))
+            Ok(LogState::Open(file, MAX_LOG_BYTES.saturating_sub(length)))
         };
-        Self { state: open().unwrap_or_else(State::Broken), dropped: 0 }
+        Self { state: open().unwrap_or_else(LogState::Broken), dropped: 0 }
     }
 
-    /// A log that discards everything.
+    /// Returns a log file that discards all output.
     pub(super) const fn discard() -> Self {
-        Self { state: State::Discard, dropped: 0 }
+        Self { state: LogState::Discard, dropped: 0 }
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) {
-        let State::Open(file, room) = &mut self.state else {
+        let LogState::Open(file, capacity) = &mut self.state else {
             self.dropped += bytes.len() as u64;
             return;
         };
-        let fits = bytes.len().min(usize::try_from(*room).unwrap_or(usize::MAX));
+        let fits = bytes.len().min(usize::try_from(*capacity).unwrap_or(usize::MAX));
         let (written, dropped) = bytes.split_at(fits);
         if let Err(error) = file.write_all(written) {
-            self.state = State::Broken(error);
+            self.state = LogState::Broken(error);
             self.dropped += bytes.len() as u64;
             return;
         }
-        *room -= fits as u64;
+        *capacity -= fits as u64;
         if !dropped.is_empty() {
-            writeln!(file, "\n[gloomers] This log ends here, at {} MiB; the node wrote more.", LOG_BYTES >> 20).ok();
-            self.state = State::Full;
+            writeln!(file, "\n[gloomers] Log truncated at {} MiB; the node wrote more.", MAX_LOG_BYTES >> 20).ok();
+            self.state = LogState::Full;
             self.dropped += dropped.len() as u64;
         }
     }
 
     fn incomplete(&self) -> Option<Incomplete> {
         match &self.state {
-            State::Open(..) | State::Discard => None,
-            State::Full => Some(Incomplete::Full),
-            State::Broken(error) => Some(Incomplete::Broken(error.to_string())),
+            LogState::Open(..) | LogState::Discard => None,
+            LogState::Full => Some(Incomplete::Full),
+            LogState::Broken(error) => Some(Incomplete::Broken(error.to_string())),
         }
     }
 }
 
-/// A sentence for each way in which logs of these nodes are incomplete.
+/// Returns a remark for each distinct reason why the logs of these nodes are incomplete.
 pub(in crate::cluster) fn incomplete_logs<'a>(logs: impl Iterator<Item = (&'a str, &'a Log)>) -> Vec<String> {
     let mut incomplete: BTreeMap<_, (Vec<&str>, u64)> = BTreeMap::new();
     for (name, log) in logs {
@@ -99,17 +99,18 @@ pub(in crate::cluster) fn incomplete_logs<'a>(logs: impl Iterator<Item = (&'a st
 }
 
 impl Incomplete {
-    /// A sentence about the nodes whose logs are incomplete for this reason.
+    /// Formats a remark about the nodes whose logs are incomplete for this reason.
     fn in_words(&self, nodes: &[&str], dropped: u64) -> String {
-        let whose = match nodes {
-            [one] => format!("the log of {one}"),
-            nodes => format!("the log of each of {}", nodes.join(", ")),
+        let (logs, was) = match nodes {
+            [node] => (format!("the log of {node}"), "was"),
+            nodes => (format!("the logs of {}", nodes.join(", ")), "were"),
         };
-        let why = match self {
-            Self::Full => format!("holds the first {} MiB", LOG_BYTES >> 20),
+        let problem = match self {
+            Self::Full => format!("{was} truncated at {} MiB", MAX_LOG_BYTES >> 20),
             Self::Broken(error) => format!("could not be written ({error})"),
         };
-        format!("{whose} {why}; {dropped} bytes that went to stderr are left out")
+        let (bytes, were) = if dropped == 1 { ("byte", "was") } else { ("bytes", "were") };
+        format!("{logs} {problem}; {dropped} {bytes} of stderr output {were} dropped")
     }
 }
 
@@ -118,12 +119,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_ends_at_its_bound_and_says_so_once() {
+    fn a_log_is_truncated_at_its_limit_with_a_single_notice() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("n1.log");
         let mut log = LogFile::open(&path);
         let chunk = vec![b'x'; 1 << 20];
-        for _ in 0..LOG_BYTES >> 20 {
+        for _ in 0..MAX_LOG_BYTES >> 20 {
             log.write(&chunk);
         }
         assert_eq!((log.incomplete(), log.dropped), (None, 0));
@@ -131,15 +132,15 @@ mod tests {
         log.write(b"and another\n");
         assert_eq!((log.incomplete(), log.dropped), (Some(Incomplete::Full), 25));
         let text = std::fs::read_to_string(&path).expect("text");
-        assert!(text.ends_with("x\n[gloomers] This log ends here, at 64 MiB; the node wrote more.\n"));
+        assert!(text.ends_with("x\n[gloomers] Log truncated at 64 MiB; the node wrote more.\n"));
         assert_eq!(
             Incomplete::Full.in_words(&["n1"], 25),
-            "the log of n1 holds the first 64 MiB; 25 bytes that went to stderr are left out"
+            "the log of n1 was truncated at 64 MiB; 25 bytes of stderr output were dropped"
         );
     }
 
     #[test]
-    fn a_log_that_cannot_be_written_is_remembered() {
+    fn a_write_error_marks_the_log_as_incomplete() {
         let mut log = LogFile::open("/dev/full".as_ref());
         log.write(b"lost\n");
         log.write(b"too\n");

@@ -1,4 +1,4 @@
-//! The pipes of a program, none of which ever blocks, and the last lines that it wrote.
+//! Non-blocking I/O on a program's pipes, keeping the last lines of its output.
 
 use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
@@ -9,31 +9,32 @@ use super::log::Log;
 use crate::network::Lines;
 use gossip_gloomers_runtime::time::Time;
 
-/// How many lines of stdout and of stderr are kept for the report of a crash.
-const KEPT: usize = 32;
-/// How many bytes of each of them.
-const KEPT_BYTES: usize = 1_000;
-/// How often a pipe is read before it is closed: Linux lets none hold more than 1 MiB.
-pub(in crate::cluster) const WHOLE_PIPE: usize = 16;
-/// Longer lines on stderr are truncated.
-pub(in crate::cluster) const LONGEST_STDERR: usize = 64 << 10;
+/// The number of lines kept from each of stdout and stderr for a crash report.
+const TAIL_LINES: usize = 32;
+/// The maximum length of a kept line, in bytes.
+const MAX_TAIL_LINE_BYTES: usize = 1_000;
+/// The number of 64 KiB reads that empty any pipe: Linux limits a pipe's capacity to 1 MiB.
+pub(in crate::cluster) const READS_TO_DRAIN: usize = 16;
+/// The length in bytes at which lines on stderr are truncated.
+pub(in crate::cluster) const MAX_STDERR_LINE: usize = 64 << 10;
 
-/// How far a queue was written.
+/// The result of [`flush`].
 pub(in crate::cluster) struct Flushed {
+    /// The number of bytes written.
     pub(in crate::cluster) bytes: usize,
     /// Whether the pipe was full.
-    pub(in crate::cluster) is_stuck: bool,
+    pub(in crate::cluster) is_full: bool,
 }
 
-/// Writes the queue, as far as the pipe accepts it. If its reader has closed it, the pipe and the queue are dropped.
+/// Writes as much of the queue as the pipe accepts. If the reader has closed the pipe, drops the pipe and the queue.
 pub(in crate::cluster) fn flush(stdin: &mut Option<Sender>, queue: &mut Vec<u8>) -> Flushed {
-    let (mut bytes, mut is_stuck) = (0, false);
-    while bytes < queue.len() && !is_stuck {
+    let (mut bytes, mut is_full) = (0, false);
+    while bytes < queue.len() && !is_full {
         let Some(pipe) = stdin else { break };
         match pipe.write(&queue[bytes..]) {
             Ok(count) => bytes += count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => is_stuck = true,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => is_full = true,
             Err(_) => *stdin = None,
         }
     }
@@ -41,24 +42,24 @@ pub(in crate::cluster) fn flush(stdin: &mut Option<Sender>, queue: &mut Vec<u8>)
     if stdin.is_none() {
         queue.clear();
     }
-    Flushed { bytes, is_stuck }
+    Flushed { bytes, is_full }
 }
 
-/// A stream that a node writes.
+/// A node's stdout or stderr.
 pub(in crate::cluster) struct Output {
     pub(in crate::cluster) pipe: Option<Receiver>,
     /// Whether there may be more to read.
     pub(in crate::cluster) ready: bool,
     pub(in crate::cluster) lines: Lines,
-    pub(in crate::cluster) recent: Recent,
+    pub(in crate::cluster) recent: RecentLines,
 }
 
 impl Output {
     pub(in crate::cluster) fn new(pipe: Option<Receiver>, lines: Lines) -> Self {
-        Self { pipe, ready: false, lines, recent: Recent::default() }
+        Self { pipe, ready: false, lines, recent: RecentLines::default() }
     }
 
-    /// Reads stderr into a node's log. Returns how much it was.
+    /// Reads stderr into a node's log. Returns the number of bytes read.
     pub(in crate::cluster) fn read_stderr(
         &mut self,
         reads: usize,
@@ -66,12 +67,12 @@ impl Output {
         log: &mut Log,
         now: Time,
     ) -> usize {
-        let (mut count, Log { file, words }) = (0, log);
+        let (mut count, Log { file, capture }) = (0, log);
         let write = |bytes: &[u8]| {
             count += bytes.len();
             file.write(bytes);
         };
-        self.read(reads, chunk, write, |line| words.hear(now, line));
+        self.read(reads, chunk, write, |line| capture.record_line(now, line));
         count
     }
 
@@ -116,12 +117,13 @@ impl Output {
 
 /// The last lines of a stream.
 #[derive(Default)]
-pub(in crate::cluster) struct Recent(VecDeque<Vec<u8>>);
+pub(in crate::cluster) struct RecentLines(VecDeque<Vec<u8>>);
 
-impl Recent {
+impl RecentLines {
     pub(super) fn keep(&mut self, line: &[u8]) {
-        let line = &line[..line.len().min(KEPT_BYTES)];
-        let mut kept = if self.0.len() == KEPT { self.0.pop_front().unwrap_or_default() } else { Vec::new() };
+        let line = &line[..line.len().min(MAX_TAIL_LINE_BYTES)];
+        let mut kept =
+            if self.0.len() == TAIL_LINES { self.0.pop_front().expect("the queue is full") } else { Vec::new() };
         kept.clear();
         kept.extend_from_slice(line);
         self.0.push_back(kept);
@@ -132,7 +134,7 @@ impl Recent {
     }
 }
 
-/// Escapes control characters, which could act on a terminal.
+/// Escapes control characters, which a terminal might otherwise interpret.
 pub(super) fn printable(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line);
     if line.iter().all(|byte| (b' '..=b'~').contains(byte)) {

@@ -20,24 +20,24 @@ fn lines(cluster: &mut SimulatedCluster, until: Time) -> Vec<String> {
     while cluster.now() < until {
         cluster
             .wait(Some(until), &mut |_, _, line| lines.push(String::from_utf8_lossy(line).into_owned()))
-            .expect("something happens");
+            .expect("the wait has a deadline");
     }
     lines
 }
 
-/// A node that has answered `init` at 1 ms.
+/// Returns a cluster at 1 ms whose only node has replied to `init`.
 fn started() -> SimulatedCluster {
     let mut cluster = SimulatedCluster::of::<Broadcast>(1, 1, &<Broadcast as Node>::Options::default());
-    cluster.start(0).expect("there is a node");
+    cluster.start(0).expect("the node starts");
     cluster.deliver(0, INIT);
     assert_eq!(lines(&mut cluster, Time::from_millis(1)).len(), 1);
     cluster
 }
 
 #[test]
-fn a_paused_node_does_nothing_and_does_not_answer_expired_requests_when_it_is_resumed() {
+fn a_paused_node_is_silent_and_ignores_expired_requests_when_resumed() {
     let mut cluster = started();
-    // A value to gossip, so that a timer is set.
+    // Give the node a value to gossip, so that it sets a timer.
     cluster
         .deliver(0, b"{\"src\":\"c1\",\"dest\":\"n0\",\"body\":{\"type\":\"broadcast\",\"message\":1,\"msg_id\":1}}\n");
     lines(&mut cluster, Time::from_millis(500));
@@ -47,7 +47,7 @@ fn a_paused_node_does_nothing_and_does_not_answer_expired_requests_when_it_is_re
     cluster.resume(0);
     let end = cluster.now() + Duration::from_millis(1);
     assert!(lines(&mut cluster, end).iter().all(|line| !line.contains("read_ok")), "c2 has stopped waiting");
-    // It may have waited for room in the pipe, and the node is slow.
+    // The node is slow, and this request may have been queued behind a full pipe during the pause.
     cluster.slow(0, Duration::from_millis(500));
     cluster.deliver(0, read("c3").as_bytes());
     let end = cluster.now() + Duration::from_millis(610);
@@ -59,13 +59,13 @@ fn a_paused_node_does_nothing_and_does_not_answer_expired_requests_when_it_is_re
 }
 
 #[test]
-fn a_slow_node_reads_late_and_in_order_until_it_is_slow_no_more() {
+fn a_slow_node_reads_late_but_in_order_until_it_recovers() {
     let mut cluster = started();
     cluster.slow(0, Duration::from_millis(300));
     cluster.deliver(0, read("c2").as_bytes());
-    let answers = |lines: &[String]| lines.iter().filter(|line| line.contains("read_ok")).count();
-    assert_eq!(answers(&lines(&mut cluster, Time::from_millis(300))), 0);
-    assert_eq!(answers(&lines(&mut cluster, Time::from_millis(301))), 1);
+    let count_replies = |lines: &[String]| lines.iter().filter(|line| line.contains("read_ok")).count();
+    assert_eq!(count_replies(&lines(&mut cluster, Time::from_millis(300))), 0);
+    assert_eq!(count_replies(&lines(&mut cluster, Time::from_millis(301))), 1);
     cluster.deliver(0, read("c3").as_bytes());
     cluster.slow(0, Duration::ZERO);
     cluster.deliver(0, read("c4").as_bytes());
@@ -79,7 +79,7 @@ fn replies_wait_for_the_disk() {
     let took = |make: fn(usize, u64, &Settings) -> SimulatedCluster| {
         let mut cluster = make(1, 1, &Settings::default());
         cluster.delay(Delays::new(Jitter::Busy, 1, 0));
-        cluster.start(0).expect("there is a node");
+        cluster.start(0).expect("the node starts");
         cluster.deliver(0, INIT);
         for value in 0..100 {
             let line =
@@ -89,20 +89,20 @@ fn replies_wait_for_the_disk() {
             while !is_acknowledged {
                 let mut on_line =
                     |_, _, line: &[u8]| is_acknowledged |= String::from_utf8_lossy(line).contains("broadcast_ok");
-                cluster.wait(None, &mut on_line).expect("it replies");
+                cluster.wait(None, &mut on_line).expect("the node replies");
             }
         }
         cluster.now().since(Time::ZERO)
     };
     let (without, with) = (took(SimulatedCluster::of::<Broadcast>), took(SimulatedCluster::durable::<Broadcast>));
-    assert!(with > without + Duration::from_millis(20), "{with:?}, without a disk {without:?}");
+    assert!(with > without + Duration::from_millis(20), "{with:?} with a disk, {without:?} without");
 }
 
 #[test]
-fn a_node_whose_disk_is_full_tells_its_clients_and_is_gone() {
+fn a_node_with_a_full_disk_replies_with_an_error_and_exits() {
     let ends = |seed: u64| {
         let mut cluster = SimulatedCluster::durable::<Broadcast>(1, seed, &Settings::default());
-        cluster.start(0).expect("there is a node");
+        cluster.start(0).expect("the node starts");
         cluster.deliver(0, INIT);
         lines(&mut cluster, Time::from_millis(1));
         cluster.kill(0);
@@ -120,18 +120,18 @@ fn a_node_whose_disk_is_full_tells_its_clients_and_is_gone() {
 }
 
 #[test]
-fn timers_of_a_slow_node_fire_late_and_those_of_a_fast_clock_early() {
+fn timers_fire_late_on_a_slow_node_and_early_on_a_fast_clock() {
     let first_message_at = |prepare: fn(&mut SimulatedCluster)| {
         let mut cluster = started();
         prepare(&mut cluster);
-        // It has a timer until its peers are registered, and then another for its first message to them.
+        // The node sets one timer until its peers are registered, then another for its first message to them.
         lines(&mut cluster, Time::from_millis(400));
         let mut at = None;
         while at.is_none() {
             let end = cluster.now() + Duration::from_millis(1);
             at = (!lines(&mut cluster, end).is_empty()).then(|| cluster.now().as_nanos() / 1_000_000);
         }
-        at.expect("it sends one")
+        at.expect("the node sends a message")
     };
     let expected = first_message_at(|_| {});
     let slow = first_message_at(|cluster| cluster.slow(0, Duration::from_millis(200)));
@@ -141,7 +141,7 @@ fn timers_of_a_slow_node_fire_late_and_those_of_a_fast_clock_early() {
 }
 
 #[test]
-fn a_wall_clock_set_forward_is_found_at_the_next_start() {
+fn a_wall_clock_jump_is_seen_at_the_next_start() {
     let incarnations = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
     let record = std::rc::Rc::clone(&incarnations);
     let mut cluster = SimulatedCluster::with_factory(1, 1, move |_, incarnation, seed| {
@@ -152,25 +152,25 @@ fn a_wall_clock_set_forward_is_found_at_the_next_start() {
             options: gossip_gloomers_runtime::gossip::Settings::default(),
         }))
     });
-    cluster.start(0).expect("there is a node");
+    cluster.start(0).expect("the node starts");
     cluster.skew(0, Skew { faster_ppm: 0, ahead: Duration::from_secs(3600) });
     lines(&mut cluster, Time::from_millis(1_000));
     cluster.kill(0);
-    cluster.start(0).expect("there is a node");
+    cluster.start(0).expect("the node starts");
     assert_eq!(*incarnations.borrow(), [0, 3_601_000_000]);
 }
 
 #[test]
-fn a_restarted_node_has_no_state_of_its_former_incarnation() {
+fn a_restarted_node_loses_its_in_memory_state() {
     let mut cluster = SimulatedCluster::of::<Broadcast>(1, 1, &<Broadcast as Node>::Options::default());
     for incarnation in 0..2 {
-        cluster.start(0).expect("there is a node");
+        cluster.start(0).expect("the node starts");
         assert_eq!(cluster.status(0), Status::Alive);
         cluster.deliver(0, INIT);
         cluster.deliver(0, read("c2").as_bytes());
         let end = cluster.now() + Duration::from_millis(1);
         let mut replies = lines(&mut cluster, end);
-        // Its first message to its peer may be anywhere.
+        // The node's first message to its peer can appear anywhere in the output.
         replies.retain(|line| line.contains(r#""dest":"c"#));
         assert!(
             replies.len() == 2 && replies[1].contains(r#""messages":[]"#),

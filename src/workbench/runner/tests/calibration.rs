@@ -1,15 +1,15 @@
-//! Two runs of real Maelstrom with 25 nodes, 100 ms, 100 operations a second for 20 s, done again here: the
-//! figures must come out alike, or the network is not Maelstrom's.
+//! Repeats two runs of the real Maelstrom (25 nodes, 100 ms latency, 100 operations per second for 20 s). Similar
+//! results show that our network behaves like Maelstrom's.
 
 use std::collections::BTreeMap;
 
 use super::*;
 
 const NODES: usize = 25;
-/// Runs whose figures are averaged.
+/// The number of runs whose results are averaged.
 const SEEDS: u64 = 2;
 
-/// Stable latencies at 0.5 and 0.99 in ms, and messages between servers per operation (protocol §13.3, §7).
+/// The median and 99th-percentile stable latency in ms, and the server messages per operation (protocol §13.3, §7).
 struct Metrics {
     median: f64,
     high: f64,
@@ -17,14 +17,14 @@ struct Metrics {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a few thousand milliseconds and messages")]
-fn figures(script: impl Fn(&mut Scripted)) -> Metrics {
+fn measure(script: impl Fn(&mut Scripted)) -> Metrics {
     let mut sum = Metrics { median: 0.0, high: 0.0, messages: 0.0 };
     for seed in 0..SEEDS {
         let latency = Latency { shape: Shape::Constant, mean_ms: 100 };
         let config = TestConfig { latency, seed, time_limit: Duration::from_secs(20), ..config(NODES) };
         let mut cluster = Scripted::new(0, |_| unreachable!("added below"));
         script(&mut cluster);
-        let outcome = test(&config, WorkloadKind::Broadcast, &mut cluster).expect("it runs");
+        let outcome = test(&config, WorkloadKind::Broadcast, &mut cluster).expect("the test runs");
         let stable = stable_latencies_ms(outcome.history.ops());
         let at = |share: usize| stable[stable.len() * share / 100] as f64 / SEEDS as f64;
         sum.median += at(50);
@@ -34,7 +34,8 @@ fn figures(script: impl Fn(&mut Scripted)) -> Metrics {
     sum
 }
 
-/// For each value, from its acknowledgement (or first sight) to the last read that began and missed it; sorted.
+/// Returns the sorted stable latencies: for each value, the time from when it was first acknowledged or read to the
+/// invocation of the last read that missed it.
 fn stable_latencies_ms(history: &[Op]) -> Vec<i64> {
     let mut begun: BTreeMap<Process, &Op> = BTreeMap::new();
     let mut known: BTreeMap<i64, i64> = BTreeMap::new();
@@ -69,24 +70,28 @@ fn stable_latencies_ms(history: &[Op]) -> Vec<i64> {
     stable
 }
 
-/// Leaves tell the hub at once; the hub tells everyone what it has heard 350 ms after the first of it.
+/// Builds a star: leaves forward values to the hub immediately, and the hub sends a batch to all leaves 350 ms after
+/// the first value in the batch arrived.
 fn star(cluster: &mut Scripted) {
     for me in 0..NODES {
         let alarm: Rc<Cell<Option<Time>>> = Rc::default();
         cluster.alarms.push(Rc::clone(&alarm));
         let clock = Rc::clone(&cluster.clock);
         let mut seen: Vec<Json> = Vec::new();
-        let mut heard: Vec<(usize, Json)> = Vec::new();
-        let tell = move |peer: usize, values: &[&Json]| {
+        let mut batch: Vec<(usize, Json)> = Vec::new();
+        let message_to = move |peer: usize, values: &[&Json]| {
             let body = json!({"type": "news", "values": values});
             json!({"src": format!("n{me}"), "dest": format!("n{peer}"), "body": body}).to_string()
         };
         cluster.nodes.push(Box::new(move |message| {
             if message.is_null() {
-                let heard = std::mem::take(&mut heard);
-                let news = |peer| heard.iter().filter(move |(from, _)| *from != peer).map(|(_, value)| value);
+                let batch = std::mem::take(&mut batch);
+                let news = |peer| batch.iter().filter(move |(from, _)| *from != peer).map(|(_, value)| value);
                 let peers = (1..NODES).map(|peer| (peer, news(peer).collect::<Vec<_>>()));
-                return peers.filter(|(_, news)| !news.is_empty()).map(|(peer, news)| tell(peer, &news)).collect();
+                return peers
+                    .filter(|(_, news)| !news.is_empty())
+                    .map(|(peer, news)| message_to(peer, &news))
+                    .collect();
             }
             let mut lines = Vec::new();
             let (from, values) = match kind_of(message) {
@@ -104,11 +109,11 @@ fn star(cluster: &mut Scripted) {
             };
             seen.extend(values.iter().cloned());
             if me == 0 {
-                heard.extend(values.into_iter().map(|value| (from, value)));
+                batch.extend(values.into_iter().map(|value| (from, value)));
                 let due = clock.get() + Duration::from_millis(350);
                 alarm.set(Some(alarm.get().unwrap_or(due)));
             } else if from == me {
-                lines.push(tell(0, &values.iter().collect::<Vec<_>>()));
+                lines.push(message_to(0, &values.iter().collect::<Vec<_>>()));
             }
             lines
         }));
@@ -120,16 +125,16 @@ fn direct(cluster: &mut Scripted) {
 }
 
 #[test]
-fn sending_straight_to_everyone_costs_what_it_costs_in_maelstrom() {
-    let Metrics { median, high, messages } = figures(direct);
+fn direct_broadcast_matches_maelstroms_latency_and_message_count() {
+    let Metrics { median, high, messages } = measure(direct);
     assert!((median - 75.0).abs() < 15.0, "{median}");
     assert!((high - 97.0).abs() < 15.0, "{high}");
     assert!((messages / 11.72 - 1.0).abs() < 0.05, "{messages}");
 }
 
 #[test]
-fn a_hub_that_waits_costs_what_it_costs_in_maelstrom() {
-    let Metrics { median, high, messages } = figures(star);
+fn a_batching_hub_matches_maelstroms_latency_and_message_count() {
+    let Metrics { median, high, messages } = measure(star);
     assert!((median - 232.0).abs() < 15.0, "{median}");
     assert!((high - 447.0).abs() < 15.0, "{high}");
     assert!((messages / 1.138 - 1.0).abs() < 0.05, "{messages}");
