@@ -1,16 +1,18 @@
-//! Why a test failed, from the sentence to the message that was lost.
+//! Explains why a test failed, down to the message that was dropped.
 //!
-//! From the history, the journal of messages with the fate of each, and the faults, an anomaly becomes an
-//! [`Explanation`]: steps that each make one claim, which the journal or the history proves, and hints at known
-//! patterns, with their evidence. Everything here is a pure function of the [`Evidence`]; nothing is guessed: where the
-//! bodies of messages cannot show a value, the explanation says so.
+//! The history, the message journal and the faults turn each anomaly into an [`Explanation`]. Each step of an
+//! explanation makes one claim that the journal or the history proves. Hints point to common bugs and cite their
+//! evidence.
+//!
+//! Everything here is a pure function of the [`Evidence`]. If a value cannot be traced through the message bodies, the
+//! explanation says so instead of guessing.
 
 mod bodies;
 mod calls;
 mod commits;
 mod cost;
 mod counters;
-mod deaths;
+mod crashes;
 mod evidence;
 mod facts;
 mod faults;
@@ -38,15 +40,15 @@ use std::mem::{Discriminant, discriminant};
 use serde::Serialize;
 
 pub use cost::cost;
-pub use deaths::in_one_line as deaths_in_one_line;
+pub use crashes::in_one_line as deaths_in_one_line;
 pub use evidence::{Evidence, Setting};
 pub use facts::{
-    BatchValue, Fold, IdParts, LocalAnswer, MessageAt, MessageFrom, OutcomeCount, PollExchange, QuotedOp, ServiceCall,
-    Share, Transaction, TypeCount, Weight, Witness,
+    BatchValue, Fold, IdParts, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp,
+    ServiceCall, Transaction, TypeCount, Weight, Witness,
 };
 pub use faults::{Cut, Faults, Outage, Stop};
 pub use hints::Hint;
-pub use remarks::{Remark, WriteFault};
+pub use remarks::{BadWrite, Remark};
 pub use stuck::silent_nodes;
 pub use text::Line;
 pub use topic::Topic;
@@ -57,37 +59,36 @@ use crate::edn::Value;
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, MessageRecord};
 use crate::workload::Data;
-use words::seconds;
 
-/// The maximum number of explanations of a run.
+/// The maximum number of explanations per run.
 const MAX_EXPLAINED: usize = 100;
 
-/// How something went wrong, or how a value travelled.
+/// An account of an anomaly, or of the path that a value took through the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Explanation {
     /// The kind of explanation.
     #[serde(flatten)]
     pub topic: Topic,
-    /// What is wrong, in a sentence.
+    /// A one-sentence summary.
     pub title: String,
     /// The key that the value belongs to, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// The value that it is about, as JSON.
+    /// The value being explained, as JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// In the order in which they are to be read.
+    /// The steps, in reading order.
     pub steps: Vec<Step>,
-    /// Patterns that it shows.
+    /// Common bugs that match the evidence.
     #[serde(serialize_with = "hints::serialize")]
     pub hints: Vec<Hint>,
-    /// Lines that are shown as they are, such as a drawing.
+    /// Preformatted lines, such as a diagram.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub listing: Vec<String>,
-    /// The command that shows it again.
+    /// The command that reproduces the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// Text from the nodes that tells explanations of one topic apart, such as an error or an exception.
+    /// Node output, such as an error or an exception, that distinguishes explanations with the same topic.
     #[serde(skip)]
     pub symptom: String,
 }
@@ -95,55 +96,56 @@ pub struct Explanation {
 /// One step of an explanation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Step {
-    /// What it claims.
+    /// The machine-readable claim.
     #[serde(flatten)]
     pub claim: Claim,
-    /// When, in microseconds of the history.
+    /// The time in microseconds since the start of the history. It is displayed in front of the sentence, which
+    /// therefore does not repeat it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_us: Option<i64>,
-    /// The node that did it, or to which it happened.
+    /// The node that the step is about.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// The index of the operation in the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub op: Option<u64>,
-    /// The numbers of the messages.
+    /// The IDs of the messages involved.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<u64>,
-    /// The claim in words.
+    /// The claim as an English sentence.
     pub sentence: String,
 }
 
-/// What a step claims of its time, node, operation and messages.
+/// The claim that a step makes about its time, node, operation and messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "claim", rename_all = "kebab-case")]
 pub enum Claim {
-    /// The operation is in the history at that time, as this, and the node is the one it was sent to.
+    /// The history contains the operation with this time and type, and the operation was sent to the node.
     Operation {
         /// `invoke`, `ok`, `fail` or `info`.
         kind: &'static str,
     },
-    /// The value of the operation has the value that is explained.
+    /// The operation's result contains the value being explained.
     Has,
-    /// The value of the operation lacks the value that is explained.
+    /// The operation's result does not contain the value being explained.
     Lacks,
-    /// The node sent these messages, which carry the value, and all came to the same end.
+    /// The node sent these messages. All of them carry the value and had the same fate.
     Sent {
         /// The receiver.
         to: String,
-        /// What became of them; `None` if they were under way at the end.
+        /// The fate of the messages, or `None` if they were still in flight when the test ended.
         #[serde(serialize_with = "fate_name")]
         fate: Option<Fate>,
     },
-    /// The node was first given the value at that time, by this message.
+    /// The node first received the value at that time, in this message.
     Had,
-    /// After that time no message that carries the value was sent to the node, and none that was sent was delivered.
+    /// After that time, no message carrying the value was sent or delivered to the node.
     NotSent,
     /// The node was killed or paused at that time.
     Outage,
-    /// Something about the run as a whole.
+    /// A fact about the run as a whole.
     Remark {
-        /// The data from which the sentence is made.
+        /// The data behind the sentence.
         fact: Box<Remark>,
     },
 }
@@ -154,7 +156,7 @@ fn fate_name<S: serde::Serializer>(fate: &Option<Fate>, serializer: S) -> Result
 }
 
 impl Explanation {
-    /// One without hints, about no single value.
+    /// Creates an explanation that has no hints and is not about a particular value.
     pub const fn new(topic: Topic, title: String, steps: Vec<Step>) -> Self {
         Self {
             topic,
@@ -169,7 +171,7 @@ impl Explanation {
         }
     }
 
-    /// Whether both have the same cause, so that a report needs to show only one of them.
+    /// Returns whether both explanations have the same cause, in which case a report shows only one of them.
     #[must_use]
     pub fn is_like(&self, other: &Self) -> bool {
         let symptom = |it: &Self| it.symptom.replace(|letter: char| letter.is_ascii_digit(), "");
@@ -181,7 +183,7 @@ impl Explanation {
             && shape(self) == shape(other)
     }
 
-    /// What a checker says of the history alone.
+    /// Converts a checker's description of an anomaly, which is based on the history alone.
     pub fn of_paragraph(Paragraph { anomaly, title, details, .. }: Paragraph) -> Self {
         Self { listing: details, ..Self::new(Topic::Anomaly(anomaly), title, Vec::new()) }
     }
@@ -192,43 +194,43 @@ impl Step {
         Self { claim, time_us: None, node: None, op: None, messages: Vec::new(), sentence }
     }
 
-    /// About an operation, which the history records as this.
+    /// Creates a step about an operation in the history.
     fn operation(op: &Op, node: &str, sentence: String) -> Self {
         Self::of(Claim::Operation { kind: op.kind.name() }, sentence).at(op.time / 1_000).on(node).by(op)
     }
 
-    /// The same, where the sentence is made of the node and the time, and ends with the index.
-    fn of_op(evidence: &Evidence<'_>, op: &Op, words: impl FnOnce(&str, &str) -> String) -> Self {
+    /// Creates a step about an operation. `describe` receives the node's name, and the operation's index is appended.
+    fn from_op(evidence: &Evidence<'_>, op: &Op, describe: impl FnOnce(&str) -> String) -> Self {
         let node = evidence.node_of(op);
-        Self::operation(op, node, format!("{} (operation {}).", words(node, &seconds(op.time / 1_000)), op.index))
+        Self::operation(op, node, format!("{} (operation {}).", describe(node), op.index))
     }
 
-    /// About a message, and what became of it.
-    fn sent(evidence: &Evidence<'_>, passage: &MessageRecord, sentence: String) -> Self {
-        let claim = Claim::Sent { to: passage.dest.to_string(), fate: passage.fates.first().map(|(_, fate)| *fate) };
-        Self::of(claim, sentence).at(evidence.us(passage.sent)).with([passage.id])
+    /// Creates a step about a message and its fate, at the time when it was sent.
+    fn sent(evidence: &Evidence<'_>, record: &MessageRecord, sentence: String) -> Self {
+        let claim = Claim::Sent { to: record.dest.to_string(), fate: record.fates.first().map(|(_, fate)| *fate) };
+        Self::of(claim, sentence).at(evidence.us(record.sent)).with([record.id])
     }
 
     fn outage(outage: &Outage) -> Self {
-        Self::of(Claim::Outage, format!("{}.", outage.in_words())).at(outage.from_us).on(&outage.node)
+        Self::of(Claim::Outage, format!("{}.", outage.describe_from_start())).at(outage.from_us).on(&outage.node)
     }
 
-    /// A [note](Remark::Note) about other runs than the one that is explained.
+    /// Creates a [note](Remark::Note) about runs other than the one being explained.
     pub fn remark(sentence: impl Into<String>) -> Self {
         Remark::Note { text: sentence.into() }.step()
     }
 
-    /// The fact of a remark.
+    /// Returns the step's fact if the step is a remark.
     fn fact(&self) -> Option<&Remark> {
         if let Claim::Remark { fact } = &self.claim { Some(fact) } else { None }
     }
 
-    /// The type of the claim, without its data.
+    /// Returns the type of the claim, without its data.
     fn shape(&self) -> (Discriminant<Claim>, Option<Discriminant<Remark>>) {
         (discriminant(&self.claim), self.fact().map(discriminant))
     }
 
-    /// At this time of the history, in microseconds.
+    /// Sets the time, in microseconds since the start of the history.
     #[must_use]
     pub fn at(mut self, us: i64) -> Self {
         self.time_us = Some(us);
@@ -245,7 +247,7 @@ impl Step {
         self
     }
 
-    /// By time; what has none comes last.
+    /// Returns a key that sorts steps by time. Steps without a time come last.
     fn order(&self) -> i64 {
         self.time_us.unwrap_or(i64::MAX)
     }
@@ -257,27 +259,26 @@ impl Step {
 }
 
 impl Remark {
-    /// The step that states this fact.
+    /// Returns a step that states this fact.
     fn step(self) -> Step {
         let sentence = self.sentence();
         Step::of(Claim::Remark { fact: Box::new(self) }, sentence)
     }
 }
 
-/// `acknowledged broadcast 4 (operation 57)`
-fn acknowledged(node: &str, op: &Op, what: &str) -> Step {
+/// Returns a step such as `n1 acknowledged broadcast 4 (operation 57).`
+fn outcome_step(node: &str, op: &Op, argument: &str) -> Step {
     let verb = match op.kind {
         OpKind::Ok => "acknowledged",
-        OpKind::Fail => "refused",
-        OpKind::Info => "gave no clear answer to",
+        OpKind::Fail => "rejected",
+        OpKind::Info => "gave no definite reply to",
         OpKind::Invoke => "was asked to",
     };
-    let sentence = format!("{node} {verb} {} {what} at {} (operation {}).", op.f, seconds(op.time / 1_000), op.index);
-    Step::operation(op, node, sentence)
+    Step::operation(op, node, format!("{node} {verb} {} {argument} (operation {}).", op.f, op.index))
 }
 
-/// That nodes which must agree, and are named in these steps, have never heard from each other.
-fn kept_to_themselves(evidence: &Evidence<'_>, steps: &[Step]) -> Option<Hint> {
+/// Returns a hint if the steps involve several nodes that must agree but never communicated.
+fn no_communication_hint(evidence: &Evidence<'_>, steps: &[Step]) -> Option<Hint> {
     let mut nodes = steps.iter().filter_map(|step| step.node.as_ref());
     let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
     let is_silent = evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty();
@@ -285,53 +286,53 @@ fn kept_to_themselves(evidence: &Evidence<'_>, steps: &[Step]) -> Option<Hint> {
         .then_some(Hint::NoCommunication)
 }
 
-/// Something to be asked about a run, passed or failed.
+/// A user's question about a run, whether it passed or failed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Question {
-    /// The journey of a value, of this key if it has one.
+    /// How did this value travel through the cluster?
     Value {
-        /// The key.
+        /// The key that the value belongs to, in workloads that have keys.
         key: Option<Value>,
-        /// The value.
+        /// The value to trace.
         value: Value,
     },
-    /// What became of an operation, by its index.
+    /// What happened to the operation with this index?
     Operation(u64),
-    /// What a node did.
+    /// What did this node do?
     Node(String),
 }
 
-/// Why a [`Question`] has no answer.
+/// The reason why a [`Question`] cannot be answered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum QuestionError {
-    /// The workload has no values to follow.
-    #[error("clients of this workload send no values")]
+    /// The workload has no values to trace.
+    #[error("this workload has no values to trace")]
     NoValues,
     /// A key was given, but the workload has none.
-    #[error("the values of this workload have no keys: leave out --key")]
+    #[error("this workload has no keys; omit --key")]
     UnexpectedKey,
     /// The workload needs a key.
-    #[error("a value of this workload belongs to a key: say --key, too")]
+    #[error("values in this workload belong to a key; specify it with --key")]
     MissingKey,
-    /// No node generated this id.
-    #[error("no node gave the id {0}")]
+    /// No node generated this ID.
+    #[error("no node generated the ID {0}")]
     UnknownId(String),
     /// No client sent this value.
-    #[error("no client sent {0}")]
+    #[error("no client sent the value {0}")]
     UnknownValue(String),
-    /// No operation of a client has this index.
-    #[error("no operation of a client has the index {0}")]
+    /// No client operation has this index.
+    #[error("there is no client operation with index {0}")]
     UnknownOperation(u64),
     /// No node has this name.
-    #[error("no node is called {0}")]
+    #[error("there is no node named {0}")]
     UnknownNode(String),
 }
 
 impl Question {
-    /// The explanations that answer it.
+    /// Returns the explanations that answer the question.
     ///
     /// # Errors
-    /// There is no such thing in the run.
+    /// Fails if the run has no such value, operation or node, or if the question does not apply to the workload.
     pub fn answer(&self, evidence: &Evidence<'_>) -> Result<Vec<Explanation>, QuestionError> {
         match self {
             Self::Value { key, value } => {
@@ -369,34 +370,34 @@ impl Question {
     }
 }
 
-/// The anomalies of a run, the most important first.
+/// The explained anomalies of a run, most important first.
 #[derive(Debug, Default)]
 pub struct Cases {
-    /// Those of the first ones.
+    /// Explanations of the first anomalies, at most `MAX_EXPLAINED`.
     pub explanations: Vec<Explanation>,
-    /// How many more there are.
+    /// The number of further anomalies that were not explained.
     pub left: usize,
-    /// How many of the first decide Maelstrom's verdict, or may be the cause of what does.
+    /// The number of leading explanations that decide Maelstrom's verdict, or may be the cause of one that does.
     pub decisive: usize,
-    /// How many of the next decide it with `--strict`.
+    /// The number of explanations after the decisive ones that decide the verdict only with `--strict`.
     pub strict: usize,
-    /// Whether anything is wrong with the values of the workload.
+    /// Whether the workload's checker found an anomaly.
     pub have_values: bool,
 }
 
 impl Cases {
-    /// Explains what the journal shows and what the checker of the workload has reported. Without some of its nodes
-    /// a test has no verdict, and nothing is wrong with its values.
+    /// Explains the problems visible in the journal and the anomalies in the checker's report. If a node crashed, the
+    /// test has no verdict and the report is ignored.
     #[must_use]
     pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
         let report = report.filter(|_| evidence.journal.deaths().is_empty());
         let of_values =
             report.and_then(|report| Self::of_values(evidence, report)).filter(|it| !it.explanations.is_empty());
         let mut cases = of_values.or_else(|| report.map(Self::of_history)).unwrap_or_default();
-        cases.explanations.iter_mut().for_each(|it| it.hints.extend(kept_to_themselves(evidence, &it.steps)));
+        cases.explanations.iter_mut().for_each(|it| it.hints.extend(no_communication_hint(evidence, &it.steps)));
         let uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, others] = requests::failures(evidence);
-        let of_nodes = deaths::explain(evidence).chain(muted::explain(evidence)).chain(stuck::explain(evidence));
+        let of_nodes = crashes::explain(evidence).chain(muted::explain(evidence)).chain(stuck::explain(evidence));
         let mut explanations: Vec<_> = of_nodes.chain(cases.explanations).chain(decisive).collect();
         let (decisive, strict) = (explanations.len(), uncounted.len());
         explanations.extend(uncounted.into_iter().chain(others));
@@ -414,7 +415,7 @@ impl Cases {
         Self { decisive: if counts { cases.decisive } else { 0 }, ..cases }
     }
 
-    /// `None` if the checker could not decide.
+    /// Explains the checker's anomalies using the messages. Returns `None` if the checker could not decide.
     fn of_values(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
         Some(match evidence.setting.workload.descriptor().data {
             Data::Nothing => Self::first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {
@@ -430,7 +431,7 @@ impl Cases {
         })
     }
 
-    /// Explains the first of what is wrong with values.
+    /// Explains the first `MAX_EXPLAINED` anomalies and counts the rest.
     fn first<T>(all: impl IntoIterator<Item = T>, explain: impl FnMut(T) -> Option<Explanation>) -> Self {
         let mut all = all.into_iter();
         let explanations: Vec<_> = all.by_ref().filter_map(explain).take(MAX_EXPLAINED).collect();

@@ -1,84 +1,85 @@
-//! The calls that nodes make to key-value services, and what can be seen in them: answers from the past, updates that
-//! overwrote what their node had not read, initial writes that came late, and counts that fell.
+//! Reconstructs the nodes' calls to key-value services, and searches them for stale reads, lost updates, initialization
+//! races and decreasing counters.
 
 use std::collections::HashMap;
 
 use serde_json::Value as Json;
 
-use crate::explain::bodies::Item;
-use crate::explain::evidence::{Evidence, Pair, span};
-use crate::explain::{Hint, MessageAt, Remark, ServiceCall, Step, Stop, WriteFault};
+use crate::explain::bodies::TracedItem;
+use crate::explain::evidence::{Evidence, OpPair, span};
+use crate::explain::{BadWrite, Hint, MessageAt, Remark, ServiceCall, Step, Stop};
 use crate::history::OpKind;
 use crate::network::MessageRecord;
 use crate::quote::cut;
 use crate::services::Services;
 use crate::workload::Data;
 
-/// The error of a service that has no such key (protocol §2.3).
+/// The error code for a missing key (protocol §2.3).
 const NO_SUCH_KEY: u64 = 20;
 
-/// That of a compare-and-set that found another value.
+/// The error code for a compare-and-set that found a different value.
 const PRECONDITION_FAILED: u64 = 22;
 
 /// The maximum number of findings in an explanation.
 pub(super) const MAX_FINDINGS: usize = 3;
 
-/// The maximum length of a value in a sentence: it may be a whole database.
-const MAX_VALUE: usize = 60;
+/// The maximum number of characters quoted from a value, which may be an entire database.
+const MAX_VALUE_CHARS: usize = 60;
 
-/// What a node asked of a service.
+/// The operation that a node requested from a service.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Action {
+pub(super) enum CallKind {
     Read,
     Write(Json),
     Swap {
         from: Json,
         to: Json,
     },
-    /// A cas to this value that found another one than it expected.
+    /// A cas that failed its comparison, with the value that it tried to store.
     Refused(Json),
 }
 
-/// A call that the service understood.
+/// A well-formed request to a service, with its reply.
 #[derive(Debug)]
-pub(super) struct Call<'a> {
+pub(super) struct KvCall<'a> {
     pub(super) node: &'a str,
     pub(super) service: &'a str,
     pub(super) key: Json,
-    pub(super) action: Action,
+    pub(super) action: CallKind,
     pub(super) request: &'a MessageRecord,
     pub(super) reply: &'a MessageRecord,
-    /// When the service handled it.
+    /// The time at which the service handled the request.
     pub(super) at_us: i64,
-    /// What a read returned; nothing if there was no such key.
+    /// The result of a read, or `None` if the key did not exist.
     pub(super) value: Option<Json>,
 }
 
-impl Call<'_> {
-    /// The value that it stored.
+impl KvCall<'_> {
+    /// Returns the value that the call stored, if any.
     pub(super) const fn stored(&self) -> Option<&Json> {
-        if let Action::Write(value) | Action::Swap { to: value, .. } = &self.action { Some(value) } else { None }
+        if let CallKind::Write(value) | CallKind::Swap { to: value, .. } = &self.action { Some(value) } else { None }
     }
 
-    /// Its request, as facts name it.
+    /// Returns the request in the form that facts use.
     pub(super) fn named(&self) -> ServiceCall {
         let (node, service) = (self.node.to_owned(), self.service.to_owned());
         ServiceCall { node, service, key: self.key.to_string(), message: self.request.id }
     }
 
-    /// Its request or its reply, with the time at which the service handled it.
-    const fn handled(&self, passage: &MessageRecord) -> MessageAt {
-        MessageAt { message: passage.id, time_us: self.at_us }
+    /// Pairs the call's request or reply with the time at which the service handled the call.
+    const fn handled(&self, record: &MessageRecord) -> MessageAt {
+        MessageAt { message: record.id, time_us: self.at_us }
     }
 
-    /// What it was to store for a key of the workload: in a key for that one, or in a map of all.
+    /// Returns the value that the call tried to store for a workload key. The service may hold one key per workload
+    /// key, or a single map of all keys.
     fn of_key(&self, key: &str) -> Option<&Json> {
-        let new = if let Action::Refused(new) = &self.action { new } else { self.stored()? };
+        let new = if let CallKind::Refused(new) = &self.action { new } else { self.stored()? };
         new.get(key).or_else(|| is_for(&self.key, key).then_some(new))
     }
 
-    /// Whether that is this value, or a list with it.
-    pub(super) fn has(&self, Item { key, value }: &Item) -> bool {
+    /// Returns whether the call tried to store this item, alone or in a list.
+    pub(super) fn has(&self, TracedItem { key, value }: &TracedItem) -> bool {
         let (Some(new), Ok(value)) = (key.as_ref().and_then(|key| self.of_key(key)), value.parse()) else {
             return false;
         };
@@ -86,32 +87,32 @@ impl Call<'_> {
     }
 }
 
-/// A value of a key, and the call that wrote it.
-type State<'a> = (&'a Json, &'a Call<'a>);
+/// One version of a key: its value and the call that wrote it.
+type KeyVersion<'a> = (&'a Json, &'a KvCall<'a>);
 
-/// Something about a service that explains a wrong result.
+/// A problem in the calls to a service that may explain a wrong result.
 #[derive(Debug, Clone)]
 pub(super) struct Finding {
     kind: FindingKind,
     pub(super) key: Json,
     pub(super) step: Step,
-    /// The nodes whose calls it is about, each with the times of its first and last one.
+    /// The nodes involved, each with the times of its first and last relevant call.
     calls: Vec<(String, [i64; 2])>,
 }
 
-/// What is wrong with a call of a service.
+/// The kinds of problem in a service call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FindingKind {
     /// A write overwrote a value that its node had not read.
     LostUpdate,
-    /// A write of a node that was starting overwrote what another node had written.
+    /// A node overwrote another node's value during startup.
     InitRace,
-    /// A read returned a value that had been replaced, or that a key is missing which had been written.
+    /// A read returned an overwritten value, or reported an existing key as missing.
     StaleRead { is_missing: bool },
-    /// A cas succeeded from a value that had been replaced.
+    /// A cas succeeded although its expected value had already been replaced.
     StaleSwap,
-    /// A write made a number smaller, in a workload that only adds.
-    Fall,
+    /// A write lowered a number in a workload that only increments.
+    Decrease,
 }
 
 impl Finding {
@@ -119,89 +120,95 @@ impl Finding {
         matches!(self.kind, FindingKind::StaleRead { .. })
     }
 
-    /// Whether a node made one of its calls, and the read before it, while it carried out one of these operations.
-    fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[Pair<'_>]) -> bool {
-        // Where clients overwrite values, to be overwritten is nothing strange.
+    /// Returns whether one of the finding's calls, and the read before it, happened during one of these operations.
+    fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[OpPair<'_>]) -> bool {
+        // If clients overwrite values anyway, being overwritten is normal, so only the overwriting call counts.
         let overwrites = matches!(evidence.setting.workload.descriptor().data, Data::Registers | Data::Versions);
-        let has = |op: &Pair<'_>, (node, times): &(String, [i64; 2])| {
+        let has = |op: &OpPair<'_>, (node, times): &(String, [i64; 2])| {
             node == evidence.node_of(op.0) && times.iter().all(|us| span(*op).contains(us))
         };
         self.calls.iter().take(if overwrites { 1 } else { 2 }).any(|call| ops.iter().any(|op| has(op, call)))
     }
 
-    fn new(kind: FindingKind, call: &Call<'_>, other: &Call<'_>, fact: Remark, messages: &[&MessageRecord]) -> Self {
+    fn new(
+        kind: FindingKind,
+        call: &KvCall<'_>,
+        other: &KvCall<'_>,
+        fact: Remark,
+        messages: &[&MessageRecord],
+    ) -> Self {
         let calls = [call, other].map(|call| (call.node.to_owned(), [call.at_us; 2])).to_vec();
         let step = fact.step().at(call.at_us).on(call.node).with(messages.iter().map(|it| it.id));
         Self { kind, key: call.key.clone(), step, calls }
     }
 }
 
-/// Whether the name of a key of a service has a key of the workload as a word, as `log-9` has 9.
+/// Returns whether a service key's name contains a numeric workload key, as `log-9` contains 9.
 pub(super) fn is_for(name: &Json, key: &str) -> bool {
     name.to_string().split(|letter: char| !letter.is_ascii_digit()).any(|number| number == key)
 }
 
-fn short(value: &Json) -> String {
-    cut(&value.to_string(), MAX_VALUE)
+fn truncated(value: &Json) -> String {
+    cut(&value.to_string(), MAX_VALUE_CHARS)
 }
 
-fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a MessageRecord) -> Option<Call<'a>> {
-    let [body, answer] = [request, reply].map(|passage| serde_json::from_str::<Json>(&passage.body).ok());
-    let (body, answer) = (body?, answer?);
+fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a MessageRecord) -> Option<KvCall<'a>> {
+    let [body, response] = [request, reply].map(|record| serde_json::from_str::<Json>(&record.body).ok());
+    let (body, response) = (body?, response?);
     let member = |name: &str| body.get(name).cloned().unwrap_or_default();
-    let action = match (body.get("type")?.as_str()?, answer.get("type")?.as_str()?) {
-        ("read", "read_ok") => Action::Read,
-        ("read", "error") if answer["code"] == NO_SUCH_KEY => Action::Read,
-        ("cas", "error") if answer["code"] == PRECONDITION_FAILED => Action::Refused(member("to")),
-        ("write", "write_ok") => Action::Write(member("value")),
-        ("cas", "cas_ok") => Action::Swap { from: member("from"), to: member("to") },
+    let action = match (body.get("type")?.as_str()?, response.get("type")?.as_str()?) {
+        ("read", "read_ok") => CallKind::Read,
+        ("read", "error") if response["code"] == NO_SUCH_KEY => CallKind::Read,
+        ("cas", "error") if response["code"] == PRECONDITION_FAILED => CallKind::Refused(member("to")),
+        ("write", "write_ok") => CallKind::Write(member("value")),
+        ("cas", "cas_ok") => CallKind::Swap { from: member("from"), to: member("to") },
         _ => return None,
     };
-    Some(Call {
+    Some(KvCall {
         node: &request.src,
         service: &request.dest,
         key: member("key"),
         action,
         at_us: request.arrivals().next().map(|at| evidence.us(at))?,
-        value: answer.get("value").cloned(),
+        value: response.get("value").cloned(),
         request,
         reply,
     })
 }
 
-/// The calls in the order in which the services handled them.
-pub(super) fn all<'a>(evidence: &Evidence<'a>) -> Vec<Call<'a>> {
+/// Returns all calls in the order in which the services handled them.
+pub(super) fn all<'a>(evidence: &Evidence<'a>) -> Vec<KvCall<'a>> {
     let mut open: HashMap<(&str, &str, String), &MessageRecord> = HashMap::new();
     let mut calls = Vec::new();
     let is_service = |name: &str| Services::NAMES.contains(&name);
-    let passages = evidence.journal.passages().iter();
-    for passage in passages.filter(|passage| is_service(&passage.src) || is_service(&passage.dest)) {
-        let Ok(body) = serde_json::from_str::<Json>(&passage.body) else { continue };
+    let records = evidence.journal.passages().iter();
+    for record in records.filter(|record| is_service(&record.src) || is_service(&record.dest)) {
+        let Ok(body) = serde_json::from_str::<Json>(&record.body) else { continue };
         let number = |name: &str| body.get(name).map(ToString::to_string);
-        if is_service(&passage.dest) {
+        if is_service(&record.dest) {
             if let Some(id) = number("msg_id") {
-                open.insert((&passage.src, &passage.dest, id), passage);
+                open.insert((&record.src, &record.dest, id), record);
             }
         } else if let Some(id) = number("in_reply_to")
-            && let Some(request) = open.remove(&(&*passage.dest, &*passage.src, id))
+            && let Some(request) = open.remove(&(&*record.dest, &*record.src, id))
         {
-            calls.extend(read(evidence, request, passage));
+            calls.extend(read(evidence, request, record));
         }
     }
     calls.sort_by_key(|call| (call.at_us, call.reply.id));
     calls
 }
 
-/// The calls of a node while it carried out an operation, for that one or for others.
-pub(super) fn during<'c, 'a>(evidence: &Evidence<'_>, calls: &'c [Call<'a>], op: Pair<'_>) -> Vec<&'c Call<'a>> {
+/// Returns the calls that an operation's node made during the operation. Some may belong to concurrent operations.
+pub(super) fn during<'c, 'a>(evidence: &Evidence<'_>, calls: &'c [KvCall<'a>], op: OpPair<'_>) -> Vec<&'c KvCall<'a>> {
     let later = calls[calls.partition_point(|call| call.at_us < *span(op).start())..].iter();
     later.take_while(|call| span(op).contains(&call.at_us)).filter(|call| call.node == evidence.node_of(op.0)).collect()
 }
 
-/// Lost updates and stale answers, in the order in which they happened.
-pub(super) fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>]) -> Vec<Finding> {
-    let mut states: HashMap<(&str, String), Vec<State<'_>>> = HashMap::new();
-    let mut last_read: HashMap<(&str, &str, String), &Call<'_>> = HashMap::new();
+/// Returns the stale reads and faulty writes in chronological order.
+pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<Finding> {
+    let mut states: HashMap<(&str, String), Vec<KeyVersion<'_>>> = HashMap::new();
+    let mut last_read: HashMap<(&str, &str, String), &KvCall<'_>> = HashMap::new();
     let only_adds = evidence.setting.workload.descriptor().data == Data::Counter
         && evidence.history.pairs().all(|(add, _)| add.value.as_int().is_none_or(|by| by >= 0));
     let mut findings = Vec::new();
@@ -210,15 +217,15 @@ pub(super) fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>]) -> Vec<Findi
         let past = states.entry((call.service, key.clone())).or_default();
         let own = (call.node, call.service, key);
         let value = match &call.action {
-            Action::Read => {
-                findings.extend(stale(call, past));
+            CallKind::Read => {
+                findings.extend(stale_read(call, past));
                 last_read.insert(own, call);
                 continue;
             }
-            // It changed nothing, so seq-kv may have done it in the past.
-            Action::Swap { from, to } if from == to => continue,
-            Action::Refused(_) => continue,
-            Action::Write(value) | Action::Swap { to: value, .. } => value,
+            // A cas that changes nothing may be ordered at an earlier point by seq-kv.
+            CallKind::Swap { from, to } if from == to => continue,
+            CallKind::Refused(_) => continue,
+            CallKind::Write(value) | CallKind::Swap { to: value, .. } => value,
         };
         let last = past.last().map(|last| (last, last_read.get(&own).copied()));
         findings.extend(last.and_then(|(last, read)| overwritten(evidence, (value, call), *last, read, only_adds)));
@@ -227,9 +234,14 @@ pub(super) fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>]) -> Vec<Findi
     findings
 }
 
-/// The findings that have to do with these operations. An answer from the past does only if the node relied on it: it
-/// was its last call for that key.
-pub(super) fn about(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], ops: &[Pair<'_>]) -> Vec<Finding> {
+/// Returns the findings related to these operations. A stale read counts only if the node relied on it, that is, if it
+/// was the node's last call for that key.
+pub(super) fn about(
+    evidence: &Evidence<'_>,
+    calls: &[KvCall<'_>],
+    all: &[Finding],
+    ops: &[OpPair<'_>],
+) -> Vec<Finding> {
     let each: Vec<_> = ops.iter().map(|op| during(evidence, calls, *op)).collect();
     let calls = each.iter().enumerate().flat_map(|(op, own)| own.iter().map(move |call| (op, call)));
     let relied: HashMap<_, _> = calls.map(|(op, call)| ((op, &call.key), call.reply.id)).collect();
@@ -238,31 +250,36 @@ pub(super) fn about(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding]
     all.iter().filter(is_own).cloned().collect()
 }
 
-/// For each key that a node has read, the last answer: its number, and the value.
-pub(super) fn last_answers<'c>(calls: &'c [Call<'_>], node: &str) -> HashMap<&'c Json, (u64, Option<&'c Json>)> {
-    let reads = calls.iter().filter(|call| call.node == node && call.action == Action::Read);
+/// Returns the message ID and value of the last read reply that a node received for each key.
+pub(super) fn last_read_replies<'c>(calls: &'c [KvCall<'_>], node: &str) -> HashMap<&'c Json, (u64, Option<&'c Json>)> {
+    let reads = calls.iter().filter(|call| call.node == node && call.action == CallKind::Read);
     let reads = reads.filter(|read| read.reply.has_arrived());
     reads.map(|read| (&read.key, (read.reply.id, read.value.as_ref()))).collect()
 }
 
-/// A value that was acknowledged, although the cas that was to store it had failed, and no other call ever did.
-pub(super) fn never_stored(evidence: &Evidence<'_>, calls: &[Call<'_>], op: Pair<'_>, item: &Item) -> Option<Hint> {
+/// Returns a hint if a value was acknowledged although its cas failed and no other call stored it.
+pub(super) fn never_stored(
+    evidence: &Evidence<'_>,
+    calls: &[KvCall<'_>],
+    op: OpPair<'_>,
+    item: &TracedItem,
+) -> Option<Hint> {
     let refused = during(evidence, calls, op).into_iter().rfind(|call| call.has(item))?;
-    let is_lost = evidence.kept_until().is_none() && !calls.iter().any(|it| it.stored().is_some() && it.has(item));
+    let is_lost = evidence.truncated_at().is_none() && !calls.iter().any(|it| it.stored().is_some() && it.has(item));
     let op = op.1.filter(|end| is_lost && end.kind == OpKind::Ok)?.index;
     let (node, cas) = (refused.node.to_owned(), evidence.when(refused.request));
     Some(Hint::ValueNeverStored { node, key: item.key.clone()?, value: item.value.clone(), cas, op })
 }
 
-fn stale(call: &Call<'_>, past: &[State<'_>]) -> Option<Finding> {
-    let Call { node, service, key, at_us, request, reply, value, .. } = call;
+fn stale_read(call: &KvCall<'_>, past: &[KeyVersion<'_>]) -> Option<Finding> {
+    let KvCall { node, service, key, at_us, request, reply, value, .. } = call;
     let next = value.as_ref().map_or(Some(0), |value| Some(past.iter().rposition(|(old, _)| *old == value)? + 1))?;
     let (_, writer) = past.get(next)?;
     let fact = Remark::StaleRead {
         node: (*node).to_owned(),
         service: (*service).to_owned(),
         key: key.to_string(),
-        value: value.as_ref().map(short),
+        value: value.as_ref().map(truncated),
         reply: call.handled(reply),
         writer: writer.node.to_owned(),
         age_us: at_us - writer.at_us,
@@ -270,23 +287,23 @@ fn stale(call: &Call<'_>, past: &[State<'_>]) -> Option<Finding> {
     Some(Finding::new(FindingKind::StaleRead { is_missing: value.is_none() }, call, writer, fact, &[request, reply]))
 }
 
-/// What is wrong with a write, if anything is; `read` is the last one of its node.
+/// Returns the problem with a write, if it has one. `read` is the node's most recent read of the key.
 fn overwritten(
     evidence: &Evidence<'_>,
-    (value, call): State<'_>,
-    (old, writer): State<'_>,
-    read: Option<&Call<'_>>,
+    (value, call): KeyVersion<'_>,
+    (old, writer): KeyVersion<'_>,
+    read: Option<&KvCall<'_>>,
     only_adds: bool,
 ) -> Option<Finding> {
-    let Call { node, service, key, at_us, request, action, .. } = call;
-    let finding = |kind, fault: WriteFault, proof: Option<&MessageRecord>| {
+    let KvCall { node, service, key, at_us, request, action, .. } = call;
+    let finding = |kind, fault: BadWrite, proof: Option<&MessageRecord>| {
         let fact = Remark::Overwrite {
             node: (*node).to_owned(),
             service: (*service).to_owned(),
             key: key.to_string(),
-            value: short(value),
+            value: truncated(value),
             write: call.handled(request),
-            old_value: short(old),
+            old_value: truncated(old),
             old_writer: writer.node.to_owned(),
             old_write: writer.handled(writer.request),
             fault,
@@ -294,17 +311,17 @@ fn overwritten(
         let messages: Vec<_> = proof.into_iter().chain([writer.request, request]).collect();
         Some(Finding::new(kind, call, writer, fact, &messages))
     };
-    // What clients had asked the node by then, the latest first.
-    let passages = evidence.journal.passages();
-    let before = passages[..passages.partition_point(|passage| passage.id < request.id)].iter().rev();
+    // The client requests sent to the node before the write, newest first.
+    let records = evidence.journal.passages();
+    let before = records[..records.partition_point(|record| record.id < request.id)].iter().rev();
     let asked = before.filter(|it| &*it.dest == *node && evidence.is_client(&it.src));
     let init = || asked.clone().find(|it| it.arrivals().any(|at| at <= request.sent));
-    let is_known = |read: &&Call<'_>| {
+    let is_known = |read: &&KvCall<'_>| {
         let mut outages = evidence.faults().outages_of(node, read.at_us, evidence.us(request.sent));
         read.reply.arrivals().any(|at| at <= request.sent) && outages.all(|outage| outage.stop != Stop::Killed)
     };
-    // A node knows what it has written itself, unless two of its requests read before either writes.
-    let is_undone = |read: &Call<'_>| {
+    // A node knows about its own writes, unless two of its handlers both read before either one writes.
+    let is_undone = |read: &KvCall<'_>| {
         let shrinks = match (value, old) {
             (Json::Array(new), Json::Array(old)) => new.len() <= old.len() && !old.starts_with(new),
             _ => only_adds && value.as_i64() < old.as_i64(),
@@ -312,21 +329,21 @@ fn overwritten(
         shrinks && read.at_us <= writer.at_us
     };
     match (action, read.filter(is_known)) {
-        (Action::Swap { from, .. }, _) if from != old => {
-            return finding(FindingKind::StaleSwap, WriteFault::StaleSwap { from: short(from) }, None);
+        (CallKind::Swap { from, .. }, _) if from != old => {
+            return finding(FindingKind::StaleSwap, BadWrite::StaleSwap { from: truncated(from) }, None);
         }
-        (Action::Write(_), Some(read))
+        (CallKind::Write(_), Some(read))
             if (writer.node != *node || is_undone(read)) && read.value.as_ref() != Some(old) =>
         {
             let fault =
-                WriteFault::LostUpdate { value: read.value.as_ref().map(short), reply: read.handled(read.reply) };
+                BadWrite::LostUpdate { value: read.value.as_ref().map(truncated), reply: read.handled(read.reply) };
             let mut finding = finding(FindingKind::LostUpdate, fault, Some(read.reply))?;
             finding.calls[0].1[0] = read.at_us;
             return Some(finding);
         }
-        (Action::Write(_), None) if writer.node != *node && old != value => {
+        (CallKind::Write(_), None) if writer.node != *node && old != value => {
             if let Some(init) = init().filter(|last| last.kind().as_deref() == Some("init")) {
-                return finding(FindingKind::InitRace, WriteFault::InitRace { init: init.id }, Some(init));
+                return finding(FindingKind::InitRace, BadWrite::InitRace { init: init.id }, Some(init));
             }
         }
         _ => {}
@@ -336,10 +353,10 @@ fn overwritten(
     }
     let unread = !read.as_ref().is_some_and(is_known) && writer.node == *node;
     let restart = evidence.faults().kill_of(node, writer.at_us, *at_us).filter(|_| unread);
-    finding(FindingKind::Fall, WriteFault::Fall { restart: restart.cloned() }, None)
+    finding(FindingKind::Decrease, BadWrite::Fall { restart: restart.cloned() }, None)
 }
 
-/// A hint for each kind of finding.
+/// Returns one hint for each kind of finding.
 pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
     let of = |kind: FindingKind, hint: fn(usize) -> Hint| {
         let count = findings.iter().filter(|finding| finding.kind == kind).count();
@@ -349,7 +366,7 @@ pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
         of(FindingKind::LostUpdate, |count| Hint::LostUpdates { count }),
         of(FindingKind::StaleSwap, |count| Hint::StaleSwaps { count }),
         of(FindingKind::InitRace, |count| Hint::InitRaces { count }),
-        of(FindingKind::Fall, |count| Hint::FallingCounter { count }),
+        of(FindingKind::Decrease, |count| Hint::FallingCounter { count }),
         of(FindingKind::StaleRead { is_missing: false }, |count| Hint::StaleReads { count }),
         of(FindingKind::StaleRead { is_missing: true }, |count| Hint::StaleMissingKeys { count }),
     ];

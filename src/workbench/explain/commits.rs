@@ -1,19 +1,19 @@
-//! How nodes stored the transactions of an anomaly in a service: before an abort, never, at a second attempt, or key by
-//! key.
+//! Finds bugs in how nodes store transactions in a service: writing before an abort, never writing, reusing reads from
+//! a failed attempt, or accessing keys non-atomically.
 
 use std::slice::from_ref;
 
 use serde_json::Value as Json;
 
 use crate::explain::Hint;
-use crate::explain::bodies::Item;
-use crate::explain::calls::{self, Call};
-use crate::explain::evidence::{Evidence, Pair};
+use crate::explain::bodies::TracedItem;
+use crate::explain::calls::{self, KvCall};
+use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::transactions::{items, parts};
 use crate::history::OpKind;
 
-/// The first pattern that the calls for the transactions of a case show.
-pub(super) fn hints(evidence: &Evidence<'_>, calls: &[Call<'_>], named: &[Pair<'_>]) -> Vec<Hint> {
+/// Returns the first hint that matches the service calls of these transactions.
+pub(super) fn hints(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_>]) -> Vec<Hint> {
     let mut writes = named.iter().flat_map(|txn| items(txn.0).into_iter().map(move |item| (*txn, item)));
     let hint = writes.find_map(|(txn, item)| {
         aborted(evidence, calls, txn, &item).or_else(|| calls::never_stored(evidence, calls, txn, &item))
@@ -22,8 +22,8 @@ pub(super) fn hints(evidence: &Evidence<'_>, calls: &[Call<'_>], named: &[Pair<'
     hint.or_else(|| interleaved(evidence, calls, named)).into_iter().collect()
 }
 
-/// A write that was stored by a transaction that then failed.
-fn aborted(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>, item: &Item) -> Option<Hint> {
+/// Returns a hint if a transaction stored a write and then failed.
+fn aborted(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>, item: &TracedItem) -> Option<Hint> {
     let end = txn.1.filter(|end| end.kind == OpKind::Fail)?;
     let stored = calls::during(evidence, calls, txn).into_iter().find(|it| it.stored().is_some() && it.has(item))?;
     Some(Hint::WrittenBeforeAbort {
@@ -36,8 +36,8 @@ fn aborted(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>, item: &It
     })
 }
 
-/// A transaction that was stored in a map of all keys at a later attempt, together with a value that its read lacks.
-fn retried(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>) -> Option<Hint> {
+/// Returns a hint if a retry stored a map of all keys that includes a value missing from the transaction's reads.
+fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Option<Hint> {
     let (reader, own, attempts) = (txn.1?, items(txn.0), calls::during(evidence, calls, txn));
     let mut attempts = attempts.into_iter().filter(|call| own.last().is_some_and(|item| call.has(item)));
     let (failed, stored) =
@@ -46,7 +46,7 @@ fn retried(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>) -> Option
         let (key, read) = (key.to_json(), read.to_json().parse::<Json>().ok()?);
         let new = stored.stored()?.get(&key)?;
         let mut values = new.as_array().map_or(from_ref(new), Vec::as_slice).iter();
-        let item = |value: &Json| Item { key: Some(key.clone()), value: value.to_string() };
+        let item = |value: &Json| TracedItem { key: Some(key.clone()), value: value.to_string() };
         let is_read = |value: &Json| read.as_array().map_or(read == *value, |list| list.contains(value));
         values.find(|it| !is_read(it) && !own.contains(&item(it)) && !failed.has(&item(it))).map(item)
     })?;
@@ -55,13 +55,13 @@ fn retried(evidence: &Evidence<'_>, calls: &[Call<'_>], txn: Pair<'_>) -> Option
     Some(Hint::ReadsOfEarlierAttempt { node, failed, succeeded, key: missed.key?, value: missed.value, op })
 }
 
-/// A call for one of these transactions between two for another, which has a key of the service for each of its own.
-fn interleaved(evidence: &Evidence<'_>, calls: &[Call<'_>], named: &[Pair<'_>]) -> Option<Hint> {
-    let of = |txn: &Pair<'_>| {
+/// Returns a hint if one transaction accessed separate service keys, and another made a conflicting call in between.
+fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_>]) -> Option<Hint> {
+    let of = |txn: &OpPair<'_>| {
         let (keys, writes): (Vec<_>, _) = (parts(txn.0).map(|[_, key, _]| key.to_json()).collect(), items(txn.0));
-        let is_own = |call: &&Call<'_>| match call.stored() {
+        let is_own = |call: &&KvCall<'_>| match call.stored() {
             Some(_) => writes.iter().any(|item| call.has(item)),
-            None => call.action == calls::Action::Read && keys.iter().any(|key| calls::is_for(&call.key, key)),
+            None => call.action == calls::CallKind::Read && keys.iter().any(|key| calls::is_for(&call.key, key)),
         };
         calls::during(evidence, calls, *txn).into_iter().filter(is_own).collect::<Vec<_>>()
     };
@@ -70,7 +70,7 @@ fn interleaved(evidence: &Evidence<'_>, calls: &[Call<'_>], named: &[Pair<'_>]) 
         let (first, last) = (own.first()?, own.iter().rfind(|last| last.key != own[0].key)?);
         let mut others = each.iter().flatten().filter(|other| own.iter().all(|it| it.request.id != other.request.id));
         let conflicts =
-            |other: &Call<'_>| own.iter().any(|it| it.key == other.key && it.stored().or(other.stored()).is_some());
+            |other: &KvCall<'_>| own.iter().any(|it| it.key == other.key && it.stored().or(other.stored()).is_some());
         let between = others.find(|other| (first.at_us..=last.at_us).contains(&other.at_us) && conflicts(other))?;
         Some(Hint::KeyByKey { first: first.named(), last: last.named(), between: between.named() })
     })

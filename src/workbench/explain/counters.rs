@@ -1,5 +1,5 @@
-//! Explains the final reads of a counter that are no possible sum: what was added where, who read what, and whether a
-//! service answered from the past.
+//! Explains final counter reads that are not a possible sum of the adds. Shows the adds on each node, the final reads,
+//! and any stale reads or lost updates in a service.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -7,14 +7,14 @@ use serde_json::Value as Json;
 
 use crate::check::counter::CounterReport;
 use crate::edn::Value;
-use crate::explain::calls::{Action, Call, Finding};
-use crate::explain::evidence::{Evidence, Pair, span};
+use crate::explain::calls::{CallKind, Finding, KvCall};
+use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::sums::{self, adds};
 use crate::explain::words::counted;
-use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, Remark, Share, Step, Topic, acknowledged, calls};
+use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, NodeAdds, Remark, Step, Topic, calls, outcome_step};
 use crate::history::{Op, OpKind};
 
-/// The wrong final reads, one for each value.
+/// Explains one wrong final read for each distinct value.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> Cases {
     let mut seen = HashSet::new();
     let reads = report.wrong.iter().filter(|read| seen.insert(read.value.as_int()));
@@ -23,87 +23,93 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> Cases {
     Cases::first(reads, |read| Some(explain(evidence, &calls, &findings, rule.clone(), read)))
 }
 
-/// Every add of a number.
+/// Lists every add with this delta.
 pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Option<Explanation> {
     let is_add = |(begin, _): &(&Op, _)| begin.f == "add" && begin.value == *value;
     let adds = evidence.history.pairs().filter(is_add);
     let steps: Vec<_> = adds
-        .map(|(begin, end)| acknowledged(evidence.node_of(begin), end.unwrap_or(begin), &value.to_json()))
+        .map(|(begin, end)| outcome_step(evidence.node_of(begin), end.unwrap_or(begin), &value.to_json()))
         .collect();
     let title = format!("{} of {}", counted(steps.len(), "add"), value.to_json());
     (!steps.is_empty()).then(|| Explanation::new(Topic::Journey, title, steps))
 }
 
-fn explain(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], rule: Option<Hint>, read: &Op) -> Explanation {
+fn explain(
+    evidence: &Evidence<'_>,
+    calls: &[KvCall<'_>],
+    all: &[Finding],
+    rule: Option<Hint>,
+    read: &Op,
+) -> Explanation {
     let node = evidence.node_of(read);
     let value = read.value.as_int().unwrap_or_default();
     let sum: i64 = adds(evidence).map(|(_, by)| by).sum();
-    let title = format!("{node}'s final read is {value}, but the acknowledged adds come to {sum}");
+    let title = format!("{node}'s final read returned {value}, but the acknowledged adds total {sum}");
     let mut by_node: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
     for (add, by) in adds(evidence) {
         let entry = by_node.entry(evidence.node_of(add.0)).or_default();
         *entry = (entry.0 + 1, entry.1 + by);
     }
-    let shares = by_node.into_iter().map(|(node, (adds, sum))| Share { node: node.to_owned(), adds, sum }).collect();
+    let shares = by_node.into_iter().map(|(node, (adds, sum))| NodeAdds { node: node.to_owned(), adds, sum }).collect();
     let mut steps = vec![Remark::AcknowledgedAdds { shares, sum }.step()];
-    let unsure = evidence
+    let indeterminate = evidence
         .history
         .pairs()
         .filter(|(begin, end)| begin.f == "add" && end.is_none_or(|end| end.kind == OpKind::Info));
-    let unsure = unsure.count();
-    if unsure > 0 {
-        steps.push(Remark::IndeterminateAdds { count: unsure }.step());
+    let indeterminate = indeterminate.count();
+    if indeterminate > 0 {
+        steps.push(Remark::IndeterminateAdds { count: indeterminate }.step());
     }
     let exact = ignored(evidence, calls, sum - value)
-        .or_else(|| meanwhile(evidence, calls, sum - value))
-        .or_else(|| twice(evidence, calls, value))
+        .or_else(|| lost_during_flush(evidence, calls, sum - value))
+        .or_else(|| applied_twice(evidence, calls, value))
         .or(rule);
     let findings = if exact.is_some() { Vec::new() } else { findings(evidence, calls, all, read) };
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
-    let is = |op: &Op| Step::of_op(evidence, op, |node, at| format!("{node}'s final read at {at} is {}", op.value));
+    let is = |op: &Op| Step::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value));
     steps.extend(sums::finals(evidence).map(is));
     let mut hints: Vec<_> = exact.into_iter().chain(calls::hints(&findings)).collect();
     if findings.iter().any(Finding::is_stale)
-        && let Some(idle) = idle_swap(evidence, node, read).or_else(|| idle_write(evidence, calls, read))
+        && let Some(no_op) = no_op_cas(evidence, node, read).or_else(|| no_op_write(evidence, calls, read))
     {
-        hints.insert(0, idle);
+        hints.insert(0, no_op);
     }
     Explanation { hints, ..Explanation::new(Topic::WrongSum, title, steps) }
 }
 
-/// What went wrong with the keys that the node read: with the one that held its sum, if there is one. Of answers from
-/// the past only the last ones count.
-fn findings(evidence: &Evidence<'_>, calls: &[Call<'_>], all: &[Finding], read: &Op) -> Vec<Finding> {
+/// Returns the findings for the keys that the node read, narrowed to the key that held its sum if there is one. A stale
+/// read counts only if it was the node's last read of that key.
+fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read: &Op) -> Vec<Finding> {
     let before = &calls[..calls.partition_point(|call| call.at_us <= read.time / 1_000)];
-    let mut answers = calls::last_answers(before, evidence.node_of(read));
+    let mut last_reads = calls::last_read_replies(before, evidence.node_of(read));
     let sum = read.value.as_int().map(Json::from);
-    if answers.values().any(|(_, value)| *value == sum.as_ref()) {
-        // A key that is missing, or has fallen to nothing, may be a part of the sum.
-        answers.retain(|_, (_, value)| *value == sum.as_ref() || value.is_none_or(|value| value == 0));
+    if last_reads.values().any(|(_, value)| *value == sum.as_ref()) {
+        // A key that is missing or zero may still be one term of the sum.
+        last_reads.retain(|_, (_, value)| *value == sum.as_ref() || value.is_none_or(|value| value == 0));
     }
     let is_own = |finding @ Finding { key, step, .. }: &&Finding| {
-        let is_last = |id| step.messages.contains(id) && evidence.kept_until().is_none();
-        answers.get(key).is_some_and(|(id, _)| !finding.is_stale() || is_last(id))
+        let is_last = |id| step.messages.contains(id) && evidence.truncated_at().is_none();
+        last_reads.get(key).is_some_and(|(id, _)| !finding.is_stale() || is_last(id))
     };
     all.iter().filter(is_own).cloned().collect()
 }
 
-/// The node's last compare-and-set from a value to itself, which seq-kv may answer from an old state (protocol §8.3).
-fn idle_swap(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
+/// Returns a hint if the node's last seq-kv request was a no-op cas, which may see stale state (protocol §8.3).
+fn no_op_cas(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
     let until = read.time / 1_000;
-    let own = evidence.server_messages().filter(|passage| &*passage.src == node && &*passage.dest == "seq-kv");
-    let last = own.take_while(|passage| evidence.us(passage.sent) <= until).last()?;
+    let own = evidence.server_messages().filter(|record| &*record.src == node && &*record.dest == "seq-kv");
+    let last = own.take_while(|record| evidence.us(record.sent) <= until).last()?;
     let body: Json = serde_json::from_str(&last.body).ok()?;
     let [kind, from, to] = ["type", "from", "to"].map(|name| body.get(name));
     let hint = Hint::CasToSameValue { node: node.to_owned(), value: from?.to_string(), cas: evidence.when(last) };
     (kind? == "cas" && from == to).then_some(hint)
 }
 
-/// The node's last write to seq-kv before a read, if the key had that value already.
-fn idle_write(evidence: &Evidence<'_>, calls: &[Call<'_>], read: &Op) -> Option<Hint> {
+/// Returns a hint if the node's last seq-kv write before the read did not change the key's value.
+fn no_op_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: &Op) -> Option<Hint> {
     let before = calls.iter().rev().filter(|call| call.at_us <= read.time / 1_000 && call.service == "seq-kv");
     let mut stores = before.filter(|call| call.stored().is_some());
-    let Call { node, key, action: Action::Write(value), request, .. } =
+    let KvCall { node, key, action: CallKind::Write(value), request, .. } =
         stores.find(|it| it.node == evidence.node_of(read))?
     else {
         return None;
@@ -112,11 +118,11 @@ fn idle_write(evidence: &Evidence<'_>, calls: &[Call<'_>], read: &Op) -> Option<
     (stores.find(|call| call.key == *key)?.stored()? == value).then_some(hint)
 }
 
-/// Adds that were acknowledged after a compare-and-set had failed, if they are just what is missing: a node may also
-/// keep them for later.
-fn ignored(evidence: &Evidence<'_>, calls: &[Call<'_>], missing: i64) -> Option<Hint> {
-    let refusal = |(add, by): (Pair<'_>, i64)| {
-        let last = calls::during(evidence, calls, add).into_iter().rfind(|call| call.action != Action::Read)?;
+/// Returns a hint if the adds acknowledged after a failed cas total exactly `missing`. The total must match because a
+/// node may also keep such adds and store them later.
+fn ignored(evidence: &Evidence<'_>, calls: &[KvCall<'_>], missing: i64) -> Option<Hint> {
+    let refusal = |(add, by): (OpPair<'_>, i64)| {
+        let last = calls::during(evidence, calls, add).into_iter().rfind(|call| call.action != CallKind::Read)?;
         last.stored().is_none().then_some((add.1?.index, last.reply.id, by))
     };
     let ignored: Vec<_> = adds(evidence).filter_map(refusal).collect();
@@ -125,22 +131,21 @@ fn ignored(evidence: &Evidence<'_>, calls: &[Call<'_>], missing: i64) -> Option<
     (sum == missing).then_some(Hint::AddsAfterFailedCas { missing, count: ignored.len(), op, refusal })
 }
 
-/// Adds that were acknowledged while their node waited for the answer to a write or a cas, if they are just what is
-/// missing.
-fn meanwhile(evidence: &Evidence<'_>, calls: &[Call<'_>], missing: i64) -> Option<Hint> {
-    let mut by_node: HashMap<&str, Vec<&Call<'_>>> = HashMap::new();
+/// Returns a hint if the adds acknowledged while their node had a write or cas outstanding total exactly `missing`.
+fn lost_during_flush(evidence: &Evidence<'_>, calls: &[KvCall<'_>], missing: i64) -> Option<Hint> {
+    let mut by_node: HashMap<&str, Vec<&KvCall<'_>>> = HashMap::new();
     for call in calls {
         by_node.entry(call.node).or_default().push(call);
     }
-    // What is to be stored may have been decided before the read that precedes it.
+    // The node may have chosen the value to store before the read that precedes the write, so try both intervals.
     [0, 1].into_iter().find_map(|back| {
-        let within = |(add, by): (Pair<'_>, i64)| {
+        let within = |(add, by): (OpPair<'_>, i64)| {
             let own = by_node.get(evidence.node_of(add.0))?;
             let exchange = evidence.exchange(add.0, add.1);
             let (request, acknowledged) = (exchange.requests.first()?, exchange.replies.last()?.id);
             let last = own.partition_point(|call| call.request.id < acknowledged).checked_sub(1)?;
             let store = own.get(last..)?.iter().take(1 + back).find(|call| call.stored().is_some())?;
-            // A call that began with the add is its own.
+            // A call sent when the add arrived belongs to that add.
             let is_earlier = own[last].request.sent < request.arrivals().next()?
                 || own[..last].last().is_some_and(|it| it.reply.arrivals().eq(request.arrivals()));
             let is_open = is_earlier && evidence.us(store.reply.arrivals().next()?) > *span(add).end();
@@ -153,10 +158,10 @@ fn meanwhile(evidence: &Evidence<'_>, calls: &[Call<'_>], missing: i64) -> Optio
     })
 }
 
-/// An add for which a cas succeeded twice, if the read is what all of them have added.
-fn twice(evidence: &Evidence<'_>, calls: &[Call<'_>], read: i64) -> Option<Hint> {
-    let added = |call: &Call<'_>| {
-        let Action::Swap { from, to } = &call.action else { return None };
+/// Returns a hint if two cas requests succeeded for one add, and the read equals the total of all successful ones.
+fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: i64) -> Option<Hint> {
+    let added = |call: &KvCall<'_>| {
+        let CallKind::Swap { from, to } = &call.action else { return None };
         to.as_i64()?.checked_sub(from.as_i64()?)
     };
     (calls.iter().filter_map(added).map(i128::from).sum::<i128>() == read.into()).then_some(())?;
@@ -165,8 +170,8 @@ fn twice(evidence: &Evidence<'_>, calls: &[Call<'_>], read: i64) -> Option<Hint>
         Some((add, by, own.next()?, own.next()?))
     });
     suspects.take(MAX_EXPLAINED).find_map(|(add, by, first, again)| {
-        let is_like = |(other, _): &Pair<'_>| other.value == add.0.value && evidence.node_of(other) == first.node;
-        let is_beside = |other: &Pair<'_>| span(*other).contains(&first.at_us) || span(*other).contains(&again.at_us);
+        let is_like = |(other, _): &OpPair<'_>| other.value == add.0.value && evidence.node_of(other) == first.node;
+        let is_beside = |other: &OpPair<'_>| span(*other).contains(&first.at_us) || span(*other).contains(&again.at_us);
         let is_alone = evidence.history.pairs().filter(is_like).filter(is_beside).count() == 1;
         let (node, op) = (first.node.to_owned(), add.1?.index);
         let first_took_us = first.reply.arrivals().next().map(|at| evidence.us(at) - evidence.us(first.request.sent));

@@ -1,8 +1,8 @@
-//! The parts that [hints](super::Hint) and [remarks](super::Remark) share, and the macro that declares both.
+//! The types shared by [hints](super::Hint) and [remarks](super::Remark), and the macro that declares both.
 //!
-//! Field names follow one convention. A name that ends in `_us` is in microseconds, and a time counts from the start of
-//! the history. `op` is an index in the history, and a message is identified by its number in the journal. Keys and
-//! values are JSON text, because they may be cut.
+//! Field names follow one convention. A name ending in `_us` is in microseconds, and times count from the start of the
+//! history. `op` is an index into the history, and a message is identified by its ID in the journal. Keys and values
+//! are stored as JSON text because they may be truncated.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -10,8 +10,8 @@ use serde::Serialize;
 
 use crate::explain::words::{duration, seconds};
 
-/// Declares an enum of facts with the sentence of each variant, which can use the fields by name. In JSON, `type` is
-/// the name of the variant.
+/// Declares an enum of facts together with a sentence for each variant. The sentence can use the variant's fields by
+/// name. In JSON, `type` holds the name of the variant.
 macro_rules! facts {
     (
         $(#[$meta:meta])*
@@ -29,7 +29,7 @@ macro_rules! facts {
         }
 
         impl $name {
-            /// The fact in words.
+            /// Returns the fact as English text.
             #[must_use]
             #[allow(unused_variables, reason = "a sentence need not mention every field")]
             pub fn sentence(&self) -> String {
@@ -43,7 +43,7 @@ macro_rules! facts {
 
 pub(super) use facts;
 
-/// A message and a time: when it was sent, unless the fact says otherwise.
+/// A message and a time, which is the send time unless the fact says otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct MessageAt {
     pub(super) message: u64,
@@ -63,7 +63,7 @@ pub struct MessageFrom {
     pub(super) message: u64,
 }
 
-/// A request of a node for a key of a service.
+/// A node's request to a key-value service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ServiceCall {
     pub(super) node: String,
@@ -77,7 +77,7 @@ pub struct ServiceCall {
 pub struct PollExchange {
     pub(super) node: String,
     pub(super) log: String,
-    /// The offset that was asked for.
+    /// The requested offset.
     pub(super) from: i64,
     pub(super) request: u64,
     pub(super) reply: u64,
@@ -86,32 +86,32 @@ pub struct PollExchange {
 impl Display for PollExchange {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { node, log, from, request, .. } = self;
-        write!(f, "{node} was asked for log {log} from offset {from} on (message {request})")
+        write!(f, "{node} was polled for log {log} from offset {from} (message {request})")
     }
 }
 
-/// A reply that a node sent before any message that was sent after the request could reach it.
+/// A reply that a node sent without waiting for other nodes: no message sent after the request had reached it yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct LocalAnswer {
+pub struct LocalReply {
     pub(super) node: String,
     pub(super) request: u64,
     pub(super) reply: u64,
     pub(super) took_us: i64,
 }
 
-impl Display for LocalAnswer {
+impl Display for LocalReply {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { node, request, reply, took_us } = self;
         write!(
             f,
-            "{node} answered {} after the request came (messages {request} and {reply}), before anyone could tell it \
-             anything",
+            "{node} replied {} after the request arrived (messages {request} and {reply}), without waiting for a \
+             message from another server",
             duration(*took_us)
         )
     }
 }
 
-/// The proof that a node had a value.
+/// Proof that a node had a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Witness {
@@ -121,24 +121,24 @@ pub enum Witness {
     Op(u64),
 }
 
-/// A value of a batch that a node received.
+/// One value in a batch that a node received.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BatchValue {
     pub(super) value: String,
-    /// Whether the last read of the node has it.
+    /// Whether the node's last read contains the value.
     pub(super) is_read: bool,
-    /// Whether the node had received it before the batch.
+    /// Whether the node had already received the value before the batch.
     pub(super) was_known: bool,
 }
 
-/// An id, split into the node that generated it and the rest.
+/// An ID, split into the node that generated it and the remainder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct IdParts {
     pub(super) node: String,
     pub(super) rest: String,
 }
 
-/// How a broken counter may count an add.
+/// A way in which a buggy counter may count adds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Weight {
@@ -158,21 +158,21 @@ pub enum Weight {
     OthersTwice,
 }
 
-/// How a broken counter may combine the numbers that another node sends it.
+/// A way in which a buggy counter may combine the numbers that it receives from another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Fold {
-    /// It keeps the last one to arrive.
+    /// Keep the number that arrived last.
     Last,
-    /// It keeps the maximum.
+    /// Keep the maximum.
     Highest,
-    /// It adds them all.
+    /// Add up all the numbers.
     Sum,
 }
 
 /// The acknowledged adds of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Share {
+pub struct NodeAdds {
     pub(super) node: String,
     pub(super) adds: usize,
     pub(super) sum: i64,
@@ -185,7 +185,7 @@ pub struct TypeCount {
     pub(super) count: usize,
 }
 
-/// The number of operations with one name and outcome: `ok`, `fail`, `info` or `unfinished`.
+/// The number of operations with a given name and outcome (`ok`, `fail`, `info` or `unfinished`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct OutcomeCount {
     pub(super) f: String,
@@ -193,7 +193,7 @@ pub struct OutcomeCount {
     pub(super) count: usize,
 }
 
-/// A transaction, and the number by which an explanation calls it: `T1`.
+/// A transaction and its label in an explanation, such as `T1`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Transaction {
     pub(super) number: usize,

@@ -1,4 +1,4 @@
-//! The faults of a run, from the nemesis operations of its history: who was cut off from whom, who was dead or paused.
+//! Reconstructs the partitions, kills and pauses of a run from the nemesis operations in its history.
 
 use serde::Serialize;
 
@@ -7,39 +7,40 @@ use crate::explain::words::seconds;
 use crate::history::{History, Process};
 use crate::nemesis::{Fault, Turn};
 
-/// A partition, or a cut in one direction.
+/// A network partition, possibly one-way, and its duration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Cut {
-    /// When it began, in microseconds of the history.
+    /// The start time, in microseconds since the start of the history.
     pub from_us: i64,
-    /// When it was healed.
+    /// The time at which the partition healed, if it did.
     pub to_us: Option<i64>,
-    /// Each node with the senders that it refused.
+    /// For each node, the senders whose messages to it were dropped.
     refused: Vec<(String, Vec<String>)>,
 }
 
 impl Cut {
-    /// Whether `dest` refused what `src` sent it.
+    /// Returns whether the partition drops messages from `src` to `dest`.
     #[must_use]
     pub fn is_between(&self, src: &str, dest: &str) -> bool {
         self.refused.iter().any(|(node, senders)| node == dest && senders.iter().any(|sender| sender == src))
     }
 
-    /// Whether it lasted at this time, its first and last instant included.
+    /// Returns whether the partition was active at this time. Both endpoints are included.
     #[must_use]
     pub fn lasts_at(&self, us: i64) -> bool {
         self.from_us <= us && self.to_us.is_none_or(|to| us <= to)
     }
 
-    /// `the partition [n0 n3 | n1 n2 n4]`
+    /// Returns a name such as `the partition [n0 n3 | n1 n2 n4]`.
     #[must_use]
     pub fn name(&self) -> String {
         self.sides().map_or_else(
             || {
-                let struck = self.refused.iter().filter(|(_, senders)| !senders.is_empty());
-                let each: Vec<_> =
-                    struck.map(|(node, senders)| format!("{node} refuses {}", senders.join(" "))).collect();
-                format!("the cut [{}]", each.join("; "))
+                let affected = self.refused.iter().filter(|(_, senders)| !senders.is_empty());
+                let each: Vec<_> = affected
+                    .map(|(node, senders)| format!("{node} cannot receive from {}", senders.join(" ")))
+                    .collect();
+                format!("the partition [{}]", each.join("; "))
             },
             |sides| {
                 let sides: Vec<_> = sides.iter().map(|side| side.join(" ")).collect();
@@ -48,18 +49,18 @@ impl Cut {
         )
     }
 
-    /// `the partition [n0 n3 | n1 n2 n4], which lasted from 0.90 s to 8.20 s`
+    /// Returns a description such as `the partition [n0 n3 | n1 n2 n4], which lasted from 0.90 s to 8.20 s`.
     #[must_use]
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let name = self.name();
         let from = seconds(self.from_us);
         match self.to_us {
             Some(to) => format!("{name}, which lasted from {from} to {}", seconds(to)),
-            None => format!("{name}, which lasted from {from} to the end"),
+            None => format!("{name}, which started at {from} and never healed"),
         }
     }
 
-    /// The two sides, if each node refuses exactly the other side.
+    /// Returns the two sides, if the partition splits the cluster cleanly in two.
     fn sides(&self) -> Option<[Vec<&str>; 2]> {
         let (_, first) = self.refused.iter().find(|(_, senders)| !senders.is_empty())?;
         let is_far = |node: &str| first.iter().any(|sender| sender == node);
@@ -74,54 +75,63 @@ impl Cut {
     }
 }
 
-/// Why a node did nothing for a while.
+/// The reason why a node was not running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stop {
-    /// It was killed, and started again without its memory.
+    /// The node was killed and lost its memory.
     Killed,
-    /// It was paused.
+    /// The node was paused.
     Paused,
 }
 
-/// An interval in which a node did nothing.
+/// An interval during which a node was not running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Outage {
-    /// The node.
+    /// The affected node.
     pub node: String,
-    /// Why.
+    /// Whether the node was killed or paused.
     pub stop: Stop,
-    /// When it began, in microseconds of the history.
+    /// The start time, in microseconds since the start of the history.
     pub from_us: i64,
-    /// When the node went on.
+    /// The time at which the node was restarted or resumed, if it was.
     pub to_us: Option<i64>,
 }
 
 impl Outage {
-    /// `n2 was killed at 3.10 s and started again at 5.00 s`
+    /// Returns a description such as `n2 was killed at 3.10 s and restarted at 5.00 s`.
     #[must_use]
-    pub fn in_words(&self) -> String {
-        let Self { node, stop, from_us, to_us } = self;
-        let (stopped, resumed) = match stop {
-            Stop::Killed => ("killed", "started again"),
+    pub fn describe(&self) -> String {
+        self.describe_with_start(&format!(" at {}", seconds(self.from_us)))
+    }
+
+    /// Returns the description without the start time, for a step that displays that time itself.
+    pub(super) fn describe_from_start(&self) -> String {
+        self.describe_with_start("")
+    }
+
+    fn describe_with_start(&self, start: &str) -> String {
+        let (stopped, resumed) = match self.stop {
+            Stop::Killed => ("killed", "restarted"),
             Stop::Paused => ("paused", "resumed"),
         };
-        let end = to_us.map_or("until the end".to_owned(), |to| format!("and {resumed} at {}", seconds(to)));
-        format!("{node} was {stopped} at {} {end}", seconds(*from_us))
+        let end = self.to_us.map_or_else(|| format!("never {resumed}"), |to| format!("{resumed} at {}", seconds(to)));
+        let then = if start.is_empty() && self.to_us.is_some() { ", then" } else { " and" };
+        format!("{} was {stopped}{start}{then} {end}", self.node)
     }
 }
 
-/// The faults that explanations know.
+/// The faults that explanations take into account.
 #[derive(Debug, Clone, Default)]
 pub struct Faults {
-    /// In the order in which they began.
+    /// The partitions, ordered by start time.
     pub cuts: Vec<Cut>,
-    /// In the order in which they began.
+    /// The kills and pauses, ordered by start time.
     pub outages: Vec<Outage>,
 }
 
 impl Faults {
-    /// The faults of a history. A fault begins and ends at the completion of its operation.
+    /// Extracts the faults from a history. A fault starts or ends when its nemesis operation completes.
     #[must_use]
     pub fn of(history: &History) -> Self {
         let mut faults = Self::default();
@@ -171,7 +181,7 @@ impl Faults {
 
     fn stop(&mut self, node: &str, stop: Stop, us: i64) {
         if stop == Stop::Killed {
-            // The process that was paused has ended.
+            // Killing a paused process ends the pause.
             self.resume(node, Stop::Paused, us);
         }
         if self.open(node, stop).is_none() {
@@ -190,19 +200,19 @@ impl Faults {
         self.outages.iter_mut().find(same)
     }
 
-    /// The cut that made `dest` refuse `src` at this time.
+    /// Returns the partition that dropped messages from `src` to `dest` at this time.
     #[must_use]
-    pub fn cut_at(&self, src: &str, dest: &str, us: i64) -> Option<&Cut> {
+    pub fn partition_at(&self, src: &str, dest: &str, us: i64) -> Option<&Cut> {
         self.cuts.iter().find(|cut| cut.lasts_at(us) && cut.is_between(src, dest))
     }
 
-    /// The outages of a node that overlap a time.
+    /// Returns a node's outages that overlap an interval.
     pub fn outages_of<'a>(&'a self, node: &'a str, from_us: i64, to_us: i64) -> impl Iterator<Item = &'a Outage> {
         let overlaps = move |outage: &&Outage| outage.from_us <= to_us && outage.to_us.is_none_or(|end| end >= from_us);
         self.outages.iter().filter(move |outage| outage.node == node).filter(overlaps)
     }
 
-    /// The first time that a node was killed between two times.
+    /// Returns the first kill of a node within an interval.
     pub fn kill_of<'a>(&'a self, node: &'a str, from_us: i64, to_us: i64) -> Option<&'a Outage> {
         self.outages_of(node, from_us, to_us).find(|outage| outage.stop == Stop::Killed && outage.from_us >= from_us)
     }
@@ -232,12 +242,15 @@ mod tests {
         let [cut] = &faults.cuts[..] else { panic!("{faults:?}") };
         assert_eq!(cut.sides(), Some([vec!["n0", "n2"], vec!["n1"]]));
         assert_eq!((cut.from_us, cut.to_us), (900_000, Some(8_200_000)));
-        assert!(faults.cut_at("n0", "n1", 1_000_000).is_some() && faults.cut_at("n0", "n2", 1_000_000).is_none());
-        assert!(faults.cut_at("n0", "n1", 8_300_000).is_none());
+        assert!(
+            faults.partition_at("n0", "n1", 1_000_000).is_some()
+                && faults.partition_at("n0", "n2", 1_000_000).is_none()
+        );
+        assert!(faults.partition_at("n0", "n1", 8_300_000).is_none());
     }
 
     #[test]
-    fn a_cut_without_two_sides_has_a_direction() {
+    fn a_one_way_partition_has_a_direction_instead_of_sides() {
         let faults = faults(&[(5, "start-one-way", "[:isolated {\"n0\" #{\"n1\"}, \"n1\" #{}}]")]);
         let cut = &faults.cuts[0];
         assert_eq!((cut.sides(), cut.from_us, cut.to_us), (None, 5_000, None));
@@ -245,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_dead_from_its_kill_to_its_start() {
+    fn a_node_is_down_from_its_kill_to_its_restart() {
         let faults = faults(&[
             (1, "kill", ":one"),
             (1_000, "kill", "{\"n1\" :killed}"),

@@ -1,9 +1,11 @@
-//! The journal of a run as a file, `messages.jsonl.zst`: Zstandard over a line of JSON for each message.
+//! Reads and writes a run's journal, `messages.jsonl.zst`: one JSON line per message, compressed with Zstandard.
 //!
-//! The first line has the configuration, the nodes that were muted or died, and what each wrote to stderr; then come
-//! the messages in the order of sending. Times are nanoseconds of the run, of which `zero_ns` is that from which the
-//! history counts. A long list in a body is replaced by `[]`; of the list only the new elements are stored, since lists
-//! of one sender often grow.
+//! The first line holds the configuration, the nodes that were muted or crashed, and each node's stderr output. The
+//! messages follow in send order. Times are nanoseconds since the start of the run, and the history starts at
+//! `zero_ns`.
+//!
+//! A long list in a body is replaced by `[]` and stored as a delta against the sender's previous list, because
+//! successive lists from one sender often just grow.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -21,22 +23,22 @@ use crate::format::{self, Version};
 use crate::network::{Array, Death, Fate, Journal, MessageRecord, Mute, Stderr};
 use gossip_gloomers_runtime::time::Time;
 
-/// The name of the file in the folder of a run.
+/// The journal's file name in a run's folder.
 pub const NAME: &str = "messages.jsonl.zst";
 
-/// The maximum number of elements of lists that are written; later lists are left out.
+/// The maximum total number of list elements written. Later lists are omitted.
 const MAX_ELEMENTS: usize = 4_000_000;
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct Header {
     #[serde(default)]
     version: Version<1>,
     #[serde(flatten)]
     setting: Setting,
     zero_ns: u64,
-    /// The clients that perform operations, each with its thread.
+    /// The clients that perform operations, each with its thread index.
     threads: Vec<(usize, usize)>,
-    /// From when on messages are missing: of clients, and between servers.
+    /// The times at which recording stopped, for client messages and for messages between servers.
     missing_from_ns: [Option<u64>; 2],
     muted: Vec<StoredMute>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -45,7 +47,7 @@ struct Head {
     stderr: Vec<StoredStderr>,
 }
 
-/// What a node wrote to stderr; the times of its lines as differences.
+/// A node's stderr output. Each line's time is stored as a delta from the previous line.
 #[derive(Serialize, Deserialize)]
 struct StoredStderr {
     node: String,
@@ -109,7 +111,7 @@ struct StoredMessage<'a> {
     fates: Vec<(u64, Cow<'a, str>)>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     twice: bool,
-    /// Whether this is data that a node sent over a socket of its own, of which only the amount is known.
+    /// Whether this is data sent over a node's own socket, for which only the size is recorded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_transfer: bool,
     #[serde(borrow)]
@@ -118,7 +120,7 @@ struct StoredMessage<'a> {
     list: Option<StoredList>,
 }
 
-/// A long list: the first `keep` elements of the sender's last list, and `new` ones.
+/// A long list, stored as the first `keep` elements of the sender's previous list followed by the `new` elements.
 #[derive(Serialize, Deserialize)]
 struct StoredList {
     at: usize,
@@ -127,10 +129,10 @@ struct StoredList {
     new: Vec<i64>,
 }
 
-/// The text of the file.
+/// Serializes a journal to uncompressed JSON lines.
 ///
 /// # Errors
-/// A body is no JSON.
+/// Fails if a message body is not valid JSON.
 pub fn text(setting: &Setting, journal: &Journal) -> io::Result<Vec<u8>> {
     let muted = journal.mutes().iter().map(|mute| StoredMute {
         at_ns: mute.at.as_nanos(),
@@ -145,7 +147,7 @@ pub fn text(setting: &Setting, journal: &Journal) -> io::Result<Vec<u8>> {
         status: status.clone(),
         wrote: wrote.clone(),
     });
-    let head = Head {
+    let header = Header {
         version: Version,
         setting: setting.clone(),
         zero_ns: journal.zero_ns(),
@@ -155,65 +157,65 @@ pub fn text(setting: &Setting, journal: &Journal) -> io::Result<Vec<u8>> {
         died: died.collect(),
         stderr: journal.stderr().iter().map(StoredStderr::of).collect(),
     };
-    let mut text = serde_json::to_vec(&head)?;
+    let mut text = serde_json::to_vec(&header)?;
     text.push(b'\n');
     let mut lists = Growth::up_to(MAX_ELEMENTS);
-    let messages = journal.passages().iter().chain(journal.unheard()).map(|passage| (passage, false));
-    for (passage, is_transfer) in messages.chain(journal.transfers().iter().map(|passage| (passage, true))) {
-        serde_json::to_writer(&mut text, &StoredMessage { is_transfer, ..StoredMessage::of(passage, &mut lists)? })?;
+    let messages = journal.passages().iter().chain(journal.unheard()).map(|record| (record, false));
+    for (record, is_transfer) in messages.chain(journal.transfers().iter().map(|record| (record, true))) {
+        serde_json::to_writer(&mut text, &StoredMessage { is_transfer, ..StoredMessage::of(record, &mut lists)? })?;
         text.push(b'\n');
     }
     Ok(text)
 }
 
-/// The file that has this text.
+/// Compresses the serialized journal into the file's contents.
 #[must_use]
 pub fn compress(text: &[u8]) -> Vec<u8> {
     compress_to_vec(text, CompressionLevel::Fastest)
 }
 
 impl<'a> StoredMessage<'a> {
-    fn of(passage: &'a MessageRecord, lists: &mut Growth<'a>) -> io::Result<Self> {
-        let list = passage.array.as_deref().and_then(|array| {
-            let (keep, new) = lists.of(&passage.src, array.list())?;
+    fn of(record: &'a MessageRecord, lists: &mut Growth<'a>) -> io::Result<Self> {
+        let list = record.array.as_deref().and_then(|array| {
+            let (keep, new) = lists.of(&record.src, array.list())?;
             let (at, length) = array.place();
             Some(StoredList { at, length, keep, new })
         });
-        let fates = passage.fates.iter().map(|(at, fate)| (at.as_nanos(), fate.name().into())).collect();
+        let fates = record.fates.iter().map(|(at, fate)| (at.as_nanos(), fate.name().into())).collect();
         Ok(Self {
-            id: passage.id,
-            src: (&*passage.src).into(),
-            dest: (&*passage.dest).into(),
-            sent: passage.sent.as_nanos(),
+            id: record.id,
+            src: (&*record.src).into(),
+            dest: (&*record.dest).into(),
+            sent: record.sent.as_nanos(),
             fates,
-            twice: passage.twice,
+            twice: record.twice,
             is_transfer: false,
-            body: serde_json::from_str(&passage.body)?,
+            body: serde_json::from_str(&record.body)?,
             list,
         })
     }
 }
 
-/// What [`read`] finds in a file.
+/// The contents of a journal file, as returned by [`read`].
 #[derive(Debug)]
 pub struct Stored {
     pub setting: Setting,
     pub journal: Journal,
-    /// What to say of keys that are ignored.
+    /// A warning about unknown keys that were ignored.
     pub ignored: Option<String>,
 }
 
-/// Reads a file of a journal, written now or in an earlier release.
+/// Reads a journal file written by this or an earlier release.
 ///
 /// # Errors
-/// When it cannot be read or is no such file.
+/// Fails if the file cannot be read or is not a journal.
 pub fn read(from: impl Read) -> io::Result<Stored> {
     let mut lines = io::BufReader::new(StreamingDecoder::new(from).map_err(io::Error::other)?);
     let mut line = String::new();
     lines.read_line(&mut line)?;
-    let head: Head = serde_json::from_str(&line)?;
-    let ignored_keys = format::ignored(&serde_json::from_str(&line)?, &head);
-    let (mut passages, mut ignored, mut transfers) = (Vec::new(), Vec::new(), Vec::new());
+    let header: Header = serde_json::from_str(&line)?;
+    let ignored_keys = format::ignored(&serde_json::from_str(&line)?, &header);
+    let (mut records, mut ignored, mut transfers) = (Vec::new(), Vec::new(), Vec::new());
     let mut lists: HashMap<Rc<str>, Ints> = HashMap::new();
     let mut names: HashMap<String, Rc<str>> = HashMap::new();
     loop {
@@ -231,33 +233,34 @@ pub fn read(from: impl Read) -> io::Result<Stored> {
         });
         let fate = |(at, name): (u64, Cow<'_, str>)| {
             let fate = Fate::ALL.into_iter().find(|fate| fate.name() == name);
-            fate.map(|fate| (Time::from_nanos(at), fate)).ok_or_else(|| io::Error::other(format!("no fate is {name}")))
+            let unknown = || io::Error::other(format!("unknown message fate {name:?}"));
+            fate.map(|fate| (Time::from_nanos(at), fate)).ok_or_else(unknown)
         };
         let fates: smallvec::SmallVec<_> = fates.into_iter().map(fate).collect::<io::Result<_>>()?;
         let is_ignored = fates.iter().any(|(_, fate)| *fate == Fate::Ignored);
         let (body, sent) = (body.get().into(), Time::from_nanos(sent));
-        let passage = MessageRecord { id, src, dest, body, array, sent, fates, twice };
+        let record = MessageRecord { id, src, dest, body, array, sent, fates, twice };
         match (is_transfer, is_ignored) {
-            (true, _) => transfers.push(passage),
-            (false, true) => ignored.push(passage),
-            (false, false) => passages.push(passage),
+            (true, _) => transfers.push(record),
+            (false, true) => ignored.push(record),
+            (false, false) => records.push(record),
         }
     }
     let mute = |StoredMute { at_ns, node, line, reason, unknown }| {
         let (at, node) = (Time::from_nanos(at_ns), String::into(node));
         Mute { at, node, line, reason, unknown }
     };
-    let mutes = head.muted.into_iter().map(mute).collect();
+    let mutes = header.muted.into_iter().map(mute).collect();
     let death = |StoredDeath { at_ns, node, status, wrote }| {
         let (at, node) = (Time::from_nanos(at_ns), node.into());
         Death { at, node, status, wrote }
     };
-    let deaths = head.died.into_iter().map(death).collect();
-    let ends = head.missing_from_ns.map(|end| end.map(Time::from_nanos));
-    let journal = Journal::stored(Time::from_nanos(head.zero_ns), passages, ignored, mutes, head.threads, ends);
+    let deaths = header.died.into_iter().map(death).collect();
+    let ends = header.missing_from_ns.map(|end| end.map(Time::from_nanos));
+    let journal = Journal::stored(Time::from_nanos(header.zero_ns), records, ignored, mutes, header.threads, ends);
     let journal = journal.with_stored_transfers(transfers);
-    let setting = head.setting;
-    let stderr = head.stderr.into_iter().map(StoredStderr::restored).collect();
+    let setting = header.setting;
+    let stderr = header.stderr.into_iter().map(StoredStderr::restored).collect();
     Ok(Stored { setting, journal: journal.with_deaths(deaths).with_stderr(stderr), ignored: ignored_keys })
 }
 
@@ -266,8 +269,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_journal_is_read_as_it_was_written() {
-        let passage = |id: u64, body: &str, array: Option<Array>, fates: &[(u64, Fate)]| MessageRecord {
+    fn a_journal_survives_a_round_trip() {
+        let record = |id: u64, body: &str, array: Option<Array>, fates: &[(u64, Fate)]| MessageRecord {
             id,
             src: "n0".into(),
             dest: "n1".into(),
@@ -278,17 +281,17 @@ mod tests {
             twice: fates.len() > 1,
         };
         let array = |count: i64| Some(Array::restored(7, 100, (0..count).collect()));
-        let passages = vec![
-            passage(0, r#"{"é":"\n", "n":1.50}"#, None, &[(5, Fate::Delivered), (6, Fate::Refused)]),
-            passage(1, r#"{"list":[]}"#, array(40), &[(5, Fate::Lost)]),
-            passage(2, r#"{"list":[]}"#, array(60), &[]),
-            passage(3, r#"{"list":[]}"#, array(50), &[(9, Fate::Discarded)]),
+        let records = vec![
+            record(0, r#"{"é":"\n", "n":1.50}"#, None, &[(5, Fate::Delivered), (6, Fate::Refused)]),
+            record(1, r#"{"list":[]}"#, array(40), &[(5, Fate::Lost)]),
+            record(2, r#"{"list":[]}"#, array(60), &[]),
+            record(3, r#"{"list":[]}"#, array(50), &[(9, Fate::Discarded)]),
         ];
-        let unheard = vec![passage(4, "{}", None, &[(4, Fate::Ignored)])];
+        let unheard = vec![record(4, "{}", None, &[(4, Fate::Ignored)])];
         let (reason, unknown) = ("bad".to_owned(), Some("c4".to_owned()));
         let mutes = vec![Mute { at: Time::from_millis(3), node: "n0".into(), line: "oops".into(), reason, unknown }];
         let ends = [None, Some(Time::from_millis(9))];
-        let journal = Journal::stored(Time::from_millis(2), passages, unheard, mutes, vec![(3, 0)], ends);
+        let journal = Journal::stored(Time::from_millis(2), records, unheard, mutes, vec![(3, 0)], ends);
         let (status, wrote) = ("exit status: 1".into(), vec!["KeyError: 4".into()]);
         let death = Death { at: Time::from_millis(8), node: "n1".into(), status, wrote };
         let times = vec![Time::from_millis(7), Time::from_millis(7), Time::from_millis(8)];
@@ -306,8 +309,8 @@ mod tests {
             excuses_kills: true,
             tested: "./node".into(),
         };
-        let file = compress(&text(&setting, &journal).expect("all is JSON"));
-        let stored = read(&*file).expect("what was written");
+        let file = compress(&text(&setting, &journal).expect("all bodies are JSON"));
+        let stored = read(&*file).expect("the file is a valid journal");
         assert_eq!((stored.setting, stored.ignored), (setting, None));
         assert_eq!(format!("{:?}", stored.journal), format!("{journal:?}"));
         assert!(read(&file[..file.len() / 2]).is_err());

@@ -1,4 +1,4 @@
-//! The known mistakes that an explanation can point to, each with its evidence and its sentence.
+//! The common bugs that an explanation can point to, each with its evidence and its description.
 
 use std::collections::BTreeMap;
 
@@ -6,27 +6,27 @@ use serde::{Serialize, Serializer};
 
 use crate::explain::Outage;
 use crate::explain::facts::{
-    BatchValue, Fold, IdParts, LocalAnswer, MessageAt, MessageFrom, PollExchange, ServiceCall, Weight, Witness, facts,
+    BatchValue, Fold, IdParts, LocalReply, MessageAt, MessageFrom, PollExchange, ServiceCall, Weight, Witness, facts,
 };
 use crate::explain::words::{counted, duration, list, seconds, times};
 
 facts! {
-    /// A known mistake and the evidence for it. "The value" is that of the explanation.
+    /// A common bug and the evidence for it. "The value" means the value being explained.
     pub enum Hint {
         /// The nodes must agree, but never communicated.
         NoCommunication => "no node sent a message to another node or to a service.",
-        /// A node answered a client after its timeout, and was muted for that.
+        /// A node replied to a client after the client's timeout, and was muted as a result.
         LateReply { node: String, client: String, time_us: i64 } => format!(
-            "{node} answered {client} at {}, but {client} had stopped waiting: answer in time, or not at all.",
+            "{node} replied to {client} at {}, but {client} had already timed out. Reply in time or not at all.",
             seconds(*time_us)
         ),
 
         // Sets.
 
-        /// 0 is the only one of `count` acknowledged values that is affected.
+        /// Among `count` acknowledged values, only 0 is affected.
         OnlyZeroLost { count: usize } =>
-            format!("of {count} values nothing is wrong with any other; many languages take 0 for false."),
-        /// A node had the value, received other values from `sender`, and then lacked it in the read `op`.
+            format!("0 is the only one of {count} values that is affected. Many languages treat 0 as false."),
+        /// A node had the value, received other values from `sender`, and then omitted the value from the read `op`.
         ValueReplaced {
             node: String,
             had_us: i64,
@@ -37,8 +37,9 @@ facts! {
             message_type: String,
             replacement: MessageAt,
         } => format!(
-            "{node} still had it at {} ({}) and no longer at {} (operation {op}). In between it was given values \
-             without this one, first by {sender}'s {message_type} {replacement}: add what arrives to what is there.",
+            "{node} had the value at {} ({}) but not at {} (operation {op}). In between it received sets without the \
+             value, starting with {sender}'s {message_type} {replacement}. Merge incoming values into the existing \
+             set instead of replacing it.",
             seconds(*had_us),
             match witness {
                 Witness::Message(message) => format!("message {message}"),
@@ -46,7 +47,7 @@ facts! {
             },
             seconds(*lacked_us)
         ),
-        /// A node sent `copies` of the value to some nodes, and never anything but replies to those `left_out`.
+        /// A node sent `copies` of the value to some nodes, but only ever sent replies to the nodes in `left_out`.
         NeighborLeftOut {
             node: String,
             since_us: i64,
@@ -54,32 +55,41 @@ facts! {
             left_out: Vec<String>,
             has_topology: bool,
         } => format!(
-            "{node} had it from {} on, and sent it to {}. In the whole test it sent nothing but answers to {}{}.",
+            "{node} received the value at {} and {}. During the whole test it sent nothing but replies to {}{}.",
             seconds(*since_us),
-            list(copies.iter().map(|(to, count)| format!("{to} {}", times(*count)))),
+            if copies.is_empty() {
+                "did not forward it".to_owned()
+            } else {
+                format!("sent it to {}", list(copies.iter().map(|(to, count)| format!("{to} {}", times(*count)))))
+            },
             list(left_out),
-            if *has_topology { ", which the topology names for it" } else { "" }
+            match (has_topology, left_out.len()) {
+                (false, _) => "",
+                (true, 1) => ", its neighbor in the topology",
+                (true, _) => ", its neighbors in the topology",
+            }
         ),
-        /// A node acknowledged the value, and was killed before another node had it.
+        /// A node acknowledged the value and was killed before another node received it.
         ReplyBeforeReplication { node: String, replied_us: i64, killed_us: i64 } => format!(
             "{node} replied at {}, before any message with the value had reached another node, and was killed at {}.",
             seconds(*replied_us),
             seconds(*killed_us)
         ),
-        /// A node had the value, and left it out of a later `batch` to a node that never got it.
+        /// A node had the value but omitted it from a later `batch` to a node that never received it.
         NotPassedOn { node: String, since_us: i64, to: String, message_type: String, batch: MessageAt } => format!(
-            "{node} had it from {} on. Its {message_type} to {to} {batch} does not show it, nor does any other message \
-             to {to}.",
+            "{node} received the value at {}, but it does not appear in {node}'s {message_type} to {to} {batch} or in \
+             any other message to {to}.",
             seconds(*since_us)
         ),
-        /// The value reached a node between its `batch` and the arrival of the `answer`.
+        /// The value reached a node after it sent a `batch` and before the reply to that batch (`answer`) arrived.
         DroppedWithAnswer { node: String, to: String, message_type: String, batch: MessageAt, answer: MessageAt } =>
             format!(
-                "it came to {node} between its {message_type} to {to} {batch} and the answer {answer}, as did others \
-                 that were not passed on: an answer confirms only what was sent."
+                "the value reached {node} between its {message_type} to {to} {batch} and the reply {answer}. Other \
+                 values that were never forwarded have the same timing. When a reply arrives, clear only the values \
+                 that were in that batch."
             ),
-        /// A node stopped after some `tries`, although a `longer` series of retries exists. Another receiver may have
-        /// sent an `answer`.
+        /// A node stopped after some `tries`, although a `longer` series of retries exists. `answer` is a reply from a
+        /// different receiver, if there was one.
         RetriesEndedEarly {
             node: String,
             to: String,
@@ -87,76 +97,81 @@ facts! {
             longer: MessageFrom,
             answer: Option<MessageFrom>,
         } => format!(
-            "{node} sent it to {to} {} in vain, though {} went on longer with another message ({}).{}",
+            "{node} sent the value to {to} {} without success and then stopped, although {} retried another message \
+             for longer (message {}).{}",
             times(*tries),
             longer.node,
             longer.message,
             answer.as_ref().map_or_else(String::new, |MessageFrom { node, message }| format!(
-                " {node} did answer for it (message {message}): each receiver must confirm for itself."
+                " {node} did acknowledge the value (message {message}). Track acknowledgments separately for each \
+                 receiver."
             ))
         ),
-        /// `count` messages brought a node the value, the last ones in sets no larger than its own.
+        /// A node received the value in `count` messages, the last of which held sets no larger than its own.
         SmallerSetsIgnored { node: String, count: usize, largest_size: usize, own_size: usize } => format!(
-            "{count} messages brought it to {node}, the last ones among at most {largest_size} values, and {node} has \
-             {own_size}: a set that is no larger may still have something new."
+            "{node} received the value in {count} messages. The last of them held at most {largest_size} values, and \
+             {node} has {own_size}. A set can contain new values even if it is no larger than the node's own."
         ),
-        /// A node kept only some values of a message.
+        /// A node kept only some of the values in a message.
         PartOfBatch { node: String, message: u64, values: Vec<BatchValue> } => {
             let describe = |BatchValue { value, is_read, was_known }: &BatchValue| match (is_read, was_known) {
-                (false, _) => format!("{value} (lacking)"),
-                (true, true) => format!("{value} (given before)"),
-                (true, false) => format!("{value} (there)"),
+                (false, _) => format!("{value} (missing)"),
+                (true, true) => format!("{value} (already known)"),
+                (true, false) => format!("{value} (kept)"),
             };
             let values = values.iter().map(describe).collect::<Vec<_>>().join(", ");
-            format!("message {message} brought {node} these, of which its last read has only some: {values}.")
+            format!("{node}'s last read has only some of the values that it received in message {message}: {values}.")
         },
-        /// `count` nodes each sent the value once, and no message arrived.
+        /// `count` nodes each sent the value once, and none of the messages arrived.
         NoRetry { to: String, count: usize } => match count {
-            1 => format!("the one message that carried it to {to} did not arrive, and no other followed."),
-            _ => format!("{count} nodes sent it to {to} once each, in vain, and no other message followed."),
+            1 => format!("the only message that carried the value to {to} did not arrive, and it was never resent."),
+            _ => format!("{count} nodes each sent the value to {to} once. No copy arrived, and no node retried."),
         },
-        /// The value was sent `count` times, retries included, and no message arrived.
+        /// The value was sent `count` times, including retries, and none of the messages arrived.
         GaveUp { to: String, count: usize, last_us: i64, healed_us: Option<i64> } => format!(
-            "{count} messages to {to} failed, the last at {}{}; none followed.",
+            "{count} messages to {to} failed to arrive. The last attempt was at {}{}.",
             seconds(*last_us),
-            healed_us.map_or_else(String::new, |healed| format!(", {} before the heal", duration(healed - last_us)))
+            healed_us.map_or_else(String::new, |healed| format!(
+                ", {} before the partition healed",
+                duration(healed - last_us)
+            ))
         ),
 
         // Key-value services.
 
         /// Writes overwrote a value that their node had not read.
         LostUpdates { count: usize } => format!(
-            "{} overwrote what was written after the read: use cas, and try again when it fails.",
+            "{} overwrote a value that was written after the node's read. Use cas, and retry when it fails.",
             counted(*count, "write")
         ),
-        /// Calls of cas succeeded from a value that had been replaced.
+        /// Cas requests succeeded although their expected value had already been replaced.
         StaleSwaps { count: usize } =>
-            format!("{} of cas succeeded from a value that was replaced.", counted(*count, "call")),
-        /// Nodes that were starting overwrote another node's value.
+            format!("{} succeeded although the expected value had been replaced.", counted(*count, "cas request")),
+        /// Nodes overwrote another node's value during startup.
         InitRaces { count: usize } => format!(
-            "{} overwrote another node's value: create the key with a cas from the initial value and \
-             create_if_not_exists, and answer init when that is done.",
+            "{} overwrote another node's value. Create the key with a cas from the initial value and \
+             create_if_not_exists, and reply to init only after that completes.",
             counted(*count, "initial write")
         ),
         /// Writes lowered a counter that should only grow.
         FallingCounter { count: usize } =>
-            format!("{} made a number smaller, though no add is negative.", counted(*count, "write")),
-        /// Reads of a service returned a value that had been replaced.
+            format!("{} lowered a stored number, although no add is negative.", counted(*count, "write")),
+        /// Reads from a service returned a value that had already been replaced.
         StaleReads { count: usize } => format!(
-            "{} of a service came from the past, as seq-kv and lww-kv may answer: seq-kv answers with what is current \
-             after a write that changes something.",
-            counted(*count, "answer")
+            "{} returned an old value, which seq-kv and lww-kv are allowed to do. To get the current value from \
+             seq-kv, first do a write that changes something.",
+            counted(*count, "service read")
         ),
-        /// Reads of a service missed a key that had been written.
+        /// Reads from a service did not find a key that had already been written.
         StaleMissingKeys { count: usize } => format!(
-            "{} of a service said that a key does not exist, though it had been written, as seq-kv and lww-kv may \
-             answer: where a key must exist, ask again.",
-            counted(*count, "answer")
+            "{} reported a key as missing after it had been written, which seq-kv and lww-kv are allowed to do. If \
+             the key must exist, retry the read.",
+            counted(*count, "service read")
         ),
-        /// A node acknowledged a value after the cas that was to store it had failed.
+        /// A node acknowledged a value although the cas that should have stored it had failed.
         ValueNeverStored { node: String, key: String, value: String, cas: MessageAt, op: u64 } => format!(
-            "{node}'s cas with {value} for key {key} {cas} failed, and no call stored it, but {node} acknowledged it \
-             (operation {op})."
+            "{node} tried to store {value} for key {key} with a cas {cas}, which failed. No other request stored the \
+             value, but {node} acknowledged it (operation {op})."
         ),
 
         // Transactions.
@@ -164,10 +179,10 @@ facts! {
         /// A transaction stored a value and then failed.
         WrittenBeforeAbort { node: String, key: String, value: String, service: String, write: MessageAt, op: u64 } =>
             format!(
-                "{node} stored {value} for key {key} in {service} {write}, and then answered with an error that says \
-                 that nothing happened (operation {op})."
+                "{node} stored {value} for key {key} in {service} {write}. It then replied with a definite error, \
+                 which means that the transaction had no effect (operation {op})."
             ),
-        /// A transaction was retried, but returned the reads of the attempt that failed.
+        /// A transaction was retried, but returned the reads from the failed attempt.
         ReadsOfEarlierAttempt {
             node: String,
             failed: MessageAt,
@@ -176,15 +191,15 @@ facts! {
             value: String,
             op: u64,
         } => format!(
-            "{node}'s cas {failed} failed. The one that succeeded {succeeded} has {value} for key {key}, but the \
-             answer lacks it, as the first attempt did (operation {op})."
+            "{node}'s cas {failed} failed, and its retry {succeeded} succeeded. The retry includes {value} for key \
+             {key}, but the reply omits it, just like the first attempt (operation {op})."
         ),
-        /// A call of another transaction came between two calls of one transaction.
+        /// Another transaction's request was handled between two requests of one transaction.
         KeyByKey { first: ServiceCall, last: ServiceCall, between: ServiceCall } => {
             let [a, b, c] = [first, last, between].map(|call| format!("{} (message {})", call.key, call.message));
             format!(
-                "{} asked {} for {a} and for {b} by separate calls, and between them came one of {} for {c}: only a \
-                 single call is atomic.",
+                "{} accessed {a} and {b} in separate requests to {}. In between, {} accessed {c} for another \
+                 transaction. Only a single request is atomic.",
                 first.node, first.service, between.node
             )
         },
@@ -197,12 +212,12 @@ facts! {
             last: String,
             last_message: u64,
         } => format!(
-            "{node} was given {seen} of key {key} by message {seen_message}, and the {last} that the same transaction \
-             wrote last {}.",
+            "{node} received {seen} for key {key} in message {seen_message}. The same transaction's final write, \
+             {last}, arrived {}.",
             if seen_message == last_message {
-                "by the same one, but kept the earlier".to_owned()
+                format!("in the same message, but {node} kept the earlier value")
             } else {
-                format!("only by message {last_message}: send the writes of a transaction together")
+                format!("only in message {last_message}. Send all writes of a transaction together")
             }
         ),
 
@@ -210,27 +225,28 @@ facts! {
 
         /// A node tried to refresh its view of seq-kv with a cas that changes nothing.
         CasToSameValue { node: String, value: String, cas: MessageAt } => format!(
-            "{node}'s cas from {value} to the same value {cas} changes nothing, so that seq-kv may compare it with the \
-             same old state: it is no write."
+            "{node}'s cas from {value} to {value} {cas} changes nothing. It does not count as a write, so seq-kv may \
+             check it against the same stale state."
         ),
         /// A node tried to refresh its view of seq-kv with a write that changes nothing.
         WriteOfSameValue { node: String, key: String, write: MessageAt } => format!(
-            "{node}'s write to {key} {write} changes nothing, since that had the same value, so that seq-kv may still \
-             answer from the past: write another value each time."
+            "{node}'s write to {key} {write} stored the value that the key already had, so seq-kv may still return \
+             stale data. Write a different value each time."
         ),
-        /// The read lacks exactly the adds whose cas failed. `op` is the first, and `refusal` the reply to its cas.
+        /// The read is short by exactly the adds whose cas failed. `op` is the first of these adds, and `refusal` is
+        /// the reply to its cas.
         AddsAfterFailedCas { missing: i64, count: usize, op: u64, refusal: u64 } => format!(
-            "the read lacks {missing}, the sum of {} acknowledged right after a cas had failed; the first is operation \
-             {op} (message {refusal}).",
+            "the read is short by {missing}, which is the total of {} acknowledged right after a failed cas. The first \
+             is operation {op} (message {refusal}).",
             counted(*count, "add")
         ),
-        /// The read lacks exactly the adds that arrived during a write. `op` is the first.
+        /// The read is short by exactly the adds that arrived during a write. `op` is the first of these adds.
         AddsDuringFlush { missing: i64, count: usize, op: u64, write: u64 } => format!(
-            "the read lacks {missing}, the sum of {} acknowledged while the node was storing earlier ones; the first \
-             is operation {op} (message {write}).",
+            "the read is short by {missing}, which is the total of {} acknowledged while the node was storing earlier \
+             adds. The first is operation {op} (message {write}).",
             counted(*count, "add")
         ),
-        /// Two calls of cas succeeded for one add.
+        /// Two cas requests succeeded for one add.
         AddedTwice {
             node: String,
             delta: i64,
@@ -239,26 +255,26 @@ facts! {
             second: MessageAt,
             first_took_us: Option<i64>,
         } => format!(
-            "for one add of {delta} (operation {op}), {node}'s cas {first} succeeded, and so did another {second}. The \
-             answer to the first {}; a cas without an answer may have happened.",
-            first_took_us.map_or_else(|| "never came".to_owned(), |us| format!("came after {}", duration(us)))
+            "{node} applied one add of {delta} (operation {op}) with two successful cas requests, {first} and \
+             {second}. The reply to the first {}. A cas may take effect even if no reply arrives.",
+            first_took_us.map_or_else(|| "never arrived".to_owned(), |us| format!("took {}", duration(us)))
         ),
-        /// Every final read is the sum of the adds under this weight.
-        WeightedSum { weight: Weight } => format!("each final read is the sum of {}.", match weight {
-            Weight::OwnOnly => "the adds of the node's own clients alone",
-            Weight::NonNegative => "the adds that are not negative",
-            Weight::OthersNonNegative => "all adds but the negative ones of other nodes",
-            Weight::Absolute => "the adds without their signs",
-            Weight::One => "1 for each add, whatever its delta",
-            Weight::OwnTwice => "all adds, with the node's own counted twice",
-            Weight::OthersTwice => "all adds, with those of other nodes counted twice",
+        /// Every final read equals the sum of the adds under this weight.
+        WeightedSum { weight: Weight } => format!("every final read equals {}.", match weight {
+            Weight::OwnOnly => "the sum of the node's own adds only",
+            Weight::NonNegative => "the sum of the non-negative adds only",
+            Weight::OthersNonNegative => "the sum of all adds except the negative adds on other nodes",
+            Weight::Absolute => "the sum of the absolute values of the adds",
+            Weight::One => "the number of adds, regardless of their deltas",
+            Weight::OwnTwice => "the sum of all adds, with the node's own adds counted twice",
+            Weight::OthersTwice => "the sum of all adds, with the adds on other nodes counted twice",
         }),
-        /// Every final read lacks the adds that preceded a kill of their node.
+        /// Every final read omits the adds whose node was later killed.
         SumSinceKill =>
-            "each final read is the sum of the adds after which their node was not killed: a killed node keeps nothing \
-             in memory.",
-        /// Every final read folds the numbers at `path` in messages of other nodes. For example, `node` arrives at
-        /// `folded` for `sender`, whose adds come to `actual`.
+            "every final read omits exactly the adds whose node was later killed. A killed node loses everything it \
+             had in memory.",
+        /// Every final read combines the numbers at `path` in messages from other nodes. As an example, `node` computes
+        /// `folded` for `sender`, whose adds total `actual`.
         SumOfMessages {
             fold: Fold,
             message_type: String,
@@ -268,8 +284,8 @@ facts! {
             folded: i64,
             actual: i64,
         } => format!(
-            "each final read is the node's own adds and, for each other node, {} `{path}` that its {message_type} \
-             messages brought: for {node} that of {sender} is {folded}, but {sender}'s adds come to {actual}.",
+            "every final read equals the node's own adds plus {} `{path}` in each other node's {message_type} \
+             messages. By that rule {node} counts {folded} for {sender}, but {sender}'s adds total {actual}.",
             match fold {
                 Fold::Last => "the last",
                 Fold::Highest => "the highest",
@@ -277,173 +293,179 @@ facts! {
             }
         ),
 
-        // Unique ids.
+        // Unique IDs.
 
-        /// A node returned the id although its cas had failed.
+        /// A node returned the ID although its cas had failed.
         IdAfterFailedCas { node: String, cas: MessageAt, op: u64 } =>
-            format!("{node}'s cas {cas} failed, and it gave the id without asking again (operation {op})."),
-        /// A node generated ids from `first` to `last`, was killed, and continued with `next`.
+            format!("{node}'s cas {cas} failed, but {node} returned the ID without retrying (operation {op})."),
+        /// A node generated IDs from `first` to `last`, was killed, and continued with `next`.
         IdsRepeatAfterRestart { outage: Outage, first: String, last: String, next: String } => format!(
-            "{}, between the two. {}.",
-            outage.in_words(),
+            "between the two requests, {}. {}.",
+            outage.describe(),
             if next == first {
-                format!("It began again with {next}, as at its first start")
+                format!("It then started over from its first ID, {next}")
             } else {
-                format!("It had come from {first} to {last}, and went on with {next}: what it had kept was behind")
+                format!("It had generated {first} to {last} but continued with {next}, so its saved state was outdated")
             }
         ),
-        /// The id can be split into a node and a count in two ways.
+        /// The ID can be split into a node and a counter in two ways.
         IdWithoutSeparator { splits: [IdParts; 2] } => {
             let [one, other] = splits.each_ref().map(|IdParts { node, rest }| format!("{node} followed by {rest}"));
-            format!("it is both {one} and {other}: put a separator between the node and its count.")
+            format!("the ID can be read as {one} or as {other}. Put a separator between the node and the counter.")
         },
-        /// The ids of a node grow with the time, and two requests fell into one tick.
+        /// A node's IDs increase with time, and two requests fell within one clock tick.
         IdsFromClock { node: String, per_second: i64, apart_us: i64 } => format!(
-            "a number in {node}'s ids goes up by {per_second} each second, and it was given twice within {}.",
+            "a number in {node}'s IDs increases by {per_second} per second, and the duplicates were generated only {} \
+             apart.",
             duration(*apart_us)
         ),
-        /// The ids look random, and their range is too small for their count.
+        /// The IDs look random, and their range is too small for so many IDs.
         IdsFromSmallRange { count: usize, least: u32, most: u32 } => format!(
-            "all {} are from {least} to {most}, in no order: numbers that are drawn at random repeat after about the \
-             square root of their range.",
-            counted(*count, "id")
+            "all {} look random and lie between {least} and {most}. Random numbers from a range of size N start to \
+             repeat after about sqrt(N) picks.",
+            counted(*count, "ID")
         ),
         /// Two nodes generate the same sequence.
         SameIdsOnEachNode { count: usize, nodes: [String; 2] } => format!(
-            "the first {} of {} are those of {}, in the same order.",
-            counted(*count, "id"),
+            "{} and {} generated the same first {}, in the same order.",
             nodes[0],
-            nodes[1]
+            nodes[1],
+            counted(*count, "ID")
         ),
-        /// All ids above 2^53 are exactly representable as floats.
+        /// All IDs above 2^53 are exactly representable as floats.
         IdsRounded { count: usize } => format!(
-            "all {} above 2^53 have no more digits than a float keeps. If they were made with more, they lost them as \
-             floats (in JavaScript, or in Go without a type): send such ids as strings.",
-            counted(*count, "id")
+            "all {} above 2^53 have only the precision of a float. They may have been rounded, as happens in \
+             JavaScript or with untyped JSON in Go. Send large IDs as strings.",
+            counted(*count, "ID")
         ),
 
         // Logs.
 
         /// Two nodes each assigned the offset locally, although the send `forwarded_op` involved another node.
         TwoOwners { nodes: [String; 2], ops: [u64; 2], forwarded_op: u64 } => format!(
-            "{} and {} each gave this offset before anyone could tell them anything (operations {} and {}), while for \
-             other sends, such as operation {forwarded_op}, a node first hears from another: all must agree on whose a \
-             log is.",
+            "{} and {} each assigned this offset without waiting for another server (operations {} and {}). Other \
+             sends, such as operation {forwarded_op}, did involve another server. All nodes must agree on which node \
+             owns a log.",
             nodes[0], nodes[1], ops[0], ops[1]
         ),
         /// A poll skipped an `offset` whose send was still in progress, and returned the `next` one.
         PollAcrossGap { poll: PollExchange, offset: i64, next: i64 } => format!(
-            "{poll}, and answered with offset {next}, but not with {offset} (message {}), whose send was not over when \
-             the poll began: a poll must end at the first gap.",
+            "{poll} and returned offset {next} but not {offset} (message {}). The send for offset {offset} had not \
+             completed when the poll started. A poll must stop at the first gap.",
             poll.reply
         ),
         /// A poll skipped an acknowledged `offset`, and returned the `next` one.
         OffsetLeftOut { poll: PollExchange, offset: i64, next: i64 } =>
-            format!("{poll}, and answered with offset {next}, but not with {offset} (message {}).", poll.reply),
+            format!("{poll} and returned offset {next} but not {offset} (message {}).", poll.reply),
         /// A poll returned a `first` offset below the requested one.
         OffsetsTooEarly { poll: PollExchange, first: i64, is_renumbered: bool } => format!(
-            "{poll}, and its answer begins with offset {first} (message {}){}.",
+            "{poll}, but its reply starts at offset {first} (message {}).{}",
             poll.reply,
-            if *is_renumbered { ": offsets count from the beginning of the log, not of the answer" } else { "" }
+            if *is_renumbered { " Offsets count from the start of the log, not the start of the reply." } else { "" }
         ),
         /// A poll returned the offset `low` right after `high`.
         OffsetsOutOfOrder { poll: PollExchange, high: i64, low: i64, is_sorted_as_text: bool } => format!(
-            "{poll}, and its answer has offset {low} after {high} (message {}){}.",
+            "{poll} and returned offset {low} after {high} (message {}).{}",
             poll.reply,
-            if *is_sorted_as_text { ": they are sorted as texts, not as numbers" } else { "" }
+            if *is_sorted_as_text { " The offsets are sorted as strings instead of numbers." } else { "" }
         ),
 
         // Registers.
 
-        /// A key vanished after a write of 0, and no operation ever found that value.
-        ZeroNeverFound => "no read or cas ever found 0 in any key; many languages take 0 for false.",
-        /// A node answered a read from its own state after a write on another node.
-        StaleReplica { answer: LocalAnswer } => format!("{answer}: it answered from its own state, which may be old."),
+        /// A key vanished after a write of 0, and no operation ever observed that value.
+        ZeroNeverFound => "no read or cas ever found the value 0 in any key. Many languages treat 0 as false.",
+        /// A node served a read from its local state after a write on another node.
+        StaleReplica { answer: LocalReply } => format!("{answer}. It used its local state, which may be stale."),
         /// A node acknowledged a write without waiting for another node.
-        UnconfirmedWrite { answer: LocalAnswer } => format!("{answer}: no other node can have confirmed it."),
+        UnconfirmedWrite { answer: LocalReply } => format!("{answer}. No other node can have confirmed the write."),
         /// An operation failed with a definite error, but the history is linearizable only if it took effect.
         FalseDefiniteError { node: String, f: String, error: String, op: u64 } => format!(
-            "{node} answered a {f} with {error} (operation {op}), which says that it did not happen; if it did, an \
-             order explains all operations until then. The answer for what may have happened is error 0 or 13, or none."
+            "{node} replied to a {f} with {error} (operation {op}), which means that it had no effect. The history up \
+             to that point is linearizable if it did take effect. When the outcome is unknown, reply with error 0 or \
+             13, or do not reply."
         ),
         /// A node implemented a cas as a read and an unconditional write.
         CasAsReadAndWrite { node: String, service: String, op: u64, read: u64, write: u64 } => format!(
-            "{node} carried out a cas (operation {op}) as a read (message {read}) and a write (message {write}), \
-             between which {service} may serve others: use its cas."
+            "{node} implemented a cas (operation {op}) as a read (message {read}) followed by a write (message \
+             {write}). {service} can handle other requests in between, so use its cas operation instead."
         ),
         /// A cas succeeded on a missing key, possibly through a `call` with `create_if_not_exists`.
         CasCreatedKey { call: Option<ServiceCall> } => format!(
-            "the key had no value{}: the answer to such a cas is error 20.",
+            "the key did not exist{}. A cas on a missing key must fail with error 20.",
             call.as_ref().map_or_else(String::new, |ServiceCall { node, service, message, .. }| format!(
-                ", and {node} asked {service} with create_if_not_exists (message {message})"
+                ", and {node} called {service} with create_if_not_exists (message {message})"
             ))
         ),
         /// No cas failed its comparison.
-        CasNeverRefused { accepted: usize } => format!("{accepted} succeeded, and none was refused."),
-        /// No cas from one value failed its comparison, although others did.
+        CasNeverRefused { accepted: usize } =>
+            format!("{} succeeded, and none failed its comparison.", counted(*accepted, "cas operation")),
+        /// No cas that expected one particular value failed its comparison, although others did.
         CasFromValueNeverRefused { from: String, accepted: usize, others_refused: usize } => format!(
-            "{accepted} from {from} succeeded, and none was refused, though {others_refused} from other values were."
+            "{} from {from} succeeded and none failed its comparison, while {others_refused} from other values did.",
+            counted(*accepted, "cas operation")
         ),
     }
 }
 
 impl Hint {
-    /// The label in reports. Several variants may share one.
+    /// Returns the hint's name in reports. Several variants may share a name.
     #[must_use]
     pub const fn pattern(&self) -> &'static str {
         match self {
-            Self::NoCommunication => "each node for itself",
-            Self::LateReply { .. } => "reply after the time-out",
-            Self::OnlyZeroLost { .. } | Self::ZeroNeverFound => "only 0",
-            Self::ValueReplaced { .. } => "had it and lost it",
-            Self::NeighborLeftOut { .. } => "a neighbor left out",
+            Self::NoCommunication => "nodes never communicate",
+            Self::LateReply { .. } => "reply after the client's timeout",
+            Self::OnlyZeroLost { .. } | Self::ZeroNeverFound => "0 treated as missing",
+            Self::ValueReplaced { .. } => "set replaced instead of merged",
+            Self::NeighborLeftOut { .. } => "neighbor skipped",
             Self::ReplyBeforeReplication { .. } => "reply before replication",
-            Self::NotPassedOn { .. } => "not passed on",
-            Self::DroppedWithAnswer { .. } => "dropped with an answer",
-            Self::RetriesEndedEarly { .. } => "retries ended early",
+            Self::NotPassedOn { .. } => "value not forwarded",
+            Self::DroppedWithAnswer { .. } => "unsent values cleared by a reply",
+            Self::RetriesEndedEarly { .. } => "retries stopped early",
             Self::SmallerSetsIgnored { .. } => "smaller sets ignored",
-            Self::PartOfBatch { .. } => "part of a batch",
-            Self::NoRetry { .. } => "no retry after a drop",
-            Self::GaveUp { .. } => "gave up",
+            Self::PartOfBatch { .. } => "batch only partly applied",
+            Self::NoRetry { .. } => "dropped message not retried",
+            Self::GaveUp { .. } => "gave up retrying",
             Self::LostUpdates { .. } => "read-modify-write race",
-            Self::StaleSwaps { .. } => "cas on an old state",
-            Self::InitRaces { .. } => "init race",
-            Self::FallingCounter { .. } => "a register that falls",
-            Self::StaleReads { .. } | Self::StaleMissingKeys { .. } => "stale answer of a service",
+            Self::StaleSwaps { .. } => "cas against stale state",
+            Self::InitRaces { .. } => "initialization race",
+            Self::FallingCounter { .. } => "counter decreased",
+            Self::StaleReads { .. } | Self::StaleMissingKeys { .. } => "stale read from a service",
             Self::ValueNeverStored { .. } | Self::AddsAfterFailedCas { .. } | Self::IdAfterFailedCas { .. } => {
                 "failed cas ignored"
             }
-            Self::WrittenBeforeAbort { .. } => "written before the abort",
-            Self::ReadsOfEarlierAttempt { .. } => "reads of an earlier attempt",
-            Self::KeyByKey { .. } => "key by key",
-            Self::PartOfTransaction { .. } => "a transaction taken in part",
-            Self::CasToSameValue { .. } => "cas to the same value",
-            Self::WriteOfSameValue { .. } => "write of the same value",
-            Self::AddsDuringFlush { .. } => "added during a flush",
-            Self::AddedTwice { .. } => "added twice",
-            Self::WeightedSum { .. } | Self::SumSinceKill | Self::SumOfMessages { .. } => "what the reads add up",
-            Self::IdsRepeatAfterRestart { .. } => "ids repeat after a restart",
-            Self::IdWithoutSeparator { .. } => "name and count run together",
-            Self::IdsFromClock { .. } => "ids from a clock",
-            Self::IdsFromSmallRange { .. } => "ids from a small range",
-            Self::SameIdsOnEachNode { .. } => "the same ids on each node",
-            Self::IdsRounded { .. } => "ids that look rounded to floats",
-            Self::TwoOwners { .. } => "two owners of a log",
-            Self::PollAcrossGap { .. } => "a poll across a gap",
-            Self::OffsetLeftOut { .. } => "an offset left out",
-            Self::OffsetsTooEarly { .. } => "offsets before the one asked for",
+            Self::WrittenBeforeAbort { .. } => "aborted transaction left a write",
+            Self::ReadsOfEarlierAttempt { .. } => "reads reused from a failed attempt",
+            Self::KeyByKey { .. } => "keys not accessed atomically",
+            Self::PartOfTransaction { .. } => "transaction only partly applied",
+            Self::CasToSameValue { .. } => "no-op cas does not refresh seq-kv",
+            Self::WriteOfSameValue { .. } => "no-op write does not refresh seq-kv",
+            Self::AddsDuringFlush { .. } => "adds lost during a flush",
+            Self::AddedTwice { .. } => "add applied twice",
+            Self::WeightedSum { .. } => "adds miscounted",
+            Self::SumSinceKill => "adds lost on restart",
+            Self::SumOfMessages { .. } => "counts merged incorrectly",
+            Self::IdsRepeatAfterRestart { .. } => "IDs repeat after a restart",
+            Self::IdWithoutSeparator { .. } => "missing separator in IDs",
+            Self::IdsFromClock { .. } => "clock-based IDs collide",
+            Self::IdsFromSmallRange { .. } => "random ID range too small",
+            Self::SameIdsOnEachNode { .. } => "nodes generate the same IDs",
+            Self::IdsRounded { .. } => "IDs possibly rounded to floats",
+            Self::TwoOwners { .. } => "log has two owners",
+            Self::PollAcrossGap { .. } => "poll skipped a pending send",
+            Self::OffsetLeftOut { .. } => "poll skipped an offset",
+            Self::OffsetsTooEarly { .. } => "poll starts before the requested offset",
             Self::OffsetsOutOfOrder { .. } => "offsets out of order",
             Self::StaleReplica { .. } => "read served by a stale replica",
-            Self::UnconfirmedWrite { .. } => "write acknowledged by one node alone",
-            Self::FalseDefiniteError { .. } => "a definite error for what happened",
-            Self::CasAsReadAndWrite { .. } => "cas as a read and a write",
-            Self::CasCreatedKey { .. } => "a cas that created its key",
-            Self::CasNeverRefused { .. } | Self::CasFromValueNeverRefused { .. } => "cas without a comparison",
+            Self::UnconfirmedWrite { .. } => "write acknowledged before replication",
+            Self::FalseDefiniteError { .. } => "definite error for an applied operation",
+            Self::CasAsReadAndWrite { .. } => "cas is not atomic",
+            Self::CasCreatedKey { .. } => "cas created a missing key",
+            Self::CasNeverRefused { .. } | Self::CasFromValueNeverRefused { .. } => "cas skips its comparison",
         }
     }
 }
 
-/// Writes each hint as its label, its sentence and its fact.
+/// Serializes each hint as its name, its sentence and its fact.
 pub(super) fn serialize<S: Serializer>(hints: &[Hint], serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct Described<'a> {

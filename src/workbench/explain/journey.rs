@@ -1,162 +1,169 @@
-//! The journey of one value: who had it when, which messages carried it, and where the trail ends.
+//! Traces one value through the cluster: when each node received it, which messages carried it, and where it stopped.
 
 use std::collections::BTreeMap;
 
-use crate::explain::bodies::Item;
+use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::Evidence;
 use crate::explain::faults::{Cut, Stop};
-use crate::explain::requests::end_of;
-use crate::explain::words::{counted, duration, list, of_all, seconds, times};
-use crate::explain::{Claim, Explanation, Remark, Step, Topic, acknowledged};
+use crate::explain::requests::describe_fate;
+use crate::explain::words::{counted, duration, list, seconds, subject_and_verb, times};
+use crate::explain::{Claim, Explanation, Remark, Step, Topic, outcome_step};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, MessageRecord};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// How long nothing has to get from one node to another to be worth a sentence: longer than heartbeats are apart.
-const SILENCE: Duration = Duration::from_secs(1);
+/// The shortest gap in socket traffic that is reported. It is longer than typical heartbeat intervals.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
 
-/// The maximum number of steps about nodes that had the value, and about messages that carried it.
+/// The maximum number of steps about nodes that received the value.
 const MAX_HOLDERS: usize = 4;
+/// The maximum number of steps about undelivered messages.
 const MAX_GROUPS: usize = 4;
 
-/// The journey of a value.
+/// The path of a value through the cluster.
 #[derive(Debug)]
 pub(super) struct Journey<'a> {
-    /// The messages between servers that carry it, in the order of sending.
+    /// The messages between servers that carry the value, in send order.
     pub(super) carriers: Vec<&'a MessageRecord>,
-    /// Since when each server has had it, and the message that brought it first.
+    /// For each server, when it first received the value and in which message.
     pub(super) holders: BTreeMap<&'a str, (Time, &'a MessageRecord)>,
-    /// Messages whose sender had not been given it by any message that shows it.
+    /// Messages that carry the value although their sender had not visibly received it.
     pub(super) unexplained: Vec<&'a MessageRecord>,
 }
 
-/// A value, the operations that bring it to the nodes, and its journey.
+/// A value's journey, together with the client operations that added the value.
 #[derive(Debug)]
-pub(super) struct Subject<'a> {
-    /// The invocations that bring it, each with its completion.
+pub(super) struct TracedValue<'a> {
+    /// The operations that add the value, as invocation and completion.
     pub(super) adds: Vec<(&'a Op, Option<&'a Op>)>,
     pub(super) journey: Journey<'a>,
-    /// Whether any message between servers shows values.
-    pub(super) is_shown: bool,
+    /// Whether values can be recognized in any message between servers.
+    pub(super) is_traceable: bool,
 }
 
-impl<'a> Subject<'a> {
-    /// The journeys of some values, each with the operations that bring it. `items` gives the items that an operation
-    /// sends.
+impl<'a> TracedValue<'a> {
+    /// Traces the `wanted` values. `adds` lists the operations that add each value, and `items` extracts the values
+    /// that an operation sends.
     pub(super) fn of(
         evidence: &Evidence<'a>,
-        items: impl Fn(&Op) -> Vec<Item>,
-        wanted: &[Item],
+        items: impl Fn(&Op) -> Vec<TracedItem>,
+        wanted: &[TracedItem],
         adds: &[Vec<(&'a Op, Option<&'a Op>)>],
     ) -> Vec<Self> {
         let paths = evidence.paths(items);
         let carriers = evidence.carriers(paths, wanted);
         let of = |(adds, mut carriers): (&Vec<(&'a Op, Option<&'a Op>)>, Vec<&'a MessageRecord>)| {
-            // Whatever was sent before is something else.
+            // A match in a message sent before the first add is a coincidence.
             let begun = adds.iter().map(|(add, _)| add.time / 1_000).min().unwrap_or_default();
-            carriers.retain(|passage| evidence.us(passage.sent) >= begun);
+            carriers.retain(|record| evidence.us(record.sent) >= begun);
             let requests = adds.iter().flat_map(|(add, end)| evidence.exchange(add, *end).requests);
             let journey = Journey::follow(&requests.collect::<Vec<_>>(), carriers);
-            Self { adds: adds.clone(), journey, is_shown: !paths.is_empty() }
+            Self { adds: adds.clone(), journey, is_traceable: !paths.is_empty() }
         };
         adds.iter().zip(carriers).map(of).collect()
     }
 
-    /// The first acknowledgement.
-    pub(super) fn acknowledgement(&self) -> Option<&'a Op> {
+    /// Returns the first acknowledgment.
+    pub(super) fn acknowledgment(&self) -> Option<&'a Op> {
         self.adds.iter().find_map(|(_, end)| end.filter(|end| end.kind == OpKind::Ok))
     }
 
-    /// How it reached every node.
-    pub(super) fn travelled(&self, evidence: &Evidence<'_>, name: &str) -> Explanation {
+    /// Explains how the value reached each node.
+    pub(super) fn explain_path(&self, evidence: &Evidence<'_>, name: &str) -> Explanation {
         let mut steps = Vec::new();
         let begun = self.adds.first().map_or(0, |(add, _)| add.time / 1_000);
         if let Some((add, _)) = self.adds.first() {
             let node = evidence.node_of(add);
-            let sentence = format!("A client sent {name} to {node} at {} (operation {}).", seconds(begun), add.index);
+            let sentence = format!("A client sent value {name} to {node} (operation {}).", add.index);
             steps.push(Step::operation(add, node, sentence));
         }
-        steps.extend(self.journey.hops(evidence, begun, "it"));
-        steps.extend(self.journey.hidden_ways(evidence));
-        if !self.is_shown && evidence.server_messages().next().is_some() {
+        steps.extend(self.journey.hops(evidence, begun, "the value"));
+        steps.extend(self.journey.unknown_source(evidence));
+        if !self.is_traceable && evidence.server_messages().next().is_some() {
             steps.push(Remark::ValuesNotVisible.step());
         }
         if let Some(end) = self.adds.first().and_then(|(_, end)| *end) {
             let took = duration(end.time / 1_000 - begun);
-            let mut step = acknowledged(evidence.node_of(end), end, name);
-            step.sentence = format!("{} That took {took}.", step.sentence);
+            let mut step = outcome_step(evidence.node_of(end), end, name);
+            step.sentence = format!("{} The operation took {took}.", step.sentence);
             steps.push(step);
         }
         steps.sort_by_key(Step::order);
-        let (title, value) = (format!("How {name} travelled"), Some(name.to_owned()));
+        let (title, value) = (format!("how value {name} spread"), Some(name.to_owned()));
         Explanation { value, ..Explanation::new(Topic::Journey, title, steps) }
     }
 }
 
-/// Messages from one server to another that came to the same end.
+/// Undelivered messages with the same sender, receiver and fate.
 #[derive(Debug)]
-struct Group<'a> {
+struct UndeliveredGroup<'a> {
     src: &'a str,
     dest: &'a str,
     fate: Option<Fate>,
     cut: Option<&'a Cut>,
-    passages: Vec<&'a MessageRecord>,
+    records: Vec<&'a MessageRecord>,
 }
 
 impl<'a> Journey<'a> {
-    /// Follows a value from the requests of clients that brought it through the messages that carry it.
+    /// Follows a value from the client requests that added it through the messages that carry it.
     pub(super) fn follow(requests: &[&'a MessageRecord], carriers: Vec<&'a MessageRecord>) -> Self {
         let mut holders: BTreeMap<&str, (Time, &MessageRecord)> = BTreeMap::new();
-        // At one instant, what arrives is there before anything is sent.
+        // Within one instant, deliveries are ordered before sends.
         let arrivals = requests.iter().chain(&carriers);
-        let arrivals = arrivals.flat_map(|passage| passage.arrivals().map(|at| (at, false, *passage)));
-        let mut events: Vec<_> =
-            arrivals.chain(carriers.iter().map(|passage| (passage.sent, true, *passage))).collect();
-        events.sort_by_key(|(at, is_sending, passage)| (*at, *is_sending, passage.id));
+        let arrivals = arrivals.flat_map(|record| record.arrivals().map(|at| (at, false, *record)));
+        let mut events: Vec<_> = arrivals.chain(carriers.iter().map(|record| (record.sent, true, *record))).collect();
+        events.sort_by_key(|(at, is_sending, record)| (*at, *is_sending, record.id));
         let mut unexplained = Vec::new();
-        for (at, is_sending, passage) in events {
+        for (at, is_sending, record) in events {
             if !is_sending {
-                holders.entry(&*passage.dest).or_insert((at, passage));
-            } else if !holders.contains_key(&*passage.src) {
-                unexplained.push(passage);
+                holders.entry(&*record.dest).or_insert((at, record));
+            } else if !holders.contains_key(&*record.src) {
+                unexplained.push(record);
             }
         }
         Self { carriers, holders, unexplained }
     }
 
-    /// Since when a server has had it.
+    /// Returns when a server first received the value, and in which message.
     pub(super) fn had(&self, node: &str) -> Option<(Time, &'a MessageRecord)> {
         self.holders.get(node).copied()
     }
 
-    /// The messages that did not bring it, in groups, to `dest` alone if it is given, else to any server without it.
-    fn failures(&self, evidence: &'a Evidence<'_>, dest: Option<&str>, until: i64) -> Vec<Group<'a>> {
-        let mut groups: Vec<Group<'a>> = Vec::new();
-        let is_wanted = |passage: &&&MessageRecord| match dest {
-            Some(dest) => &*passage.dest == dest,
-            None => !self.holders.contains_key(&*passage.dest),
+    /// Groups the undelivered messages to `dest`, or to any server that never received the value if `dest` is `None`.
+    fn failures(&self, evidence: &'a Evidence<'_>, dest: Option<&str>, until: i64) -> Vec<UndeliveredGroup<'a>> {
+        let mut groups: Vec<UndeliveredGroup<'a>> = Vec::new();
+        let is_wanted = |record: &&&MessageRecord| match dest {
+            Some(dest) => &*record.dest == dest,
+            None => !self.holders.contains_key(&*record.dest),
         };
         let sent = self.carriers.iter().filter(is_wanted);
-        for passage in sent.filter(|passage| evidence.us(passage.sent) <= until && !passage.has_arrived()) {
-            let end = passage.fates.first();
+        for record in sent.filter(|record| evidence.us(record.sent) <= until && !record.has_arrived()) {
+            let end = record.fates.first();
             let fate = end.map(|(_, fate)| *fate);
             let cut = end.filter(|(_, fate)| *fate == Fate::Refused);
-            let cut = cut.and_then(|(at, _)| evidence.faults().cut_at(&passage.src, &passage.dest, evidence.us(*at)));
+            let cut =
+                cut.and_then(|(at, _)| evidence.faults().partition_at(&record.src, &record.dest, evidence.us(*at)));
             let same = groups.iter_mut().find(|group| {
-                group.src == &*passage.src && group.dest == &*passage.dest && group.fate == fate && group.cut == cut
+                group.src == &*record.src && group.dest == &*record.dest && group.fate == fate && group.cut == cut
             });
             match same {
-                Some(group) => group.passages.push(passage),
+                Some(group) => group.records.push(record),
                 None => {
-                    groups.push(Group { src: &passage.src, dest: &passage.dest, fate, cut, passages: vec![passage] });
+                    groups.push(UndeliveredGroup {
+                        src: &record.src,
+                        dest: &record.dest,
+                        fate,
+                        cut,
+                        records: vec![record],
+                    });
                 }
             }
         }
         groups
     }
 
-    /// Why a node did not have the value at a time.
-    pub(super) fn why_without(&self, evidence: &'a Evidence<'_>, node: &str, what: &str, until: i64) -> Vec<Step> {
+    /// Explains why a node had not received the value by `until`. `what` is the phrase that refers to the value.
+    pub(super) fn explain_missing(&self, evidence: &'a Evidence<'_>, node: &str, what: &str, until: i64) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut failures = self.failures(evidence, Some(node), until);
         let is_direct = !failures.is_empty();
@@ -172,35 +179,39 @@ impl<'a> Journey<'a> {
         let last = failures
             .iter()
             .filter(|_| is_direct)
-            .filter_map(|group| group.passages.last())
-            .max_by_key(|passage| (passage.sent, passage.id));
+            .filter_map(|group| group.records.last())
+            .max_by_key(|record| (record.sent, record.id));
         let is_later =
-            |passage: &&&MessageRecord| last.is_none_or(|last| (passage.sent, passage.id) > (last.sent, last.id));
+            |record: &&&MessageRecord| last.is_none_or(|last| (record.sent, record.id) > (last.sent, last.id));
         let later =
-            self.carriers.iter().filter(|passage| &*passage.dest == node).find(|it| is_later(it) || it.has_arrived());
+            self.carriers.iter().filter(|record| &*record.dest == node).find(|it| is_later(it) || it.has_arrived());
         steps.push(if let Some(later) = later {
             too_late(evidence, later)
         } else if let Some(last) = last {
-            let group = failures.iter().rfind(|group| group.passages.iter().any(|passage| passage.id == last.id));
+            let group = failures.iter().rfind(|group| group.records.iter().any(|record| record.id == last.id));
             let (sent, healed) = (evidence.us(last.sent), group.and_then(|group| group.cut?.to_us));
-            let sentence = format!("Nobody sent it to {node} again{}.", healed.map_or("", |_| " after the heal"));
+            let after = healed.map_or("", |_| " after the partition healed");
+            let sentence = format!("The value was never resent to {node}{after}.");
             self.not_sent(evidence, node, sent, sentence).at(healed.unwrap_or(sent))
         } else {
             self.silence(evidence, node).unwrap_or_else(|| {
                 let since = self.holders.values().map(|(at, _)| evidence.us(*at)).min().unwrap_or_default();
-                let holders = list(self.holders.keys().filter(|name| evidence.is_node(name)));
-                self.not_sent(evidence, node, since, format!("Nobody ever sent it to {node}; {holders} had it.")).at(0)
+                let holders: Vec<_> = self.holders.keys().filter(|name| evidence.is_node(name)).collect();
+                let reached = if holders.is_empty() { "no node".to_owned() } else { list(holders) };
+                let sentence = format!("The value reached {reached} but was never sent to {node}.");
+                self.not_sent(evidence, node, since, sentence).at(0)
             })
         });
         steps
     }
 
-    /// That nobody sent it to a node from some time on, or as much of that as the journal proves.
+    /// Claims that the value was not sent to a node after `since`. Falls back to a weaker remark if the journal cannot
+    /// prove that.
     fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since: i64, sentence: String) -> Step {
         let kinds: Vec<_> = self.carriers.iter().filter(|it| &*it.dest == node).map(|it| it.kind()).collect();
-        if evidence.kept_until().is_some() {
+        if evidence.truncated_at().is_some() {
             Remark::JournalIncomplete.step()
-        } else if evidence.has_other_mail(node, since, &kinds) {
+        } else if evidence.has_other_messages(node, since, &kinds) {
             let is_visible = !self.carriers.is_empty();
             Remark::OtherMessages { node: node.to_owned(), since_us: since, is_visible }.step()
         } else {
@@ -208,8 +219,8 @@ impl<'a> Journey<'a> {
         }
     }
 
-    /// What is known where nodes talk over sockets of their own: when something next got to a node from the only one
-    /// that had the value.
+    /// Explains a missing value when nodes use their own sockets. If only one node had the value, reports when data
+    /// from that node next reached `node`.
     fn silence(&self, evidence: &Evidence<'_>, node: &str) -> Option<Step> {
         let transfers = evidence.journal.transfers();
         transfers.first()?;
@@ -218,28 +229,28 @@ impl<'a> Journey<'a> {
         let (Some((holder, (since, _))), None) = (holders.next(), holders.next()) else { return unknown };
         let ways = transfers.iter().filter(|sent| &*sent.src == *holder && &*sent.dest == node);
         let until = match ways.flat_map(MessageRecord::arrivals).filter(|at| at >= since).min() {
-            Some(at) if at.since(*since) < SILENCE => return unknown,
+            Some(at) if at.since(*since) < MIN_SILENCE => return unknown,
             Some(at) => format!("until {}", seconds(evidence.us(at))),
             None if evidence.journal.forgets_transfers() => return unknown,
-            None => "any more".to_owned(),
+            None => "for the rest of the test".to_owned(),
         };
-        let sentence = format!("Nothing got from {holder} to {node} over their sockets {until}.");
+        let sentence = format!("No socket data from {holder} reached {node} {until}.");
         Some(Step::of(Claim::NotSent, sentence).on(node).at(evidence.us(*since)))
     }
 
-    /// Since when the servers have had it, but for the one that a client gave it to.
+    /// Lists when each server received the value, except for servers that received it from a client.
     pub(super) fn holder_steps(&self, evidence: &Evidence<'_>, what: &str) -> Vec<Step> {
-        let mut holders: Vec<_> = self.holders.iter().map(|(name, (at, passage))| (*at, *name, *passage)).collect();
-        holders.retain(|(_, _, passage)| !evidence.is_client(&passage.src));
+        let mut holders: Vec<_> = self.holders.iter().map(|(name, (at, record))| (*at, *name, *record)).collect();
+        holders.retain(|(_, _, record)| !evidence.is_client(&record.src));
         holders.sort_by_key(|(at, name, _)| (*at, *name));
         let all = holders.len();
         let mut steps: Vec<_> = holders
             .into_iter()
             .take(MAX_HOLDERS)
-            .map(|(at, name, passage)| {
+            .map(|(at, name, record)| {
                 let at = evidence.us(at);
-                let (id, from) = (passage.id, &passage.src);
-                let sentence = format!("{name} was given {what} at {} by {from} (message {id}).", seconds(at));
+                let (id, from) = (record.id, &record.src);
+                let sentence = format!("{name} received {what} from {from} (message {id}).");
                 Step::of(Claim::Had, sentence).at(at).on(name).with([id])
             })
             .collect();
@@ -249,41 +260,39 @@ impl<'a> Journey<'a> {
         steps
     }
 
-    /// That the value came to a sender on a way that no message shows.
-    pub(super) fn hidden_ways(&self, evidence: &Evidence<'_>) -> Option<Step> {
+    /// Returns a remark if a node sent the value without having visibly received it.
+    pub(super) fn unknown_source(&self, evidence: &Evidence<'_>) -> Option<Step> {
         let first = self.unexplained.first()?;
         let sent = evidence.when(first);
         let step = Remark::UnknownSource { node: first.src.to_string(), sent }.step();
         Some(step.at(sent.time_us).on(&first.src).with([first.id]))
     }
 
-    /// Each hop, in the order of arrival: who had it when, from whom, and how long that took.
+    /// Lists each hop in arrival order, with its sender, receiver and delay.
     pub(super) fn hops(&self, evidence: &Evidence<'_>, begun_us: i64, what: &str) -> Vec<Step> {
-        let mut hops: Vec<_> = self.holders.iter().map(|(name, (at, passage))| (*at, *name, *passage)).collect();
+        let mut hops: Vec<_> = self.holders.iter().map(|(name, (at, record))| (*at, *name, *record)).collect();
         hops.sort_by_key(|(at, name, _)| (*at, *name));
         let mut groups: Vec<(i64, &MessageRecord, Vec<&str>, Vec<u64>)> = Vec::new();
-        for (at, name, passage) in hops {
+        for (at, name, record) in hops {
             let at = evidence.us(at);
-            match groups.last_mut().filter(|(last, first, ..)| *last == at && first.src == passage.src) {
+            match groups.last_mut().filter(|(last, first, ..)| *last == at && first.src == record.src) {
                 Some((_, _, names, ids)) => {
                     names.push(name);
-                    ids.push(passage.id);
+                    ids.push(record.id);
                 }
-                None => groups.push((at, passage, vec![name], vec![passage.id])),
+                None => groups.push((at, record, vec![name], vec![record.id])),
             }
         }
-        let step = |(at, passage, names, ids): (i64, &MessageRecord, Vec<&str>, Vec<u64>)| {
-            let (sent, src) = (evidence.us(passage.sent), &passage.src);
+        let step = |(at, record, names, ids): (i64, &MessageRecord, Vec<&str>, Vec<u64>)| {
+            let (sent, src) = (evidence.us(record.sent), &record.src);
             let since = self.holders.get(&**src).map(|(since, _)| evidence.us(*since));
-            let held =
-                since.map_or(String::new(), |since| format!(", which had held it for {},", duration(sent - since)));
-            let kind = passage.kind().unwrap_or_else(|| "a message".to_owned());
+            let held = since.map_or(String::new(), |since| format!(" held it for {} and then", duration(sent - since)));
+            let kind = record.kind().unwrap_or_else(|| "a message".to_owned());
             let (id, count) = (list(&ids), if ids.len() == 1 { "message" } else { "messages" });
             let (node, after, took) = (list(&names), duration(at - begun_us), duration(at - sent));
             let sentence = format!(
-                "{node} had {what} from {} on, {after} after its beginning: {src}{held} sent {kind} ({count} {id}), \
-                 which took {took}.",
-                seconds(at)
+                "{node} received {what} {after} after the invocation. {src}{held} sent {kind} ({count} {id}), which \
+                 took {took}."
             );
             let node = if let [only] = names[..] { Some(only.to_owned()) } else { None };
             Step { node, ..Step::of(Claim::Had, sentence).at(at).with(ids) }
@@ -291,46 +300,50 @@ impl<'a> Journey<'a> {
         groups.into_iter().map(step).collect()
     }
 
-    /// How a node that had the value came to lack it.
-    pub(super) fn why_forgotten(&self, evidence: &Evidence<'_>, node: &str, what: &str, until: i64) -> Vec<Step> {
-        let Some((at, passage)) = self.had(node) else { return Vec::new() };
-        let (since, id) = (evidence.us(at), passage.id);
-        let from = if evidence.is_client(&passage.src) { "a client" } else { &*passage.src };
-        let sentence = format!("{node} was given {what} at {} by {from} (message {id}).", seconds(since));
+    /// Explains how a node that had received the value lost it.
+    pub(super) fn explain_forgotten(&self, evidence: &Evidence<'_>, node: &str, what: &str, until: i64) -> Vec<Step> {
+        let Some((at, record)) = self.had(node) else { return Vec::new() };
+        let (since, id) = (evidence.us(at), record.id);
+        let from = if evidence.is_client(&record.src) { "a client" } else { &*record.src };
+        let sentence = format!("{node} received {what} from {from} (message {id}).");
         let mut steps = vec![Step::of(Claim::Had, sentence).at(since).on(node).with([id])];
-        let deaths: Vec<_> =
+        let kills: Vec<_> =
             evidence.faults().outages_of(node, since, until).filter(|outage| outage.stop == Stop::Killed).collect();
-        for outage in &deaths {
-            let sentence = format!("{}; a killed node keeps nothing in memory.", outage.in_words());
+        for outage in &kills {
+            let sentence =
+                format!("{}. A killed node loses everything it had in memory.", outage.describe_from_start());
             steps.push(Step::of(Claim::Outage, sentence).at(outage.from_us).on(node));
         }
-        let revived = deaths.last().map(|outage| outage.to_us.unwrap_or(until));
-        let again = revived.and_then(|revived| {
+        let restarted = kills.last().map(|outage| outage.to_us.unwrap_or(until));
+        let again = restarted.and_then(|restarted| {
             self.carriers
                 .iter()
-                .rfind(|passage| &*passage.dest == node && passage.arrivals().any(|at| evidence.us(at) > revived))
+                .rfind(|record| &*record.dest == node && record.arrivals().any(|at| evidence.us(at) > restarted))
         });
-        match (revived, again) {
+        match (restarted, again) {
             (None, _) => steps.push(Remark::NotKilled { node: node.to_owned() }.step()),
-            (Some(revived), None) => {
-                let later = self.carriers.iter().filter(|passage| &*passage.dest == node);
-                let sentence = match later.filter(|passage| evidence.us(passage.sent) > revived).count() {
-                    0 => format!("After that nobody sent it to {node} again."),
-                    count => format!("After that it was in {} to {node}, but none arrived.", counted(count, "message")),
+            (Some(restarted), None) => {
+                let later = self.carriers.iter().filter(|record| &*record.dest == node);
+                let sentence = match later.filter(|record| evidence.us(record.sent) > restarted).count() {
+                    0 => format!("The value was never resent to {node} after that."),
+                    count => format!(
+                        "After that, {node} was sent the value in {}, but never received it.",
+                        counted(count, "message")
+                    ),
                 };
-                steps.push(self.not_sent(evidence, node, revived, sentence).at(revived));
+                steps.push(self.not_sent(evidence, node, restarted, sentence).at(restarted));
                 steps.extend(self.others(evidence, node, until));
             }
-            (Some(_), Some(passage)) => {
-                let at = passage.arrivals().last().map_or(since, |at| evidence.us(at));
-                let sentence = format!("{node} was given it again at {} (message {}).", seconds(at), passage.id);
-                steps.push(Step::of(Claim::Had, sentence).at(at).on(node).with([passage.id]));
+            (Some(_), Some(record)) => {
+                let at = record.arrivals().last().map_or(since, |at| evidence.us(at));
+                let sentence = format!("{node} received the value again (message {}).", record.id);
+                steps.push(Step::of(Claim::Had, sentence).at(at).on(node).with([record.id]));
             }
         }
         steps
     }
 
-    /// Which other nodes had the value, and what became of them.
+    /// Reports which other nodes had the value, and whether they were killed.
     fn others(&self, evidence: &Evidence<'_>, node: &str, until: i64) -> Option<Step> {
         let is_node = |name: &str| name != node && evidence.is_node(name);
         let holders = self.holders.iter().filter(|(name, (at, _))| is_node(name) && evidence.us(*at) <= until);
@@ -349,34 +362,31 @@ impl<'a> Journey<'a> {
     }
 }
 
-/// A message brought it, but after the time in question.
-fn too_late(evidence: &Evidence<'_>, passage: &MessageRecord) -> Step {
-    let MessageRecord { id, src, dest, .. } = passage;
-    let sent = evidence.us(passage.sent);
-    let arrival = passage.arrivals().next().map(|at| format!("and it arrived only at {}", seconds(evidence.us(at))));
-    let end = arrival.unwrap_or_else(|| "too late for this".to_owned());
-    let sentence = format!("{src} sent it to {dest} at {} (message {id}), {end}.", seconds(sent));
-    Step::sent(evidence, passage, sentence).on(src)
+/// Returns a step for a message that carried the value but did not deliver it in time.
+fn too_late(evidence: &Evidence<'_>, record: &MessageRecord) -> Step {
+    let MessageRecord { id, src, dest, .. } = record;
+    let arrival = record.arrivals().next().map(|at| format!("it did not arrive until {}", seconds(evidence.us(at))));
+    let end = arrival.unwrap_or_else(|| "that was too late".to_owned());
+    let sentence = format!("{src} sent the value to {dest} (message {id}), but {end}.");
+    Step::sent(evidence, record, sentence).on(src)
 }
 
-impl Group<'_> {
+impl UndeliveredGroup<'_> {
     fn step(&self, evidence: &Evidence<'_>, what: &str) -> Step {
-        let Self { src, dest, fate, passages, .. } = self;
-        let count = passages.len();
-        let sent: Vec<_> = passages.iter().map(|passage| seconds(evidence.us(passage.sent))).collect();
-        let ids = passages.iter().map(|passage| passage.id);
-        let at = passages[0].fates.first().map_or(evidence.end_us(), |(at, _)| evidence.us(*at));
+        let Self { src, dest, fate, records, .. } = self;
+        let count = records.len();
+        let sent: Vec<_> = records.iter().map(|record| seconds(evidence.us(record.sent))).collect();
+        let ids = records.iter().map(|record| record.id);
+        let at = records[0].fates.first().map_or(evidence.end_us(), |(at, _)| evidence.us(*at));
         let is_why = |stop| fate.is_none_or(|fate| fate == Fate::Discarded && stop == Stop::Killed);
         let outage = evidence.faults().outages_of(dest, at, at).find(|outage| is_why(outage.stop));
-        let end = end_of(evidence, passages[0]) + &outage.map_or(String::new(), |it| format!(": {}", it.in_words()));
-        let id = if count == 1 { "message" } else { "messages" };
-        let sentence = format!(
-            "{src} sent {what} to {dest} {} ({}; {id} {}); {} {end}.",
-            times(count),
-            list(sent),
-            list(ids.clone()),
-            of_all(count)
-        );
-        Step::sent(evidence, passages[0], sentence).on(src).with(ids.skip(1))
+        let end =
+            describe_fate(evidence, records[0]) + &outage.map_or(String::new(), |it| format!(": {}", it.describe()));
+        let attempts = match count {
+            1 => format!("(message {})", records[0].id),
+            _ => format!("{}, at {} (messages {})", times(count), list(sent), list(ids.clone())),
+        };
+        let sentence = format!("{src} sent {what} to {dest} {attempts}. {} {end}.", subject_and_verb(count));
+        Step::sent(evidence, records[0], sentence).on(src).with(ids.skip(1))
     }
 }

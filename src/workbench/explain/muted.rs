@@ -1,11 +1,11 @@
-//! Explains why nothing that a node printed was read any more: the line, the rule, and what would be right.
+//! Explains why a node was muted: the offending line, the rule that it broke, and how to fix it.
 
 use crate::explain::evidence::Evidence;
 use crate::explain::words::seconds;
 use crate::explain::{Explanation, Hint, Remark, Step, Topic};
 use crate::network::{MessageRecord, Mute};
 
-/// For each node that was muted an explanation.
+/// Returns one explanation for each muted node.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
     evidence.journal.mutes().iter().map(|mute| of(evidence, mute))
 }
@@ -13,19 +13,19 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanati
 fn of(evidence: &Evidence<'_>, mute: &Mute) -> Explanation {
     let Mute { at, node, line, reason, unknown } = mute;
     let at = evidence.us(*at);
-    let title = format!("{node} was muted at {}, so that nothing it printed later was read", seconds(at));
+    let title = format!("{node} was muted at {}, so all of its later output was ignored", seconds(at));
     let printed = Remark::InvalidOutput { node: node.to_string(), reason: reason.clone(), line: line.clone() };
     let mut steps = vec![printed.step().at(at).on(node)];
     let mut hints = Vec::new();
-    let requests = || evidence.journal.passages().iter().filter(|passage| Some(&*passage.src) == unknown.as_deref());
-    let last = requests().filter(|passage| evidence.us(passage.sent) <= at && passage.dest == *node).last();
+    let requests = || evidence.journal.passages().iter().filter(|record| Some(&*record.src) == unknown.as_deref());
+    let last = requests().filter(|record| evidence.us(record.sent) <= at && record.dest == *node).last();
     if let (Some(client), Some(last)) = (unknown, last) {
         steps.push(late(evidence, client, last, at));
         hints.push(Hint::LateReply { node: node.to_string(), client: client.clone(), time_us: at });
     } else {
         steps.push(Remark::OutputRule.step());
     }
-    let unheard = evidence.journal.unheard().iter().filter(|passage| passage.src == *node);
+    let unheard = evidence.journal.unheard().iter().filter(|record| record.src == *node);
     if let Some(first) = unheard.clone().next() {
         let (to, time_us) = (first.dest.to_string(), evidence.us(first.sent));
         let unheard = Remark::Unheard { count: unheard.count(), message_type: first.kind(), to, time_us };
@@ -39,8 +39,7 @@ fn late(evidence: &Evidence<'_>, client: &str, request: &MessageRecord, at: i64)
     let kind = request.kind().unwrap_or_else(|| "request".to_owned());
     let waited = seconds(at - sent);
     let sentence = format!(
-        "{client} had sent its last {kind} at {} (message {}), {waited} before, and had stopped waiting.",
-        seconds(sent),
+        "{client} sent its last {kind} (message {}). It had stopped waiting when the reply came {waited} later.",
         request.id
     );
     Step::sent(evidence, request, sentence)

@@ -1,22 +1,22 @@
-//! Explains registers that are not linearizable: the window, each operation in it with its times and values, and the
-//! one that no order explains.
+//! Explains non-linearizable registers. Shows the operations around the violation with their times and values, and
+//! marks the operation that cannot be linearized.
 
 use serde_json::Value as Json;
 
 use crate::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolation, Vanished};
 use crate::edn::Value;
-use crate::explain::calls::{self, Action, Call, Finding};
-use crate::explain::evidence::{Evidence, Pair, span};
-use crate::explain::requests::{alone, error_of, sending};
+use crate::explain::calls::{self, CallKind, Finding, KvCall};
+use crate::explain::evidence::{Evidence, OpPair, span};
+use crate::explain::requests::{error_of, local_reply, message_step};
 use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{Cases, Explanation, Hint, Remark, Step, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::MessageRecord;
 
-/// So many cas in a row hardly succeed by chance, of which one in five does.
-const MANY: usize = 5;
+/// This many cas operations are unlikely to all succeed by chance, since each succeeds about one time in five.
+const MIN_CAS_SUCCESSES: usize = 5;
 
-/// The violations by key.
+/// Explains the violation for each key.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Cases {
     let violations = report.keys.iter().filter_map(|key| match &key.outcome {
         KeyOutcome::Violation(violation) => Some((&key.key, violation)),
@@ -26,23 +26,23 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Cas
     let findings = calls::findings(evidence, &calls);
     let mut cases =
         Cases::first(violations, |(key, violation)| Some(explain(evidence, &calls, &findings, key, violation)));
-    // These count only with `--strict`.
+    // Vanished keys affect the verdict only with `--strict`.
     cases.explanations.extend(report.vanished.first().and_then(|first| vanished(evidence, first)));
     cases
 }
 
-/// The last write before a key was first found missing.
+/// Explains a vanished key by showing the last write before the key was first reported missing.
 fn vanished(evidence: &Evidence<'_>, Vanished { key, written, missing }: &Vanished) -> Option<Explanation> {
     let (write, found) = (evidence.pair(*written)?, evidence.pair(*missing.first()?)?);
-    let steps = vec![performed(evidence, write, ""), performed(evidence, found, ": it found no value")];
-    let title = format!("key {} was missing after a client {}", key.to_json(), deed(write));
+    let steps = vec![op_step(evidence, write, ""), op_step(evidence, found, ". The key did not exist")];
+    let title = format!("key {} was missing after a client {}", key.to_json(), describe_op(write));
     let is_zero = |value: &Option<Value>| *value == Some(Value::Int(0));
-    let is_found = |pair: Pair<'_>| !has_failed(pair.1) && is_zero(&effect(pair)[0]);
+    let is_found = |pair: OpPair<'_>| !has_failed(pair.1) && is_zero(&effect(pair)[0]);
     let zero = (is_zero(&effect(write)[1]) && !evidence.history.pairs().any(is_found)).then_some(Hint::ZeroNeverFound);
     Some(Explanation { hints: zero.into_iter().collect(), ..Explanation::new(Topic::Vanished, title, steps) })
 }
 
-/// The argument of an operation, or what it returned, without its key.
+/// Returns an operation's argument or result, without the key.
 fn value(op: &Op) -> Value {
     op.value.items().and_then(|mut items| items.nth(1)).map_or(Value::Nil, std::borrow::Cow::into_owned)
 }
@@ -55,8 +55,8 @@ fn has_failed(end: Option<&Op>) -> bool {
     end.is_some_and(|end| end.kind == OpKind::Fail)
 }
 
-/// The value that an operation must find, and the one that it sets.
-fn effect((begin, end): Pair<'_>) -> [Option<Value>; 2] {
+/// Returns the value that an operation observes and the value that it stores.
+fn effect((begin, end): OpPair<'_>) -> [Option<Value>; 2] {
     let of_pair = |place| value(begin).items()?.nth(place).map(std::borrow::Cow::into_owned);
     match &*begin.f {
         "read" => [end.filter(|end| end.kind == OpKind::Ok).map(value), None],
@@ -65,14 +65,14 @@ fn effect((begin, end): Pair<'_>) -> [Option<Value>; 2] {
     }
 }
 
-/// The last write of each value that one of these operations found and none of them set.
-fn earlier<'a>(evidence: &Evidence<'a>, key: &Value, shown: &[Pair<'a>]) -> Vec<Pair<'a>> {
+/// Returns the last write of each value that the `shown` operations observed but did not store.
+fn earlier<'a>(evidence: &Evidence<'a>, key: &Value, shown: &[OpPair<'a>]) -> Vec<OpPair<'a>> {
     let last = shown.iter().map(|(begin, _)| begin.index).max().unwrap_or_default();
     let all = evidence.history.pairs().take_while(|(begin, _)| begin.index < last);
     let all: Vec<_> = all.filter(|(begin, end)| is_of_key(begin, key) && !has_failed(*end)).collect();
-    let mut earlier: Vec<Pair<'_>> = Vec::new();
+    let mut earlier: Vec<OpPair<'_>> = Vec::new();
     for found in shown.iter().filter_map(|pair| effect(*pair)[0].clone()) {
-        let sets = |pair: &&Pair<'_>| effect(**pair)[1].as_ref() == Some(&found);
+        let sets = |pair: &&OpPair<'_>| effect(**pair)[1].as_ref() == Some(&found);
         if shown.iter().chain(&earlier).all(|pair| !sets(&pair)) {
             earlier.extend(all.iter().rfind(sets));
         }
@@ -80,8 +80,8 @@ fn earlier<'a>(evidence: &Evidence<'a>, key: &Value, shown: &[Pair<'a>]) -> Vec<
     earlier
 }
 
-/// What an operation did, in words: `wrote 4`, `read 3`, `replaced 3 by 4`.
-fn deed((begin, end): Pair<'_>) -> String {
+/// Describes an operation, such as `wrote 4`, `read 3` or `replaced 3 with 4`.
+fn describe_op((begin, end): OpPair<'_>) -> String {
     let is_done = end.is_some_and(|end| end.kind == OpKind::Ok);
     match &*begin.f {
         "read" if is_done => format!("read {}", value(end.unwrap_or(begin)).to_json()),
@@ -90,38 +90,39 @@ fn deed((begin, end): Pair<'_>) -> String {
         _ => {
             let pair = value(begin);
             let parts: Vec<_> = pair.items().into_iter().flatten().map(|part| part.to_json()).collect();
-            format!("{} {}", if is_done { "replaced" } else { "tried to replace" }, parts.join(" by "))
+            format!("{} {}", if is_done { "replaced" } else { "tried to replace" }, parts.join(" with "))
         }
     }
 }
 
-/// `A client of n1 wrote 4, from 1.31 s to 1.33 s, within 20 ms (operation 57).`
-fn performed(evidence: &Evidence<'_>, (begin, end): Pair<'_>, suffix: &str) -> Step {
-    let (node, deed, from) = (evidence.node_of(begin), deed((begin, end)), begin.time / 1_000);
-    let span = end.map(|end| end.time / 1_000).map_or_else(
-        || format!("from {} on, without an end", seconds(from)),
-        |until| format!("from {} to {}, within {}", seconds(from), seconds(until), duration(until - from)),
+/// Returns a step such as `A client of n1 wrote 4 (operation 57, invoked at 1.31 s, took 20 ms).`
+fn op_step(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, suffix: &str) -> Step {
+    let (node, describe_op, from) = (evidence.node_of(begin), describe_op((begin, end)), begin.time / 1_000);
+    let timing = end.map_or_else(
+        || "never completed".to_owned(),
+        |end| format!("invoked at {}, took {}", seconds(from), duration(end.time / 1_000 - from)),
     );
     let op = end.unwrap_or(begin);
-    let sentence = format!("A client of {node} {deed}, {span} (operation {}){suffix}.", op.index);
+    let sentence = format!("A client of {node} {describe_op} (operation {}, {timing}){suffix}.", op.index);
     Step::operation(op, node, sentence)
 }
 
-/// Every operation that found a value in a register or set it. Clients write the same few values again and again, so
-/// messages do not show which write a value comes from.
+/// Lists every operation that observed or stored a value in a register. Messages are not traced: clients write the same
+/// few values repeatedly, so a message cannot be attributed to one write.
 pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Option<Explanation> {
     let of_key = evidence.history.pairs().filter(|(begin, end)| is_of_key(begin, key) && !has_failed(*end));
     let pairs: Vec<_> = of_key.filter(|pair| effect(*pair).contains(&Some(value.clone()))).collect();
     let uses = |place: usize| pairs.iter().filter(|pair| effect(**pair)[place].as_ref() == Some(value)).count();
     let (found, set) = (uses(0), counted(uses(1), "operation"));
-    let title = format!("{} in key {}: set by {set}, found by {found}", value.to_json(), key.to_json());
-    let steps: Vec<_> = pairs.into_iter().map(|pair| performed(evidence, pair, "")).collect();
+    let title =
+        format!("value {} in key {} was stored by {set} and observed by {found}", value.to_json(), key.to_json());
+    let steps: Vec<_> = pairs.into_iter().map(|pair| op_step(evidence, pair, "")).collect();
     (!steps.is_empty()).then(|| Explanation::new(Topic::Journey, title, steps))
 }
 
 fn explain(
     evidence: &Evidence<'_>,
-    calls: &[Call<'_>],
+    calls: &[KvCall<'_>],
     findings: &[Finding],
     key: &Value,
     violation: &RegisterViolation,
@@ -135,11 +136,11 @@ fn explain(
         shown.iter().map(|index| (&ops[*index], evidence.history.partner(*index).map(|end| &ops[end]))).collect();
     let is = |end: Option<&Op>, op: &Op| end.is_some_and(|end| end.index == op.index);
     let denied = denied.as_ref().and_then(|op| evidence.pair(op.index)).filter(|denied| {
-        // What a node refused without a word to anybody cannot have been found elsewhere.
+        // If a node rejected a write without contacting any other server, other nodes cannot have observed that write.
         let (own, during) = (evidence.node_of(denied.0), span(*denied));
         let mut sent = evidence.server_messages().chain(evidence.journal.transfers()).filter(|it| &*it.src == own);
         own == node
-            || evidence.kept_until().is_some()
+            || evidence.truncated_at().is_some()
             || sent.any(|it| during.contains(&evidence.us(it.sent)) && it.has_arrived())
     });
     pairs.extend(earlier(evidence, key, &pairs));
@@ -151,31 +152,32 @@ fn explain(
         let is_culprit = is(end, culprit);
         let suffix = match denied {
             Some((of, _)) if of.index == begin.index => {
-                ": the answer was a definite error, so it should not have happened"
+                ". It failed with a definite error, so it should have had no effect"
             }
-            None if is_culprit => ": no order of these operations explains it",
+            None if is_culprit => ". No order of these operations allows this result",
             _ => "",
         };
-        steps.push(performed(evidence, (begin, end), suffix));
-        steps.extend(mishap(evidence, (begin, end), denied.is_some_and(|(of, _)| of.index == begin.index)));
+        steps.push(op_step(evidence, (begin, end), suffix));
+        steps.extend(network_fault(evidence, (begin, end), denied.is_some_and(|(of, _)| of.index == begin.index)));
         if is_culprit {
-            what = deed((begin, end));
+            what = describe_op((begin, end));
         }
-        // The operation that no order explains is the last; what it contradicts is before it.
-        let alone = || alone(evidence, (begin, end)).filter(|_| end.is_some_and(|end| end.kind == OpKind::Ok));
+        // The non-linearizable operation comes last, after the operations that it contradicts.
+        let local_reply =
+            || local_reply(evidence, (begin, end)).filter(|_| end.is_some_and(|end| end.kind == OpKind::Ok));
         if begin.f == "read" {
-            stale = alone().filter(|_| is_elsewhere).or(stale);
+            stale = local_reply().filter(|_| is_elsewhere).or(stale);
         } else {
-            // A node that took a write, or had a say in it, is no replica that lags behind.
+            // A node that received the write or took part in it is not a lagging replica.
             let (writer, during) = (evidence.node_of(begin), span((begin, end.or(Some(begin)))));
-            let is_say =
+            let is_involved =
                 |it: &MessageRecord| (&*it.src, &*it.dest) == (node, writer) && during.contains(&evidence.us(it.sent));
-            is_elsewhere |= writer != node && !has_failed(end) && !evidence.server_messages().any(is_say);
-            // One to which others pass their writes on is the only one that has to confirm them.
+            is_elsewhere |= writer != node && !has_failed(end) && !evidence.server_messages().any(is_involved);
+            // A node to which others forward their writes is the primary, and needs no confirmation.
             let is_passed_on = |it: &MessageRecord| {
                 &*it.dest == writer && it.member("msg_id").is_some() && it.kind().is_some_and(|it| it == "write")
             };
-            early = alone().filter(|_| writer != node && !evidence.server_messages().any(is_passed_on)).or(early);
+            early = local_reply().filter(|_| writer != node && !evidence.server_messages().any(is_passed_on)).or(early);
         }
     }
     let mut findings = calls::about(evidence, calls, findings, &pairs);
@@ -183,14 +185,14 @@ fn explain(
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
     let stale = stale.map(|answer| Hint::StaleReplica { answer });
     let early = early.map(|answer| Hint::UnconfirmedWrite { answer });
-    let of_cas = |cas: &Pair<'_>| created(evidence, calls, &name, values, *cas).or_else(|| unchecked(evidence, *cas));
+    let of_cas = |cas: &OpPair<'_>| created(evidence, calls, &name, values, *cas).or_else(|| unchecked(evidence, *cas));
     let unchecked = pairs.last().filter(|(culprit, _)| culprit.f == "cas" && denied.is_none()).and_then(of_cas);
-    let untrue = denied.and_then(|(begin, end)| {
+    let false_error = denied.and_then(|(begin, end)| {
         let (node, error) = (evidence.node_of(begin).to_owned(), error_of(end?)?);
         Some(Hint::FalseDefiniteError { node, f: begin.f.to_string(), error, op: end?.index })
     });
     let split = pairs.iter().rev().find_map(|cas| split(evidence, calls, &name, *cas));
-    let hints = untrue
+    let hints = false_error
         .into_iter()
         .chain(split)
         .chain(unchecked)
@@ -202,9 +204,8 @@ fn explain(
     if denied.is_none() && !held.is_empty() {
         steps.push(Remark::PossibleValues { key: name.clone(), values: held }.step());
     }
-    let title =
-        format!("key {name} is not linearizable: a client of {node} {what} at {}", seconds(culprit.time / 1_000));
-    // The drawing names processes, and the steps name nodes.
+    let title = format!("on key {name}, a client of {node} {what} at {}", seconds(culprit.time / 1_000));
+    // The checker's diagram is labeled by process. Relabel it by node to match the steps.
     let rows = shown.iter().map(|index| evidence.node_of(&ops[*index])).zip(&window[1..]);
     let listing = rows.filter(|_| denied.is_none()).filter_map(|(node, row)| {
         let (process, rest) = row.split_once(' ')?;
@@ -213,33 +214,40 @@ fn explain(
     Explanation { hints, listing: listing.collect(), ..Explanation::new(Topic::NotLinearizable, title, steps) }
 }
 
-/// A cas of a client for which its node read the value from a service, and then wrote the new one without a condition.
-fn split(evidence: &Evidence<'_>, calls: &[Call<'_>], key: &str, cas: Pair<'_>) -> Option<Hint> {
+/// Returns a hint if a node implemented a client's cas as a service read followed by an unconditional write.
+fn split(evidence: &Evidence<'_>, calls: &[KvCall<'_>], key: &str, cas: OpPair<'_>) -> Option<Hint> {
     let [Some(from), Some(to)] = effect(cas).map(|value| value.and_then(|it| it.to_json().parse::<Json>().ok())) else {
         return None;
     };
     let mut own = calls::during(evidence, calls, cas).into_iter().filter(|call| calls::is_for(&call.key, key));
     let read = own.find(|call| call.value.as_ref() == Some(&from))?;
-    let write = own.find(|call| call.stored() == Some(&to)).filter(|call| matches!(call.action, Action::Write(_)))?;
+    let write = own.find(|call| call.stored() == Some(&to)).filter(|call| matches!(call.action, CallKind::Write(_)))?;
     let (node, service, op) = (read.node.to_owned(), read.service.to_owned(), cas.1?.index);
     let hint = Hint::CasAsReadAndWrite { node, service, op, read: read.request.id, write: write.request.id };
-    let never_swaps = calls.iter().all(|it| it.key != read.key || matches!(it.action, Action::Read | Action::Write(_)));
+    let never_swaps =
+        calls.iter().all(|it| it.key != read.key || matches!(it.action, CallKind::Read | CallKind::Write(_)));
     never_swaps.then_some(hint)
 }
 
-/// A cas that succeeded where the key can only have had these `values`: none.
-fn created(evidence: &Evidence<'_>, calls: &[Call<'_>], key: &str, values: &[Value], cas: Pair<'_>) -> Option<Hint> {
-    let creates = |call: &&Call<'_>| {
+/// Returns a hint if a cas succeeded although the key's possible `values` show that the key did not exist.
+fn created(
+    evidence: &Evidence<'_>,
+    calls: &[KvCall<'_>],
+    key: &str,
+    values: &[Value],
+    cas: OpPair<'_>,
+) -> Option<Hint> {
+    let creates = |call: &&KvCall<'_>| {
         call.stored().is_some()
             && calls::is_for(&call.key, key)
             && call.request.member("create_if_not_exists") == Some(true.into())
     };
-    let call = calls::during(evidence, calls, cas).into_iter().find(creates).map(Call::named);
+    let call = calls::during(evidence, calls, cas).into_iter().find(creates).map(KvCall::named);
     (values == [Value::Nil]).then_some(Hint::CasCreatedKey { call })
 }
 
-/// That no cas like this one was ever refused: none at all, or none from its value.
-fn unchecked(evidence: &Evidence<'_>, culprit: Pair<'_>) -> Option<Hint> {
+/// Returns a hint if no cas ever failed its comparison, either overall or for the culprit's expected value.
+fn unchecked(evidence: &Evidence<'_>, culprit: OpPair<'_>) -> Option<Hint> {
     let from = effect(culprit)[0].clone()?;
     let (mut accepted, mut refused) = ([0; 2], [0; 2]);
     for pair @ (_, end) in evidence.history.pairs().filter(|(begin, _)| begin.f == "cas") {
@@ -249,22 +257,24 @@ fn unchecked(evidence: &Evidence<'_>, culprit: Pair<'_>) -> Option<Hint> {
             usize::from(has_failed(end) && end.and_then(error_of).is_none_or(|error| error != "key-does-not-exist"));
     }
     match (accepted, refused) {
-        ([own, other], [0, 0]) if own + other >= MANY => Some(Hint::CasNeverRefused { accepted: own + other }),
-        ([accepted, _], [0, others_refused]) if accepted >= MANY => {
+        ([own, other], [0, 0]) if own + other >= MIN_CAS_SUCCESSES => {
+            Some(Hint::CasNeverRefused { accepted: own + other })
+        }
+        ([accepted, _], [0, others_refused]) if accepted >= MIN_CAS_SUCCESSES => {
             Some(Hint::CasFromValueNeverRefused { from: from.to_json(), accepted, others_refused })
         }
         _ => None,
     }
 }
 
-/// The first message of a node during a write of its client that arrived twice; or, if the node has denied that write,
-/// the first to it that did not arrive.
-fn mishap(evidence: &Evidence<'_>, (begin, end): Pair<'_>, is_denied: bool) -> Option<Step> {
+/// Finds a network fault during a client's write: the first request from the node that was duplicated or, if the node
+/// rejected the write, the first message to the node that did not arrive.
+fn network_fault(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, is_denied: bool) -> Option<Step> {
     let (node, during) = (evidence.node_of(begin), span((begin, Some(end?))));
     let mut all = evidence.server_messages().filter(|it| begin.f != "read" && during.contains(&evidence.us(it.sent)));
-    let is_it = |it: &&MessageRecord| match it.arrivals().count() {
+    let is_match = |it: &&MessageRecord| match it.arrivals().count() {
         0 => is_denied && &*it.dest == node,
         count => count > 1 && &*it.src == node && it.member("in_reply_to").is_none(),
     };
-    Some(sending(evidence, all.find(is_it)?, ""))
+    Some(message_step(evidence, all.find(is_match)?, ""))
 }

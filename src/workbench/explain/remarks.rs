@@ -1,131 +1,140 @@
-//! The steps of an explanation that are about more than one operation or message, each with its data and its sentence.
+//! Steps that summarize more than one operation or message, each with its data and its sentence.
 
 use serde::Serialize;
 
-use crate::explain::facts::{MessageAt, MessageFrom, OutcomeCount, QuotedOp, Share, Transaction, TypeCount, facts};
+use crate::explain::facts::{MessageAt, MessageFrom, NodeAdds, OutcomeCount, QuotedOp, Transaction, TypeCount, facts};
 use crate::explain::words::{NodeList, counted, duration, list, seconds};
 use crate::explain::{Cut, Outage};
 
 facts! {
-    /// The fact of a [remark](super::Claim::Remark). "The value" is that of the explanation.
+    /// The fact behind a [remark](super::Claim::Remark). "The value" means the value being explained.
     pub enum Remark {
-        /// A statement about other runs than this one, such as a result of the experiments.
+        /// A statement about other runs, such as a result of the experiments.
         Note { #[serde(skip)] text: String } => text,
-        /// The journal lacks the messages that a claim would need.
-        JournalIncomplete => "The run is too long for all messages to be kept: what else was sent is not known.",
+        /// The journal was truncated before the messages that a claim would need.
+        JournalIncomplete => "The run was too long to record every message, so other messages may have been sent.",
 
         // Nodes that crashed, were muted or are stuck.
 
-        /// The heading of the excerpt from the stderr of a node.
+        /// The heading of an excerpt from a node's stderr.
         Stderr { node: String, is_empty: bool } =>
             format!("{node} wrote{}", if *is_empty { " nothing to stderr." } else { " to stderr:" }),
         /// A line of that excerpt.
         StderrLine { line: String } => format!("  {}", line.replace('\t', "    ")),
-        /// The place of the whole stderr of a node.
-        LogFile { node: String } => format!("All that it wrote is in the run's node-logs/{node}.log."),
+        /// The location of a node's complete stderr output.
+        LogFile { node: String } => format!("The full output is in node-logs/{node}.log in the run's folder."),
         /// The first report of a data race.
-        RaceReported { node: String, time_us: i64 } => format!(
-            "{node} reported it at {}; both stacks are in the run's node-logs/{node}.log.",
-            seconds(*time_us)
-        ),
-        /// A node left requests unanswered. If it `is_silent`, it answered none after its exception.
+        RaceReported { node: String, time_us: i64 } =>
+            format!("{node} reported the race. Both stack traces are in node-logs/{node}.log in the run's folder."),
+        /// A node did not reply to some requests. If it `is_silent`, it sent no reply at all after its exception.
         UnansweredRequests { node: String, count: usize, is_silent: bool } =>
-            format!("Requests of clients that {node} never answered: {count}."),
-        /// The nodes sent no reply after the requests of the preceding steps.
-        AnsweredNobody { nodes: NodeList } => format!("{nodes} answered nobody after that."),
-        /// The line for which a node was muted.
+            format!("{node} never replied to {}.", counted(*count, "client request")),
+        /// The nodes sent no reply after the requests in the preceding steps.
+        AnsweredNobody { nodes: NodeList } => format!("After that, {nodes} sent no more replies."),
+        /// The line that caused a node to be muted.
         InvalidOutput { node: String, reason: String, line: String } => format!("{node} printed {reason}: {line}"),
         /// The rule that such a line breaks.
         OutputRule =>
-            "Every line on stdout must be one message, a JSON object such as \
-             {\"src\":\"n1\",\"dest\":\"n2\",\"body\":{\"type\":\"…\"}}, to and from somebody who exists; all else \
-             belongs on stderr.",
-        /// The number of messages that a muted node printed, and the first of them.
-        Unheard { count: usize, message_type: Option<String>, to: String, time_us: i64 } => format!(
-            "Nobody heard the {} that it printed afterwards, the first of them {} to {to} at {}.",
-            counted(*count, "message"),
-            message_type.as_deref().unwrap_or("message"),
-            seconds(*time_us)
-        ),
+            "Each line on stdout must be one JSON message, such as \
+             {\"src\":\"n1\",\"dest\":\"n2\",\"body\":{\"type\":\"…\"}}, whose src and dest exist. Print anything else \
+             to stderr.",
+        /// The number of messages that a node printed while muted, and the first of them.
+        Unheard { count: usize, message_type: Option<String>, to: String, time_us: i64 } => {
+            let kind = message_type.as_deref().unwrap_or("a message");
+            match count {
+                1 => format!("The only message it printed after being muted ({kind} to {to}) was ignored."),
+                _ => format!(
+                    "The {count} messages it printed after being muted were ignored, starting with {kind} to {to}."
+                ),
+            }
+        },
 
         // One operation.
 
         /// The node was serving other requests at the same time.
         ConcurrentRequests { node: String } =>
-            format!("{node} had other requests, too; what follows may be for those."),
+            format!("{node} was also handling other requests, so the messages below may belong to those."),
         /// The node sent more messages during the operation than are listed.
         MoreMessages { node: String, count: usize, until_us: i64 } => format!(
             "{node} sent {} to other nodes and services by {}.",
             counted(*count, "more message"),
             seconds(*until_us)
         ),
-        /// The node was muted before the operation ended.
+        /// The node was muted before the operation completed.
         MutedBeforeAnswer { node: String, time_us: i64 } =>
-            format!("Nothing that {node} printed after {} was read: it was muted.", seconds(*time_us)),
-        /// The node exited before the operation ended.
+            format!("{node} was muted, so everything it printed afterward was ignored."),
+        /// The node exited before the operation completed.
         ExitedBeforeAnswer { node: String, time_us: i64, status: String } =>
-            format!("{node} ended by itself at {} ({status}), without an answer.", seconds(*time_us)),
+            format!("{node} exited at {} ({status}) without replying.", seconds(*time_us)),
         /// The node never replied to the request.
-        NeverAnswered { node: String, request: u64 } => format!("{node} never answered it."),
+        NeverAnswered { node: String, request: u64 } => format!("{node} never replied."),
 
         // One node.
 
-        /// A partition or a one-way cut affected the node.
-        CutOff { cut: Cut } => format!("It was cut off by {}.", cut.in_words()),
+        /// A partition, possibly one-way, affected the node.
+        CutOff { cut: Cut } => format!("It was affected by {}.", cut.describe()),
         /// The node was muted.
-        Muted { time_us: i64, reason: String } =>
-            format!("It was muted at {}: it printed {reason}.", seconds(*time_us)),
-        /// The messages of one type from or to the node.
+        Muted { time_us: i64, reason: String } => format!("It was muted because it printed {reason}."),
+        /// The messages of one type sent by or to the node.
         Traffic { node: String, is_sender: bool, message_type: String, count: usize, arrived: usize } => format!(
-            "It {} {}, of which {arrived} arrived.",
+            "{node} {} {}, of which {arrived} arrived.",
             if *is_sender { "sent" } else { "was sent" },
             counted(*count, &format!("{message_type} message"))
         ),
         /// The operations of the node's clients.
         Outcomes { node: String, counts: Vec<OutcomeCount> } => {
             let counts = counts.iter().map(|OutcomeCount { f, outcome, count }| format!("{count} × {f} {outcome}"));
-            format!("Operations of its clients: {}.", counts.collect::<Vec<_>>().join(", "))
+            format!("Client operations on {node}: {}.", counts.collect::<Vec<_>>().join(", "))
         },
 
         // The path of a value.
 
-        /// No message between nodes shows any value.
-        ValuesNotVisible => "No message between nodes shows the values in its body.",
-        /// The same, where a value is lost.
+        /// No value can be recognized in the messages between nodes.
+        ValuesNotVisible => "No values could be recognized in the messages between nodes.",
+        /// Like `ValuesNotVisible`, in the explanation of a lost value.
         LossNotTraceable =>
-            "No message between nodes shows the values in its body (the program may send differences, or encode its \
-             state).",
-        /// The entries of logs cannot be recognized in the messages between nodes.
-        LogsNotVisible => "No message between nodes shows the messages of logs in its body.",
+            "No values could be recognized in the messages between nodes. The program may be sending deltas or \
+             encoding its state.",
+        /// No log entry can be recognized in the messages between nodes.
+        LogsNotVisible => "No log entries could be recognized in the messages between nodes.",
         /// The nodes communicate over sockets, whose content is not recorded.
-        OwnSockets => "No message shows how it goes from one node to another: they talk over sockets of their own.",
+        OwnSockets => "The value cannot be traced between nodes because they communicate over their own sockets.",
         /// More groups of messages failed than are listed.
         MoreFailures { count: usize } =>
-            format!("{} that failed are not shown.", counted(*count, "further group of messages")),
+            format!("Not shown: {} of undelivered messages.", counted(*count, "more group")),
         /// More nodes received the value than are listed.
-        MoreHolders { count: usize } => format!("{} had it later.", counted(*count, "further node")),
-        /// A node received messages that may hold the value in another form. The value `is_visible` if any message
-        /// between servers shows it.
+        MoreHolders { count: usize } => format!("{} received it later.", counted(*count, "more node")),
+        /// A node was sent messages that may carry the value in another form. The value `is_visible` if it appears in
+        /// any message between servers.
         OtherMessages { node: String, since_us: i64, is_visible: bool } => format!(
-            "{node} was sent other messages after {}; {} shows the value.",
+            "Other messages were sent to {node} after {}, but the value does not appear in {}.",
             seconds(*since_us),
-            if *is_visible { "none that arrived" } else { "no message between servers" }
+            if *is_visible { "any that arrived" } else { "any message between servers" }
         ),
         /// A node sent the value without having visibly received it.
-        UnknownSource { node: String, sent: MessageAt } =>
-            format!("{node} sent it {sent}, though no message that shows the value had brought it there."),
+        UnknownSource { node: String, sent: MessageAt } => format!(
+            "{node} sent the value (message {}), although it does not appear in any message that {node} had received.",
+            sent.message
+        ),
         /// A node lost the value without being killed.
         NotKilled { node: String } =>
-            format!("{node} was not killed after that: it did not keep the value, or does not return it."),
+            format!("{node} was not killed after that, so it either did not keep the value or does not return it."),
         /// All other nodes that had the value were killed too.
-        HoldersKilled { nodes: Vec<String> } => format!("The same happened to {}, which had it, too.", list(nodes)),
+        HoldersKilled { nodes: Vec<String> } => format!(
+            "The value had also reached {}, which {} killed too.",
+            list(nodes),
+            if nodes.len() == 1 { "was" } else { "were" }
+        ),
         /// These nodes had the value and were not killed.
-        HoldersSurvived { nodes: Vec<String> } =>
-            format!("It had also reached {}, where no kill followed.", list(nodes)),
-        /// A node returned the value as a string, or the reverse.
+        HoldersSurvived { nodes: Vec<String> } => format!(
+            "The value had also reached {}, which {} not killed afterward.",
+            list(nodes),
+            if nodes.len() == 1 { "was" } else { "were" }
+        ),
+        /// A node returned a number as a string, or vice versa.
         WrongJsonType { node: String, returned: String, value: String } =>
-            format!("{node} returned {returned} instead, which is another JSON value than {value}."),
-        /// The fates of the messages to a node, and the first ones that did not arrive.
+            format!("{node} returned {returned} instead of {value}. These are different JSON values."),
+        /// The fates of the messages sent to a node, and the first few that did not arrive.
         Deliveries {
             node: String,
             since_us: i64,
@@ -135,8 +144,8 @@ facts! {
             lost: usize,
             failed: Vec<u64>,
         } => format!(
-            "From {} on, {node} was sent {}: {arrived} arrived, {refused} were dropped by partitions, {lost} were lost \
-             at random.{}",
+            "Starting at {}, {node} was sent {}: {arrived} delivered, {refused} dropped by partitions and {lost} \
+             dropped at random.{}",
             seconds(*since_us),
             counted(*count, "message"),
             match &failed[..] {
@@ -145,19 +154,19 @@ facts! {
                 all => format!(" Messages {} did not arrive.", list(all)),
             }
         ),
-        /// The messages that brought a node the value.
+        /// The messages in which a node received the value.
         Received { node: String, from: Vec<MessageFrom> } => format!(
-            "{node} was given it by {}.",
+            "{node} received it from {}.",
             list(from.iter().map(|MessageFrom { node, message }| format!("{node} (message {message})")))
         ),
         /// No add of the value succeeded.
-        NeverAcknowledged => "It was never acknowledged, so no read must have it.",
-        /// No read after the acknowledgement lacks the value.
-        InEveryRead => "Every read that began after it was acknowledged has it.",
+        NeverAcknowledged => "The value was never acknowledged, so reads are not required to include it.",
+        /// Every read after the acknowledgment contains the value.
+        InEveryRead => "Every read that started after the acknowledgment includes the value.",
 
         // The cost of a valid run.
 
-        /// The last node to receive the value, and where the time went.
+        /// The last node to receive the value, and a breakdown of the delay.
         LastArrival {
             node: String,
             time_us: i64,
@@ -167,35 +176,35 @@ facts! {
             longest_hold_us: i64,
             longest_holder: String,
         } => format!(
-            "It came to {node} last, at {}, over {}: {} on the way, and {} held by the nodes before, the longest {} by \
-             {longest_holder}.",
-            seconds(*time_us),
+            "{node} was the last to receive the value, after {}. The value spent {} in transit and {} waiting on \
+             nodes. The longest wait was {}, on {longest_holder}.",
             counted(*hops, "hop"),
             duration(*in_transit_us),
             duration(*held_us),
             duration(*longest_hold_us)
         ),
-        /// The most frequent messages between servers. The journal of a long run is complete only until some time.
+        /// The most frequent message types between servers. In a long run, only messages up to `until_us` are counted.
         MessagesPerOperation { operations: usize, until_us: Option<i64>, counts: Vec<TypeCount> } => {
-            let each = counts.iter().map(|it| format!("{} of {}", quotient(it.count, *operations), it.message_type));
-            let until = until_us.map_or_else(String::new, |until| format!(", until {}", seconds(until)));
-            format!("Messages between servers for each operation{until}: {}.", each.collect::<Vec<_>>().join(", "))
+            let each = counts.iter().map(|it| format!("{} {}", quotient(it.count, *operations), it.message_type));
+            let until = until_us.map_or_else(String::new, |until| format!(" (up to {})", seconds(until)));
+            format!("Messages between servers per operation{until}: {}.", each.collect::<Vec<_>>().join(", "))
         },
-        /// How many `copies` of some `values` were sent in total, and how many of these were `redundant`.
+        /// The total number of `copies` sent for a sample of `values`, and how many of the copies were `redundant`.
         Copies { values: usize, copies: usize, redundant: usize, needed_per_value: usize } => format!(
-            "A value was in {} messages between servers, where {needed_per_value} bring it to every node; {} went to \
-             nodes that were given it by another one.",
+            "On average, a value was sent in {} messages between servers; {needed_per_value} would be enough to reach \
+             every node. Of these, {} went to nodes that got the value from another message.",
             quotient(*copies, *values),
             quotient(*redundant, *values)
         ),
-        /// The mean size of a type of message in the first and in the last fifth of them.
+        /// The mean size of the first fifth and the last fifth of the messages of one type.
         GrowingMessages { message_type: String, first_bytes: usize, last_bytes: usize } => format!(
-            "{message_type} messages have {first_bytes} bytes on average at the beginning and {last_bytes} at the end."
+            "{message_type} messages grew from an average of {first_bytes} bytes at the start to {last_bytes} at the \
+             end."
         ),
 
-        // Key-value services. The time of a message is when the service handled the call.
+        // Key-value services. Here, a message's time is when the service handled the request.
 
-        /// A read returned a `value`, or none, that `writer` had replaced `age_us` earlier.
+        /// A read returned a `value`, or found no key, although `writer` had changed the key `age_us` earlier.
         StaleRead {
             node: String,
             service: String,
@@ -205,11 +214,10 @@ facts! {
             writer: String,
             age_us: i64,
         } => format!(
-            "{service} answered {node}'s read of {key} at {} with {} (message {}), though {writer} had {} {} before.",
-            seconds(reply.time_us),
+            "{service} returned {} for {node}'s read of {key} (message {}), although {writer} had {} {} earlier.",
             value.as_deref().unwrap_or("error 20"),
             reply.message,
-            if value.is_some() { "replaced that" } else { "written it" },
+            if value.is_some() { "overwritten that value" } else { "created the key" },
             duration(*age_us)
         ),
         /// A write replaced a value that it should not have.
@@ -222,49 +230,54 @@ facts! {
             old_value: String,
             old_writer: String,
             old_write: MessageAt,
-            fault: WriteFault,
+            fault: BadWrite,
         } => format!(
-            "{node} wrote {value} to {key} of {service} {write} over {old_value}, which {old_writer} had written \
-             {old_write}: {}.",
-            fault.in_words(node)
+            "{node} wrote {value} to {key} in {service} (message {}), overwriting the {old_value} that {old_writer} \
+             wrote {old_write}. {}.",
+            write.message,
+            fault.describe(node)
         ),
 
         // Counters, logs and registers.
 
-        /// The acknowledged adds by node.
-        AcknowledgedAdds { shares: Vec<Share>, sum: i64 } => if shares.is_empty() {
+        /// The acknowledged adds, grouped by node.
+        AcknowledgedAdds { shares: Vec<NodeAdds>, sum: i64 } => if shares.is_empty() {
             "No add was acknowledged.".to_owned()
         } else {
-            let share = |Share { node, adds, sum }: &Share| format!("{sum} by {} on {node}", counted(*adds, "add"));
-            format!("Acknowledged were {}, in all {sum}.", list(shares.iter().map(share)))
+            let share =
+                |NodeAdds { node, adds, sum }: &NodeAdds| format!("{sum} from {} on {node}", counted(*adds, "add"));
+            format!("The acknowledged adds total {sum}: {}.", list(shares.iter().map(share)))
         },
-        /// Adds that timed out or never ended.
+        /// Adds that timed out or never completed.
         IndeterminateAdds { count: usize } =>
-            format!("{} of unknown outcome may count or not.", counted(*count, "further add")),
-        /// No poll returned a message of the log, or none at this offset.
+            format!("{} had an unknown outcome and may or may not count.", counted(*count, "more add")),
+        /// No poll returned this log entry, either at all or at this offset.
         NotPolled { value: String, offset: Option<i64> } => format!(
-            "No poll brought {value}{}.",
+            "No poll returned value {value}{}.",
             offset.map_or_else(String::new, |offset| format!(" at offset {offset}"))
         ),
-        /// None of the `polls` that returned anything returned this message of the log.
+        /// None of the non-empty `polls` returned this log entry.
         InNoPoll { value: String, polls: usize } => match polls {
-            0 => "No poll brought anything.".to_owned(),
-            _ => format!("None of the {} that brought something brought {value}.", counted(*polls, "poll")),
+            0 => "No poll returned anything.".to_owned(),
+            1 => format!("The only non-empty poll did not return value {value}."),
+            _ => format!("None of the {polls} non-empty polls returned value {value}."),
         },
-        /// The values that a register can have had before the operation that no order explains.
-        PossibleValues { key: String, values: Vec<String> } =>
-            format!("Whatever the order, key {key} was {} by then.", values.join(" or ")),
+        /// The values that a register could have held before the operation that cannot be linearized.
+        PossibleValues { key: String, values: Vec<String> } => format!(
+            "In every valid order of the other operations, key {key} was {} at that point.",
+            values.join(" or ")
+        ),
 
         // Transactions.
 
-        /// One transaction ended before another began.
+        /// One transaction completed before another was invoked.
         RealTimeOrder { before: Transaction, after: Transaction, ended_us: i64, began_us: i64 } => format!(
-            "{before} comes before {after}: {before} ended at {}, before {after} began at {}.",
+            "{before} must precede {after}: {before} completed at {}, before {after} was invoked at {}.",
             seconds(*ended_us),
             seconds(*began_us)
         ),
-        /// A dependency of the `kind` `ww`, `wr`, `rw` or `process`. `micro_ops` are the positions in both transactions
-        /// that show it: in `key`, `next` followed `value`. The checker supplies the words.
+        /// A dependency whose `kind` is `ww`, `wr`, `rw` or `process`. In `key`, `next` followed `value`, and
+        /// `micro_ops` are the indexes of the micro-operations that prove it. The checker supplies the description.
         Dependency {
             before: Transaction,
             after: Transaction,
@@ -274,54 +287,54 @@ facts! {
             next: Option<String>,
             micro_ops: [Option<usize>; 2],
             #[serde(skip)] words: String,
-        } => format!("{before} comes before {after}: {words}."),
+        } => format!("{before} must precede {after}: {words}."),
         /// The transactions `T1` to `T<length>` form a cycle.
-        Cycle { length: usize } => format!("{}.", cycle_in_words(*length)),
-        /// A line in which the checker describes an anomaly. The first line has the `transactions` involved.
+        Cycle { length: usize } => format!("{}.", describe_cycle(*length)),
+        /// One line of the checker's description of an anomaly. The first line lists the `transactions` involved.
         CheckerLine { transactions: Vec<QuotedOp>, #[serde(skip)] words: String } => words,
-        /// The first elements in which the lists of `T1` and `T2` differ.
+        /// The first elements at which the lists read by `T1` and `T2` differ.
         Fork { elements: [String; 2] } =>
-            format!("They differ where T1 has {} and T2 has {}.", elements[0], elements[1]),
+            format!("The lists first differ where T1 has {} and T2 has {}.", elements[0], elements[1]),
     }
 }
 
-/// Why a write should not have replaced the previous value.
+/// The reason why a write should not have replaced the previous value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "type", rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "the comment of a variant describes its fields")]
-pub enum WriteFault {
-    /// It was a cas `from` another value.
+pub enum BadWrite {
+    /// The write was a cas that expected a different value, `from`.
     StaleSwap { from: String },
-    /// The last `reply` to a read of its node had another `value`, or none.
+    /// The node's last read (`reply`) had returned a different `value`, or had found no key.
     LostUpdate { value: Option<String>, reply: MessageAt },
-    /// Its node had received nothing from clients since the message `init`.
+    /// The node had received no client request since the message `init`.
     InitRace { init: u64 },
-    /// It lowered a counter, possibly after a `restart` of its node.
+    /// The write lowered a counter, possibly after a `restart` of its node.
     Fall { restart: Option<Outage> },
 }
 
-impl WriteFault {
-    fn in_words(&self, node: &str) -> String {
+impl BadWrite {
+    fn describe(&self, node: &str) -> String {
         match self {
-            Self::StaleSwap { from } => format!("its cas from {from} succeeded"),
+            Self::StaleSwap { from } => format!("The cas succeeded although it expected {from}"),
             Self::LostUpdate { value: Some(value), reply } => format!("{node} had read {value} {reply}"),
-            Self::LostUpdate { value: None, reply } => format!("{node} had found no such key {reply}"),
-            Self::InitRace { init } => format!("{node} had been asked nothing since init (message {init})"),
-            Self::Fall { restart: None } => "the number fell".to_owned(),
+            Self::LostUpdate { value: None, reply } => format!("{node} had found the key missing {reply}"),
+            Self::InitRace { init } => format!("{node} had received no client request since init (message {init})"),
+            Self::Fall { restart: None } => "This lowered the value".to_owned(),
             Self::Fall { restart: Some(restart) } => {
-                format!("the number fell; {}, and had not read it since", restart.in_words())
+                format!("This lowered the value. {}, and had not read the key since", restart.describe())
             }
         }
     }
 }
 
-/// `T1 before T2 before T1, so no order explains them`
-pub(super) fn cycle_in_words(length: usize) -> String {
+/// Describes a cycle of transactions, such as `T1 → T2 → T1 is a dependency cycle`.
+pub(super) fn describe_cycle(length: usize) -> String {
     let names: Vec<_> = (1..=length).chain([1]).map(|number| format!("T{number}")).collect();
-    format!("{}, so no order explains them", names.join(" before "))
+    format!("{} is a dependency cycle", names.join(" → "))
 }
 
-/// A quotient with one decimal.
+/// Formats `count / of` with one decimal place.
 fn quotient(count: usize, of: usize) -> String {
     let tenths = (10 * count + of / 2) / of.max(1);
     format!("{}.{}", tenths / 10, tenths % 10)

@@ -1,27 +1,29 @@
-//! Explains single operations: whether the request reached the node, what the node did next, where its answer went; and
-//! the operations that did not succeed, one for each kind of error.
+//! Explains individual operations: whether the request reached the node, what the node did next, and what happened to
+//! its reply. Also picks one example of each kind of failed operation.
 
 use std::collections::{BTreeMap, HashSet};
 
 use crate::check::stats;
-use crate::explain::evidence::{Evidence, Pair, span};
+use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::faults::Outage;
 use crate::explain::words::{duration, seconds};
-use crate::explain::{Claim, Explanation, LocalAnswer, MAX_EXPLAINED, OutcomeCount, Remark, Step, Topic};
+use crate::explain::{Claim, Explanation, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Step, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, MessageRecord};
 use crate::quote::cut;
 
 /// The maximum number of a node's messages that the explanation of an operation lists.
 const MAX_LISTED: usize = 5;
-/// The maximum length of a body in a sentence.
+/// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 100;
-/// The maximum length of an error, whose end says most.
+/// The maximum number of characters quoted from an error. It is generous because the end is often the useful part.
 const MAX_ERROR: usize = 300;
 
-/// The first operation of each name and error that did not succeed: those that fail a test, because every operation
-/// must succeed or none of the name did; and the others. Errors that a correct node may answer with are among them only
-/// if every operation must succeed.
+/// Explains the first unsuccessful operation for each combination of operation name and error.
+///
+/// The first list holds the operations that fail the test, either because every operation must succeed or because no
+/// operation with that name succeeded. The second list holds the rest. Errors that a correct node may return are
+/// included only if every operation must succeed.
 pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
     let is_total = evidence.setting.is_total;
     let mut kinds: Vec<(&Op, String, usize)> = Vec::new();
@@ -40,7 +42,8 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
         explanation.symptom = format!("{} {error}", first.f);
         if count > 1 {
             let all = evidence.history.pairs().filter(|(begin, _)| begin.f == first.f).count();
-            explanation.title = format!("{count} of {all} × {} ({error}); the first:", first.f);
+            explanation.title =
+                format!("{count} of {all} {} operations did not succeed ({error}), starting with this one:", first.f);
         }
         let is_decisive = is_total || stats.never_succeeded().any(|(never, _)| never == &*first.f);
         if is_decisive { &mut decisive } else { &mut others }.push(explanation);
@@ -48,7 +51,7 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
     [decisive, others]
 }
 
-/// The error of an operation in JSON's words. For a malformed reply, this is only the fault in it.
+/// Returns the name of an operation's error. For a malformed reply, returns only what is wrong with the reply.
 pub(super) fn error_of(end: &Op) -> Option<String> {
     let error = end.error.as_ref()?;
     let first = error.items().and_then(|mut items| items.next());
@@ -57,12 +60,13 @@ pub(super) fn error_of(end: &Op) -> Option<String> {
     Some(cut(&fault.or(name).map_or_else(|| error.to_json(), str::to_owned), MAX_ERROR))
 }
 
-/// Errors of a request that could not be carried out, and was not.
+/// Returns whether a correct node may return this error to reject a request.
 fn is_ordinary(error: &str) -> bool {
     ["key-does-not-exist", "key-already-exists", "precondition-failed", "txn-conflict"].contains(&error)
 }
 
-/// What became of an operation; `None` if no client performed it. `index` is that of its invocation or its completion.
+/// Explains the operation whose invocation or completion has this index. Returns `None` if it is not a client
+/// operation.
 pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanation> {
     let (begin, end) = evidence.pair(index)?;
     let node = evidence.node_of(begin);
@@ -71,12 +75,12 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     let exchange = evidence.exchange(begin, end);
     let what = cut(&begin.value.to_json(), MAX_BODY);
     let what = if begin.value.is_nil() { begin.f.to_string() } else { format!("{} {what}", begin.f) };
-    let sentence = format!("A client began {what} at {} on {node} (operation {}).", seconds(from), begin.index);
+    let sentence = format!("A client invoked {what} on {node} (operation {}).", begin.index);
     let mut steps = vec![Step::operation(begin, node, sentence)];
-    let is_kept = evidence.kept_until().is_none_or(|end| until < end);
+    let is_kept = evidence.truncated_at().is_none_or(|end| until < end);
     steps.extend((!is_kept).then(|| Remark::JournalIncomplete.step()));
     for request in exchange.requests.iter().filter(|_| is_kept) {
-        let kind = request.kind().unwrap_or_else(|| "request".to_owned());
+        let kind = request.kind().unwrap_or_else(|| "client's".to_owned());
         let Some(at) = request.arrivals().next() else {
             steps.push(unreached(evidence, request, node, &kind, until));
             continue;
@@ -84,80 +88,79 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
         let at = evidence.us(at);
         let waited = duration(at - evidence.us(request.sent));
         let id = request.id;
-        let sentence = format!("{kind} (message {id}) reached {node} at {}, after {waited}.", seconds(at));
+        let sentence = format!("{node} received the {kind} request after {waited} (message {id}).");
         steps.push(
             Step::of(Claim::Sent { to: node.to_owned(), fate: Some(Fate::Delivered) }, sentence).at(at).with([id]),
         );
         let number = request.member("msg_id");
-        let answers = |passage: &&&MessageRecord| number.is_some() && passage.member("in_reply_to") == number;
-        let answer = exchange.replies.iter().find(answers);
-        // What it sends with the answer belongs to the request; at a time-out, the next one may have come already.
-        let answered = answer.map_or(until, |answer| evidence.us(answer.sent) + 1);
-        let sent = meanwhile(evidence, node, at, answered);
-        let is_beside = |other: &Pair<'_>| {
+        let is_reply_to_request = |record: &&&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
+        let reply = exchange.replies.iter().find(is_reply_to_request);
+        // Messages sent at the same instant as the reply belong to this request. At a timeout they may belong to the
+        // next request, which can arrive at that instant.
+        let replied_at = reply.map_or(until, |reply| evidence.us(reply.sent) + 1);
+        let sent = requests_between(evidence, node, at, replied_at);
+        let is_concurrent = |other: &OpPair<'_>| {
             let is_other = other.0.index != begin.index && evidence.node_of(other.0) == node;
-            is_other && *span(*other).start() < answered && *span(*other).end() > at
+            is_other && *span(*other).start() < replied_at && *span(*other).end() > at
         };
-        if sent.iter().any(|step| !step.messages.is_empty()) && evidence.history.pairs().any(|it| is_beside(&it)) {
+        if sent.iter().any(|step| !step.messages.is_empty()) && evidence.history.pairs().any(|it| is_concurrent(&it)) {
             steps.push(Remark::ConcurrentRequests { node: node.to_owned() }.step());
         }
         steps.extend(sent);
-        if let Some(answer) = answer {
-            let (sent, kind) = (evidence.us(answer.sent), answer.kind().unwrap_or_default());
+        if let Some(reply) = reply {
+            let (sent, kind) = (evidence.us(reply.sent), reply.kind().unwrap_or_default());
             let took = duration(sent - at);
-            let sentence =
-                format!("{node} answered {kind} at {}, {took} later (message {}).", seconds(sent), answer.id);
-            steps.push(Step::sent(evidence, answer, sentence).on(node));
+            let sentence = format!("{node} replied with {kind} {took} later (message {}).", reply.id);
+            steps.push(Step::sent(evidence, reply, sentence).on(node));
         } else {
             steps.extend(unanswered(evidence, request, node, at, until));
         }
     }
     let outcome = match end {
-        None => format!("{what} was never completed"),
+        None => format!("{what} never completed"),
         Some(end) => {
             let error = error_of(end).map_or(String::new(), |error| format!(" ({error})"));
-            let at = seconds(until);
             let took = duration(until - from);
             let kind = end.kind.name();
-            let sentence = format!("It ended at {at} as {kind}{error}, after {took} (operation {}).", end.index);
+            let sentence = format!("The operation completed as {kind}{error} after {took} (operation {}).", end.index);
             steps.push(Step::operation(end, node, sentence));
-            format!("{what} on {node} ended as {kind}{error} after {took}")
+            format!("{what} on {node} completed as {kind}{error} after {took}")
         }
     };
     let topic = if end.is_some_and(|end| end.kind == OpKind::Ok) { Topic::Operation } else { Topic::NoSuccess };
     Some(Explanation::new(topic, outcome, steps))
 }
 
-/// Why a request did not reach its node.
+/// Explains why a request did not reach its node.
 fn unreached(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, kind: &str, until: i64) -> Step {
     let sent = evidence.us(request.sent);
-    let outages: Vec<_> = evidence.faults().outages_of(node, sent, until).map(Outage::in_words).collect();
+    let outages: Vec<_> = evidence.faults().outages_of(node, sent, until).map(Outage::describe).collect();
     let why = if outages.is_empty() { String::new() } else { format!(": {}", outages.join("; ")) };
-    let sentence = format!("{kind} (message {}) never reached {node}{why}.", request.id);
+    let sentence = format!("The {kind} request (message {}) never reached {node}{why}.", request.id);
     Step::sent(evidence, request, sentence)
 }
 
-/// What a node asked others from one time to before another, and what came back.
-fn meanwhile(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Step> {
-    let passages = evidence.journal.passages();
-    let first = passages.partition_point(|passage| evidence.us(passage.sent) < from);
-    let later = passages[first..].iter().take_while(|passage| evidence.us(passage.sent) < to);
-    // What it answers others has nothing to do with the request.
-    let own = later.filter(|passage| &*passage.src == node && evidence.is_between_servers(passage));
-    let sent: Vec<_> = own.filter(|passage| passage.member("in_reply_to").is_none()).collect();
+/// Lists the requests that a node sent to other servers during `from..to`, and what happened to them.
+fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Step> {
+    let records = evidence.journal.passages();
+    let first = records.partition_point(|record| evidence.us(record.sent) < from);
+    let later = records[first..].iter().take_while(|record| evidence.us(record.sent) < to);
+    // The node's replies to other servers are unrelated to the client's request.
+    let own = later.filter(|record| &*record.src == node && evidence.is_between_servers(record));
+    let sent: Vec<_> = own.filter(|record| record.member("in_reply_to").is_none()).collect();
     let mut steps: Vec<_> = evidence.faults().outages_of(node, from, to).map(Step::outage).collect();
-    for passage in sent.iter().take(MAX_LISTED) {
-        let Some(reply) = reply_to(evidence, &passages[first..], passage) else {
-            let came = passage.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
-            let is_ignored = came && evidence.kept_until().is_none() && passage.member("msg_id").is_some();
-            steps.push(sending(evidence, passage, if is_ignored { " and was never answered" } else { "" }));
+    for record in sent.iter().take(MAX_LISTED) {
+        let Some(reply) = reply_to(evidence, &records[first..], record) else {
+            let came = record.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
+            let is_ignored = came && evidence.truncated_at().is_none() && record.member("msg_id").is_some();
+            steps.push(message_step(evidence, record, if is_ignored { " but got no reply" } else { "" }));
             continue;
         };
-        steps.push(sending(evidence, passage, ""));
+        steps.push(message_step(evidence, record, ""));
         if !reply.has_arrived() {
-            steps.push(sending(evidence, reply, ""));
+            steps.push(message_step(evidence, reply, ""));
         } else if reply.kind().as_deref() == Some("error") {
-            steps.push(sending(evidence, reply, &format!(": {}", error_text(reply))));
+            steps.push(message_step(evidence, reply, &format!(" and contained {}", error_text(reply))));
         }
     }
     if sent.len() > MAX_LISTED {
@@ -167,13 +170,13 @@ fn meanwhile(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Ste
     steps
 }
 
-/// `code 20, "key does not exist"`
+/// Formats an error reply, such as `code 20, "key does not exist"`.
 fn error_text(error: &MessageRecord) -> String {
-    let code = error.member("code").map_or_else(|| "without a code".to_owned(), |code| format!("code {code}"));
+    let code = error.member("code").map_or_else(|| "no error code".to_owned(), |code| format!("code {code}"));
     error.member("text").map_or_else(|| code.clone(), |text| cut(&format!("{code}, {text}"), MAX_BODY))
 }
 
-/// The reply to a message of a node, if it asked for one and was given it.
+/// Finds the reply to `call` in `later`. Returns `None` if the call has no `msg_id` or was not delivered.
 pub(super) fn reply_to<'a>(
     evidence: &Evidence<'_>,
     later: &'a [MessageRecord],
@@ -181,63 +184,59 @@ pub(super) fn reply_to<'a>(
 ) -> Option<&'a MessageRecord> {
     let number = call.member("msg_id")?;
     let arrived = call.arrivals().next()?;
-    let from = later.partition_point(|passage| passage.sent < arrived);
-    let mut replies = later[from..].iter().filter(|passage| passage.src == call.dest && passage.dest == call.src);
-    replies
-        .find(|passage| evidence.is_between_servers(passage) && passage.member("in_reply_to").as_ref() == Some(&number))
+    let from = later.partition_point(|record| record.sent < arrived);
+    let mut replies = later[from..].iter().filter(|record| record.src == call.dest && record.dest == call.src);
+    replies.find(|record| evidence.is_between_servers(record) && record.member("in_reply_to").as_ref() == Some(&number))
 }
 
-/// `n1 sent put to n0 at 5.98 s (message 259), which arrived at 6.03 s.`
-pub(super) fn sending(evidence: &Evidence<'_>, passage: &MessageRecord, more: &str) -> Step {
-    let MessageRecord { id, src, dest, .. } = passage;
-    let (at, kind) = (evidence.us(passage.sent), passage.kind().unwrap_or_else(|| "?".to_owned()));
-    let end = end_of(evidence, passage);
-    let sentence = format!("{src} sent {kind} to {dest} at {} (message {id}), {end}{more}.", seconds(at));
-    Step::sent(evidence, passage, sentence).on(src)
+/// Returns a step such as `n1 sent put to n0 (message 259). It was delivered at 6.03 s.`, with `more` appended.
+pub(super) fn message_step(evidence: &Evidence<'_>, record: &MessageRecord, more: &str) -> Step {
+    let MessageRecord { id, src, dest, .. } = record;
+    let kind = record.kind().unwrap_or_else(|| "an untyped message".to_owned());
+    let sentence =
+        format!("{src} sent {kind} to {dest} (message {id}). It was {}{more}.", describe_fate(evidence, record));
+    Step::sent(evidence, record, sentence).on(src)
 }
 
-/// `which arrived at 1.31 s`
-pub(super) fn end_of(evidence: &Evidence<'_>, passage: &MessageRecord) -> String {
-    if passage.has_arrived() {
-        let times: Vec<_> = passage.arrivals().map(|at| seconds(evidence.us(at))).collect();
-        return format!("which arrived at {}", times.join(" and again at "));
+/// Describes a message's fate in words that can follow "It was", such as `delivered at 1.31 s`.
+pub(super) fn describe_fate(evidence: &Evidence<'_>, record: &MessageRecord) -> String {
+    if record.has_arrived() {
+        let times: Vec<_> = record.arrivals().map(|at| seconds(evidence.us(at))).collect();
+        return format!("delivered at {}", times.join(" and again at "));
     }
-    match passage.fates.first() {
+    match record.fates.first() {
         Some((at, Fate::Refused)) => {
-            let cut = evidence.faults().cut_at(&passage.src, &passage.dest, evidence.us(*at));
-            cut.map_or_else(|| "dropped by a partition".to_owned(), |cut| format!("dropped by {}", cut.in_words()))
+            let cut = evidence.faults().partition_at(&record.src, &record.dest, evidence.us(*at));
+            cut.map_or_else(|| "dropped by a partition".to_owned(), |cut| format!("dropped by {}", cut.describe()))
         }
-        Some((_, Fate::Lost)) => "lost at random".to_owned(),
-        Some((_, Fate::Discarded)) => "thrown away with the queue of a dead node".to_owned(),
-        Some((_, Fate::Ignored)) => format!("not heard, because {} was muted", passage.src),
-        Some((_, Fate::Delivered)) | None => "still under way at the end".to_owned(),
+        Some((_, Fate::Lost)) => "dropped at random".to_owned(),
+        Some((_, Fate::Discarded)) => "discarded because the receiver had been killed".to_owned(),
+        Some((_, Fate::Ignored)) => format!("ignored because {} was muted", record.src),
+        Some((_, Fate::Delivered)) | None => "still in flight when the test ended".to_owned(),
     }
 }
 
-/// Where the answer to a request went that did not come in time.
+/// Explains why a client got no reply before its timeout.
 fn unanswered(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: i64, until: i64) -> Vec<Step> {
     let number = request.member("msg_id");
-    let passages = evidence.journal.passages().iter().chain(evidence.journal.unheard());
-    let own = passages.filter(|passage| &*passage.src == node && evidence.us(passage.sent) >= at);
-    let is_answer = |passage: &&MessageRecord| number.is_some() && passage.member("in_reply_to") == number;
-    let answer =
-        own.filter(is_answer).find(|passage| passage.dest == request.src || !evidence.is_client(&passage.dest));
+    let records = evidence.journal.passages().iter().chain(evidence.journal.unheard());
+    let own = records.filter(|record| &*record.src == node && evidence.us(record.sent) >= at);
+    let is_reply = |record: &&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
+    let reply = own.filter(is_reply).find(|record| record.dest == request.src || !evidence.is_client(&record.dest));
     let mute = evidence.journal.mutes().iter().find(|mute| &*mute.node == node && evidence.us(mute.at) <= until);
     if let Some(mute) = mute {
         let time_us = evidence.us(mute.at);
         return vec![Remark::MutedBeforeAnswer { node: node.to_owned(), time_us }.step().at(time_us).on(node)];
     }
     let death = evidence.journal.deaths().iter().find(|death| &*death.node == node && evidence.us(death.at) <= until);
-    if let (None, Some(death)) = (answer, death) {
+    if let (None, Some(death)) = (reply, death) {
         let (time_us, status) = (evidence.us(death.at), death.status.clone());
         return vec![Remark::ExitedBeforeAnswer { node: node.to_owned(), time_us, status }.step().on(node)];
     }
-    match answer {
-        Some(answer) if answer.dest == request.src => {
-            let sent = evidence.us(answer.sent);
-            let sentence =
-                format!("{node} answered only at {}, too late for its client (message {}).", seconds(sent), answer.id);
-            vec![Step::sent(evidence, answer, sentence).on(node)]
+    match reply {
+        Some(reply) if reply.dest == request.src => {
+            let sentence = format!("{node} replied, but the client had already timed out (message {}).", reply.id);
+            vec![Step::sent(evidence, reply, sentence).on(node)]
         }
         _ if evidence.journal.ends()[0].is_some() => vec![Remark::JournalIncomplete.step()],
         _ => vec![
@@ -247,34 +246,33 @@ fn unanswered(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: 
     }
 }
 
-/// What the node sent the client while it waited, but not as the answer to any of its requests.
+/// Finds a message that the node sent to the waiting client with a missing or wrong `in_reply_to`.
 fn misdirected(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: i64, until: i64) -> Option<Step> {
-    let passages = evidence.journal.passages();
-    let asked: HashSet<String> = passages
+    let records = evidence.journal.passages();
+    let asked: HashSet<String> = records
         .iter()
-        .filter(|passage| passage.src == request.src)
-        .filter_map(|passage| Some(passage.member("msg_id")?.to_string()))
+        .filter(|record| record.src == request.src)
+        .filter_map(|record| Some(record.member("msg_id")?.to_string()))
         .collect();
-    let number = |passage: &MessageRecord| passage.member("in_reply_to").map(|number| number.to_string());
-    let answer = passages.iter().find(|passage| {
-        let is_within = (at..=until).contains(&evidence.us(passage.sent));
-        let is_for_client = &*passage.src == node && passage.dest == request.src;
-        is_within && is_for_client && number(passage).is_none_or(|number| !asked.contains(&number))
+    let number = |record: &MessageRecord| record.member("in_reply_to").map(|number| number.to_string());
+    let reply = records.iter().find(|record| {
+        let is_within = (at..=until).contains(&evidence.us(record.sent));
+        let is_for_client = &*record.src == node && record.dest == request.src;
+        is_within && is_for_client && number(record).is_none_or(|number| !asked.contains(&number))
     })?;
-    let (sent, kind) = (evidence.us(answer.sent), answer.kind().unwrap_or_else(|| "a message".to_owned()));
+    let kind = reply.kind().unwrap_or_else(|| "a message".to_owned());
     let given =
-        number(answer).map_or_else(|| "without in_reply_to".to_owned(), |number| format!("in reply to {number}"));
+        number(reply).map_or_else(|| "without in_reply_to".to_owned(), |number| format!("with in_reply_to {number}"));
     let expected = request.member("msg_id").map_or_else(String::new, |number| format!(", which is {number}"));
     let sentence = format!(
-        "{node} sent {kind} to the client at {} (message {}) {given}, so the client could not tell that it is the \
-         answer: in_reply_to must be the msg_id of the request{expected}.",
-        seconds(sent),
-        answer.id
+        "{node} sent {kind} {given} (message {}), so the client did not recognize it as the reply. Set in_reply_to to \
+         the request's msg_id{expected}.",
+        reply.id
     );
-    Some(Step::sent(evidence, answer, sentence).on(node))
+    Some(Step::sent(evidence, reply, sentence).on(node))
 }
 
-/// What a node did: its messages by type and end, its outages, and its operations.
+/// Summarizes a node's faults, messages and operations.
 pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     let node = evidence.setting.nodes.iter().find(|node| *node == name)?;
     let mut steps: Vec<_> = evidence.faults().outages_of(node, i64::MIN, i64::MAX).map(Step::outage).collect();
@@ -290,15 +288,15 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     steps.sort_by_key(Step::order);
     let mut kinds: BTreeMap<(bool, String), [usize; 2]> = BTreeMap::new();
     let own = evidence.journal.passages().iter();
-    for passage in own.filter(|passage| &*passage.src == node.as_str() || &*passage.dest == node.as_str()) {
-        let entry = kinds.entry((&*passage.src == node.as_str(), passage.kind().unwrap_or_default())).or_default();
+    for record in own.filter(|record| &*record.src == node.as_str() || &*record.dest == node.as_str()) {
+        let entry = kinds.entry((&*record.src == node.as_str(), record.kind().unwrap_or_default())).or_default();
         entry[0] += 1;
-        entry[1] += usize::from(passage.has_arrived());
+        entry[1] += usize::from(record.has_arrived());
     }
     for ((is_sender, message_type), [count, arrived]) in kinds {
         steps.push(Remark::Traffic { node: node.clone(), is_sender, message_type, count, arrived }.step());
     }
-    steps.extend(evidence.kept_until().map(|_| Remark::JournalIncomplete.step()));
+    steps.extend(evidence.truncated_at().map(|_| Remark::JournalIncomplete.step()));
     let ends = evidence.history.pairs().filter(|(begin, _)| evidence.node_of(begin) == node.as_str());
     let mut outcomes: BTreeMap<(&str, &str), usize> = BTreeMap::new();
     for (begin, end) in ends {
@@ -307,23 +305,23 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     }
     let counts = outcomes.into_iter().map(|((f, outcome), count)| OutcomeCount { f: f.to_owned(), outcome, count });
     steps.push(Remark::Outcomes { node: node.clone(), counts: counts.collect() }.step());
-    let title = format!("What {node} did");
+    let title = format!("summary of {node}'s activity");
     Some(Explanation::new(Topic::Node, title, steps))
 }
 
-/// That a node answered before anyone could tell it anything, if it did.
-pub(super) fn alone(evidence: &Evidence<'_>, (begin, end): Pair<'_>) -> Option<LocalAnswer> {
+/// Returns the operation's reply if the node sent it without waiting for another server.
+pub(super) fn local_reply(evidence: &Evidence<'_>, (begin, end): OpPair<'_>) -> Option<LocalReply> {
     let exchange = evidence.exchange(begin, end);
     let (request, reply) = (exchange.requests.first()?, exchange.replies.last()?);
     let (from, to) = (request.arrivals().next()?, reply.sent);
     let node = &request.dest;
-    let is_during = |passage: &MessageRecord| {
-        passage.dest == *node && passage.sent >= from && passage.arrivals().any(|arrived| arrived <= to)
+    let is_during = |record: &MessageRecord| {
+        record.dest == *node && record.sent >= from && record.arrivals().any(|arrived| arrived <= to)
     };
-    let was_told = evidence.server_messages().chain(evidence.journal.transfers()).any(is_during);
-    let is_kept = evidence.kept_until().is_none_or(|end| evidence.us(to) < end);
+    let has_received = evidence.server_messages().chain(evidence.journal.transfers()).any(is_during);
+    let is_kept = evidence.truncated_at().is_none_or(|end| evidence.us(to) < end);
     let took_us = evidence.us(to) - evidence.us(from);
-    (is_kept && !was_told && evidence.setting.nodes.len() > 1).then(|| LocalAnswer {
+    (is_kept && !has_received && evidence.setting.nodes.len() > 1).then(|| LocalReply {
         node: node.to_string(),
         request: request.id,
         reply: reply.id,

@@ -1,16 +1,16 @@
-//! What the wrong final reads of a counter are the sum of: some of the adds, or numbers from the other nodes. A rule is
-//! named only if it gives every final read exactly.
+//! Searches for a formula behind a counter's wrong final reads: a weighted sum of the adds, or a sum of numbers
+//! received from other nodes. A formula is reported only if it matches every final read exactly.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use crate::explain::evidence::{Evidence, Pair};
+use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::{Fold, Hint, Weight};
 use crate::history::{Op, OpKind};
 use crate::workload::roles::ENVELOPE;
 
-/// An object with more members than this is a map, and no record.
+/// An object with more members than this is treated as a map rather than a record.
 const MAX_MEMBERS: usize = 8;
 
 impl Weight {
@@ -24,7 +24,7 @@ impl Weight {
         Self::OthersTwice,
     ];
 
-    /// How much an add counts, by its delta and whether the reading node received it.
+    /// Returns the contribution of an add. `is_own` is true if the add was sent to the reading node.
     fn of(self, delta: i64, is_own: bool) -> i64 {
         match (self, is_own) {
             (Self::OwnOnly, false) => 0,
@@ -50,38 +50,38 @@ impl Fold {
     }
 }
 
-/// The acknowledged adds, each with its number.
-pub(super) fn adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = (Pair<'a>, i64)> + use<'a> {
-    let is_add = |(begin, end): &Pair<'_>| begin.f == "add" && end.is_some_and(|end| end.kind == OpKind::Ok);
+/// Returns the acknowledged adds with their deltas.
+pub(super) fn adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = (OpPair<'a>, i64)> + use<'a> {
+    let is_add = |(begin, end): &OpPair<'_>| begin.f == "add" && end.is_some_and(|end| end.kind == OpKind::Ok);
     evidence.history.pairs().filter(is_add).filter_map(|add| Some((add, add.0.value.as_int()?)))
 }
 
-/// The final reads that were answered.
+/// Returns the successful final reads.
 pub(super) fn finals<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = &'a Op> + use<'a> {
     evidence.successes().filter(|op| op.f == "read" && op.is_final())
 }
 
-/// The rule that all final reads follow, if one is known.
+/// Returns a hint with a formula that matches all final reads, if there is one.
 pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
     let sum = |node: &str, weight: Weight| -> i64 {
         adds(evidence).map(|((add, _), by)| weight.of(by, evidence.node_of(add) == node)).sum()
     };
-    let gives =
+    let matches_final_reads =
         |rule: &dyn Fn(&str) -> i64| finals(evidence).all(|it| it.value.as_int() == Some(rule(evidence.node_of(it))));
-    let fits = |weight| gives(&|node| sum(node, weight)) && allows_every_read(evidence, weight);
+    let fits = |weight| matches_final_reads(&|node| sum(node, weight)) && allows_every_read(evidence, weight);
     if let Some(weight) = Weight::ALL.into_iter().find(|weight| fits(*weight)) {
         return Some(Hint::WeightedSum { weight });
     }
     let is_kept = |add: &Op| evidence.faults().kill_of(evidence.node_of(add), add.time / 1_000, i64::MAX).is_none();
     let kept = adds(evidence).filter(|((add, _), _)| is_kept(add)).map(|(_, by)| by).sum();
-    // A node that never counts anything has lost nothing.
-    if gives(&|_| kept) && evidence.successes().any(|op| op.f == "read" && op.value.as_int() != Some(0)) {
+    // If every read returns 0, the node never counted anything, so kills are not to blame.
+    if matches_final_reads(&|_| kept) && evidence.successes().any(|op| op.f == "read" && op.value.as_int() != Some(0)) {
         return Some(Hint::SumSinceKill);
     }
     let own: BTreeMap<&str, i64> =
         evidence.setting.nodes.iter().map(|node| (&**node, sum(node, Weight::OwnOnly))).collect();
-    let told = told(evidence);
-    let mut rules = Fold::ALL.into_iter().flat_map(|fold| told.iter().map(move |place| (fold, place)));
+    let received_numbers = received_numbers(evidence);
+    let mut rules = Fold::ALL.into_iter().flat_map(|fold| received_numbers.iter().map(move |place| (fold, place)));
     rules.find_map(|(fold, ((kind, path), links))| {
         let each = links.iter().filter_map(|(link, numbers)| Some((*link, fold.of(numbers)?)));
         let each: Vec<_> = each.collect();
@@ -89,7 +89,7 @@ pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
             each.iter().filter(|([_, dest], _)| *dest == node).fold(own[node], |sum, (_, it)| sum.saturating_add(*it))
         };
         let ([src, dest], number) =
-            each.iter().find(|([src, _], number)| own[src] != *number).filter(|_| gives(&total))?;
+            each.iter().find(|([src, _], number)| own[src] != *number).filter(|_| matches_final_reads(&total))?;
         Some(Hint::SumOfMessages {
             fold,
             message_type: kind.clone(),
@@ -102,7 +102,8 @@ pub(super) fn rule(evidence: &Evidence<'_>) -> Option<Hint> {
     })
 }
 
-/// Whether no read is beyond what the adds before it could come to. Final reads that are all equal may fit by chance.
+/// Returns whether every read is within the range that the preceding adds allow under `weight`. Checking only the final
+/// reads is not enough, because identical final reads may match by chance.
 fn allows_every_read(evidence: &Evidence<'_>, weight: Weight) -> bool {
     evidence.setting.nodes.iter().all(|node| {
         let (mut least, mut most) = (0, 0);
@@ -116,33 +117,33 @@ fn allows_every_read(evidence: &Evidence<'_>, weight: Weight) -> bool {
     })
 }
 
-/// By the type of a message and a place in it, and by sender and receiver, the numbers in the order of their arrival.
-type Told<'a> = BTreeMap<(String, String), BTreeMap<[&'a str; 2], Vec<i64>>>;
+/// The numbers that nodes received, in arrival order. Keyed by message type and JSON path, then by sender and receiver.
+type ReceivedNumbers<'a> = BTreeMap<(String, String), BTreeMap<[&'a str; 2], Vec<i64>>>;
 
-fn told<'a>(evidence: &Evidence<'a>) -> Told<'a> {
-    if evidence.kept_until().is_some() {
-        return Told::new();
+fn received_numbers<'a>(evidence: &Evidence<'a>) -> ReceivedNumbers<'a> {
+    if evidence.truncated_at().is_some() {
+        return ReceivedNumbers::new();
     }
     let of_nodes = evidence.server_messages().filter(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest));
     let mut arrivals: Vec<_> = of_nodes.flat_map(|it| it.arrivals().map(move |at| (at, it))).collect();
     arrivals.sort_by_key(|(at, _)| *at);
-    let mut told = Told::new();
-    for (_, passage) in arrivals {
-        let kind = passage.kind().unwrap_or_default();
-        let mut parts = vec![(String::new(), serde_json::from_str(&passage.body).unwrap_or_default())];
+    let mut received_numbers = ReceivedNumbers::new();
+    for (_, record) in arrivals {
+        let kind = record.kind().unwrap_or_default();
+        let mut parts = vec![(String::new(), serde_json::from_str(&record.body).unwrap_or_default())];
         while let Some((path, part)) = parts.pop() {
             if let Json::Object(members) = part {
-                // In a map of adds or of nodes, only the sender's entry can be its sum.
+                // In a map keyed by add or by node, only the sender's entry can be the sender's sum.
                 let is_large = members.len() > MAX_MEMBERS;
-                let is_wanted = |name: &str| !ENVELOPE.contains(&name) && (!is_large || name == &*passage.src);
+                let is_wanted = |name: &str| !ENVELOPE.contains(&name) && (!is_large || name == &*record.src);
                 let members = members.into_iter().filter(|(name, _)| is_wanted(name));
-                let named = |name: &str| format!("{path}.{}", if name == &*passage.src { "<sender>" } else { name });
+                let named = |name: &str| format!("{path}.{}", if name == &*record.src { "<sender>" } else { name });
                 parts.extend(members.map(|(name, member)| (named(&name), member)));
             } else if let (Some(number), Some(path)) = (part.as_i64(), path.get(1..)) {
-                let place = told.entry((kind.clone(), path.to_owned())).or_default();
-                place.entry([&passage.src, &passage.dest]).or_default().push(number);
+                let place = received_numbers.entry((kind.clone(), path.to_owned())).or_default();
+                place.entry([&record.src, &record.dest]).or_default().push(number);
             }
         }
     }
-    told
+    received_numbers
 }

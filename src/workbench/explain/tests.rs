@@ -1,4 +1,4 @@
-//! Explanations of small scripted runs, in which each message, cut and operation has a given time.
+//! Tests explanations on small scripted runs in which every message, partition and operation has a fixed time.
 
 use std::fmt::Write as _;
 
@@ -12,13 +12,13 @@ use gossip_gloomers_runtime::time::Time;
 
 const NODES: [&str; 5] = ["n0", "n1", "n2", "n3", "n4"];
 
-/// A run of five nodes, whose threads 0 to 4 talk to n0 to n4 as the clients c0 to c4.
+/// A run with five nodes. Threads 0 to 4 are the clients c0 to c4, and talk to n0 to n4 respectively.
 struct Run {
     network: Network,
     history: String,
     ops: usize,
-    /// From when on the journal is said to lack messages.
-    kept_until: Option<Time>,
+    /// The time at which the journal claims to have been truncated.
+    truncated_at: Option<Time>,
 }
 
 impl Run {
@@ -33,14 +33,14 @@ impl Run {
             let client = network.open_client();
             network.assign(client, thread);
         }
-        Self { network, history: String::new(), ops: 0, kept_until: None }
+        Self { network, history: String::new(), ops: 0, truncated_at: None }
     }
 
     fn send(&mut self, src: &str, dest: &str, body: &str, ms: u64) {
-        self.network.send(src, dest, body, Time::from_millis(ms)).expect("both exist");
+        self.network.send(src, dest, body, Time::from_millis(ms)).expect("the sender and receiver exist");
     }
 
-    /// Delivers what is due to all nodes and clients.
+    /// Delivers all due messages to the nodes and clients.
     fn deliver(&mut self, ms: u64) {
         for place in 0..NODES.len() {
             while self.network.take(place, Time::from_millis(ms)).is_some() {}
@@ -55,10 +55,10 @@ impl Run {
             self.history,
             "{{:index {index}, :time {ms}000000, :type :{kind}, :process {process}, :f :{f}, :value {value}}}"
         )
-        .expect("a string takes everything");
+        .expect("writing to a string cannot fail");
     }
 
-    /// A client adds a value to the node of its thread, which acknowledges it at once.
+    /// Broadcasts a value to the thread's node, which acknowledges it immediately.
     fn broadcast(&mut self, thread: usize, value: u32, ms: u64) {
         let (client, node) = (format!("c{thread}"), NODES[thread]);
         self.op(ms, "invoke", &thread.to_string(), "broadcast", &value.to_string());
@@ -71,20 +71,20 @@ impl Run {
         self.op(ms, "ok", &thread.to_string(), "broadcast", &value.to_string());
     }
 
-    /// A final read of the node of a thread.
+    /// Records a read on the thread's node.
     fn read(&mut self, thread: usize, values: &str, ms: u64) {
         self.op(ms, "invoke", &thread.to_string(), "read", "nil");
         self.op(ms, "ok", &thread.to_string(), "read", values);
     }
 
     fn explained(self, question: Option<&Question>) -> Vec<Explanation> {
-        self.asked(question).expect("there is such a thing")
+        self.asked(question).expect("the question has an answer")
     }
 
     fn asked(mut self, question: Option<&Question>) -> Result<Vec<Explanation>, QuestionError> {
         let all = self.network.take_journal(Time::ZERO);
-        let (passages, unheard, ends) = (all.passages().to_vec(), all.unheard().to_vec(), [self.kept_until; 2]);
-        let journal = Journal::stored(Time::ZERO, passages, unheard, all.mutes().into(), all.threads().into(), ends);
+        let (records, unheard, ends) = (all.passages().to_vec(), all.unheard().to_vec(), [self.truncated_at; 2]);
+        let journal = Journal::stored(Time::ZERO, records, unheard, all.mutes().into(), all.threads().into(), ends);
         let history: History = self.history.parse().expect("a history");
         let nodes = NODES.map(str::to_owned).to_vec();
         let setting = Setting {
@@ -102,7 +102,7 @@ impl Run {
     }
 }
 
-/// The steps as JSON, without their sentences.
+/// Returns the steps as JSON, without their sentences.
 fn claims(explanation: &Explanation) -> Vec<Json> {
     let claim = |step: &Step| {
         let mut claim = json!(step);
@@ -116,7 +116,7 @@ fn had(node: &str, ms: i64, message: u64) -> Json {
     json!({"claim": "had", "node": node, "time_us": ms * 1_000, "messages": [message]})
 }
 
-/// A claim about messages from n2 to n0.
+/// Returns a claim about messages from n2 to n0.
 fn sent(fate: &str, ms: i64, messages: &[u64]) -> Json {
     json!({"claim": "sent", "node": "n2", "to": "n0", "fate": fate, "time_us": ms * 1_000, "messages": messages})
 }
@@ -125,7 +125,7 @@ const HALVES: &str = "[:isolated {\"n0\" #{\"n1\" \"n2\" \"n4\"}, \"n3\" #{\"n1\
     \"n3\"}, \"n2\" #{\"n0\" \"n3\"}, \"n4\" #{\"n0\" \"n3\"}}]";
 
 #[test]
-fn a_value_that_was_dropped_twice_is_told_with_both_messages_and_the_heal() {
+fn a_value_dropped_twice_is_explained_with_both_messages_and_the_heal() {
     let mut run = Run::new(0.0);
     run.network.cut(&[vec![1, 2, 4], vec![0, 3], vec![0, 3], vec![1, 2, 4], vec![0, 3]]);
     run.op(900, "info", ":nemesis", "start-partition", ":majority");
@@ -155,7 +155,7 @@ fn a_value_that_was_dropped_twice_is_told_with_both_messages_and_the_heal() {
 }
 
 #[test]
-fn a_value_that_nobody_passed_on_is_told_by_who_had_it() {
+fn an_unforwarded_value_is_explained_with_the_nodes_that_had_it() {
     let mut run = Run::new(0.0);
     for (value, ms) in [(3, 1_000), (4, 1_005)] {
         run.broadcast(2, value, ms);
@@ -172,7 +172,7 @@ fn a_value_that_nobody_passed_on_is_told_by_who_had_it() {
 }
 
 #[test]
-fn a_value_that_died_with_its_node_is_told_so() {
+fn a_value_lost_in_a_kill_is_explained_with_the_kill() {
     let mut run = Run::new(0.0);
     run.broadcast(2, 4, 1_000);
     run.send("n2", "n0", r#"{"type":"gossip","values":[4]}"#, 1_100);
@@ -195,7 +195,7 @@ fn a_value_that_died_with_its_node_is_told_so() {
 }
 
 #[test]
-fn what_was_lost_at_random_or_thrown_away_or_not_heard_is_told_apart() {
+fn dropped_ignored_and_in_flight_messages_are_distinguished() {
     for (loss, is_muted, fate) in [(1.0, false, "lost"), (0.0, true, "ignored"), (0.0, false, "under-way")] {
         let mut run = Run::new(loss);
         run.broadcast(2, 4, 1_000);
@@ -206,14 +206,14 @@ fn what_was_lost_at_random_or_thrown_away_or_not_heard_is_told_apart() {
         run.network.accept(2, line, Time::from_millis(1_100)).expect("an envelope");
         run.read(0, "[]", 21_000);
         let explanations = run.explained(None);
-        let told =
+        let lost =
             explanations.iter().find(|explanation| explanation.topic == Topic::Anomaly("lost")).expect("it is lost");
-        assert_eq!(claims(told)[1], sent(fate, 1_100, &[2]));
+        assert_eq!(claims(lost)[1], sent(fate, 1_100, &[2]));
     }
 }
 
 #[test]
-fn where_no_message_shows_values_it_is_said() {
+fn untraceable_values_are_reported_as_untraceable() {
     let mut run = Run::new(0.0);
     run.broadcast(2, 4, 1_000);
     for ms in [1_100, 1_200] {
@@ -230,7 +230,7 @@ fn where_no_message_shows_values_it_is_said() {
 }
 
 #[test]
-fn the_journey_of_a_value_is_told_hop_by_hop() {
+fn a_journey_lists_every_hop() {
     let mut run = Run::new(0.0);
     run.broadcast(2, 4, 1_000);
     run.send("n2", "n1", r#"{"type":"gossip","values":[4]}"#, 1_100);
@@ -253,7 +253,7 @@ fn the_journey_of_a_value_is_told_hop_by_hop() {
 }
 
 #[test]
-fn what_is_asked_for_in_vain_is_said() {
+fn questions_about_unknown_values_operations_and_nodes_fail() {
     for (question, why) in [
         (Question::Value { key: None, value: Value::Int(7) }, QuestionError::UnknownValue("7".to_owned())),
         (Question::Operation(99), QuestionError::UnknownOperation(99)),
@@ -266,9 +266,9 @@ fn what_is_asked_for_in_vain_is_said() {
 }
 
 #[test]
-fn nobody_gave_up_who_may_be_backing_off_or_whose_messages_were_not_kept() {
-    for (ms, kept_until, hints) in [(2_000, None, 1), (9_000, None, 0), (2_000, Some(Time::from_millis(3_000)), 0)] {
-        let mut run = Run { kept_until, ..Run::new(1.0) };
+fn the_gave_up_hint_is_omitted_during_backoff_or_after_truncation() {
+    for (ms, truncated_at, hints) in [(2_000, None, 1), (9_000, None, 0), (2_000, Some(Time::from_millis(3_000)), 0)] {
+        let mut run = Run { truncated_at, ..Run::new(1.0) };
         run.broadcast(2, 4, 1_000);
         for ms in [1_000, ms] {
             run.send("n2", "n0", r#"{"type":"gossip","values":[4]}"#, ms);
@@ -276,6 +276,6 @@ fn nobody_gave_up_who_may_be_backing_off_or_whose_messages_were_not_kept() {
         run.read(0, "[]", 21_000);
         let lost = run.explained(None).remove(0);
         let is_incomplete = lost.steps[2].fact() == Some(&Remark::JournalIncomplete);
-        assert_eq!((lost.hints.len(), is_incomplete), (hints, kept_until.is_some()), "{lost:?}");
+        assert_eq!((lost.hints.len(), is_incomplete), (hints, truncated_at.is_some()), "{lost:?}");
     }
 }

@@ -1,16 +1,16 @@
-//! Explanations as lines for the terminal.
+//! Formats explanations for the terminal.
 
 use crate::explain::words::seconds;
-use crate::explain::{Explanation, Hint, Step};
+use crate::explain::{Claim, Explanation, Hint, Remark, Step};
 use crate::quote::{cut, one_line};
 
-/// The maximum length of a line: an explanation has few of them, which may wrap.
+/// The maximum line length in characters. It is generous because explanations are short and long lines wrap.
 const MAX_CHARS: usize = 400;
 
-/// The width of the column of times.
+/// The width of the time column.
 const WIDTH: usize = 9;
 
-/// Where the text of a step begins.
+/// The column at which a step's text starts.
 pub const INDENT: usize = WIDTH + 2;
 
 /// A line of a report. The variant decides how a terminal wraps it.
@@ -27,7 +27,7 @@ pub enum Line {
 }
 
 impl Line {
-    /// The line without wrapping.
+    /// Returns the unwrapped text.
     #[must_use]
     pub fn text(&self) -> &str {
         match self {
@@ -36,7 +36,7 @@ impl Line {
         }
     }
 
-    /// The text of each line, for formats that do not wrap.
+    /// Returns the text of each line, for formats that do not wrap.
     #[must_use]
     pub fn texts(lines: &[Self]) -> Vec<String> {
         lines.iter().map(|line| line.text().to_owned()).collect()
@@ -44,35 +44,39 @@ impl Line {
 }
 
 impl Explanation {
-    /// The title, a line for each hint, which says most, and one for each step, at most `most`, which must be at
-    /// least three; then the listing and the command.
+    /// Returns the title, the hints (first, because they are the most useful), the steps, the listing and the command.
+    ///
+    /// The title, hints and steps take at most `max_lines` lines, which must be at least three.
     #[must_use]
-    pub fn lines(&self, most: usize) -> Vec<Line> {
+    pub fn lines(&self, max_lines: usize) -> Vec<Line> {
         let mut now = i64::MIN;
-        let line = |Step { time_us, sentence, .. }: &Step| {
-            // What holds from an earlier time on belongs to the step before.
-            let time_us = time_us.filter(|us| *us >= now);
+        let line = |step: &Step| {
+            // "No node sent it" holds from some time onward. If that time precedes the previous step, showing it would
+            // only confuse. Other steps always need their time, because their sentences omit it.
+            let is_interval = step.claim == Claim::NotSent
+                || matches!(step.fact(), Some(Remark::OtherMessages { .. } | Remark::JournalIncomplete));
+            let time_us = step.time_us.filter(|us| !is_interval || *us >= now);
             now = time_us.unwrap_or(now);
             let at = time_us.map_or_else(String::new, seconds);
-            cut(&format!("{at:>WIDTH$}  {sentence}"), MAX_CHARS)
+            cut(&format!("{at:>WIDTH$}  {}", step.sentence), MAX_CHARS)
         };
         let hint =
             |hint: &Hint| cut(&format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()), MAX_CHARS);
         let mut lines = vec![Line::Title(cut(&format!("{}: {}", self.topic.name(), self.title), MAX_CHARS))];
         lines.extend(self.hints.iter().map(hint).chain(self.steps.iter().map(line)).map(Line::Step));
-        if lines.len() > most {
-            // The conclusion is at the end, so the middle is left out.
-            let ending = lines.split_off(lines.len() - most / 2);
-            let left_out = lines.len() - (most - most / 2 - 1);
-            lines.truncate(most - most / 2 - 1);
+        if lines.len() > max_lines {
+            // The conclusion is at the end, so omit the middle.
+            let ending = lines.split_off(lines.len() - max_lines / 2);
+            let left_out = lines.len() - (max_lines - max_lines / 2 - 1);
+            lines.truncate(max_lines - max_lines / 2 - 1);
             lines.push(Line::Step(format!("{:>WIDTH$}  … {left_out} more steps", "")));
             lines.extend(ending);
         }
         lines.extend(self.listing.iter().map(|line| Line::Step(format!("{:INDENT$}{line}", ""))));
         if let Some(command) = &self.command {
-            lines.extend([Line::Step(format!("{:INDENT$}To see only that:", "")), Line::Command(command.clone())]);
+            lines.extend([Line::Step(format!("{:INDENT$}To reproduce:", "")), Line::Command(command.clone())]);
         }
-        // Sentences contain types, keys and values as nodes wrote them.
+        // Sentences quote types, keys and values from the nodes, which may contain control characters.
         for line in &mut lines {
             if let Line::Title(text) | Line::Step(text) | Line::Command(text) = line {
                 *text = one_line(text).into_owned();
@@ -88,7 +92,15 @@ mod tests {
     use crate::explain::Topic;
 
     #[test]
-    fn a_long_explanation_loses_its_middle() {
+    fn a_step_that_precedes_the_previous_one_keeps_its_time() {
+        let not_sent = Step::of(Claim::NotSent, "never".to_owned()).at(0);
+        let steps = vec![Step::remark("late").at(2_000_000), Step::remark("early").at(1_000_000), not_sent];
+        let lines = Line::texts(&Explanation::new(Topic::Journey, String::new(), steps).lines(12));
+        assert_eq!(lines[1..], ["   2.00 s  late", "   1.00 s  early", "           never"]);
+    }
+
+    #[test]
+    fn the_middle_of_a_long_explanation_is_omitted() {
         let step = |number: i64| Step::remark(format!("step {number}")).at(number * 1_000_000);
         let steps = (1..=20).map(step).collect();
         let explanation = Explanation::new(Topic::Anomaly("lost"), "4 is lost".to_owned(), steps);

@@ -2,30 +2,30 @@
 
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 
-/// The kind of an explanation. In JSON, its [name](Self::name) is the key `anomaly`, beside its fields.
+/// The kind of an explanation. In JSON, its [name](Self::name) is stored under the key `anomaly`, next to its fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Topic {
     /// Nodes exited before the end of the test.
     Crashed,
-    /// A node printed something that is no message, and its later output was ignored.
+    /// A node printed an invalid message, and its later output was ignored.
     Muted,
-    /// An exception kept a live node from answering.
+    /// An exception prevented a running node from replying.
     Silent,
     /// A node logged an exception that had no visible effect.
     Exception,
-    /// Nodes wait for each other.
+    /// Nodes are waiting for each other.
     Waiting,
-    /// A live node stopped sending.
+    /// A running node stopped sending messages.
     Stopped,
     /// A race detector reported a data race.
     DataRace,
-    /// An anomaly that a checker found, by its name in the results.
+    /// An anomaly found by a checker, identified by its name in the results.
     Anomaly(&'static str),
-    /// An echo differs from its request.
+    /// An echo reply differs from its request.
     WrongEcho,
-    /// A final read of a counter is no possible sum.
+    /// A counter's final read is not a possible sum of the adds.
     WrongSum,
-    /// An id was generated more than once.
+    /// An ID was generated more than once.
     DuplicateId,
     /// The history of a register is not linearizable.
     NotLinearizable,
@@ -33,13 +33,13 @@ pub enum Topic {
     Vanished,
     /// An operation failed or timed out.
     NoSuccess,
-    /// The course of a successful operation.
+    /// The trace of a successful operation.
     Operation,
     /// The faults, messages and operations of a node.
     Node,
     /// The path of a value through the cluster.
     Journey,
-    /// The origin of an id that is unique.
+    /// The origin of a unique ID.
     Id,
     /// The latency and the message count of a valid run.
     Cost,
@@ -51,7 +51,7 @@ pub enum Topic {
 }
 
 impl Topic {
-    /// The name in reports and in JSON.
+    /// Returns the name used in reports and in JSON.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -78,13 +78,13 @@ impl Topic {
         }
     }
 
-    /// Whether this is the result of the experiments.
+    /// Returns whether this is the result of the experiments.
     #[must_use]
     pub const fn is_cause(self) -> bool {
         matches!(self, Self::Cause { .. })
     }
 
-    /// Whether nodes crashed, threw an exception or deadlocked. Any other anomaly may be a consequence of that.
+    /// Returns whether nodes crashed, threw an exception or deadlocked, which may have caused any other anomaly.
     #[must_use]
     pub const fn is_node_failure(self) -> bool {
         matches!(self, Self::Crashed | Self::Silent | Self::Exception | Self::Waiting)

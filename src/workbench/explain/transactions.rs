@@ -1,14 +1,14 @@
-//! Explains anomalies of transactions: the simplest cycle first, and for each of its edges the two micro-operations
-//! that make it.
+//! Explains transaction anomalies, starting with the simplest cycle. Each edge of a cycle is shown with the two
+//! micro-operations that create it.
 
 use std::collections::{HashMap, HashSet};
 
 use crate::check::txn::{CycleEdge, REALTIME, RW, ReadFault, TxnCase, TxnReport};
 use crate::edn::Value;
-use crate::explain::bodies::Item;
+use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::Evidence;
-use crate::explain::journey::Subject;
-use crate::explain::remarks::cycle_in_words;
+use crate::explain::journey::TracedValue;
+use crate::explain::remarks::describe_cycle;
 use crate::explain::words::seconds;
 use crate::explain::{Cases, Claim, Explanation, Hint, QuotedOp, Remark, Step, Topic, Transaction, calls, commits};
 use crate::history::{Op, OpKind};
@@ -16,17 +16,17 @@ use crate::network::MessageRecord;
 use crate::quote::cut;
 use crate::workload::Data;
 
-/// The maximum length of a transaction in a sentence.
+/// The maximum number of characters quoted from a transaction.
 const MAX_CHARS: usize = 120;
 
-/// The maximum number of transactions that are named because they wrote something.
+/// The maximum number of writers listed for a cyclic version order.
 const MAX_WRITERS: usize = 4;
 
-/// All cases: the first of each anomaly before the second, and those of fewer transactions before others.
+/// Explains the cases. The first case of every anomaly precedes the second of any, and smaller cases come first.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
     let mut cases: Vec<_> = report.reported_cases().collect();
     cases.retain(|(_, case, _)| !matches!(case, TxnCase::EmptyGraph | TxnCase::Unsearched(_) | TxnCase::Component(_)));
-    // Where a list was read in two orders, that comes before the cycles that rest on one of them.
+    // An incompatible order precedes cycles of the same size, which may depend on one of the two orders.
     cases.sort_by_key(|(_, case, _)| (transactions(case), matches!(case, TxnCase::Cycle(_))));
     let mut counts: HashMap<&str, usize> = HashMap::new();
     let mut place = |name| *counts.entry(name).and_modify(|count| *count += 1).or_default();
@@ -39,7 +39,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
         let named: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.pair(step.op?)).collect();
         let overwritten = calls::about(evidence, &calls, &findings, &named);
         explanation.hints = commits::hints(evidence, &calls, &named);
-        explanation.hints.extend(in_part(evidence, case));
+        explanation.hints.extend(partial_transaction_hint(evidence, case));
         if explanation.hints.is_empty() {
             explanation.steps.extend(overwritten.first().map(|finding| finding.step.clone()));
             explanation.hints = calls::hints(&overwritten);
@@ -48,7 +48,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
     })
 }
 
-/// How many transactions one has to look at.
+/// Returns the number of transactions involved in a case.
 const fn transactions(case: &TxnCase) -> usize {
     match case {
         TxnCase::Cycle(cycle) => cycle.transactions.len(),
@@ -64,11 +64,12 @@ const fn transactions(case: &TxnCase) -> usize {
 }
 
 fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op) -> Step {
-    let (steps, how) = (cut(&op.value.to_json(), MAX_CHARS), if op.kind == OpKind::Fail { ", aborted" } else { "" });
-    Step::of_op(evidence, op, |node, at| format!("{name} ended on {node} at {at}{how}: {steps}"))
+    let (steps, verb) =
+        (cut(&op.value.to_json(), MAX_CHARS), if op.kind == OpKind::Fail { "aborted" } else { "completed" });
+    Step::from_op(evidence, op, |node| format!("{name} {verb} on {node}: {steps}"))
 }
 
-/// The edge of a cycle between two transactions, each with its number.
+/// Describes one edge of a cycle. Each end is a transaction with the number in its label.
 fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> Remark {
     let ops = ends.map(|(_, op)| op);
     let [before, after] = ends.map(|(number, op)| Transaction { number, op: op.index });
@@ -112,7 +113,7 @@ fn explain(
                 steps.insert(count, Remark::Cycle { length: count }.step());
                 lost
             }
-            None => format!("{}: {meaning}", cycle_in_words(count)),
+            None => format!("{}: {meaning}", describe_cycle(count)),
         }
     } else {
         let transactions = match case {
@@ -133,7 +134,7 @@ fn explain(
         let mut seen = HashSet::new();
         let named: Vec<&Op> = transactions.into_iter().filter(|op: &&Op| seen.insert(op.index)).collect();
         let quote = |op: &&Op| QuotedOp { op: op.index, value: cut(&op.value.to_json(), MAX_CHARS) };
-        // The first line has the transactions for all lines.
+        // Only the first line carries the quoted transactions.
         let mut quoted: Vec<_> = named.iter().map(quote).collect();
         let line =
             |line: &String| Remark::CheckerLine { transactions: std::mem::take(&mut quoted), words: line.clone() };
@@ -146,7 +147,7 @@ fn explain(
     Explanation::new(Topic::Anomaly(anomaly), title, steps)
 }
 
-/// The reads of a case that missed a value, or saw one that they must not see: the transaction, the key and the value.
+/// Returns the transaction, key and value of each read in a case that missed a value or saw a forbidden one.
 fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
     if let TxnCase::Cycle(cycle) = case {
         let missed = cycle.transactions.iter().zip(&cycle.edges).filter(|(_, edge)| edge.label == RW);
@@ -159,8 +160,8 @@ fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
     }
 }
 
-/// How another node told a reader's node of a write that its transaction overwrote.
-fn in_part(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
+/// Returns a hint if the reader's node received an intermediate write of a transaction from another node.
+fn partial_transaction_hint(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
     let TxnCase::Read { fault: ReadFault::Dirty { writer, .. }, .. } = case else { return None };
     let (reader, key, seen) = reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
     let (node, (_, last)) = (evidence.node_of(reader), writes(writer).filter(|(at, _)| *at == key).last()?);
@@ -173,24 +174,23 @@ fn in_part(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
     is_partial.then_some(Hint::PartOfTransaction { node, key, seen, seen_message: first, last, last_message: next })
 }
 
-/// When another node gave that of a reader the value that it missed, or should not have seen.
+/// Returns a step for when the reader's node received the value that the reader missed or should not have seen.
 fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Option<Step> {
     let node = evidence.node_of(reader);
-    let (at, passage) = subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;
-    let (us, MessageRecord { id, src, .. }) = (evidence.us(at), passage);
+    let (at, record) = subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;
+    let (us, MessageRecord { id, src, .. }) = (evidence.us(at), record);
     let sentence = format!(
-        "{node} was first given {} of key {} at {}, by {src} ({}, message {id}), {} it answered operation {}.",
+        "{node} first received {} for key {} from {src} ({}, message {id}), {} it replied to operation {}.",
         value.to_json(),
         key.to_json(),
-        seconds(us),
-        passage.kind()?,
+        record.kind()?,
         if us <= reader.time / 1_000 { "before" } else { "after" },
         reader.index
     );
     Some(Step::of(Claim::Had, sentence).at(us).on(node).with([*id]))
 }
 
-/// The elements after which two lists differ, the first of them of each.
+/// Returns the element of each list at the first index where the two differ.
 fn elements_at_fork([one, other]: &[Value; 2]) -> impl Iterator<Item = Value> {
     let elements = |list: &Value| list.items().into_iter().flatten().map(std::borrow::Cow::into_owned).collect();
     let (one, other): (Vec<Value>, Vec<Value>) = (elements(one), elements(other));
@@ -198,13 +198,13 @@ fn elements_at_fork([one, other]: &[Value; 2]) -> impl Iterator<Item = Value> {
     place.map(|place| [one[place].clone(), other[place].clone()]).into_iter().flatten()
 }
 
-/// Where two lists part.
+/// Returns a step that shows where two lists diverge.
 fn fork(lists: &[Value; 2]) -> Option<Step> {
     let mut parted = elements_at_fork(lists).map(|element| element.to_json());
     Some(Remark::Fork { elements: [parted.next()?, parted.next()?] }.step())
 }
 
-/// The micro-operations of an operation: the name of each, its key, and what it read or wrote.
+/// Returns the name, key and value of each micro-operation.
 pub(super) fn parts(op: &Op) -> impl Iterator<Item = [Value; 3]> + use<> {
     let read = |step: &Value| {
         let mut parts = step.items()?.map(std::borrow::Cow::into_owned);
@@ -214,19 +214,19 @@ pub(super) fn parts(op: &Op) -> impl Iterator<Item = [Value; 3]> + use<> {
     steps.into_iter()
 }
 
-/// The first transaction that read this from a key.
+/// Returns the first transaction that read `value` from `key`.
 fn reader<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
     evidence
         .successes()
         .find(|op| parts(op).any(|[f, at, read]| f.as_keyword() == Some("r") && at == *key && read == *value))
 }
 
-/// The transaction that wrote this to a key.
+/// Returns the transaction that wrote `value` to `key`.
 fn writer<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
     evidence.successes().find(|op| writes(op).any(|(at, written)| at == *key && written == *value))
 }
 
-/// An acknowledged append that is in no list that was read from then on.
+/// Returns a title if the edge is due to an acknowledged append that no later read contains.
 fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -> Option<String> {
     let is_list = evidence.setting.workload.descriptor().data == Data::Lists;
     let reason = edge.reason.as_ref().filter(|_| is_list && edge.label == RW && op.kind == OpKind::Ok)?;
@@ -241,28 +241,31 @@ fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -
     let at = seconds(op.time / 1_000);
     lists.all(|has| !has).then(|| {
         format!(
-            "{element}, which {name} had appended to {key} by {at}, is in no later read: an acknowledged write is lost"
+            "an acknowledged write was lost: {name} had appended {element} to key {key} by {at}, \
+             but no later read includes it"
         )
     })
 }
 
-/// The writes of a transaction: key and value.
+/// Returns the key and value of each write in a transaction.
 fn writes(op: &Op) -> impl Iterator<Item = (Value, Value)> {
     parts(op).filter(|[f, ..]| f.as_keyword() != Some("r")).map(|[_, key, value]| (key, value))
 }
 
-pub(super) fn items(op: &Op) -> Vec<Item> {
-    writes(op).map(|(key, value)| Item::keyed(&key, &value)).collect()
+pub(super) fn items(op: &Op) -> Vec<TracedItem> {
+    writes(op).map(|(key, value)| TracedItem::keyed(&key, &value)).collect()
 }
 
-fn subject<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<Subject<'a>> {
-    let is_it = |op: &Op| writes(op).any(|(other, written)| other == *key && written == *value);
-    let adds: Vec<_> = evidence.history.pairs().filter(|(begin, _)| is_it(begin)).collect();
-    Subject::of(evidence, items, &[Item::keyed(key, value)], &[adds]).pop().filter(|subject| !subject.adds.is_empty())
+fn subject<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<TracedValue<'a>> {
+    let is_match = |op: &Op| writes(op).any(|(other, written)| other == *key && written == *value);
+    let adds: Vec<_> = evidence.history.pairs().filter(|(begin, _)| is_match(begin)).collect();
+    TracedValue::of(evidence, items, &[TracedItem::keyed(key, value)], &[adds])
+        .pop()
+        .filter(|subject| !subject.adds.is_empty())
 }
 
-/// How a value that a transaction wrote travelled; `None` if none did.
+/// Traces a value that a transaction wrote. Returns `None` if no transaction wrote it.
 pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Option<Explanation> {
-    let travelled = subject(evidence, key, value)?.travelled(evidence, &value.to_json());
-    Some(Explanation { key: Some(key.to_json()), ..travelled })
+    let explain_path = subject(evidence, key, value)?.explain_path(evidence, &value.to_json());
+    Some(Explanation { key: Some(key.to_json()), ..explain_path })
 }

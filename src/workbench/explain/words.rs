@@ -1,13 +1,13 @@
-//! Times, lists and counts as people read them.
+//! Formats times, lists and counts for use in sentences.
 
 use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
 
-/// The maximum number of names or numbers in a list.
+/// The maximum number of items shown in a list.
 const MAX_LISTED: usize = 6;
 
-/// `1.31 s`, from microseconds of the history.
+/// Formats microseconds as seconds, such as `1.31 s`.
 #[must_use]
 pub fn seconds(us: i64) -> String {
     let hundredths = (us.unsigned_abs() + 5_000) / 10_000;
@@ -15,7 +15,7 @@ pub fn seconds(us: i64) -> String {
     format!("{sign}{}.{:02} s", hundredths / 100, hundredths % 100)
 }
 
-/// `430 ms`, `0.2 ms` or `1.31 s`.
+/// Formats microseconds in a suitable unit, such as `430 ms`, `0.2 ms` or `1.31 s`.
 #[must_use]
 pub fn duration(us: i64) -> String {
     match us {
@@ -25,20 +25,20 @@ pub fn duration(us: i64) -> String {
     }
 }
 
-/// `n0, n1 and n2`, of many the first.
+/// Formats a list such as `n0, n1 and n2`. A long list is truncated.
 pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     let all: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     if all.len() > MAX_LISTED {
         return format!("{} and {} more", all[..MAX_LISTED - 1].join(", "), all.len() - MAX_LISTED + 1);
     }
     match all.split_last() {
-        None => "nobody".to_owned(),
+        None => "none".to_owned(),
         Some((only, [])) => only.clone(),
         Some((end, others)) => format!("{} and {end}", others.join(", ")),
     }
 }
 
-/// Some of the nodes, in the order of the cluster: `n0 to n4` if they follow each other, otherwise a [`list`].
+/// A set of nodes in cluster order. It is displayed as `n0 to n4` if they are consecutive, and otherwise as a [`list`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct NodeList {
@@ -56,7 +56,7 @@ impl Display for NodeList {
     }
 }
 
-/// The list of `some` of `all` nodes.
+/// Returns the nodes in `some`, ordered as in `all`.
 #[must_use]
 pub fn of_nodes(some: &[&str], all: &[String]) -> NodeList {
     let mut places: Vec<_> = some.iter().filter_map(|name| all.iter().position(|node| node == name)).collect();
@@ -65,7 +65,7 @@ pub fn of_nodes(some: &[&str], all: &[String]) -> NodeList {
     NodeList { names: places.into_iter().map(|place| all[place].clone()).collect(), is_range }
 }
 
-/// `once`, `twice`, `3 times`
+/// Formats a count as `once`, `twice` or `3 times`.
 #[must_use]
 pub fn times(count: usize) -> String {
     match count {
@@ -75,19 +75,19 @@ pub fn times(count: usize) -> String {
     }
 }
 
-/// `1 message`, `2 messages`
+/// Formats a count with a regular noun, such as `1 message` or `2 messages`.
 #[must_use]
 pub fn counted(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
-/// The subject and verb for a number of messages: `it was`, `both were`, `all 3 were`.
+/// Returns the subject and verb for a number of messages: `It was`, `Both were` or `All 3 were`.
 #[must_use]
-pub fn of_all(count: usize) -> String {
+pub fn subject_and_verb(count: usize) -> String {
     match count {
-        1 => "it was".to_owned(),
-        2 => "both were".to_owned(),
-        _ => format!("all {count} were"),
+        1 => "It was".to_owned(),
+        2 => "Both were".to_owned(),
+        _ => format!("All {count} were"),
     }
 }
 
@@ -102,14 +102,14 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_is_cut() {
+    fn a_long_list_is_truncated() {
         assert_eq!(list(["a", "b", "c"]), "a, b and c");
         assert_eq!(list(1..=9), "1, 2, 3, 4, 5 and 4 more");
         assert_eq!([list(1..=6), list([7])], ["1, 2, 3, 4, 5 and 6", "7"]);
     }
 
     #[test]
-    fn nodes_that_follow_each_other_are_named_by_the_first_and_the_last() {
+    fn consecutive_nodes_are_shown_as_a_range() {
         let all: Vec<_> = (0..25).map(|number| format!("n{number}")).collect();
         let named = |some: &[&str]| of_nodes(some, &all).to_string();
         assert_eq!([named(&["n2", "n0", "n1"]), named(&["n1", "n0"])], ["n0 to n2", "n0 and n1"]);

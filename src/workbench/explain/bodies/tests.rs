@@ -1,11 +1,11 @@
-//! Which places of a body hold values, and which messages carry one.
+//! Tests for inferring value paths and finding the messages that carry a value.
 
 use super::*;
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Time;
 
-fn passages(bodies: &[(u64, &str)]) -> Vec<MessageRecord> {
-    let passage = |(id, (ms, body)): (u64, &(u64, &str))| MessageRecord {
+fn records(bodies: &[(u64, &str)]) -> Vec<MessageRecord> {
+    let record = |(id, (ms, body)): (u64, &(u64, &str))| MessageRecord {
         id,
         src: "n0".into(),
         dest: "n1".into(),
@@ -15,26 +15,31 @@ fn passages(bodies: &[(u64, &str)]) -> Vec<MessageRecord> {
         fates: std::iter::empty().collect(),
         twice: false,
     };
-    (0..).zip(bodies).map(passage).collect()
+    (0..).zip(bodies).map(record).collect()
 }
 
-fn item(key: Option<&str>, value: &str) -> Item {
-    Item { key: key.map(str::to_owned), value: value.to_owned() }
+fn item(key: Option<&str>, value: &str) -> TracedItem {
+    TracedItem { key: key.map(str::to_owned), value: value.to_owned() }
 }
 
-fn found(bodies: &[(u64, &str)], known: &[(Item, u64)], wanted: &Item) -> Vec<usize> {
+fn found(bodies: &[(u64, &str)], known: &[(TracedItem, u64)], wanted: &TracedItem) -> Vec<usize> {
     found_if_given_to("n0", bodies, known, wanted)
 }
 
-fn found_if_given_to(node: &str, bodies: &[(u64, &str)], known: &[(Item, u64)], wanted: &Item) -> Vec<usize> {
-    let passages = passages(bodies);
-    let mut given = Given::default();
+fn found_if_given_to(
+    node: &str,
+    bodies: &[(u64, &str)],
+    known: &[(TracedItem, u64)],
+    wanted: &TracedItem,
+) -> Vec<usize> {
+    let records = records(bodies);
+    let mut given = ClientValues::default();
     for (item, ms) in known {
         given.note(node, item.clone(), ms * 1_000_000);
     }
     let greatest = given.greatest();
-    let paths = ValuePaths::find(Roles::of(WorkloadKind::Kafka), passages.iter(), given, &greatest);
-    paths.carriers(passages.iter(), std::slice::from_ref(wanted)).swap_remove(0)
+    let paths = ValuePaths::find(Roles::of(WorkloadKind::Kafka), records.iter(), given, &greatest);
+    paths.carriers(records.iter(), std::slice::from_ref(wanted)).swap_remove(0)
 }
 
 #[test]
@@ -53,7 +58,7 @@ fn a_value_is_found_in_batches_objects_and_keys_of_any_type() {
 }
 
 #[test]
-fn numbers_of_messages_and_numbers_that_come_before_the_value_are_not_the_value() {
+fn message_ids_and_numbers_sent_before_the_value_do_not_match() {
     let bodies = [
         (1, r#"{"type":"gossip","msg_id":4,"from":4,"round":4,"values":[1]}"#),
         (9, r#"{"type":"gossip","msg_id":5,"from":4,"round":5,"values":[1,4]}"#),
@@ -63,7 +68,7 @@ fn numbers_of_messages_and_numbers_that_come_before_the_value_are_not_the_value(
 }
 
 #[test]
-fn a_count_that_stays_behind_the_values_is_not_a_value() {
+fn a_counter_that_lags_behind_the_values_does_not_match() {
     let texts: Vec<String> = (0..40).map(|n| format!("{{\"type\":\"g\",\"seq\":{},\"v\":[{n}]}}", n / 4)).collect();
     let bodies: Vec<(u64, &str)> = texts.iter().map(|text| (50, &**text)).collect();
     let known: Vec<_> = (0..40).map(|n| (item(None, &n.to_string()), 1)).collect();
@@ -71,7 +76,7 @@ fn a_count_that_stays_behind_the_values_is_not_a_value() {
 }
 
 #[test]
-fn a_count_that_begins_ahead_of_the_values_is_not_a_value_either() {
+fn a_counter_that_starts_ahead_of_the_values_does_not_match() {
     let texts: Vec<_> = (0..400).map(|n| (n, format!("{{\"type\":\"g\",\"seq\":{},\"v\":{n}}}", 1 + n / 4))).collect();
     let bodies: Vec<(u64, &str)> = texts.iter().map(|(ms, text)| (*ms, &**text)).collect();
     let known: Vec<_> = (0..400).map(|n| (item(None, &n.to_string()), n)).collect();
@@ -79,15 +84,15 @@ fn a_count_that_begins_ahead_of_the_values_is_not_a_value_either() {
 }
 
 #[test]
-fn a_number_that_is_written_as_a_string_is_the_same_value() {
+fn a_numeric_string_matches_the_number() {
     let bodies = [(5, r#"{"type":"put","v":{"n":"4"}}"#), (5, r#"{"type":"put","v":{"n":"1"}}"#)];
     let known = [(item(None, "1"), 0), (item(None, "4"), 0)];
-    assert_eq!(found(&bodies, &known, &Item::of(&Value::Int(4))), [0]);
-    assert_eq!(Item::of(&Value::str("4")), Item::of(&Value::Int(4)));
+    assert_eq!(found(&bodies, &known, &TracedItem::of(&Value::Int(4))), [0]);
+    assert_eq!(TracedItem::of(&Value::str("4")), TracedItem::of(&Value::Int(4)));
 }
 
 #[test]
-fn differences_are_no_values_but_an_old_part_of_them_is() {
+fn deltas_do_not_match_but_a_list_of_old_values_does() {
     let known: Vec<_> = (0..40).map(|n| (item(None, &n.to_string()), n)).collect();
     let found = |body: &dyn Fn(u64) -> String| {
         let texts: Vec<String> = (0..40).map(body).collect();
@@ -100,7 +105,7 @@ fn differences_are_no_values_but_an_old_part_of_them_is() {
 }
 
 #[test]
-fn differences_of_a_short_run_are_known_by_what_their_sender_was_never_given() {
+fn deltas_in_a_short_run_are_recognized_because_the_sender_never_received_them() {
     let known: Vec<_> = (0..12).map(|n| (item(None, &n.to_string()), n)).collect();
     let texts: Vec<String> = (0..36).map(|n| format!(r#"{{"type":"delta","plus":{}}}"#, n % 12)).collect();
     let bodies: Vec<(u64, &str)> = (12..).zip(texts.iter().map(|text| &**text)).collect();
@@ -110,7 +115,7 @@ fn differences_of_a_short_run_are_known_by_what_their_sender_was_never_given() {
 }
 
 #[test]
-fn a_value_of_a_key_counts_only_beside_or_below_its_key() {
+fn a_keyed_value_matches_only_next_to_or_under_its_key() {
     let bodies = [
         (5, r#"{"type":"replicate","key":"9","msg":4}"#),
         (5, r#"{"type":"replicate","key":"8","msg":4}"#),
@@ -127,7 +132,7 @@ fn a_value_of_a_key_counts_only_beside_or_below_its_key() {
 }
 
 #[test]
-fn what_the_workload_says_is_an_offset_or_the_number_of_a_message_is_neither_a_value_nor_a_key() {
+fn offsets_and_message_ids_are_neither_values_nor_keys() {
     let bodies = [
         (5, r#"{"type":"send","key":"9","msg":1,"msg_id":2}"#),
         (5, r#"{"type":"send_ok","offset":2,"in_reply_to":9}"#),

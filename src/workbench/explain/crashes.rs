@@ -1,0 +1,148 @@
+//! Explains node crashes. Each cause is reported once, with the affected nodes, the first node's crash output and the
+//! last messages that node received.
+
+use std::collections::HashSet;
+
+use crate::cluster::crash_output::{cause, kind_of_cause};
+use crate::explain::evidence::Evidence;
+use crate::explain::requests::{message_step, reply_to};
+use crate::explain::words::{duration, of_nodes, seconds};
+use crate::explain::{Claim, Explanation, Remark, Step, Topic};
+use crate::network::{Death, Journal, MessageRecord};
+use crate::quote::cut;
+use gossip_gloomers_runtime::time::Time;
+
+/// The maximum number of causes in the one-line summary.
+const MAX_CAUSES: usize = 2;
+
+/// The maximum number of last-received messages listed.
+const MAX_RECEIVED: usize = 3;
+/// The maximum number of bytes quoted from a body.
+const MAX_BODY: usize = 100;
+
+/// A crash is attributed to a message only if it happens within this time after delivery.
+const MAX_CRASH_DELAY_US: i64 = 50_000;
+/// The number of a crashed node's most recent requests that are checked for a missing reply.
+const MAX_REQUESTS: usize = 20;
+
+/// Nodes that crashed for the same reason.
+struct CrashGroup<'a> {
+    first: &'a Death,
+    nodes: Vec<&'a str>,
+}
+
+impl<'a> CrashGroup<'a> {
+    /// Groups the crashes by cause, ordered by the first crash in each group.
+    fn of(journal: &'a Journal) -> Vec<Self> {
+        let kind = |death: &Death| (death.status.clone(), kind_of_cause(&death.wrote));
+        let mut sorted: Vec<_> = journal.deaths().iter().collect();
+        sorted.sort_by_key(|death| death.at);
+        let mut all: Vec<Self> = Vec::new();
+        for death in sorted {
+            match all.iter_mut().find(|deaths| kind(deaths.first) == kind(death)) {
+                Some(deaths) => deaths.nodes.push(&death.node),
+                None => all.push(Self { first: death, nodes: vec![&death.node] }),
+            }
+        }
+        all
+    }
+
+    /// Returns ` at 1.31 s` for one node, or `, starting at 1.31 s` for several.
+    fn when(&self, evidence: &Evidence<'_>) -> String {
+        let first = if self.nodes.len() > 1 { ", starting" } else { "" };
+        format!("{first} at {}", seconds(evidence.us(self.first.at)))
+    }
+
+    /// Lists possible triggers of the first crash: the messages received just before it, and a request without a reply.
+    fn last(&self, evidence: &Evidence<'_>) -> Vec<Step> {
+        let (Death { node, at, .. }, records) = (self.first, evidence.journal.passages());
+        if evidence.truncated_at().is_some_and(|end| end <= evidence.us(*at)) {
+            return Vec::new();
+        }
+        let received = last_received(evidence, node, *at, "Before crashing, it last received");
+        let is_recent =
+            received.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < MAX_CRASH_DELAY_US);
+        let own = records.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it));
+        let asked = own.filter(|it| it.member("in_reply_to").is_none() && it.member("msg_id").is_some());
+        let is_open = |request: &&MessageRecord| {
+            let reply = reply_to(evidence, records, request);
+            let has_failed = |it: &MessageRecord| !it.fates.is_empty() && !it.has_arrived();
+            let is_lost = has_failed(request) || reply.is_some_and(has_failed);
+            is_lost || !is_recent && reply.is_none_or(|it| it.arrivals().all(|came| came > *at))
+        };
+        // If a request was retried, only the last attempt counts.
+        let mut later = HashSet::new();
+        let asked = asked.take(MAX_REQUESTS).filter(|it| later.insert((&it.dest, it.content())));
+        let Some(open) = asked.filter(is_open).last() else { return received };
+        let waited = duration(evidence.us(*at) - evidence.us(open.sent));
+        let open =
+            message_step(evidence, open, &format!(". {node} crashed {waited} after sending it, with no reply yet"));
+        std::iter::once(open).chain(received.into_iter().filter(|_| is_recent)).collect()
+    }
+
+    fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
+        let Death { node, status, wrote, .. } = self.first;
+        let nodes = of_nodes(&self.nodes, &evidence.setting.nodes);
+        let title = format!("{nodes} crashed ({status}){}", self.when(evidence));
+        let log = Remark::LogFile { node: node.to_string() }.step();
+        let steps = self::wrote(node, wrote).chain(self.last(evidence)).chain([log]);
+        let steps = steps.map(|step| step.on(node)).collect();
+        let symptom = format!("{status} {}", kind_of_cause(wrote));
+        Explanation { symptom, ..Explanation::new(Topic::Crashed, title, steps) }
+    }
+}
+
+/// Returns an excerpt from a node's stderr as a heading and one step per line.
+pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = Step> {
+    let heading = Remark::Stderr { node: node.to_owned(), is_empty: lines.is_empty() };
+    std::iter::once(heading).chain(lines.iter().map(|line| Remark::StderrLine { line: line.clone() })).map(Remark::step)
+}
+
+/// Returns one explanation for each cause of a crash.
+pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
+    CrashGroup::of(evidence.journal).into_iter().map(|deaths| deaths.explain(evidence))
+}
+
+/// Summarizes the crashes in one line, such as `n0 to n4 crashed, starting at 1.31 s (exit status: 1): KeyError: 'n1'`.
+#[must_use]
+pub fn in_one_line(evidence: &Evidence<'_>) -> String {
+    let (all, nodes) = (CrashGroup::of(evidence.journal), &evidence.setting.nodes);
+    let causes = all.iter().take(MAX_CAUSES).map(|deaths| {
+        let crashed = of_nodes(&deaths.nodes, nodes);
+        let cause = cause(&deaths.first.wrote).map_or_else(String::new, |cause| format!(": {cause}"));
+        format!("{crashed} crashed{} ({}){cause}", deaths.when(evidence), deaths.first.status)
+    });
+    let causes = causes.collect::<Vec<_>>().join("; ");
+    let others: usize = all.iter().skip(MAX_CAUSES).map(|deaths| deaths.nodes.len()).sum();
+    let others = if others > 0 { format!("; {others} more crashed for other reasons") } else { String::new() };
+    let crashed = evidence.journal.deaths().len();
+    let everyone = if crashed == nodes.len() && crashed > 1 { "all nodes are down: " } else { "" };
+    format!("{everyone}{causes}{others}")
+}
+
+/// Lists the messages delivered to a node at the last delivery time up to `end`. All of them are listed because we
+/// cannot tell which one the node read last.
+pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, words: &str) -> Vec<Step> {
+    let received = evidence.journal.passages().iter().filter(|record| &*record.dest == node);
+    let mut received: Vec<_> =
+        received.flat_map(|it| it.arrivals().filter(|at| *at <= end).map(move |at| (at, it))).collect();
+    received.sort_by_key(|(at, record)| (*at, record.id));
+    let first = received.last().map_or(0, |(last, _)| received.partition_point(|(at, _)| at < last));
+    let step = |place: usize| {
+        let (at, record @ MessageRecord { id, src, .. }) = received[place];
+        let mut earlier = received[..place].iter().filter(|(_, other)| other.src == *src);
+        let again = match record.member("in_reply_to") {
+            _ if earlier.clone().any(|(_, other)| other.id == *id) => " for the second time".to_owned(),
+            Some(number) if earlier.any(|(_, it)| it.member("in_reply_to").as_ref() == Some(&number)) => {
+                format!(", a second reply to msg_id {number}")
+            }
+            _ => String::new(),
+        };
+        let (at, (body, bytes)) = (evidence.us(at), record.start_of_body(MAX_BODY));
+        let body = if bytes > MAX_BODY { format!("{} ({bytes} bytes)", cut(&body, MAX_BODY)) } else { body.into() };
+        let words = if place > first { "At the same instant, it received" } else { words };
+        let sentence = format!("{words} {body} from {src} (message {id}){again}.");
+        Step::of(Claim::Had, sentence).at(at).on(node).with([*id])
+    };
+    (first..received.len()).take(MAX_RECEIVED).map(step).collect()
+}
