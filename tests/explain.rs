@@ -1,7 +1,7 @@
-//! Failures are explained step by step, and each claim is borne out by what the run stored.
+//! Tests that failures are explained step by step, and that the run's stored files support every claim.
 //!
-//! The programs are broken on purpose, each in one way, and run in virtual time, so that every time and every number of
-//! a message is known. Where Python is not installed or the system forbids tracing, the tests say so and do nothing.
+//! Each test program has one deliberate bug and runs in virtual time, so all times and message IDs are deterministic.
+//! The tests are skipped with a notice if Python is missing or the system forbids ptrace.
 #![cfg(all(feature = "workbench", target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 
 mod expected;
@@ -16,7 +16,7 @@ mod workloads;
 use oracle::Oracle;
 use run::{Run, is_possible};
 
-/// Checks every explanation of a program on many seeds.
+/// Checks every explanation of a program across many seeds.
 fn claims_hold(program: &str, options: &str, seeds: u64) {
     if !is_possible() {
         return;
@@ -27,5 +27,5 @@ fn claims_hold(program: &str, options: &str, seeds: u64) {
         let oracle = Oracle::of(&run);
         checked += run.explanations(&[]).iter().map(|explanation| oracle.check(explanation)).sum::<usize>();
     }
-    assert!(checked as u64 >= 2 * seeds, "only {checked} claims");
+    assert!(checked as u64 >= 2 * seeds, "only {checked} claims were checked");
 }

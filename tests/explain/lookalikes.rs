@@ -1,4 +1,4 @@
-//! Faults that look like other faults: what is said of each, and what would be false.
+//! Tests bugs that resemble other bugs: each must get the right explanation and not the misleading one.
 
 use serde_json::{Value, json};
 
@@ -8,22 +8,22 @@ use crate::explain::run::{Run, has_part, is_possible};
 const SET: &str = "-w g-set --node-count 2 --rate 20 --time-limit 2";
 const COUNTER: &str = "-w g-counter --node-count 2 --rate 60 --time-limit 2 --latency 20";
 
-/// Runs a fault of `lookalikes.py`, whose explanations must have a part that fits one pattern, and none that fits the
-/// others.
-fn says(fault: &str, options: &str, said: &Value, unsaid: &[Value]) {
+/// Runs a bug from `lookalikes.py`. Some part of the explanations must match `expected`, and no part may match a
+/// pattern in `forbidden`.
+fn assert_explains(fault: &str, options: &str, expected: &Value, forbidden: &[Value]) {
     if !is_possible() {
         return;
     }
     let run = Run::with("lookalikes.py", &format!("{options} --virtual-time -- {fault}"), 1);
     let (oracle, explanations) = (Oracle::of(&run), run.explanations(&[]));
     let has = |pattern: &Value| explanations.iter().any(|it| has_part(it, pattern));
-    assert!(has(said) && !unsaid.iter().any(has), "{}", run.explained(&["--json"]));
+    assert!(has(expected) && !forbidden.iter().any(has), "{}", run.explained(&["--json"]));
     oracle.check(&explanations[0]);
 }
 
 #[test]
-fn nodes_that_sent_a_value_once_each_did_not_give_up() {
-    says(
+fn sending_once_is_not_reported_as_giving_up() {
+    assert_explains(
         "flood",
         "-w g-set --node-count 3 --rate 40 --time-limit 1 --loss 0.5",
         &json!({"type": "no-retry", "count": 2}),
@@ -32,8 +32,8 @@ fn nodes_that_sent_a_value_once_each_did_not_give_up() {
 }
 
 #[test]
-fn a_node_that_had_a_value_and_sent_others_without_it_is_named() {
-    says(
+fn a_node_that_forwards_other_values_but_not_this_one_is_identified() {
+    assert_explains(
         "half",
         "-w g-set --node-count 3 --rate 40 --time-limit 1 --strict",
         &json!({"type": "not-passed-on"}),
@@ -44,12 +44,12 @@ fn a_node_that_had_a_value_and_sent_others_without_it_is_named() {
 #[test]
 fn a_node_can_race_with_itself() {
     let options = "-w g-counter --node-count 1 --concurrency 3 --rate 60 --time-limit 2 --latency 20";
-    says("unlocked", options, &json!({"type": "lost-updates"}), &[json!({"type": "init-races"})]);
+    assert_explains("unlocked", options, &json!({"type": "lost-updates"}), &[json!({"type": "init-races"})]);
 }
 
 #[test]
-fn nobody_knows_that_a_packed_message_lacks_a_value() {
-    says(
+fn a_compressed_message_is_not_claimed_to_omit_a_value() {
+    assert_explains(
         "packed",
         &format!("{SET} --loss 0.5"),
         &json!({"type": "other-messages", "is_visible": true}),
@@ -58,8 +58,8 @@ fn nobody_knows_that_a_packed_message_lacks_a_value() {
 }
 
 #[test]
-fn an_exception_is_told_though_no_client_was_left_waiting() {
-    says(
+fn an_exception_is_reported_even_if_no_client_was_left_waiting() {
+    assert_explains(
         "misspelt",
         SET,
         &json!({"type": "stderr-line", "line": "KeyError: 'elemnet'"}),
@@ -68,8 +68,8 @@ fn an_exception_is_told_though_no_client_was_left_waiting() {
 }
 
 #[test]
-fn a_reader_that_died_of_another_nodes_message_is_told() {
-    says(
+fn a_reader_thread_that_crashed_on_a_peer_message_is_reported() {
+    assert_explains(
         "reader",
         "-w g-set --node-count 2 --rate 2 --time-limit 4",
         &json!({"type": "unanswered-requests", "is_silent": true}),
@@ -78,8 +78,8 @@ fn a_reader_that_died_of_another_nodes_message_is_told() {
 }
 
 #[test]
-fn a_node_that_only_answers_has_stopped() {
-    says(
+fn a_node_that_only_replies_is_reported_as_stopped() {
+    assert_explains(
         "blocked",
         SET,
         &json!({"anomaly": "stopped", "steps": [{"claim": "sent", "node": "n0"}]}),
@@ -88,8 +88,8 @@ fn a_node_that_only_answers_has_stopped() {
 }
 
 #[test]
-fn a_node_that_does_not_even_answer_hangs() {
-    says(
+fn a_node_that_does_not_even_reply_is_reported_as_hanging() {
+    assert_explains(
         "hangs",
         SET,
         &json!({"anomaly": "stopped", "steps": [{"claim": "had", "node": "n1"}, {}, {}]}),
@@ -98,8 +98,8 @@ fn a_node_that_does_not_even_answer_hangs() {
 }
 
 #[test]
-fn nodes_that_ask_again_still_wait_for_each_other() {
-    says(
+fn a_deadlock_is_detected_despite_retries() {
+    assert_explains(
         "insists",
         SET,
         &json!({"anomaly": "waiting", "steps": [{"node": "n0", "to": "n1"}, {"node": "n1", "to": "n0"}, {}]}),
@@ -108,8 +108,8 @@ fn nodes_that_ask_again_still_wait_for_each_other() {
 }
 
 #[test]
-fn a_register_that_falls_is_named() {
-    says(
+fn a_decreasing_counter_gets_a_hint() {
+    assert_explains(
         "falls",
         COUNTER,
         &json!({"type": "falling-counter"}),
@@ -118,14 +118,14 @@ fn a_register_that_falls_is_named() {
 }
 
 #[test]
-fn a_failed_cas_is_blamed_only_for_what_is_missing() {
-    says("careless", COUNTER, &json!({"type": "adds-after-failed-cas"}), &[]);
-    says("pending", COUNTER, &json!({"anomaly": "wrong sum"}), &[json!({"type": "adds-after-failed-cas"})]);
+fn a_failed_cas_is_blamed_only_if_it_explains_the_shortfall() {
+    assert_explains("careless", COUNTER, &json!({"type": "adds-after-failed-cas"}), &[]);
+    assert_explains("pending", COUNTER, &json!({"anomaly": "wrong sum"}), &[json!({"type": "adds-after-failed-cas"})]);
 }
 
 #[test]
-fn a_race_for_another_key_is_not_blamed_for_a_sum() {
-    says(
+fn a_race_on_another_key_is_not_blamed_for_a_wrong_sum() {
+    assert_explains(
         "nonce",
         COUNTER,
         &json!({"anomaly": "wrong sum"}),
@@ -134,8 +134,8 @@ fn a_race_for_another_key_is_not_blamed_for_a_sum() {
 }
 
 #[test]
-fn what_ids_are_made_of_is_not_guessed() {
-    says(
+fn the_id_scheme_is_not_guessed() {
+    assert_explains(
         "wraps",
         "-w unique-ids --node-count 1 --rate 20 --time-limit 1",
         &json!({"anomaly": "duplicate id"}),
@@ -144,15 +144,15 @@ fn what_ids_are_made_of_is_not_guessed() {
 }
 
 #[test]
-fn the_only_node_with_registers_is_no_stale_replica() {
+fn the_only_node_that_stores_registers_is_not_a_stale_replica() {
     let options = "-w lin-kv --node-count 2 --concurrency 2n --rate 40 --time-limit 2 --latency 5";
-    says("leader", options, &json!({"anomaly": "not linearizable"}), &[json!({"type": "stale-replica"})]);
+    assert_explains("leader", options, &json!({"anomaly": "not linearizable"}), &[json!({"type": "stale-replica"})]);
 }
 
 #[test]
-fn a_message_that_was_polled_at_another_offset_was_polled() {
+fn an_entry_polled_at_another_offset_counts_as_polled() {
     let options = "-w kafka --node-count 1 --concurrency 2n --rate 10 --time-limit 1";
-    says(
+    assert_explains(
         "offsets",
         options,
         &json!({"type": "not-polled", "value": "1", "offset": 1}),
@@ -161,9 +161,9 @@ fn a_message_that_was_polled_at_another_offset_was_polled() {
 }
 
 #[test]
-fn an_exception_comes_before_the_experiments() {
+fn an_exception_is_printed_before_the_experiments() {
     if is_possible() {
-        let run = Run::proven("lookalikes.py", &format!("{SET} --virtual-time -- misspelt"), 1, 20);
+        let run = Run::with_experiments("lookalikes.py", &format!("{SET} --virtual-time -- misspelt"), 1, 20);
         let cause = run.explanations(&[]).pop().filter(|it| it["anomaly"] == "cause").expect("a cause");
         let (before, _) = run.printed.split_once(cause["title"].as_str().expect("a title")).expect(&run.printed);
         assert!(before.contains("KeyError: 'elemnet'"), "{before}");
@@ -171,8 +171,8 @@ fn an_exception_comes_before_the_experiments() {
 }
 
 #[test]
-fn a_poll_that_is_numbered_from_zero_begins_too_early() {
-    says(
+fn a_poll_renumbered_from_zero_starts_too_early() {
+    assert_explains(
         "slices",
         "-w kafka --node-count 1 --rate 100 --time-limit 2",
         &json!({"type": "offsets-too-early"}),
@@ -181,6 +181,11 @@ fn a_poll_that_is_numbered_from_zero_begins_too_early() {
 }
 
 #[test]
-fn a_key_that_vanishes_is_told_with_the_write_before() {
-    says("falsy", "-w lin-kv --node-count 1 --rate 40 --time-limit 3 --strict", &json!({"anomaly": "vanished"}), &[]);
+fn a_vanished_key_is_shown_with_the_preceding_write() {
+    assert_explains(
+        "falsy",
+        "-w lin-kv --node-count 1 --rate 40 --time-limit 3 --strict",
+        &json!({"anomaly": "vanished"}),
+        &[],
+    );
 }

@@ -1,4 +1,4 @@
-//! Common mistakes: a hint names each, no other is given, and the oracle checks all that is said.
+//! Tests that each common bug gets its own hint and no others, and that the oracle confirms every claim.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +15,9 @@ const LOG: &str =
 const REGISTER: &str = "-w lin-kv --node-count 1 --concurrency 2n --rate 100 --time-limit 2";
 const LISTS: &str = "-w txn-list-append --node-count 2 --rate 40 --time-limit 2 --key-count 2 --latency 20";
 
-/// Runs a mistake of `mistakes.py`. The first hint of the type of `fact` must fit that pattern, and the only other
-/// hints are of the types `others`.
-fn is_named(mistake: &str, options: &str, fact: &Value, others: &[&str]) {
+/// Runs a bug from `mistakes.py`. The first hint with the same type as `fact` must match it, and all other hints must
+/// have a type in `others`.
+fn assert_hint(mistake: &str, options: &str, fact: &Value, others: &[&str]) {
     if !is_possible() {
         return;
     }
@@ -27,7 +27,7 @@ fn is_named(mistake: &str, options: &str, fact: &Value, others: &[&str]) {
     let given: BTreeSet<_> = explanations.iter().flat_map(hints).collect();
     assert_eq!(given, others.iter().copied().chain([name]).collect(), "{}", run.printed);
     let with_place = |it| Some((it, hints(it).iter().position(|other| *other == name)?));
-    let (first, place) = explanations.iter().find_map(with_place).expect("it is given");
+    let (first, place) = explanations.iter().find_map(with_place).expect("the hint is present");
     assert_fits(&first["hints"][place]["fact"], fact);
     assert_expected(&format!("mistake-{name}"), std::slice::from_ref(first));
     oracle.check(first);
@@ -38,9 +38,9 @@ fn is_named(mistake: &str, options: &str, fact: &Value, others: &[&str]) {
 }
 
 #[test]
-fn ids_without_a_separator_are_taken_apart() {
+fn ids_without_a_separator_get_a_hint() {
     let options = "-w unique-ids --node-count 12 --rate 200 --time-limit 2";
-    is_named(
+    assert_hint(
         "joined",
         options,
         &json!({"type": "id-without-separator", "splits": [{"node": "n11"}, {"node": "n1", "rest": "11"}]}),
@@ -49,8 +49,8 @@ fn ids_without_a_separator_are_taken_apart() {
 }
 
 #[test]
-fn ids_that_go_up_with_the_time_are_from_a_clock() {
-    is_named(
+fn clock_based_ids_get_a_hint() {
+    assert_hint(
         "seconds",
         "-w unique-ids --node-count 1 --time-limit 5",
         &json!({"type": "ids-from-clock", "per_second": 1}),
@@ -59,14 +59,14 @@ fn ids_that_go_up_with_the_time_are_from_a_clock() {
 }
 
 #[test]
-fn an_id_that_was_given_after_a_failed_cas_is_named() {
+fn an_id_returned_after_a_failed_cas_gets_a_hint() {
     let options = "-w unique-ids --node-count 3 --rate 50 --time-limit 1 --latency 20";
-    is_named("taken", options, &json!({"type": "id-after-failed-cas"}), &[]);
+    assert_hint("taken", options, &json!({"type": "id-after-failed-cas"}), &[]);
 }
 
 #[test]
-fn ids_in_no_order_from_a_small_range_were_drawn() {
-    is_named(
+fn random_ids_from_a_small_range_get_a_hint() {
+    assert_hint(
         "dice",
         "-w unique-ids --node-count 2 --rate 100 --time-limit 2",
         &json!({"type": "ids-from-small-range"}),
@@ -75,14 +75,14 @@ fn ids_in_no_order_from_a_small_range_were_drawn() {
 }
 
 #[test]
-fn a_node_that_repeats_other_messages_is_not_said_to_lack_retries() {
+fn a_node_that_retries_other_messages_does_not_get_the_no_retry_hint() {
     let options = "-w g-set --node-count 3 --rate 20 --time-limit 4 --loss 0.4 --strict";
-    is_named("any_answer", options, &json!({"type": "retries-ended-early", "answer": {}}), &["gave-up"]);
+    assert_hint("any_answer", options, &json!({"type": "retries-ended-early", "answer": {}}), &["gave-up"]);
 }
 
 #[test]
-fn sets_that_are_no_larger_are_seen_to_be_ignored() {
-    is_named(
+fn ignoring_smaller_sets_gets_a_hint() {
+    assert_hint(
         "larger",
         &SET.replace("2 --latency", "4 --latency"),
         &json!({"type": "smaller-sets-ignored", "largest_size": 10}),
@@ -91,20 +91,20 @@ fn sets_that_are_no_larger_are_seen_to_be_ignored() {
 }
 
 #[test]
-fn a_missing_key_that_a_node_relied_on_is_a_stale_answer() {
+fn relying_on_a_stale_missing_key_gets_a_hint() {
     let options = "-w txn-list-append --node-count 1 --rate 20 --time-limit 2 --key-count 2";
-    is_named("thunks", options, &json!({"type": "stale-missing-keys"}), &[]);
+    assert_hint("thunks", options, &json!({"type": "stale-missing-keys"}), &[]);
 }
 
 #[test]
-fn a_replica_that_kept_an_earlier_write_of_a_transaction_is_named() {
+fn a_replica_that_kept_an_intermediate_write_gets_a_hint() {
     let options = "-w txn-rw-register --node-count 2 --rate 40 --time-limit 2 --consistency-models read-committed";
-    is_named("first_write", options, &json!({"type": "part-of-transaction"}), &[]);
+    assert_hint("first_write", options, &json!({"type": "part-of-transaction"}), &[]);
 }
 
 #[test]
-fn a_node_that_ended_long_after_its_last_message_is_shown_with_what_it_waited_for() {
-    says(
+fn a_delayed_crash_is_shown_with_the_outstanding_request() {
+    assert_explains(
         "impatient",
         "-w g-counter --node-count 1 --rate 1 --latency 500",
         &json!({"claim": "sent", "node": "n0", "to": "lin-kv"}),
@@ -113,34 +113,34 @@ fn a_node_that_ended_long_after_its_last_message_is_shown_with_what_it_waited_fo
 }
 
 #[test]
-fn a_zero_that_alone_is_missing_is_named() {
-    is_named("zero", SET, &json!({"type": "only-zero-lost"}), &[]);
+fn losing_only_zero_gets_a_hint() {
+    assert_hint("zero", SET, &json!({"type": "only-zero-lost"}), &[]);
 }
 
 #[test]
-fn a_neighbor_that_is_told_nothing_is_named() {
+fn a_skipped_neighbor_gets_a_hint() {
     let options = "-w broadcast --node-count 3 --topology line --time-limit 2 --strict";
-    is_named("last_neighbour", options, &json!({"type": "neighbor-left-out", "copies": {"n2": 2}}), &[]);
+    assert_hint("last_neighbour", options, &json!({"type": "neighbor-left-out", "copies": {"n2": 2}}), &[]);
 }
 
 #[test]
-fn values_that_came_between_a_batch_and_its_answer_are_dropped_with_it() {
-    is_named("clears", SET, &json!({"type": "dropped-with-answer"}), &["not-passed-on"]);
+fn unsent_values_cleared_by_a_reply_get_a_hint() {
+    assert_hint("clears", SET, &json!({"type": "dropped-with-answer"}), &["not-passed-on"]);
 }
 
 #[test]
-fn adds_that_came_during_a_flush_are_what_is_missing() {
-    is_named("flush", COUNTER, &json!({"type": "adds-during-flush"}), &[]);
+fn adds_lost_during_a_flush_get_a_hint() {
+    assert_hint("flush", COUNTER, &json!({"type": "adds-during-flush"}), &[]);
 }
 
 #[test]
-fn an_add_with_two_successful_cas_was_added_twice() {
-    is_named("again", COUNTER, &json!({"type": "added-twice"}), &[]);
+fn an_add_applied_twice_gets_a_hint() {
+    assert_hint("again", COUNTER, &json!({"type": "added-twice"}), &[]);
 }
 
 #[test]
-fn reads_that_are_the_sum_of_some_adds_are_called_so() {
-    is_named(
+fn miscounted_adds_get_a_hint() {
+    assert_hint(
         "unsigned",
         "-w pn-counter --node-count 1 --time-limit 4",
         &json!({"type": "weighted-sum", "weight": "non-negative"}),
@@ -149,29 +149,29 @@ fn reads_that_are_the_sum_of_some_adds_are_called_so() {
 }
 
 #[test]
-fn reads_that_lack_the_adds_before_a_kill_are_called_so() {
+fn adds_lost_in_a_kill_get_a_hint() {
     let options = "-w g-counter --node-count 1 --rate 20 --time-limit 12 --nemesis kill --nemesis-interval 2";
-    is_named("unsigned", options, &json!({"type": "sum-since-kill"}), &[]);
+    assert_hint("unsigned", options, &json!({"type": "sum-since-kill"}), &[]);
 }
 
 #[test]
-fn a_node_that_took_a_part_of_a_batch_comes_before_those_that_it_did_not_tell() {
-    is_named("stops", SET, &json!({"type": "part-of-batch"}), &[]);
+fn a_node_that_kept_part_of_a_batch_is_blamed_before_its_peers() {
+    assert_hint("stops", SET, &json!({"type": "part-of-batch"}), &[]);
 }
 
 #[test]
-fn nodes_that_forward_some_sends_and_decide_the_same_log_alone_both_own_it() {
+fn a_log_with_two_owners_gets_a_hint() {
     let options = "-w kafka --node-count 2 --rate 40 --time-limit 1 --key-count 4 --latency 10";
-    is_named("owners", options, &json!({"type": "two-owners"}), &[]);
+    assert_hint("owners", options, &json!({"type": "two-owners"}), &[]);
 }
 
 #[test]
-fn a_cas_that_succeeded_without_a_key_is_named_with_its_call() {
-    is_named("creates", REGISTER, &json!({"type": "cas-created-key", "call": {"service": "lin-kv"}}), &[]);
+fn a_cas_that_created_its_key_gets_a_hint_with_the_service_call() {
+    assert_hint("creates", REGISTER, &json!({"type": "cas-created-key", "call": {"service": "lin-kv"}}), &[]);
 }
 
 #[test]
-fn a_rule_that_fits_the_final_reads_by_chance_is_not_named() {
+fn a_formula_that_matches_the_final_reads_by_chance_is_not_reported() {
     if is_possible() {
         let run =
             Run::of("counter_race.py", "-w g-counter --node-count 3 --rate 20 --time-limit 4 --latency 20", 1_002);
@@ -180,8 +180,8 @@ fn a_rule_that_fits_the_final_reads_by_chance_is_not_named() {
 }
 
 #[test]
-fn a_write_of_the_same_value_does_not_make_seq_kv_current() {
-    is_named(
+fn a_no_op_write_to_seq_kv_gets_a_hint() {
+    assert_hint(
         "same_write",
         "-w g-counter --node-count 3 --rate 20 --time-limit 2",
         &json!({"type": "write-of-same-value"}),
@@ -189,45 +189,45 @@ fn a_write_of_the_same_value_does_not_make_seq_kv_current() {
     );
 }
 
-/// The first explanation of a mistake has a part that fits one pattern, and no explanation has one that fits the other.
-fn says(mistake: &str, options: &str, said: &Value, unsaid: &Value) {
+/// Asserts that part of the first explanation matches `expected`, and that no explanation matches `forbidden`.
+fn assert_explains(mistake: &str, options: &str, expected: &Value, forbidden: &Value) {
     if is_possible() {
         let run = Run::with("mistakes.py", &format!("{options} --virtual-time -- {mistake}"), 1);
         let all = run.explanations(&[]);
-        assert!(has_part(&all[0], said) && !all.iter().any(|it| has_part(it, unsaid)), "{}", run.explained(&[]));
+        assert!(has_part(&all[0], expected) && !all.iter().any(|it| has_part(it, forbidden)), "{}", run.explained(&[]));
         Oracle::of(&run).check(&all[0]);
     }
 }
 
 #[test]
-fn what_only_looks_like_a_known_mistake_is_not_called_so() {
+fn bugs_that_only_resemble_a_common_bug_do_not_get_its_hint() {
     let kills = "--node-count 1 --rate 20 --time-limit 12 --nemesis kill --nemesis-interval 2";
-    says(
+    assert_explains(
         "dice",
         &format!("-w unique-ids {kills}"),
         &json!({"type": "ids-from-small-range"}),
         &json!({"type": "ids-repeat-after-restart"}),
     );
-    says(
+    assert_explains(
         "counts",
         "-w unique-ids --nodes a,b --time-limit 2",
         &json!({"type": "same-ids-on-each-node"}),
         &json!({"type": "id-without-separator"}),
     );
-    says("forwards", SET, &json!({"type": "not-killed"}), &json!({"type": "value-replaced"}));
-    says(
+    assert_explains("forwards", SET, &json!({"type": "not-killed"}), &json!({"type": "value-replaced"}));
+    assert_explains(
         "nothing",
         &COUNTER.replace("40", "5"),
         &json!({"anomaly": "wrong sum"}),
         &json!({"type": "adds-during-flush"}),
     );
-    says(
+    assert_explains(
         "nothing",
         &format!("-w g-counter {kills}"),
         &json!({"anomaly": "wrong sum"}),
         &json!({"type": "sum-since-kill"}),
     );
-    says(
+    assert_explains(
         "insists",
         "-w g-set --node-count 2 --rate 20 --loss 0.2",
         &json!({"claim": "had"}),
@@ -236,8 +236,8 @@ fn what_only_looks_like_a_known_mistake_is_not_called_so() {
 }
 
 #[test]
-fn a_write_that_was_refused_without_a_word_to_anybody_is_not_blamed() {
-    says(
+fn a_write_rejected_without_contacting_other_servers_is_not_blamed() {
+    assert_explains(
         "cut_off",
         "-w lin-kv --node-count 2 --concurrency 2n --rate 100 --time-limit 4",
         &json!({"anomaly": "not linearizable"}),
@@ -246,7 +246,7 @@ fn a_write_that_was_refused_without_a_word_to_anybody_is_not_blamed() {
 }
 
 #[test]
-fn a_node_that_hangs_is_shown_with_the_last_request_that_it_answered() {
+fn a_hanging_node_is_shown_with_the_last_request_it_replied_to() {
     if is_possible() {
         let run =
             Run::with("mistakes.py", "-w g-counter --node-count 1 --time-limit 15 --virtual-time -- keeps_lock", 1);
@@ -261,63 +261,63 @@ fn a_node_that_hangs_is_shown_with_the_last_request_that_it_answered() {
 }
 
 #[test]
-fn offsets_in_the_order_of_texts_are_called_so() {
+fn offsets_sorted_as_strings_get_a_hint() {
     let options = "-w kafka --node-count 1 --rate 100 --time-limit 2 --key-count 1";
-    is_named("as_text", options, &json!({"type": "offsets-out-of-order", "is_sorted_as_text": true}), &[]);
+    assert_hint("as_text", options, &json!({"type": "offsets-out-of-order", "is_sorted_as_text": true}), &[]);
 }
 
 #[test]
-fn a_poll_that_passes_a_message_under_way_crosses_a_gap() {
-    is_named("gap", LOG, &json!({"type": "poll-across-gap"}), &[]);
+fn a_poll_that_skips_a_pending_send_gets_a_hint() {
+    assert_hint("gap", LOG, &json!({"type": "poll-across-gap"}), &[]);
 }
 
 #[test]
-fn a_value_from_which_every_cas_succeeds_is_named() {
-    is_named("unchecked", REGISTER, &json!({"type": "cas-from-value-never-refused", "from": "0"}), &[]);
+fn a_cas_that_always_succeeds_from_one_value_gets_a_hint() {
+    assert_hint("unchecked", REGISTER, &json!({"type": "cas-from-value-never-refused", "from": "0"}), &[]);
 }
 
 #[test]
-fn a_definite_error_for_a_write_that_happened_comes_first() {
-    is_named("denies", REGISTER, &json!({"type": "false-definite-error", "error": "temporarily-unavailable"}), &[]);
+fn a_definite_error_for_an_applied_write_is_the_first_hint() {
+    assert_hint("denies", REGISTER, &json!({"type": "false-definite-error", "error": "temporarily-unavailable"}), &[]);
 }
 
 #[test]
-fn an_answer_with_the_reads_of_a_failed_attempt_is_named() {
-    is_named("first_reads", LISTS, &json!({"type": "reads-of-earlier-attempt"}), &[]);
+fn reads_reused_from_a_failed_attempt_get_a_hint() {
+    assert_hint("first_reads", LISTS, &json!({"type": "reads-of-earlier-attempt"}), &[]);
 }
 
 #[test]
-fn a_transaction_whose_cas_failed_was_never_stored() {
-    is_named("careless", LISTS, &json!({"type": "value-never-stored"}), &[]);
+fn a_transaction_acknowledged_after_a_failed_cas_gets_a_hint() {
+    assert_hint("careless", LISTS, &json!({"type": "value-never-stored"}), &[]);
 }
 
 #[test]
-fn transactions_that_are_stored_key_by_key_interleave() {
-    is_named("key_by_key", LISTS, &json!({"type": "key-by-key"}), &[]);
+fn non_atomic_key_access_gets_a_hint() {
+    assert_hint("key_by_key", LISTS, &json!({"type": "key-by-key"}), &[]);
 }
 
 #[test]
-fn what_an_aborted_transaction_had_stored_is_shown() {
+fn a_write_left_by_an_aborted_transaction_gets_a_hint() {
     let options = format!("{LISTS} --consistency-models read-committed");
-    is_named("aborts", &options, &json!({"type": "written-before-abort"}), &["key-by-key"]);
+    assert_hint("aborts", &options, &json!({"type": "written-before-abort"}), &["key-by-key"]);
 }
 
 #[test]
-fn every_report_has_the_cause_and_the_drawing_of_the_anomaly_once() {
+fn every_report_shows_the_cause_and_the_diagram_once() {
     if !is_possible() {
         return;
     }
     let options = format!("{REGISTER} --junit store/run.xml --markdown store/run.md --virtual-time -- unchecked");
-    let run = Run::proven("mistakes.py", &options, 1, 20);
+    let run = Run::with_experiments("mistakes.py", &options, 1, 20);
     let files = ["../../run.xml", "../../run.md", "report.html"];
     let files = files.map(|name| std::fs::read_to_string(run.file(name)).expect(name));
     let all = run.explanations(&[]);
     let texts = [&all[0]["hints"][0]["sentence"], &all[all.len() - 1]["title"]].map(|it| it.as_str().expect("text"));
     let [hint, cause] = texts.map(|text| run.printed.find(text));
     assert_fits(&all[all.len() - 1], &json!({"anomaly": "cause", "needs_no_fault": true}));
-    assert!(hint.is_some() && hint < cause, "a hint says more than a smaller test: {}", run.printed);
-    let drawn = run.printed.lines().find(|line| line.ends_with('✗')).expect(&run.printed).trim();
+    assert!(hint.is_some() && hint < cause, "the hint must precede the minimal test: {}", run.printed);
+    let diagram = run.printed.lines().find(|line| line.ends_with('✗')).expect(&run.printed).trim();
     for report in [&run.printed, &run.explained(&[])].into_iter().chain(&files) {
-        assert!(report.contains(texts[1]) && report.matches(drawn).count() == 1, "{report}");
+        assert!(report.contains(texts[1]) && report.matches(diagram).count() == 1, "{report}");
     }
 }

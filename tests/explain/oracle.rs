@@ -1,6 +1,6 @@
-//! Checks each claim of an explanation against the stored history and the stored messages, in the plainest way: it
-//! reads the files by itself, and knows by itself where values stand in bodies. It looks at claims and
-//! facts, never at sentences.
+//! Checks each claim in an explanation against the stored history and messages, as simply as possible. The oracle
+//! parses the files and finds values in message bodies independently of the code under test. It checks only claims and
+//! facts, never sentences.
 
 mod bodies;
 mod cost;
@@ -21,7 +21,7 @@ use serde_json::Value;
 use crate::explain::run::Run;
 use bodies::Wanted;
 use facts::{Context, Fields as _, fates};
-use remarks::COMMENTS;
+use remarks::UNCHECKABLE;
 
 /// A line of the history.
 struct Op {
@@ -50,11 +50,11 @@ pub(crate) struct Oracle {
     zero_ns: i64,
     messages: Vec<Value>,
     ops: Vec<Op>,
-    /// What each node wrote to stderr.
+    /// Each node's stderr output.
     logs: HashMap<String, String>,
 }
 
-/// What follows `:key` on a line of EDN, up to the next key.
+/// Returns the text between `:key` and the next key on a line of EDN.
 fn field(line: &str, key: &str) -> String {
     let start = line.find(&format!(":{key} ")).unwrap_or_else(|| panic!("no :{key} in {line}")) + key.len() + 2;
     let keys = ["index", "time", "type", "process", "f", "value", "error", "final?", "exception"];
@@ -63,7 +63,7 @@ fn field(line: &str, key: &str) -> String {
     line[start..start + end].to_owned()
 }
 
-/// The JSON pointers to the strings and numbers in a value.
+/// Returns the JSON pointers to all strings and numbers in a value.
 fn leaves(value: &Value, path: String) -> Vec<String> {
     match value {
         Value::Object(members) => members.iter().flat_map(|(name, it)| leaves(it, format!("{path}/{name}"))).collect(),
@@ -143,7 +143,7 @@ impl Oracle {
         bodies::carries(&self.workload, message, wanted)
     }
 
-    /// Whether a name is that of a node or a service.
+    /// Returns whether a name belongs to a node or a service.
     fn is_server(&self, name: &Value) -> bool {
         let name = name.as_str().expect("a name");
         self.nodes.iter().any(|node| node == name) || !name.starts_with('c')
@@ -153,7 +153,7 @@ impl Oracle {
         self.messages.iter().filter(|message| self.is_server(&message["src"]) && self.is_server(&message["dest"]))
     }
 
-    /// The operations of clients that ended, each with its beginning.
+    /// Returns the invocation and completion of each completed client operation.
     fn pairs(&self) -> impl Iterator<Item = (&Op, &Op)> {
         let ended = self.ops.iter().enumerate().filter(|(_, op)| op.process.is_some() && op.kind != "invoke");
         ended.filter_map(|(place, end)| {
@@ -162,7 +162,7 @@ impl Oracle {
         })
     }
 
-    /// Checks every step and every hint of an explanation; returns how many claims were checked.
+    /// Checks every step and hint of an explanation, and returns the number of claims checked.
     pub(crate) fn check(&self, explanation: &Value) -> usize {
         let value = explanation["value"].as_str().map(|text| serde_json::from_str::<Value>(text).expect("JSON"));
         let key = explanation["key"].as_str().map(str::to_owned);
@@ -176,7 +176,7 @@ impl Oracle {
         hints.len() + (0..steps.len()).filter(|place| self.holds(&steps[*place], &context(*place))).count()
     }
 
-    /// Tests the oracle: it must reject the hints of an explanation after a change of any string or number in them.
+    /// Tests the oracle itself: changing any string or number in a hint must make the oracle reject it.
     pub(crate) fn assert_hints_are_checked_in_full(&self, explanation: &Value) {
         let hints = explanation.list("hints").iter().enumerate();
         for path in hints.flat_map(|(index, hint)| leaves(&hint["fact"], format!("/hints/{index}/fact"))) {
@@ -188,7 +188,7 @@ impl Oracle {
         }
     }
 
-    /// Panics if the claim of a step is wrong; false if it claims nothing.
+    /// Panics if a step's claim is false. Returns false if the step makes no checkable claim.
     fn holds(&self, step: &Value, context: &Context<'_>) -> bool {
         let at = step["time_us"].as_i64();
         let node = step["node"].as_str();
@@ -222,7 +222,7 @@ impl Oracle {
                         fate => {
                             assert_eq!(fates[0][1], fate, "{step}: {message}");
                             if fate == "refused" {
-                                self.assert_cut(message, self.us(&fates[0][0]));
+                                self.assert_partitioned(message, self.us(&fates[0][0]));
                             }
                         }
                     }
@@ -248,15 +248,15 @@ impl Oracle {
                 let is_it = |op: &&Op| op.us == at && ["kill", "pause"].contains(&&*op.f) && op.value.contains(&named);
                 assert!(self.ops.iter().any(|op| is_it(&op)), "{step}");
             }
-            "remark" if COMMENTS.contains(&step["fact"].text("type")) => return false,
+            "remark" if UNCHECKABLE.contains(&step["fact"].text("type")) => return false,
             "remark" => assert_eq!(self.remark_holds(&step["fact"], context), Some(true), "{step}"),
             other => panic!("an unknown claim {other}"),
         }
         true
     }
 
-    /// A partition that makes the receiver of a message refuse its sender was under way.
-    fn assert_cut(&self, message: &Value, us: i64) {
+    /// Asserts that a partition was blocking the message's sender from its receiver at this time.
+    fn assert_partitioned(&self, message: &Value, us: i64) {
         let (src, dest) = (message["src"].as_str().expect("a name"), message["dest"].as_str().expect("a name"));
         let mut nemesis = self.ops.iter().filter(|op| op.process.is_none() && op.us <= us);
         let mut begun = nemesis.clone().filter(|op| op.f.starts_with("start-") && op.value.starts_with("[:isolated"));

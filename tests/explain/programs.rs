@@ -1,5 +1,5 @@
-//! At least three broken programs for each workload: what is said of a run of each, line by line (`expected/`), all the
-//! hints, and each claim on many seeds.
+//! Runs at least three buggy programs per workload. Checks the exact text (`expected/`) and the hints for one run of
+//! each, and checks every claim across many seeds.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,8 +10,8 @@ use crate::explain::expected::{assert_expected, transcript};
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, SOURCES, hints, is_possible};
 
-/// A program, the options of its runs, and the type of every hint that a run with seed 1 gives.
-struct Broken {
+/// A buggy program, its options, and the hint types expected with seed 1.
+struct BuggyProgram {
     name: &'static str,
     program: &'static str,
     options: &'static str,
@@ -23,8 +23,8 @@ const fn broken(
     program: &'static str,
     options: &'static str,
     hints: &'static [&'static str],
-) -> Broken {
-    Broken { name, program, options, hints }
+) -> BuggyProgram {
+    BuggyProgram { name, program, options, hints }
 }
 
 const ECHO: &str = "-w echo --node-count 2 --rate 3 --time-limit 10 --strict";
@@ -57,7 +57,7 @@ const GROWING: &str = "-w broadcast --node-count 3 --rate 30 --time-limit 20 --l
 const STALE: &[&str] = &["stale-replica", "unconfirmed-write"];
 const ALONE: &str = "no-communication";
 const SUM: &str = "sum-of-messages";
-const BROKEN: [Broken; 49] = [
+const BROKEN: [BuggyProgram; 49] = [
     broken("echo-talks", "echo_talks.py", ECHO, &[]),
     broken("echo-previous", "echo_previous.py", ECHO, &[]),
     broken("echo-silent", "echo_silent.py", ECHO, &[]),
@@ -114,8 +114,8 @@ const BROKEN: [Broken; 49] = [
     broken("txn-rw-register-forgets", "rw_forgets.py", ONE_VERSION, &[]),
 ];
 
-/// Calls a function with every index below `count`, on all processors.
-fn on_all_processors(count: usize, act: impl Fn(usize) + Sync) {
+/// Calls a function with every index below `count`, using all CPUs.
+fn in_parallel(count: usize, act: impl Fn(usize) + Sync) {
     let next = AtomicUsize::new(0);
     thread::scope(|scope| {
         for _ in 0..thread::available_parallelism().map_or(1, std::num::NonZero::get) {
@@ -137,8 +137,8 @@ fn each_broken_program_is_explained_line_by_line() {
     if !is_possible() {
         return;
     }
-    on_all_processors(BROKEN.len(), |index| {
-        let Broken { name, program, options, hints: expected_hints } = &BROKEN[index];
+    in_parallel(BROKEN.len(), |index| {
+        let BuggyProgram { name, program, options, hints: expected_hints } = &BROKEN[index];
         let run = Run::of(program, options, 1);
         let explanations = run.explanations(&[]);
         let oracle = Oracle::of(&run);
@@ -154,8 +154,8 @@ fn each_broken_program_is_explained_line_by_line() {
     });
 }
 
-/// `SEEDS=1000 cargo test --release --test workbench many_seeds -- --ignored` checks each claim about so many runs of
-/// each workload, which its programs share.
+/// Checks every claim in `SEEDS` runs per workload, divided among that workload's programs:
+/// `SEEDS=1000 cargo test --release --test workbench many_seeds -- --ignored`
 #[test]
 #[ignore = "takes half an hour"]
 fn claims_hold_on_many_seeds() {
@@ -163,16 +163,16 @@ fn claims_hold_on_many_seeds() {
         return;
     }
     let seeds: usize = env::var("SEEDS").map_or(1_000, |seeds| seeds.parse().expect("SEEDS is a number"));
-    let workload = |broken: &Broken| broken.options.split_whitespace().nth(1);
+    let workload = |broken: &BuggyProgram| broken.options.split_whitespace().nth(1);
     let workloads = BROKEN.chunk_by(|one, next| workload(one) == workload(next));
     let runs = workloads.flat_map(|programs| {
         let run = |index| (&programs[index % programs.len()], 1_000 + (index / programs.len()) as u64);
         (0..seeds).map(run)
     });
-    let runs: Vec<(&Broken, u64)> = runs.collect();
+    let runs: Vec<(&BuggyProgram, u64)> = runs.collect();
     let (checked, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
-    on_all_processors(runs.len(), |index| {
-        let (Broken { name, program, options, .. }, seed) = runs[index];
+    in_parallel(runs.len(), |index| {
+        let (BuggyProgram { name, program, options, .. }, seed) = runs[index];
         let check = || {
             let run = Run::of(program, options, seed);
             let oracle = Oracle::of(&run);
@@ -191,17 +191,17 @@ fn claims_hold_on_many_seeds() {
     assert!(checked >= runs.len(), "only {checked} claims");
 }
 
-/// `SEEDS=1000 cargo test --release --test workbench causes_of_all -- --ignored --nocapture`: every tenth test is of a
-/// broken program, with each in turn.
+/// Every tenth test runs one of the buggy programs, in rotation:
+/// `SEEDS=1000 cargo test --release --test workbench causes_of_all -- --ignored --nocapture`
 #[test]
-#[ignore = "takes long: .ci/thorough"]
+#[ignore = "slow: run by .ci/thorough"]
 fn causes_of_all_workloads_and_broken_programs_hold() {
     let test = |seed: usize| {
         if !seed.is_multiple_of(10) {
             return of_builtin(seed - seed / 10);
         }
-        // Few seeds, too, reach all workloads.
-        let Broken { program, options, .. } = &BROKEN[seed / 10 * 5 % BROKEN.len()];
+        // The stride covers all workloads even with few seeds.
+        let BuggyProgram { program, options, .. } = &BROKEN[seed / 10 * 5 % BROKEN.len()];
         format!("test {options} --bin {SOURCES}/{program} --virtual-time --quiet --seed {seed}")
     };
     if is_possible() {
@@ -209,7 +209,7 @@ fn causes_of_all_workloads_and_broken_programs_hold() {
     }
 }
 
-/// Every program, each for as long as its options say: no run depends on a seed alone, so that only claims are checked.
+/// Runs every program for its full duration. The seed does not determine these runs, so only claims are checked.
 #[test]
 #[ignore = "takes several minutes"]
 fn every_broken_program_is_explained_in_real_time() {
@@ -217,14 +217,14 @@ fn every_broken_program_is_explained_in_real_time() {
         return;
     }
     thread::scope(|scope| {
-        for Broken { name, program, options, hints: _ } in &BROKEN {
+        for BuggyProgram { name, program, options, hints: _ } in &BROKEN {
             scope.spawn(move || {
                 let claims = |seed| -> usize {
                     let run = Run::with(program, options, seed);
                     let oracle = Oracle::of(&run);
                     run.explanations(&[]).iter().map(|explanation| oracle.check(explanation)).sum()
                 };
-                // In real time a race may not happen.
+                // In real time, a race may not occur in every run.
                 assert!((1..=5).any(|seed| claims(seed) > 0), "{name}: nothing is explained");
             });
         }
@@ -232,7 +232,7 @@ fn every_broken_program_is_explained_in_real_time() {
 }
 
 #[test]
-#[ignore = "takes long: .ci/thorough"]
+#[ignore = "slow: run by .ci/thorough"]
 fn programs_that_run_in_real_time_are_explained_alike() {
     if !is_possible() {
         return;

@@ -1,4 +1,4 @@
-//! Runs programs that are broken on purpose, in virtual time, and reads how `gloomers` explains what came of it.
+//! Runs deliberately buggy programs in virtual time and reads the explanations that `gloomers` produces.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,14 +10,14 @@ use crate::skip::skip;
 
 pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
 
-/// A run in a folder of its own.
+/// A run in its own temporary folder.
 pub(crate) struct Run {
     folder: tempfile::TempDir,
     pub(crate) status: i32,
     pub(crate) printed: String,
 }
 
-/// The prerequisite of these tests that this machine lacks.
+/// The prerequisite that this machine is missing, if any.
 static MISSING: LazyLock<Option<&str>> = LazyLock::new(|| {
     let python = Command::new("python3").arg("--version").output();
     if !python.is_ok_and(|output| output.status.success()) {
@@ -28,7 +28,7 @@ static MISSING: LazyLock<Option<&str>> = LazyLock::new(|| {
     is_forbidden.then_some("ptrace")
 });
 
-/// Whether programs can be run; a line says so if they cannot.
+/// Returns whether the test programs can run here, and prints a skip notice if they cannot.
 pub(crate) fn is_possible() -> bool {
     if let Some(prerequisite) = *MISSING {
         skip("explanations of programs", prerequisite);
@@ -37,18 +37,18 @@ pub(crate) fn is_possible() -> bool {
 }
 
 impl Run {
-    /// Runs a program of the folder; the options follow `gloomers test`.
+    /// Runs a program from `SOURCES` in virtual time. The options are passed to `gloomers test`.
     pub(crate) fn of(program: &str, options: &str, seed: u64) -> Self {
         Self::with(program, &format!("{options} --virtual-time"), seed)
     }
 
-    /// The same in real time, unless the options say otherwise.
+    /// Runs a program in real time, unless the options say otherwise.
     pub(crate) fn with(program: &str, options: &str, seed: u64) -> Self {
-        Self::proven(program, options, seed, 0)
+        Self::with_experiments(program, options, seed, 0)
     }
 
-    /// The same with at most so many experiments.
-    pub(crate) fn proven(program: &str, options: &str, seed: u64, experiments: u32) -> Self {
+    /// Like [`Run::with`], but allows up to this many experiments.
+    pub(crate) fn with_experiments(program: &str, options: &str, seed: u64, experiments: u32) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         // The expected texts have exact times, which must not depend on the default jitter.
         let jitter = (!options.contains("--jitter")).then_some(["--jitter", "none"]);
@@ -61,11 +61,11 @@ impl Run {
             .args(options.split_whitespace())
             .output()
             .expect("gloomers runs");
-        let status = output.status.code().expect("it ends by itself");
+        let status = output.status.code().expect("gloomers exits normally");
         Self { folder, status, printed: String::from_utf8_lossy(&output.stdout).into_owned() }
     }
 
-    /// What `gloomers explain` prints of it.
+    /// Returns the output of `gloomers explain` for this run.
     pub(crate) fn explained(&self, arguments: &[&str]) -> String {
         let output = Command::new(env!("CARGO_BIN_EXE_gloomers"))
             .current_dir(self.folder.path())
@@ -78,25 +78,25 @@ impl Run {
         text
     }
 
-    /// The explanations as JSON.
+    /// Returns the explanations as JSON.
     pub(crate) fn explanations(&self, arguments: &[&str]) -> Vec<Value> {
         let text = self.explained(&[&["--json"], arguments].concat());
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
     }
 
-    /// A file of the run.
+    /// Returns the path of a file in the run's folder.
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join("store/latest").join(name)
     }
 }
 
-/// The types of the hints of an explanation.
+/// Returns the types of an explanation's hints.
 pub(crate) fn hints(explanation: &Value) -> Vec<&str> {
     let hints = explanation["hints"].as_array().expect("hints");
     hints.iter().map(|hint| hint["fact"]["type"].as_str().expect("a name")).collect()
 }
 
-/// Whether a value has all members of a pattern, at any depth. Arrays must have the same length.
+/// Returns whether a value has all members of a pattern, recursively. Arrays must have the same length.
 pub(crate) fn fits(value: &Value, pattern: &Value) -> bool {
     match (value, pattern) {
         (Value::Object(_), Value::Object(members)) => members.iter().all(|(name, part)| fits(&value[name], part)),
@@ -107,7 +107,7 @@ pub(crate) fn fits(value: &Value, pattern: &Value) -> bool {
     }
 }
 
-/// Whether a value or any part of it [`fits`] a pattern.
+/// Returns whether a value or any part of it [`fits`] a pattern.
 pub(crate) fn has_part(value: &Value, pattern: &Value) -> bool {
     let members = value.as_object().into_iter().flat_map(|members| members.values());
     fits(value, pattern) || members.chain(value.as_array().into_iter().flatten()).any(|part| has_part(part, pattern))
@@ -116,5 +116,5 @@ pub(crate) fn has_part(value: &Value, pattern: &Value) -> bool {
 /// Panics unless a value [`fits`] a pattern.
 #[track_caller]
 pub(crate) fn assert_fits(value: &Value, pattern: &Value) {
-    assert!(fits(value, pattern), "{value}\ndoes not fit\n{pattern}");
+    assert!(fits(value, pattern), "{value}\ndoes not match\n{pattern}");
 }

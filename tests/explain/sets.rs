@@ -1,4 +1,4 @@
-//! Broadcast: values that do not reach every node.
+//! Tests explanations of broadcast values that do not reach every node.
 
 use serde_json::json;
 
@@ -7,15 +7,15 @@ use crate::explain::expected::assert_expected;
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, assert_fits, hints, is_possible};
 
-const CUT: &str = "-w broadcast --node-count 5 --rate 10 --time-limit 10 --latency 100 --nemesis partition \
+const PARTITIONED: &str = "-w broadcast --node-count 5 --rate 10 --time-limit 10 --latency 100 --nemesis partition \
                    --nemesis-interval 3";
 
 #[test]
-fn a_value_that_a_partition_dropped_is_followed_to_the_message() {
+fn a_value_lost_in_a_partition_is_traced_to_the_dropped_message() {
     if !is_possible() {
         return;
     }
-    let run = Run::of("broadcast_once.py", CUT, 1);
+    let run = Run::of("broadcast_once.py", PARTITIONED, 1);
     assert_eq!(run.status, 1, "{}", run.printed);
     let explanations = run.explanations(&[]);
     let lost = &explanations[0];
@@ -33,19 +33,19 @@ fn a_value_that_a_partition_dropped_is_followed_to_the_message() {
     );
     assert_expected("broadcast-partition", &explanations[..1]);
     assert_eq!(hints(lost), ["no-retry"]);
-    let is_told_once = run.printed.matches("\nlost: ").count() == 1;
-    assert!(is_told_once && run.printed.contains("gloomers explain store/latest"), "{}", run.printed);
+    let is_reported_once = run.printed.matches("\nlost: ").count() == 1;
+    assert!(is_reported_once && run.printed.contains("gloomers explain store/latest"), "{}", run.printed);
     let (shown, sentence) = (run.explained(&[]), lost["steps"][3]["sentence"].as_str().expect("a sentence"));
     assert!(shown.lines().any(|line| line == format!("  19.90 s  {sentence}")), "{shown}");
 }
 
 #[test]
 fn claims_about_values_that_partitions_dropped_hold() {
-    claims_hold("broadcast_once.py", CUT, 3);
+    claims_hold("broadcast_once.py", PARTITIONED, 3);
 }
 
 #[test]
-#[ignore = "takes long: .ci/thorough"]
+#[ignore = "slow: run by .ci/thorough"]
 fn claims_hold_in_real_time() {
     if !is_possible() {
         return;
@@ -60,7 +60,7 @@ fn claims_hold_in_real_time() {
 }
 
 #[test]
-fn claims_about_values_that_were_lost_at_random_or_died_with_their_node_hold() {
+fn claims_about_values_lost_to_random_drops_or_kills_hold() {
     let options = "-w broadcast --node-count 4 --rate 20 --time-limit 8 --latency 50 --loss 0.1 --duplication 0.1 \
                    --nemesis kill,pause,one-way --nemesis-interval 2";
     claims_hold("broadcast_once.py", options, 3);

@@ -1,4 +1,4 @@
-//! The other workloads: for each a program that is broken in one way, and what is said of it.
+//! Tests the explanation of one buggy program for each of the remaining workloads.
 
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ const COUNTER: &str = "-w g-counter --node-count 3 --rate 20 --time-limit 5 --la
 const IDS: &str = "-w unique-ids --node-count 5 --rate 20 --time-limit 15 --nemesis kill --nemesis-interval 2";
 const ECHO: &str = "-w echo --node-count 2 --rate 5 --time-limit 5 --strict";
 
-/// Checks explanations with the oracle, and their wording with a file.
+/// Checks the claims with the oracle, and the wording against a golden file.
 fn verify(run: &Run, name: &str, explanations: &[Value]) {
     let oracle = Oracle::of(run);
     for explanation in explanations {
@@ -22,20 +22,20 @@ fn verify(run: &Run, name: &str, explanations: &[Value]) {
     assert_expected(name, explanations);
 }
 
-/// The pattern of steps that are about these operations.
+/// Returns a pattern that matches steps about these operations.
 fn operations(indices: &[u64]) -> Value {
     indices.iter().map(|op| json!({"claim": "operation", "op": op})).collect()
 }
 
 #[test]
-fn an_offset_that_two_nodes_gave_out_is_explained_with_both_sends_and_polls() {
+fn an_offset_assigned_by_two_nodes_is_explained_with_both_sends_and_polls() {
     if !is_possible() {
         return;
     }
     let run = Run::of("kafka_own_offsets.py", LOGS, 1);
     let explanations = run.explanations(&[]);
     assert_fits(&explanations[0], &json!({"key": "9", "steps": operations(&[10, 88, 1022, 6, 88, 1022])}));
-    let lost = explanations.iter().find(|explanation| explanation["anomaly"] == "lost-write").expect("one");
+    let lost = explanations.iter().find(|explanation| explanation["anomaly"] == "lost-write").expect("a lost write");
     let in_no_poll = json!({"type": "in-no-poll", "value": "12", "polls": 36});
     assert_fits(&lost["steps"], &json!([{"op": 59}, {"op": 88}, {"op": 152}, {"fact": in_no_poll}]));
     let journey = run.explanations(&["--key", "9", "--value", "12"]);
@@ -53,7 +53,7 @@ fn an_offset_that_two_nodes_gave_out_is_explained_with_both_sends_and_polls() {
 }
 
 #[test]
-fn the_read_that_no_order_explains_is_explained_with_its_window_and_that_its_node_asked_nobody() {
+fn a_stale_read_is_explained_with_its_window_and_the_local_reply() {
     if !is_possible() {
         return;
     }
@@ -67,7 +67,7 @@ fn the_read_that_no_order_explains_is_explained_with_its_window_and_that_its_nod
 }
 
 #[test]
-fn a_cycle_is_explained_by_the_micro_operations_that_make_it() {
+fn a_cycle_is_explained_with_its_micro_operations() {
     if !is_possible() {
         return;
     }
@@ -87,7 +87,7 @@ fn a_cycle_is_explained_by_the_micro_operations_that_make_it() {
 }
 
 #[test]
-fn an_update_of_a_counter_that_was_overwritten_is_explained_with_the_three_messages() {
+fn a_lost_counter_update_is_explained_with_three_messages() {
     if !is_possible() {
         return;
     }
@@ -105,7 +105,7 @@ fn an_update_of_a_counter_that_was_overwritten_is_explained_with_the_three_messa
 }
 
 #[test]
-fn an_id_that_repeats_is_explained_with_both_requests_and_the_restart_between_them() {
+fn a_repeated_id_is_explained_with_both_requests_and_the_restart() {
     if !is_possible() {
         return;
     }
@@ -117,7 +117,7 @@ fn an_id_that_repeats_is_explained_with_both_requests_and_the_restart_between_th
 }
 
 #[test]
-fn a_muted_node_is_explained_by_the_line_the_rule_and_what_nobody_heard() {
+fn a_muted_node_is_explained_with_the_line_the_rule_and_the_ignored_messages() {
     if !is_possible() {
         return;
     }
@@ -144,26 +144,27 @@ fn a_muted_node_is_explained_by_the_line_the_rule_and_what_nobody_heard() {
 }
 
 #[test]
-fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_that_has_it() {
+fn a_failure_that_needs_no_fault_is_shown_with_a_minimal_test() {
     if !is_possible() {
         return;
     }
     let options = "-w pn-counter --node-count 3 --rate 20 --time-limit 10 --virtual-time";
-    let run = Run::proven("pn_greater.py", options, 1, 50);
+    let run = Run::with_experiments("pn_greater.py", options, 1, 50);
     let cause = run.explanations(&[]).pop().expect("a cause");
     assert_fits(&cause, &json!({"anomaly": "cause", "needs_no_fault": true}));
     assert!(cause["command"].as_str().is_some_and(|command| command.contains(" --node-count 2 ")), "{cause}");
     assert_expected("cause-few-operations", &[cause]);
-    // An earlier release did not store whether a fault is needed.
+    // Earlier releases did not store whether a fault is needed.
     let stored = std::fs::read_to_string(run.file("cause.json")).expect("a stored cause");
-    std::fs::write(run.file("cause.json"), stored.replace(r#""needs_no_fault":true,"#, "")).expect("it can be written");
+    std::fs::write(run.file("cause.json"), stored.replace(r#""needs_no_fault":true,"#, ""))
+        .expect("the file is writable");
     let cause = run.explanations(&[]).pop().expect("a cause");
     assert_fits(&cause, &json!({"anomaly": "cause", "needs_no_fault": false}));
     let options = "-w g-counter --node-count 2 --rate 10 --time-limit 4 --latency 40 --virtual-time";
-    let run = Run::proven("counter_hasty.py", options, 2, 50);
+    let run = Run::with_experiments("counter_hasty.py", options, 2, 50);
     let cause = run.explanations(&[]).pop().expect("a cause");
     assert_fits(&cause, &json!({"anomaly": "cause", "needs_no_fault": true}));
-    // The last step states the least latency at which the test fails, which is that of the command.
+    // The last step states the lowest latency at which the test fails, and the command uses that latency.
     let mut words = cause["command"].as_str().expect("a command").split(' ').skip_while(|word| *word != "--latency");
     let latency = words.nth(1).expect("a latency");
     let last = cause["steps"].as_array().and_then(|steps| steps.last()).expect("a step");
@@ -173,7 +174,7 @@ fn a_failure_that_needs_no_fault_is_shown_by_the_smallest_test_that_has_it() {
 }
 
 #[test]
-fn an_exception_that_kept_a_node_from_answering_is_told_even_if_the_test_is_valid() {
+fn an_exception_that_prevented_a_reply_is_reported_even_in_a_valid_test() {
     if !is_possible() {
         return;
     }

@@ -1,18 +1,18 @@
-//! Which bodies carry a value. What the workload and the services define is read as they define it, place by place; in
-//! all else a value is looked for anywhere.
+//! Decides which message bodies carry a value. Fields defined by the workload or a service are interpreted according to
+//! their definition. All other fields are searched in full.
 
 use serde_json::{Map, Value};
 
 pub(super) const SERVICES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
-/// A value, and the key that it belongs to.
+/// A value and the key that it belongs to.
 #[derive(Debug, Clone)]
 pub(crate) struct Wanted {
     pub(crate) key: Option<String>,
     pub(crate) value: Value,
 }
 
-/// Whether a message carries a value.
+/// Returns whether a message carries a value.
 pub(super) fn carries(workload: &str, message: &Value, wanted: &Wanted) -> bool {
     let Some(body) = message["body"].as_object() else { return false };
     let is_of_service = SERVICES.iter().any(|name| message["src"] == **name || message["dest"] == **name);
@@ -30,7 +30,7 @@ fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// The members of a body of which the protocol says what they are, and the values in them with their keys.
+/// Returns the members of a body that the protocol defines, and the keys and values in them.
 fn defined<'a>(
     workload: &str,
     is_of_service: bool,
@@ -44,7 +44,7 @@ fn defined<'a>(
         (_, "read" | "write" | "cas") if is_of_service => (&["key", "create_if_not_exists"], Vec::new()),
         (_, "ts_ok") if is_of_service => (&["ts"], Vec::new()),
         _ if is_of_service => (&[], Vec::new()),
-        // The differences of a program of ours.
+        // One of the test programs sends deltas in this field.
         ("broadcast", "delta") => (&["plus"], Vec::new()),
         ("broadcast", "topology") => (&["topology"], Vec::new()),
         ("kafka", "send") => (&["key", "msg"], vec![(Some(text(member("key"))), member("msg"))]),
@@ -62,7 +62,7 @@ fn defined<'a>(
     }
 }
 
-/// Whether a value is anywhere in a part of a body.
+/// Returns whether a value appears anywhere in part of a body.
 fn has(part: &Value, value: &Value) -> bool {
     match part {
         Value::Array(elements) => elements.iter().any(|element| has(element, value)),
@@ -79,7 +79,7 @@ fn has(part: &Value, value: &Value) -> bool {
     }
 }
 
-/// Whether a text is anywhere in a part of a body, as a string, a name or a number.
+/// Returns whether a text appears anywhere in part of a body, as a string, member name or number.
 fn has_text(part: &Value, wanted: &str) -> bool {
     match part {
         Value::Array(elements) => elements.iter().any(|element| has_text(element, wanted)),
@@ -89,7 +89,7 @@ fn has_text(part: &Value, wanted: &str) -> bool {
 }
 
 #[test]
-fn an_offset_and_the_number_of_a_message_are_no_values_where_the_workload_defines_them() {
+fn offsets_and_message_ids_defined_by_the_workload_are_not_values() {
     let found = |workload: &str, ends: [&str; 2], body: Value| {
         let wanted = Wanted { key: Some("9".to_owned()), value: 10.into() };
         carries(workload, &serde_json::json!({"src": ends[0], "dest": ends[1], "body": body}), &wanted)

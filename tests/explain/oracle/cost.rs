@@ -1,4 +1,4 @@
-//! Checks the remarks about the time and the messages that a set took.
+//! Checks the remarks about the latency and message count of a set workload.
 
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ impl Oracle {
         let own = self.between_servers().filter(|message| message["body"]["type"] == fact["message_type"]);
         let lengths: Vec<_> = own.map(|message| message["body"].to_string().len()).collect();
         let part = lengths.len() / 5;
-        // The program may have written spaces, at most one after each character that is not part of a word.
+        // The program's JSON may contain spaces, at most one after each punctuation character.
         let is_near = |field: &str, lengths: &[usize]| {
             let mean = lengths.iter().sum::<usize>() / part;
             (mean..=mean * 3 / 2).contains(&fact.count(field))

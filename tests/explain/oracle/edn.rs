@@ -1,8 +1,8 @@
-//! The values of a history as JSON: of EDN what histories use.
+//! Converts the subset of EDN used in histories to JSON.
 
 use serde_json::{Map, Value};
 
-/// Reads a value; keywords become strings, and maps have strings for keys.
+/// Parses an EDN value. Keywords and map keys become strings.
 pub(super) fn json(text: &str) -> Value {
     let mut rest = text;
     read(&mut rest).unwrap_or_else(|| panic!("not EDN: {text}"))

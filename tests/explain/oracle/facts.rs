@@ -1,4 +1,4 @@
-//! Reads the fields of facts, and looks up the messages, operations and faults that they name.
+//! Reads the fields of facts, and looks up the messages, operations and faults that they refer to.
 
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ pub(super) trait Fields {
     fn int(&self, name: &str) -> i64;
     fn count(&self, name: &str) -> usize;
     fn list(&self, name: &str) -> &[Value];
-    /// A member that is JSON text.
+    /// Parses a member that holds JSON text.
     fn parsed(&self, name: &str) -> Value;
 }
 
@@ -37,13 +37,13 @@ impl Fields for Value {
     }
 }
 
-/// Whether a text is the JSON of a value, or the start of it followed by an ellipsis.
+/// Returns whether a text is a value's JSON, or a prefix of it followed by an ellipsis.
 pub(super) fn is_excerpt(text: &str, value: &Value) -> bool {
     let whole = value.to_string();
     text == whole || text.split_once('…').is_some_and(|(start, _)| whole.starts_with(start))
 }
 
-/// Whether a value is an array with this element.
+/// Returns whether a value is an array that contains this element.
 pub(super) fn contains(list: &Value, element: &Value) -> bool {
     list.as_array().is_some_and(|all| all.contains(element))
 }
@@ -52,7 +52,7 @@ pub(super) fn id_of(message: &Value) -> i64 {
     message.int("id")
 }
 
-/// The fates of a message, each with its time.
+/// Returns the time and name of each of a message's fates.
 pub(super) fn fates(message: &Value) -> impl Iterator<Item = (&Value, &str)> {
     message.list("fates").iter().map(|fate| (&fate[0], fate[1].as_str().expect("a name")))
 }
@@ -62,7 +62,7 @@ pub(super) struct Context<'a> {
     pub(super) wanted: Option<&'a Wanted>,
     pub(super) key: Option<&'a str>,
     pub(super) steps: &'a [Value],
-    /// The index of the step that is checked; 0 for a hint.
+    /// The index of the step being checked, or 0 for a hint.
     pub(super) place: usize,
 }
 
@@ -79,7 +79,7 @@ impl Context<'_> {
         &self.steps[..self.place]
     }
 
-    /// The first step with this claim from the current one on.
+    /// Returns the first step with this claim, starting at the current step.
     pub(super) fn next(&self, claim: &str) -> Option<&Value> {
         self.steps[self.place..].iter().find(|step| step["claim"] == *claim)
     }
@@ -88,7 +88,7 @@ impl Context<'_> {
         self.next(claim).map_or(i64::MAX, |step| step.int("time_us"))
     }
 
-    /// The steps that are about a successful operation.
+    /// Returns the steps about successful operations.
     pub(super) fn acknowledgements(&self) -> impl DoubleEndedIterator<Item = &Value> {
         self.steps.iter().filter(|step| step["claim"] == "operation" && step["kind"] == "ok")
     }
@@ -103,34 +103,34 @@ impl Oracle {
         self.deliveries(message).next().is_some()
     }
 
-    /// The message that a `{message, time_us}` names, if this node sent it at that time.
+    /// Looks up a `{message, time_us}` reference, and checks that this node sent the message at that time.
     pub(super) fn sent_by(&self, node: &str, named: &Value) -> Option<&Value> {
         Some(self.message(&named["message"])).filter(|it| it["src"] == *node && named["time_us"] == self.sent_us(it))
     }
 
-    /// The operation that ends with this index, and its invocation.
+    /// Returns the invocation and completion of the operation that completes at this index.
     pub(super) fn indexed(&self, index: &Value) -> Option<(&Op, &Op)> {
         self.pairs().find(|(_, end)| *index == end.index)
     }
 
-    /// The successful operations with this name.
+    /// Returns the successful operations with this name.
     pub(super) fn done<'s>(&'s self, f: &'s str) -> impl DoubleEndedIterator<Item = &'s Op> + Clone {
         self.ops.iter().filter(move |op| op.f == f && op.kind == "ok")
     }
 
-    /// The times at which a node was `killed` or `started`.
+    /// Returns the times at which a node was `killed` or `started`.
     pub(super) fn outages(&self, node: &str, what: &str) -> impl Iterator<Item = i64> {
         let named = format!("\"{node}\" :{what}");
         self.ops.iter().filter(move |op| op.process.is_none() && op.value.contains(&named)).map(|op| op.us)
     }
 
-    /// Whether the history has the kill and the restart of an outage.
+    /// Returns whether the history contains both the kill and the restart of an outage.
     pub(super) fn is_restart(&self, outage: &Value) -> bool {
         let is_at = |what: &str, time: &str| self.outages(outage.text("node"), what).any(|us| outage[time] == us);
         outage["stop"] == "killed" && is_at("killed", "from_us") && is_at("started", "to_us")
     }
 
-    /// The first reply to a request, before another one with its number: a node that is started again counts anew.
+    /// Returns the first reply to a request, unless its `msg_id` was reused first. A restarted node reuses message IDs.
     pub(super) fn reply_to(&self, request: &Value) -> Option<&Value> {
         let first = self.messages.partition_point(|message| id_of(message) <= id_of(request));
         let number = request["body"].get("msg_id")?;
@@ -142,12 +142,12 @@ impl Oracle {
         replies.find(|reply| reply["body"]["in_reply_to"] == *number)
     }
 
-    /// The messages between servers that carry the value of an explanation.
+    /// Returns the messages between servers that carry the value being explained.
     pub(super) fn carriers(&self, context: &Context<'_>) -> impl Iterator<Item = &Value> {
         self.between_servers().filter(|message| self.carries(message, context.value()))
     }
 
-    /// When a node was first given the value of an explanation.
+    /// Returns the time at which a node first received the value being explained.
     pub(super) fn first_had(&self, node: &str, context: &Context<'_>) -> Option<i64> {
         let brought = self.messages.iter().filter(|it| it["dest"] == *node && self.carries(it, context.value()));
         brought.flat_map(|message| self.deliveries(message)).min()

@@ -1,4 +1,4 @@
-//! Checks the evidence of hints, here that about sets, ids and muted nodes.
+//! Checks the evidence in hints about sets, IDs and muted nodes.
 
 use serde_json::{Map, Value};
 
@@ -7,7 +7,7 @@ use super::facts::{Context, Fields as _, contains, id_of};
 use super::{Op, Oracle};
 
 impl Oracle {
-    /// Whether the fact of a hint is true; `None` if something that it names does not exist.
+    /// Returns whether a hint's fact is true, or `None` if it refers to something that does not exist.
     pub(super) fn hint_holds(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         match fact.text("type") {
             "no-communication" => Some(self.between_servers().next().is_none()),
@@ -84,7 +84,7 @@ impl Oracle {
         Some(!is_out && is_killed && self.node_of(op) == node && fact["replied_us"] == op.us)
     }
 
-    /// The `batch` of a fact, if it has the sender, the receiver and the type that the fact states.
+    /// Returns a fact's `batch` message if its sender, receiver and type match the fact.
     fn batch(&self, fact: &Value) -> Option<&Value> {
         let batch = self.sent_by(fact.text("node"), &fact["batch"]);
         batch.filter(|it| it["dest"] == fact["to"] && it["body"]["type"] == fact["message_type"])
@@ -165,7 +165,7 @@ impl Oracle {
         self.done("generate").filter(|op| self.node_of(op) == node).collect()
     }
 
-    /// The operations that returned the id of an explanation.
+    /// Returns the operations that returned the ID being explained.
     fn duplicates(&self, context: &Context<'_>) -> Vec<&Op> {
         self.done("generate").filter(|op| op.json() == context.value().value).collect()
     }

@@ -1,4 +1,4 @@
-//! Checks the evidence of hints about counters, logs, registers and transactions.
+//! Checks the evidence in hints about counters, logs, registers and transactions.
 
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use super::bodies::Wanted;
 use super::facts::{Context, Fields as _, contains, id_of};
 use super::{Op, Oracle};
 
-/// Whether the body of a call is to store the `value` of a fact for its `key`.
+/// Returns whether a call tries to store a fact's `value` for its `key`.
 fn stores(call: &Value, fact: &Value) -> bool {
     let (body, key, value) = (&call["body"], fact.text("key"), fact.parsed("value"));
     let new = body.get("to").unwrap_or(&body["value"]);
@@ -14,13 +14,13 @@ fn stores(call: &Value, fact: &Value) -> bool {
     *own == value || contains(own, &value)
 }
 
-/// The delta of an add, or the result of a read of a counter.
+/// Returns the delta of an add, or the result of a counter read.
 fn number(op: &Op) -> i64 {
     op.value.parse().expect("a number")
 }
 
 impl Oracle {
-    /// Whether the fact of a hint is true; `None` if something that it names does not exist.
+    /// Returns whether a hint's fact is true, or `None` if it refers to something that does not exist.
     pub(super) fn mistake_holds(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         match fact.text("type") {
             kind @ ("lost-updates" | "stale-swaps" | "init-races" | "falling-counter" | "stale-reads"
@@ -98,7 +98,7 @@ impl Oracle {
         }
     }
 
-    /// The call with this number, if the `node` of a fact sent it during its `op`, and it succeeded or failed as given.
+    /// Returns the call with this ID if the fact's `node` sent it during the fact's `op` and it had the given outcome.
     fn call(&self, fact: &Value, id: &Value, succeeded: bool) -> Option<&Value> {
         let (call, (begin, end)) = (self.message(id), self.indexed(&fact["op"])?);
         let is_own = call["src"] == fact["node"] && fact["node"] == self.node_of(end);
@@ -106,12 +106,12 @@ impl Oracle {
         (is_own && is_during && (self.reply_to(call)?["body"]["type"] != "error") == succeeded).then_some(call)
     }
 
-    /// The call that a field of the fact names by its message and the time at which it was sent.
+    /// Looks up the call that a field identifies by message ID and send time.
     fn timed_call(&self, fact: &Value, field: &str, succeeded: bool) -> Option<&Value> {
         self.call(fact, &self.sent_by(fact.text("node"), &fact[field])?["id"], succeeded)
     }
 
-    /// The message that a `{node, service, key, message}` names.
+    /// Looks up a `{node, service, key, message}` reference.
     fn service_call(&self, named: &Value) -> Option<&Value> {
         let call = self.message(&named["message"]);
         let is_right = call["src"] == named["node"] && call["dest"] == named["service"];
@@ -139,7 +139,7 @@ impl Oracle {
         Some(before["body"]["value"] == write["body"]["value"])
     }
 
-    /// The add `op`, if some read lacks exactly `missing`, and there are `count` adds from that one on.
+    /// Returns the add `op` if some read is short by exactly `missing` and there are `count` adds from `op` onward.
     fn first_missing_add(&self, fact: &Value) -> Option<&Op> {
         let all: i64 = self.done("add").map(number).sum();
         let is_lacking = self.done("read").any(|read| number(read) + fact.int("missing") == all);
@@ -155,7 +155,7 @@ impl Oracle {
         Some(first != second && deltas == [fact.int("delta"); 3] && fact["first_took_us"].as_i64() == took)
     }
 
-    /// The sum of the acknowledged adds, each weighted by its delta and whether it was sent to this node.
+    /// Returns the sum of the acknowledged adds as this node would count them under `weight`.
     fn weighted(&self, node: &str, weight: &str) -> i64 {
         let weighted = |add: &Op| match (weight, number(add), self.node_of(add) == node) {
             ("own-only", _, false) => 0,
@@ -169,7 +169,7 @@ impl Oracle {
         self.done("add").map(weighted).sum()
     }
 
-    /// The result of the `fold` of a fact over the numbers that one node sent another.
+    /// Applies a fact's `fold` to the numbers that one node sent to another.
     fn folded(&self, fact: &Value, src: &str, dest: &str) -> Option<i64> {
         let pointer = format!("/{}", fact.text("path").replace("<sender>", src).replace('.', "/"));
         let is_it =
@@ -219,7 +219,7 @@ impl Oracle {
         Some(is_send && fact["nodes"][0] != fact["nodes"][1] && offset(0)? == offset(1)?)
     }
 
-    /// The offsets in the reply to a poll, if its request is as stated.
+    /// Returns the offsets in a poll's reply if its request matches the fact.
     fn polled_offsets(&self, poll: &Value) -> Option<Vec<i64>> {
         let (log, [request, reply]) = (poll.text("log"), ["request", "reply"].map(|it| self.message(&poll[it])));
         let is_pair = reply["src"] == poll["node"] && reply["body"]["in_reply_to"] == request["body"]["msg_id"];

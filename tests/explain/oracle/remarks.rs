@@ -1,4 +1,4 @@
-//! Checks the facts of remarks.
+//! Checks the facts in remarks.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use super::facts::{Context, Fields as _, contains, fates, id_of, is_excerpt};
 use super::{Op, Oracle};
 
-/// The remarks that the files of a run can neither prove nor refute: rules, pointers, counts of omitted steps, and
-/// results of the checkers and the experiments, which have oracles of their own.
-pub(super) const COMMENTS: [&str; 8] = [
+/// The remarks that a run's files can neither prove nor refute: rules, file references, counts of omitted steps, and
+/// results of the checkers and experiments, which have their own oracles.
+pub(super) const UNCHECKABLE: [&str; 8] = [
     "note",
     "journal-incomplete",
     "log-file",
@@ -20,7 +20,7 @@ pub(super) const COMMENTS: [&str; 8] = [
     "cycle",
 ];
 
-/// Whether one message is the reply to another.
+/// Returns whether one message is the reply to another.
 fn answers(reply: &Value, request: &Value) -> bool {
     let is_back = reply["src"] == request["dest"] && reply["dest"] == request["src"];
     is_back && reply["body"]["in_reply_to"] == request["body"]["msg_id"]
@@ -30,7 +30,7 @@ fn is_ignored(message: &Value) -> bool {
     fates(message).any(|(_, fate)| fate == "ignored")
 }
 
-/// The log, the offset and the message of everything that the polls of an operation returned.
+/// Returns the log, offset and value of every entry that an operation polled.
 fn polled(op: &Op) -> Vec<(String, Value, Value)> {
     let value = op.json();
     let steps = value.as_array().into_iter().flatten().filter(|step| step[0] == "poll");
@@ -40,7 +40,7 @@ fn polled(op: &Op) -> Vec<(String, Value, Value)> {
 }
 
 impl Oracle {
-    /// Whether the fact of a remark is true; `None` if something that it names does not exist.
+    /// Returns whether a remark's fact is true, or `None` if it refers to something that does not exist.
     pub(super) fn remark_holds(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let step = context.step();
         let log = || self.logs.get(step["node"].as_str()?);
@@ -113,7 +113,7 @@ impl Oracle {
         Some(is_on_node && holds)
     }
 
-    /// The remarks about the path of a value.
+    /// Checks the remarks about the path of a value.
     fn journey_holds(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let (step, until) = (context.step(), context.next_time("lacks"));
         let is_killed = |node: &str, from: i64| self.outages(node, "killed").any(|us| (from..=until).contains(&us));
@@ -208,7 +208,7 @@ impl Oracle {
         }
     }
 
-    /// The number of servers that first got the value from another server.
+    /// Counts the servers that first received the value from another server.
     fn holders_through_servers(&self, context: &Context<'_>) -> usize {
         let mut first: BTreeMap<&str, (i64, bool)> = BTreeMap::new();
         for message in
@@ -254,7 +254,7 @@ impl Oracle {
         fact.get("polls").is_none_or(|count| *count == polls.len()) && !polls.iter().flatten().any(is_it)
     }
 
-    /// The transaction that an explanation calls `T<number>`.
+    /// Returns the transaction that an explanation labels `T<number>`.
     fn transaction(&self, number: usize, context: &Context<'_>) -> Option<&Op> {
         context.steps.iter().filter(|step| step["claim"] == "operation").nth(number - 1).map(|step| self.op(step))
     }
@@ -267,7 +267,7 @@ impl Oracle {
             let are_times_right = fact["ended_us"] == before.us && fact["began_us"] == begin.us;
             return Some(are_times_right && before.us <= begin.us && before.index < begin.index);
         }
-        // Whether a micro-operation that is named is about the key, and is the read or the write of a version.
+        // Checks that a cited micro-operation accesses the key, and reads or writes the given version.
         let is = |end: usize, is_read: bool, version: &str| {
             let Some(place) = fact["micro_ops"][end].as_u64() else { return true };
             let micro_op = [before, after][end].json()[usize::try_from(place).expect("small")].clone();

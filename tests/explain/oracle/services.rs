@@ -8,19 +8,19 @@ use super::Oracle;
 use super::bodies::SERVICES;
 use super::facts::{Context, Fields as _, id_of, is_excerpt};
 
-/// A request that a service did not refuse, and when it was handled.
+/// A request that a service accepted, and the time at which it was handled.
 struct Call<'a> {
     at: i64,
     request: &'a Value,
     reply: &'a Value,
 }
 
-/// The value that a write or a cas stores.
+/// Returns the value that a write or cas stores.
 fn stored(request: &Value) -> &Value {
     &request["body"][if request["body"]["type"] == "cas" { "to" } else { "value" }]
 }
 
-/// Whether a reply to a read has the value that is quoted, or says that the key is missing if none is.
+/// Returns whether a read reply has the quoted value, or reports a missing key if no value is quoted.
 fn returns(reply: &Value, quoted: &Value) -> bool {
     let body = &reply["body"];
     match quoted.as_str() {
@@ -30,7 +30,7 @@ fn returns(reply: &Value, quoted: &Value) -> bool {
 }
 
 impl Oracle {
-    /// The calls of each key of each service, in the order in which they were handled.
+    /// Returns the calls for each service key, in the order in which they were handled.
     fn calls(&self) -> BTreeMap<String, Vec<Call<'_>>> {
         let mut calls: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let to_services = self.messages.iter().filter(|message| SERVICES.iter().any(|name| message["dest"] == **name));
@@ -47,12 +47,12 @@ impl Oracle {
         calls
     }
 
-    /// How many calls of the whole run have the fault that a type of hint counts. A hint may count fewer, because it
-    /// looks at one key or one window of time.
+    /// Counts the calls in the whole run that have the problem reported by this hint type. A hint may report fewer,
+    /// because it covers only one key or time window.
     pub(super) fn count_in_services(&self, kind: &str) -> usize {
         let mut count = 0;
         for calls in self.calls().values() {
-            // The writers of the key and their values, the latest last.
+            // The key's writers and their values, oldest first.
             let mut values: Vec<(&Value, &Value)> = Vec::new();
             for Call { request, reply, .. } in calls {
                 let (src, body, last) = (&request["src"], &request["body"], values.last().copied());
@@ -87,7 +87,7 @@ impl Oracle {
         count
     }
 
-    /// Whether a node had heard nothing from clients since `init` when it sent this.
+    /// Returns whether the sender of a message had received no client request since `init`.
     fn was_only_initialized(&self, message: &Value) -> bool {
         let from_clients = self.messages.iter().filter(|other| !self.is_server(&other["src"]));
         let to_it = from_clients.filter(|other| other["dest"] == message["src"]);
@@ -129,7 +129,7 @@ impl Oracle {
             "lost-update" => {
                 let reply = Some(self.message(&fault["reply"]["message"])).filter(|it| it["dest"] == fact["node"])?;
                 let is_shorter = new.as_array().zip(old.as_array()).is_some_and(|(new, old)| new.len() <= old.len());
-                // The read may be older than the previous write, or seq-kv may have answered from the past.
+                // The read may precede the previous write, or seq-kv may have returned a stale value.
                 let is_known = self.deliveries(reply).next()? <= self.sent_us(write) && reply["body"]["value"] != *old;
                 let is_read = returns(reply, &fault["value"]) && fault["reply"].int("time_us") <= self.sent_us(reply);
                 is_read && is_known && (fact["old_writer"] != fact["node"] || has_fallen || is_shorter)
