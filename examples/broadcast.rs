@@ -1,4 +1,5 @@
-//! A broadcast node with state and messages to the others, and its test. `my_gossip` is the same node, grown up.
+//! A minimal broadcast node that keeps state and sends messages to its peers, with a test. It never retransmits; see
+//! the `my_gossip` example for a version that does.
 //!
 //! ```console
 //! $ cargo build --release --example broadcast
@@ -18,12 +19,13 @@ requests! {
     }
 }
 
-/// Passes each value of a client on to all other nodes, once.
+/// Returns a handler that forwards each value from a client to all other nodes, once.
 fn broadcast() -> impl FnMut(Request, &mut Handle) + Clone {
     let mut messages = BTreeSet::new();
     move |request, node| match request {
         Request::Broadcast { message } => {
             messages.insert(message);
+            // Only the node that the client contacted forwards the value. For a client's request, `sender` is `None`.
             if node.sender().is_none() {
                 for peer in node.others() {
                     node.send(peer, "broadcast").field("message", message).end();
@@ -49,13 +51,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_reaches_all_nodes_unless_they_are_cut_off() {
-        let nodes = Simulation::of_handler::<Request>(broadcast()).nodes(5).rate(20.0);
-        let nodes = nodes.time_limit(Duration::from_secs(10)).latency(Duration::from_millis(100));
-        let report = nodes.run(Workload::Broadcast).expect("the options are valid");
+    fn every_value_reaches_all_nodes_unless_there_is_a_partition() {
+        let simulation = Simulation::of_handler::<Request>(broadcast()).nodes(5).rate(20.0);
+        let simulation = simulation.time_limit(Duration::from_secs(10)).latency(Duration::from_millis(100));
+        let report = simulation.run(Workload::Broadcast).expect("the options are valid");
         assert!(report.is_valid(), "{report:?}");
-        // It sends nothing again.
-        let cut = nodes.partition(Duration::from_secs(2)).run(Workload::Broadcast).expect("the options are valid");
-        assert!(!cut.is_valid(), "{cut:?}");
+        // The node never retransmits, so a value that is dropped during a partition never reaches the other side.
+        let partitioned = simulation.partition(Duration::from_secs(2));
+        let report = partitioned.run(Workload::Broadcast).expect("the options are valid");
+        assert!(!report.is_valid(), "{report:?}");
     }
 }

@@ -1,11 +1,14 @@
-//! A lock service on Raft: a lock has one owner at a time, whichever node is asked, also while the network is cut.
+//! A lock service on Raft. Each lock has at most one owner, no matter which node a client contacts, even during a
+//! network partition.
 //!
-//! [`Replicated`] executes the same commands in the same order at a majority of the nodes before anyone is answered;
-//! this file has only what a command does. Each lock comes with a token that is greater than all before it. Whoever
-//! guards the thing that is locked should refuse a lower token than it has seen: the owner may have been paused for so
-//! long that the lock was taken from it.
+//! [`Replicated`] commits each command on a majority of the nodes before the client gets a reply, and executes the
+//! commands in the same order everywhere. This file only defines what the commands do.
 //!
-//! Maelstrom has no workload for locks, but no two tokens may be the same, and that it can test:
+//! Each lock comes with a fencing token, which is greater than all earlier tokens. The protected resource should reject
+//! any token lower than the highest it has seen, because an owner may have been paused for so long that it lost the
+//! lock.
+//!
+//! Maelstrom has no workload for locks, but its unique-ids workload can check that no token is issued twice:
 //!
 //! ```console
 //! $ cargo build --release --example lock_service
@@ -25,19 +28,19 @@ use gossip_gloomers::wire::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 requests! {
-    /// Requests of clients.
+    /// Requests from clients.
     #[derive(Debug)]
     enum Request<'a> {
-        /// Take a lock, or learn that another owner has it.
+        /// Acquires a lock. Fails if another owner holds it.
         "lock" => Lock { name: &'a str, owner: &'a str },
-        /// Give it back.
+        /// Releases a lock.
         "unlock" => Unlock { name: &'a str, token: u64 },
-        /// Take only a token.
+        /// Issues a token without acquiring a lock.
         "generate" => Generate {},
     }
 }
 
-/// What every node does in the same order.
+/// An entry in the Raft log. Every node executes the same commands in the same order.
 #[derive(Debug, Serialize, Deserialize)]
 enum Command {
     Lock { name: String, owner: String },
@@ -45,40 +48,41 @@ enum Command {
     Token,
 }
 
-/// An owner and its token.
+/// A lock that is currently held.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Lock {
     owner: String,
     token: u64,
 }
 
-/// The locks that are taken, and the latest token.
+/// The replicated state: the held locks by name, and the last token issued.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Locks {
-    taken: BTreeMap<String, Lock>,
-    latest: u64,
+    held: BTreeMap<String, Lock>,
+    last_token: u64,
 }
 
 impl Locks {
     fn next_token(&mut self) -> u64 {
-        self.latest += 1;
-        self.latest
+        self.last_token += 1;
+        self.last_token
     }
 
-    /// Takes a lock; an owner that has it already keeps its token.
+    /// Acquires the lock if it is free, and returns its current owner and token. An owner that already holds the lock
+    /// keeps its token.
     fn lock(&mut self, name: &str, owner: &str) -> Lock {
-        if let Some(lock) = self.taken.get(name) {
+        if let Some(lock) = self.held.get(name) {
             return lock.clone();
         }
         let lock = Lock { owner: owner.to_owned(), token: self.next_token() };
-        self.taken.insert(name.to_owned(), lock.clone());
+        self.held.insert(name.to_owned(), lock.clone());
         lock
     }
 
-    /// Gives a lock back, unless it has been given back and taken anew since.
+    /// Releases the lock if `token` is its current token, so that a former owner cannot release someone else's lock.
     fn unlock(&mut self, name: &str, token: u64) {
-        if self.taken.get(name).is_some_and(|lock| lock.token == token) {
-            self.taken.remove(name);
+        if self.held.get(name).is_some_and(|lock| lock.token == token) {
+            self.held.remove(name);
         }
     }
 }
@@ -87,7 +91,7 @@ impl State for Locks {
     const PATIENCE: Duration = Duration::from_millis(900);
 
     fn execute<N: Node>(&mut self, command: &[u8], answer: Answer<'_, N>) {
-        match serde_json::from_slice(command).expect("a node of this program has written it") {
+        match serde_json::from_slice(command).expect("commands are serialized by `on_request`") {
             Command::Lock { name, owner } => {
                 let lock = self.lock(&name, &owner);
                 if lock.owner != owner {
@@ -110,11 +114,11 @@ impl State for Locks {
     }
 
     fn save(&self, out: &mut String) {
-        out.push_str(&serde_json::to_string(self).expect("names are strings"));
+        out.push_str(&serde_json::to_string(self).expect("all map keys are strings"));
     }
 
     fn restore(&mut self, text: &str) {
-        *self = serde_json::from_str(text).expect("`save` has written it");
+        *self = serde_json::from_str(text).expect("snapshots are serialized by `save`");
     }
 }
 
@@ -130,7 +134,7 @@ impl Application for Locks {
             Request::Unlock { name, token } => Command::Unlock { name: name.to_owned(), token },
             Request::Generate {} => Command::Token,
         };
-        log.execute(from, &serde_json::to_vec(&command).expect("names are strings"), out);
+        log.execute(from, &serde_json::to_vec(&command).expect("commands are serializable"), out);
     }
 }
 
@@ -145,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_has_one_owner_until_it_is_given_back() {
+    fn a_lock_has_one_owner_until_it_is_released() {
         let mut locks = Locks::default();
         let first = locks.lock("door", "ada");
         assert_eq!(locks.lock("door", "bob"), first);
@@ -153,11 +157,11 @@ mod tests {
         let second = locks.lock("door", "bob");
         assert!(second.owner == "bob" && second.token > first.token);
         locks.unlock("door", first.token);
-        assert_eq!(locks.lock("door", "ada"), second, "an old token opens nothing");
+        assert_eq!(locks.lock("door", "ada"), second, "a stale token must not release the lock");
     }
 
     #[test]
-    fn no_token_is_given_twice_under_partitions_and_pauses() {
+    fn no_token_is_issued_twice_under_partitions_and_pauses() {
         let service = Simulation::of::<Replica<Locks>>().nodes(3).rate(50.0).time_limit(Duration::from_secs(15));
         for seed in 0..3 {
             let service = service.clone().faults(&[Fault::Partition, Fault::Pause], Duration::from_secs(3)).seed(seed);

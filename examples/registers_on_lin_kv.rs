@@ -1,6 +1,5 @@
-//! A proxy of the service lin-kv: each request is forwarded, and the response passed back.
-//!
-//! Costs two messages per request.
+//! A proxy for the lin-kv service. It forwards each request to the service and relays the response to the client, which
+//! costs two extra messages per request.
 //!
 //! ```console
 //! $ cargo build --release --example registers_on_lin_kv
@@ -17,26 +16,26 @@ use gossip_gloomers::requests;
 use gossip_gloomers::wire::{ErrorCode, Json};
 
 requests! {
-    /// Requests to the node.
+    /// Requests from clients.
     #[derive(Debug)]
     enum Request<'a> {
-        /// Read a key.
+        /// Returns the value of a key.
         "read" => Read { key: Json<'a> },
-        /// Write a key.
+        /// Sets the value of a key.
         "write" => Write { key: Json<'a>, value: Json<'a> },
-        /// Compare and set a key.
+        /// Sets a key to `to` if its current value is `from`.
         "cas" => Cas { key: Json<'a>, from: Json<'a>, to: Json<'a> },
     }
 }
 
-/// A stateless node.
+/// The node has no state of its own: all data is stored in lin-kv.
 #[derive(Debug)]
 struct Registers;
 
 impl Node for Registers {
     type Request<'a> = Request<'a>;
     type Timer = Infallible;
-    /// The request that is forwarded.
+    /// Each call remembers the client request that is waiting for its response.
     type Call = ReplyTo;
     type Options = ();
 
@@ -79,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn registers_are_linearizable_whatever_happens_to_the_nodes() {
+    fn registers_are_linearizable_under_partitions_and_kills() {
         let base = Simulation::of::<Registers>().nodes(3).concurrency(6).rate(50.0).time_limit(Duration::from_secs(10));
         for seed in 0..5 {
             let faulty = base.clone().faults(&[Fault::Partition, Fault::Kill], Duration::from_secs(2)).seed(seed);

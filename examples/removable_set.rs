@@ -1,8 +1,9 @@
-//! A CRDT of one's own: a set from which elements can be removed, at any node, also while the network is cut.
+//! A custom CRDT: a set that supports adding and removing elements at any node, even during a network partition.
 //!
-//! Each add has a tag of its own, and a removal names the tags that its node has seen. So an element that is added at
-//! one node while another removes it stays: nobody asked to remove *that* add. This is the observed-remove set of
-//! Shapiro and others. [`Replicated`] brings every operation to every node; this file has only what an operation means.
+//! This is the observed-remove set of Shapiro et al. Each add has a unique tag, and a remove deletes only the tags that
+//! its node has seen. If one node adds an element while another concurrently removes it, the add wins.
+//!
+//! [`Replicated`] delivers every operation to every node. This file only defines what the operations do.
 //!
 //! ```console
 //! $ cargo build --release --example removable_set
@@ -19,25 +20,25 @@ use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
 
 requests! {
-    /// Requests of clients.
+    /// Requests from clients.
     #[derive(Debug)]
     enum Request<'a> {
-        /// Add this element.
+        /// Adds an element.
         "add" => Add { element: i64 },
-        /// Remove this element, as far as this node knows it.
+        /// Removes an element. Adds that this node has not seen yet are not affected.
         "remove" => Remove { element: i64 },
-        /// Read all elements.
+        /// Returns all elements.
         "read" => Read {},
     }
 }
 
-/// An add: its node, the node's incarnation, and its number there.
+/// Uniquely identifies an add: the node, the node's incarnation, and a sequence number within that incarnation.
 type Tag = (u64, u64, u64);
 
-/// Instead of a tag: nothing is removed. No incarnation is 0.
-const NOTHING: Tag = (0, 0, 0);
+/// Marks an operation as an add, which removes no tag. It cannot collide with a real tag, since no incarnation is 0.
+const NO_TAG: Tag = (0, 0, 0);
 
-/// The elements, as the operations that have arrived make them.
+/// The state of the set after applying all operations received so far.
 #[derive(Debug, Default)]
 struct Elements {
     added: BTreeMap<Tag, i64>,
@@ -45,7 +46,7 @@ struct Elements {
 }
 
 impl Elements {
-    /// The tags under which an element is here.
+    /// Returns the tags of all adds of `element` that have not been removed.
     fn tags(&self, element: i64) -> Vec<Tag> {
         self.added.iter().filter(|(_, added)| **added == element).map(|(tag, _)| *tag).collect()
     }
@@ -56,12 +57,13 @@ impl Elements {
 }
 
 impl View for Elements {
-    /// An element, and the add of it that is removed; if that is [`NOTHING`], the element is added.
+    /// `(element, NO_TAG)` adds the element. `(element, tag)` removes the add with that tag.
     type Op<'a> = (i64, Tag);
 
-    /// In whatever order operations arrive, the result is the same: a tag that was removed once never comes back.
+    /// Applies an operation. The order of arrival does not matter, because a removed tag is remembered and can never be
+    /// added again.
     fn apply(&mut self, origin: Origin, number: u32, (element, removed): (i64, Tag)) -> bool {
-        if removed != NOTHING {
+        if removed != NO_TAG {
             self.added.remove(&removed);
             return self.removed.insert(removed);
         }
@@ -82,12 +84,12 @@ impl Application for Elements {
     fn on_request(log: &mut Self::Log, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Replica<Self>>) {
         match request {
             Request::Add { element } => {
-                log.append((element, NOTHING), out).expect("a number is not too large");
+                log.append((element, NO_TAG), out).expect("four integers fit in an operation");
                 out.reply(from, "add_ok").end();
             }
             Request::Remove { element } => {
                 for tag in log.view().tags(element) {
-                    log.append((element, tag), out).expect("numbers are not too large");
+                    log.append((element, tag), out).expect("four integers fit in an operation");
                 }
                 out.reply(from, "remove_ok").end();
             }
@@ -110,8 +112,8 @@ mod tests {
 
     const INCARNATION: u64 = 5;
 
-    /// The elements after these operations: each has a node, a number, and what it does.
-    fn after<'a>(operations: impl IntoIterator<Item = &'a (u32, u32, (i64, Tag))>) -> BTreeSet<i64> {
+    /// Returns the contents of the set after applying `operations`, each given as (node, sequence number, operation).
+    fn apply_all<'a>(operations: impl IntoIterator<Item = &'a (u32, u32, (i64, Tag))>) -> BTreeSet<i64> {
         let mut set = Elements::default();
         for (node, number, operation) in operations {
             set.apply(Origin { node: *node, incarnation: INCARNATION }, *number, *operation);
@@ -120,25 +122,25 @@ mod tests {
     }
 
     #[test]
-    fn an_element_added_while_another_node_removes_it_stays_in_whatever_order_they_hear_of_it() {
+    fn a_concurrent_add_wins_over_a_remove_in_any_delivery_order() {
         let operations = [
-            (0, 1, (7, NOTHING)),
-            (1, 1, (7, NOTHING)),
+            (0, 1, (7, NO_TAG)),
+            (1, 1, (7, NO_TAG)),
             (2, 1, (7, (0, INCARNATION, 1))),
-            (2, 2, (8, NOTHING)),
+            (2, 2, (8, NO_TAG)),
             (0, 2, (8, (2, INCARNATION, 2))),
         ];
-        // All orders of five, as the digits of a number in base five.
+        // Generate all permutations of the five operations: the five-digit base-5 numbers with no repeated digit.
         let orders = (0..5_usize.pow(5)).map(|number| [0, 1, 2, 3, 4].map(|digit| number / 5_usize.pow(digit) % 5));
         let orders: Vec<_> = orders.filter(|order| BTreeSet::from(*order).len() == 5).collect();
         assert_eq!(orders.len(), 120);
         for order in orders {
-            assert_eq!(after(order.map(|index| &operations[index])), BTreeSet::from([7]), "{order:?}");
+            assert_eq!(apply_all(order.map(|index| &operations[index])), BTreeSet::from([7]), "{order:?}");
         }
     }
 
     #[test]
-    fn nothing_added_is_lost_under_partitions_and_pauses() {
+    fn no_added_element_is_lost_under_partitions_and_pauses() {
         let interval = Duration::from_secs(3);
         let set = Simulation::of::<Replica<Elements>>().rate(50.0).time_limit(Duration::from_secs(15)).loss(0.1);
         for seed in 0..3 {

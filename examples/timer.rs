@@ -1,4 +1,4 @@
-//! A node with a timer: it answers each `echo` 50 ms later.
+//! A node that uses a timer to reply to each `echo` request after 50 ms.
 //!
 //! ```console
 //! $ cargo build --release --example timer
@@ -14,22 +14,22 @@ use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
 
 requests! {
-    /// Requests to the node.
+    /// Requests from clients.
     enum Request<'a> {
-        /// Send this text back.
+        /// Returns the given text.
         "echo" => Echo { echo: &'a str },
     }
 }
 
-/// The requests without an answer, the oldest first.
+/// The node's state: the requests that are waiting for a reply, oldest first.
 #[derive(Debug)]
-struct LateEcho(Vec<(ReplyTo, String)>);
+struct DelayedEcho(Vec<(ReplyTo, String)>);
 
-/// The timer of the oldest request.
+/// The timer for one request. All timers have the same delay, so the one that fires belongs to the oldest request.
 #[derive(Debug, Clone, Copy)]
 struct Due;
 
-impl Node for LateEcho {
+impl Node for DelayedEcho {
     type Request<'a> = Request<'a>;
     type Timer = Due;
     type Call = Infallible;
@@ -52,7 +52,7 @@ impl Node for LateEcho {
 }
 
 fn main() -> ExitCode {
-    gossip_gloomers::event_loop::main::<LateEcho>()
+    gossip_gloomers::event_loop::main::<DelayedEcho>()
 }
 
 #[cfg(all(test, feature = "workbench"))]
@@ -62,13 +62,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_answer_takes_exactly_50_ms() {
-        let nodes = Simulation::of::<LateEcho>().rate(50.0).time_limit(Duration::from_secs(5));
-        let report = nodes.run(Workload::Echo).expect("the options are valid");
+    fn every_reply_takes_exactly_50_ms() {
+        let simulation = Simulation::of::<DelayedEcho>().rate(50.0).time_limit(Duration::from_secs(5));
+        let report = simulation.run(Workload::Echo).expect("the options are valid");
         assert!(report.is_valid(), "{report:?}");
-        for (asked, answered) in report.history().pairs() {
-            let answered = answered.expect("it was answered");
-            assert_eq!((answered.kind, answered.time - asked.time), (OpKind::Ok, 50_000_000));
+        for (invocation, completion) in report.history().pairs() {
+            let completion = completion.expect("every operation completes");
+            assert_eq!((completion.kind, completion.time - invocation.time), (OpKind::Ok, 50_000_000));
         }
     }
 }

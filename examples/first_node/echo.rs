@@ -1,4 +1,4 @@
-//! An echo node.
+//! A minimal node for the echo workload: it replies to each request with the value that it received.
 
 use std::process::ExitCode;
 

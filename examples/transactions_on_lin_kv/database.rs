@@ -1,39 +1,39 @@
-//! A map from keys to values, both as JSON text, and the execution of transactions on it.
+//! An in-memory key-value store that executes transactions. Keys and values are stored as JSON text.
 
 use std::collections::BTreeMap;
 
 use gossip_gloomers::wire::{Json, MAX_REPLY};
 
-/// Upper bound on the text of a micro-operation besides its key and value, in bytes.
+/// An upper bound on the JSON size of a micro-operation, excluding its key and value, in bytes.
 const OVERHEAD: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verb {
+enum OpKind {
     Read,
     Write,
     Append,
 }
 
-/// A read or a write.
+/// A single read, write or append within a transaction.
 #[derive(Debug, Clone)]
 pub(super) struct MicroOp {
-    verb: Verb,
+    kind: OpKind,
     key: Box<str>,
     value: Box<str>,
 }
 
 impl MicroOp {
-    /// Its size in memory, in bytes.
+    /// Returns the combined size of the key and the value, in bytes.
     pub(super) const fn bytes(&self) -> usize {
         self.key.len() + self.value.len()
     }
 
-    /// Appends it as JSON, with this value.
+    /// Appends this micro-operation to the open JSON array in `out`, with `value` as its value.
     fn write(&self, value: &str, out: &mut Vec<u8>) {
-        let name = match self.verb {
-            Verb::Read => "r",
-            Verb::Write => "w",
-            Verb::Append => "append",
+        let name = match self.kind {
+            OpKind::Read => "r",
+            OpKind::Write => "w",
+            OpKind::Append => "append",
         };
         if !out.ends_with(b"[") {
             out.push(b',');
@@ -44,18 +44,18 @@ impl MicroOp {
     }
 }
 
-/// Parses the micro-operations of a transaction or batch; `None` if it is malformed.
+/// Parses the micro-operations of a transaction or batch. Returns `None` if the input is malformed.
 pub(super) fn micro_ops(txn: Json<'_>) -> Option<Vec<MicroOp>> {
     let micro_op = |op: Json<'_>| {
         let mut parts = op.items()?;
         let (f, key, value) = (parts.next()?, parts.next()?, parts.next()?);
-        let verb = match f.as_str()? {
-            "r" => Verb::Read,
-            "w" => Verb::Write,
-            "append" => Verb::Append,
+        let kind = match f.as_str()? {
+            "r" => OpKind::Read,
+            "w" => OpKind::Write,
+            "append" => OpKind::Append,
             _ => return None,
         };
-        parts.next().is_none().then(|| MicroOp { verb, key: text(key), value: text(value) })
+        parts.next().is_none().then(|| MicroOp { kind, key: text(key), value: text(value) })
     };
     txn.items()?.map(micro_op).collect()
 }
@@ -66,30 +66,31 @@ fn text(value: Json<'_>) -> Box<str> {
     String::from_utf8_lossy(&text).into()
 }
 
-/// Appends the writes and appends among the micro-operations as elements of a JSON array, whose `[` is there already.
+/// Serializes the writes and appends in `ops` as elements of a JSON array. `out` must already contain the opening `[`.
 pub(super) fn write_changes(ops: &[MicroOp], out: &mut Vec<u8>) {
-    for op in ops.iter().filter(|op| op.verb != Verb::Read) {
+    for op in ops.iter().filter(|op| op.kind != OpKind::Read) {
         op.write(&op.value, out);
     }
 }
 
-/// All values by the JSON text of their key, so that `1` differs from `"1"`.
+/// Maps keys to values. Keys are compared as JSON text, so `1` and `"1"` are different keys.
 #[derive(Debug, Default)]
 pub(super) struct Database(BTreeMap<Box<str>, Box<str>>);
 
 impl Database {
-    /// Executes a transaction; returns its results as JSON, or `None` if they exceed [`MAX_REPLY`].
+    /// Executes a transaction and returns its results as JSON. Returns `None` if the results would exceed
+    /// [`MAX_REPLY`]; the writes take effect in either case.
     pub(super) fn apply(&mut self, ops: &[MicroOp]) -> Option<Vec<u8>> {
         let mut out = vec![b'['];
         let mut fits = true;
         for op in ops {
-            let value = match op.verb {
-                Verb::Read => self.0.get(&op.key).map_or("null", |value| value),
-                Verb::Write => {
+            let value = match op.kind {
+                OpKind::Read => self.0.get(&op.key).map_or("null", |value| value),
+                OpKind::Write => {
                     self.0.insert(op.key.clone(), op.value.clone());
                     &op.value
                 }
-                Verb::Append => {
+                OpKind::Append => {
                     self.append(op);
                     &op.value
                 }
