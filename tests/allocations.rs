@@ -1,25 +1,25 @@
-//! An allocator that counts allocations by thread, so that tests may run in parallel.
+//! A global allocator that counts allocations per thread, so that tests can run in parallel.
 
-#![expect(unsafe_code, reason = "a global allocator has no safe form")]
-#![allow(dead_code, reason = "each test uses a part")]
+#![expect(unsafe_code, reason = "a global allocator cannot be implemented in safe code")]
+#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 thread_local! {
-    /// The number of allocations of this thread.
+    /// The number of allocations made by this thread.
     static COUNT: Cell<u64> = const { Cell::new(0) };
-    /// Bytes that it has allocated and not freed; wraps below zero if it frees allocations of other threads.
+    /// Bytes allocated and not yet freed by this thread. Wraps around if it frees memory from other threads.
     static HELD: Cell<usize> = const { Cell::new(0) };
 }
 
 struct Counting;
 
 impl Counting {
-    fn count(allocations: u64, more: usize, less: usize) {
-        // The counters of a thread that is ending are gone.
+    fn count(allocations: u64, allocated: usize, freed: usize) {
+        // A thread that is exiting may already have destroyed its counters.
         COUNT.try_with(|count| count.set(count.get() + allocations)).ok();
-        HELD.try_with(|held| held.set(held.get().wrapping_add(more).wrapping_sub(less))).ok();
+        HELD.try_with(|held| held.set(held.get().wrapping_add(allocated).wrapping_sub(freed))).ok();
     }
 }
 
@@ -53,20 +53,20 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// The number of allocations of this thread so far.
-pub(crate) fn so_far() -> u64 {
+/// Returns the number of allocations that this thread has made so far.
+pub(crate) fn allocation_count() -> u64 {
     COUNT.get()
 }
 
-/// The number of allocations of a closure.
-pub(crate) fn allocations(of: impl FnOnce()) -> u64 {
-    let before = so_far();
-    of();
-    so_far() - before
+/// Runs a closure and returns the number of allocations that it made.
+pub(crate) fn allocations(run: impl FnOnce()) -> u64 {
+    let before = allocation_count();
+    run();
+    allocation_count() - before
 }
 
-/// The number of bytes that dropping a value frees.
-pub(crate) fn size_of<T>(value: T) -> usize {
+/// Drops a value and returns the number of heap bytes that were freed.
+pub(crate) fn heap_size<T>(value: T) -> usize {
     let before = HELD.get();
     drop(value);
     before.wrapping_sub(HELD.get())
@@ -76,6 +76,6 @@ pub(crate) fn size_of<T>(value: T) -> usize {
 fn allocations_and_bytes_are_counted() {
     assert_eq!(allocations(|| drop(std::hint::black_box(Box::new(7)))), 1);
     assert_eq!(allocations(|| ()), 0);
-    assert_eq!(size_of(std::hint::black_box(vec![7_u8; 1000])), 1000);
-    assert_eq!(size_of(7), 0);
+    assert_eq!(heap_size(std::hint::black_box(vec![7_u8; 1000])), 1000);
+    assert_eq!(heap_size(7), 0);
 }

@@ -1,6 +1,6 @@
-//! A node without a process: an engine that a test drives directly.
+//! An in-process node: tests drive its engine directly, without an event loop.
 
-#![allow(dead_code, reason = "each test uses a part")]
+#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
 
 use std::fmt;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use gossip_gloomers::node::Node;
 use gossip_gloomers::time::Time;
 use gossip_gloomers::wire::PADDING;
 
-/// The wall clock at the start of tests, in microseconds since the Unix epoch.
+/// The wall-clock time at which tests start, in microseconds since the Unix epoch.
 pub(crate) const EPOCH: u64 = 1_763_838_000_000_000;
 
-/// An engine, its time, and the input buffer of its host.
+/// An engine, together with the clock and input buffer that the event loop would normally provide.
 pub(crate) struct BareNode<N: Node> {
     pub(crate) engine: Engine<N>,
     pub(crate) now: Time,
@@ -27,12 +27,12 @@ impl<N: Node> fmt::Debug for BareNode<N> {
 }
 
 impl<N: Node> BareNode<N> {
-    /// A node before `init`.
+    /// Creates a node that has not received `init` yet.
     pub(crate) fn with(options: N::Options) -> Self {
         Self::incarnation(EPOCH, 7, options)
     }
 
-    /// As [`Self::with`], in a given incarnation.
+    /// Like [`Self::with`], but with the given incarnation and seed.
     pub(crate) fn incarnation(incarnation: u64, seed: u64, options: N::Options) -> Self {
         Self::of(Engine::new(EngineConfig { incarnation, seed, options }))
     }
@@ -41,10 +41,10 @@ impl<N: Node> BareNode<N> {
         Self { engine, now: Time::ZERO, buffer: Vec::new() }
     }
 
-    /// Passes lines to the engine; the last may lack its newline.
+    /// Passes lines to the engine, adding a final newline if it is missing.
     ///
     /// # Panics
-    /// The engine has changed the padding.
+    /// If the engine modifies the padding after the lines.
     pub(crate) fn feed(&mut self, lines: &[u8]) {
         const FILL: [u8; PADDING] = [0x5a; PADDING];
         self.buffer.clear();
@@ -58,7 +58,7 @@ impl<N: Node> BareNode<N> {
         assert_eq!(self.buffer[len..], FILL, "the padding must not change");
     }
 
-    /// Advances the time from deadline to deadline, and calls `then` after each.
+    /// Advances the clock by `duration`, stopping at each deadline to handle it and call `then`.
     pub(crate) fn pass(&mut self, duration: Duration, mut then: impl FnMut(&mut Self)) {
         let end = self.now + duration;
         while let Some(due) = self.engine.next_deadline().filter(|due| *due <= end) {
@@ -69,7 +69,7 @@ impl<N: Node> BareNode<N> {
         self.now = end;
     }
 
-    /// Advances the time in one step, and handles the deadlines up to then.
+    /// Sets the clock to `now` in one step, and then handles all deadlines that are due.
     pub(crate) fn jump(&mut self, now: Time) {
         self.now = now;
         while self.engine.next_deadline().is_some_and(|due| due <= now) {
@@ -77,21 +77,21 @@ impl<N: Node> BareNode<N> {
         }
     }
 
-    /// The output that has not been taken yet.
+    /// Returns the engine's output buffer.
     pub(crate) fn output(&mut self) -> &mut Vec<u8> {
         self.engine.output()
     }
 
-    /// The node itself.
+    /// Returns the node inside the engine.
     ///
     /// # Panics
-    /// It was not initialized.
+    /// If the node has not received `init`.
     pub(crate) fn node(&self) -> &N {
-        self.engine.node().expect("it was initialized")
+        self.engine.node().expect("the node is initialized")
     }
 }
 
-/// The `init` line of a node of a cluster.
+/// Returns the `init` line for the node with index `node` in a cluster of `nodes` nodes.
 pub(crate) fn init(node: usize, nodes: usize) -> String {
     let ids: Vec<_> = (0..nodes).map(|node| format!("n{node}")).collect();
     let body = format!(r#"{{"type":"init","msg_id":1,"node_id":"n{node}","node_ids":{ids:?}}}"#);

@@ -1,5 +1,5 @@
-//! Values around each bound, at each node: an accepted one can be read at every other node, and a rejected one fails
-//! definitely and has no effect.
+//! Tests each built-in node with values close to the size and depth limits. An accepted value must be readable at the
+//! other node. A rejected value must produce a definite error and have no effect.
 
 mod growth;
 mod pair;
@@ -10,20 +10,20 @@ use gossip_gloomers::node::Node;
 use gossip_gloomers::nodes::{Broadcast, Echo, GSet, Kafka, LinKv, ListAppend, Txn};
 use gossip_gloomers::wire::{MAX_LINE, REQUEST};
 use memchr::memmem::find;
-use pair::{Pair, normal};
+use pair::{Pair, normalize};
 use proptest::prelude::*;
 
-/// Upper bound on the size of a line without its value, in bytes.
+/// An upper bound on the size of a line excluding its value, in bytes.
 const ENVELOPE: usize = 300;
 
-/// The shape of a value, with its approximate size in bytes, or its depth.
+/// Describes a test value by its shape and either its approximate size in bytes or its nesting depth.
 #[derive(Debug, Clone)]
 enum Value {
     Letters(usize),
-    /// Each takes two bytes.
+    /// A string of escaped quotes, each of which takes two bytes.
     Quotes(usize),
-    /// Numbers that take more bytes when they are written than in the input.
-    Grown(usize),
+    /// An array of numbers that become longer when the node serializes them.
+    Expanding(usize),
     Nested(usize),
 }
 
@@ -32,13 +32,13 @@ impl Value {
         match self {
             Self::Letters(bytes) => format!("\"{}\"", "x".repeat(bytes - 2)),
             Self::Quotes(bytes) => format!("\"{}\"", "\\\"".repeat(bytes / 2 - 1)),
-            Self::Grown(bytes) => format!("[{}1]", "1e15,".repeat(bytes / 5)),
+            Self::Expanding(bytes) => format!("[{}1]", "1e15,".repeat(bytes / 5)),
             Self::Nested(depth) => "[".repeat(*depth) + &"]".repeat(*depth),
         }
     }
 }
 
-/// Values around each bound.
+/// Generates values just below and above each limit.
 fn value() -> impl Strategy<Value = Value> {
     let near = |bytes: usize, above: usize| bytes - 400..=bytes + above;
     let bytes = prop_oneof![
@@ -49,46 +49,50 @@ fn value() -> impl Strategy<Value = Value> {
     prop_oneof![
         4 => bytes.clone().prop_map(Value::Letters),
         1 => bytes.prop_map(Value::Quotes),
-        // Eighteen bytes are written for four.
-        1 => near(REQUEST.bytes / 19 * 5, 400).prop_map(Value::Grown),
+        // The four bytes of `1e15` are serialized as eighteen.
+        1 => near(REQUEST.bytes / 19 * 5, 400).prop_map(Value::Expanding),
         3 => (REQUEST.depth - 6..=120).prop_map(Value::Nested),
     ]
 }
 
-/// Whether a reply is a definite error for a request beyond the bounds.
+/// Returns whether a reply is one of the definite errors used for requests that exceed a limit.
 fn is_rejection(kind: &str, body: &[u8]) -> bool {
     kind == "error" && [11, 12, 14].iter().any(|code| find(body, format!("\"code\":{code},").as_bytes()).is_some())
 }
 
-/// Writes a value at one node with the request from `write`, and reads it at the other with `read`.
+/// Writes `value` at n0 with the request that `write` builds, and then checks the result at n1 with `read`.
 fn check<N: Node<Options: Default>>(value: &Value, write: impl Fn(&str) -> String, read: &str) {
     let mut pair = Pair::<N>::new();
-    let (_, before) = pair.ask(1, read);
+    let (_, before) = pair.request(1, read);
     let sent = value.text();
-    let (kind, body) = pair.ask(0, &write(&sent));
+    let (kind, body) = pair.request(0, &write(&sent));
     pair.pass(Duration::from_secs(3));
     if is_rejection(&kind, &body) {
         assert!(
             find(&body, b"16 MiB").or_else(|| find(&body, b"100 deep")).is_some(),
-            "the bound is not stated: {kind}"
+            "the error does not mention the limit: {kind}"
         );
         for node in [0, 1] {
             assert!(
-                without_msg_id(&pair.ask(node, read).1) == without_msg_id(&before),
-                "a rejected write has an effect"
+                without_in_reply_to(&pair.request(node, read).1) == without_in_reply_to(&before),
+                "a rejected write took effect"
             );
         }
     } else {
         assert!(kind.ends_with("_ok"), "{value:?}: {kind}, {:.300}", String::from_utf8_lossy(&body));
-        let (kind, found) = pair.ask(1, read);
-        assert!(find(&found, &normal(&sent)).is_some(), "{value:?} is not read: {kind}, {} bytes", found.len());
+        let (kind, found) = pair.request(1, read);
+        assert!(
+            find(&found, &normalize(&sent)).is_some(),
+            "{value:?} was not read back: {kind}, {} bytes",
+            found.len()
+        );
     }
-    // The node continues to reply.
-    assert!(pair.ask(0, read).0.ends_with("_ok") || pair.ask(0, read).0 == "error");
+    // The node must still be responsive.
+    assert!(pair.request(0, read).0.ends_with("_ok") || pair.request(0, read).0 == "error");
 }
 
-/// A body without its `in_reply_to`.
-fn without_msg_id(body: &[u8]) -> Vec<u8> {
+/// Removes `in_reply_to` from a body, so that two replies can be compared.
+fn without_in_reply_to(body: &[u8]) -> Vec<u8> {
     let Some(start) = find(body, b"\"in_reply_to\":") else { return body.to_vec() };
     let end = body[start..].iter().position(|byte| [b',', b'}'].contains(byte)).map_or(body.len(), |at| start + at);
     [&body[..start], &body[end..]].concat()
@@ -98,22 +102,22 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 4, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    #[ignore = "copies of many MiB: .ci/thorough"]
-    fn a_broadcast_value_is_read_by_all_or_rejected(value in value()) {
+    #[ignore = "slow: copies many MiB; run by .ci/thorough"]
+    fn a_broadcast_value_is_readable_everywhere_or_rejected(value in value()) {
         check::<Broadcast>(&value, |text| format!(r#""type":"broadcast","message":{text}"#), r#""type":"read""#);
         check::<GSet>(&value, |text| format!(r#""type":"add","element":{text}"#), r#""type":"read""#);
     }
 
     #[test]
-    #[ignore = "copies of many MiB: .ci/thorough"]
-    fn a_message_is_polled_from_all_or_rejected(value in value()) {
+    #[ignore = "slow: copies many MiB; run by .ci/thorough"]
+    fn a_kafka_message_is_readable_everywhere_or_rejected(value in value()) {
         let write = |text: &str| format!(r#""type":"send","key":"k","msg":{text}"#);
         check::<Kafka>(&value, write, r#""type":"poll","offsets":{"k":0}"#);
     }
 
     #[test]
-    #[ignore = "copies of many MiB: .ci/thorough"]
-    fn a_committed_offset_is_listed_by_all_or_rejected(bytes in REQUEST.bytes - 100..REQUEST.bytes + 100) {
+    #[ignore = "slow: copies many MiB; run by .ci/thorough"]
+    fn a_committed_offset_is_listed_everywhere_or_rejected(bytes in REQUEST.bytes - 100..REQUEST.bytes + 100) {
         for bytes in [bytes, 20_000_000] {
             let key = Value::Letters(bytes).text();
             let write = |key: &str| format!(r#""type":"commit_offsets","offsets":{{"j":3,{key}:7}}"#);
@@ -123,26 +127,26 @@ proptest! {
     }
 
     #[test]
-    #[ignore = "copies of many MiB: .ci/thorough"]
-    fn a_list_is_read_everywhere_or_not_appended_to(value in value()) {
+    #[ignore = "slow: copies many MiB; run by .ci/thorough"]
+    fn a_list_append_is_readable_everywhere_or_rejected(value in value()) {
         let write = |text: &str| format!(r#""type":"txn","txn":[["append",2,1],["append",1,{text}]]"#);
         check::<ListAppend>(&value, write, r#""type":"txn","txn":[["r",1,null],["r",2,null]]"#);
     }
 
     #[test]
-    #[ignore = "copies of many MiB: .ci/thorough"]
-    fn a_value_is_stored_by_a_service_and_read_back_or_rejected(value in value()) {
+    #[ignore = "slow: copies many MiB; run by .ci/thorough"]
+    fn a_lin_kv_write_is_readable_everywhere_or_rejected(value in value()) {
         let write = |text: &str| format!(r#""type":"write","key":1,"value":{text}"#);
         check::<LinKv>(&value, write, r#""type":"read","key":1"#);
     }
 
     #[test]
-    #[ignore = "copies of many MiB: .ci/thorough"]
-    fn an_echo_is_returned_or_fails_indefinitely(value in value()) {
+    #[ignore = "slow: copies many MiB; run by .ci/thorough"]
+    fn an_echo_succeeds_or_returns_an_indefinite_error(value in value()) {
         let mut pair = Pair::<Echo>::new();
-        let (kind, body) = pair.ask(0, &format!(r#""type":"echo","echo":{}"#, value.text()));
+        let (kind, body) = pair.request(0, &format!(r#""type":"echo","echo":{}"#, value.text()));
         prop_assert!(kind == "echo_ok" || find(&body, b"\"code\":13,").is_some(), "{}", kind);
-        prop_assert!(kind != "echo_ok" || find(&body, &normal(&value.text())).is_some());
+        prop_assert!(kind != "echo_ok" || find(&body, &normalize(&value.text())).is_some());
     }
 }
 
@@ -151,8 +155,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    #[ignore = "copies of many MiB: .ci/thorough"]
-    fn a_register_is_read_everywhere_or_not_written(value in value()) {
+    #[ignore = "slow: copies many MiB; run by .ci/thorough"]
+    fn a_register_write_is_readable_everywhere_or_rejected(value in value()) {
         let write = |text: &str| format!(r#""type":"txn","txn":[["w",2,1],["w",1,{text}]]"#);
         check::<Txn>(&value, write, r#""type":"txn","txn":[["r",1,null],["r",2,null]]"#);
         let write = |text: &str| format!(r#""type":"txn","txn":[["w",{text},1]]"#);

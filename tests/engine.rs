@@ -1,4 +1,4 @@
-//! The guarantees of the engine to nodes and clients, with a node written against the public API.
+//! Tests the engine's guarantees to nodes and clients, using a node that is written against the public API.
 
 use std::time::Duration;
 
@@ -12,22 +12,22 @@ use gossip_gloomers::wire::Json;
 use serde_json::json;
 
 requests! {
-    /// Requests to the node.
+    /// Requests that make the test node use each part of the outbox.
     #[derive(Debug)]
     enum Request<'a> {
-        /// Reply at once.
+        /// Replies immediately.
         "ping" => Ping {},
-        /// Reply when a timer fires.
+        /// Replies when a timer fires.
         "wait" => Wait { ms: u64 },
-        /// Call a peer or service, and reply with the outcome.
+        /// Calls a peer or a service, and replies with the outcome.
         "call" => Forward { service: bool, ms: u64 },
-        /// Make many calls, and reply at once.
+        /// Makes many calls, and replies immediately.
         "many_calls" => ManyCalls { calls: usize },
-        /// Send a message to a peer.
+        /// Sends a message to a peer.
         "send" => Send { peer: usize, text: &'a str },
-        /// Arm timers.
+        /// Arms one timer for each delay.
         "arm" => Arm { delays_ms: Vec<u64> },
-        /// Discard one reply, and send another.
+        /// Discards one reply and sends another.
         "discard" => Discard {},
     }
 }
@@ -45,7 +45,7 @@ enum Call {
 }
 
 #[derive(Debug)]
-struct Probe {
+struct TestNode {
     peers: Vec<Peer>,
     settled: u32,
     pings: u32,
@@ -53,7 +53,7 @@ struct Probe {
     outcomes: Vec<String>,
 }
 
-impl Node for Probe {
+impl Node for TestNode {
     type Request<'a> = Request<'a>;
     type Timer = Timer;
     type Call = Call;
@@ -104,8 +104,8 @@ impl Node for Probe {
         }
     }
 
-    fn on_response(&mut self, call: Call, answer: Response<'_>, out: &mut Outbox<Self>) {
-        let outcome = match answer {
+    fn on_response(&mut self, call: Call, response: Response<'_>, out: &mut Outbox<Self>) {
+        let outcome = match response {
             Response::Reply { kind, body } => format!("{kind} {:?}", body.get("value").and_then(Json::as_i64)),
             Response::Error { code, text } => format!("error {} {text}", code.0),
             Response::Expired => "expired".into(),
@@ -132,29 +132,29 @@ fn kinds(sent: &[SentMessage]) -> Vec<(&str, &str)> {
     sent.iter().map(|message| (message.dest.as_str(), message.kind())).collect()
 }
 
-fn fired(host: &Host<Probe>) -> &[usize] {
-    &host.engine.node().expect("started").fired
+fn fired(host: &Host<TestNode>) -> &[usize] {
+    &host.engine.node().expect("the node is initialized").fired
 }
 
-fn settled(host: &Host<Probe>) -> u32 {
-    host.engine.node().expect("started").settled
+fn settled(host: &Host<TestNode>) -> u32 {
+    host.engine.node().expect("the node is initialized").settled
 }
 
 fn from_peer(body: &str) -> String {
     line("n1", "n0", &format!("{{{body}}}"))
 }
 
-/// A node after `init`, not settled yet.
-fn newborn() -> Host<Probe> {
-    let mut host = Host::<Probe>::new();
+/// Returns a node that has received `init` but has not settled yet.
+fn unsettled() -> Host<TestNode> {
+    let mut host = Host::<TestNode>::new();
     let sent = host.deliver(&init("c0", "n0", &["n0", "n1", "n2"]));
     assert_eq!(kinds(&sent), [("c0", "init_ok")]);
     host
 }
 
 #[test]
-fn neither_init_nor_a_peer_settles_a_node() {
-    let mut host = newborn();
+fn neither_init_nor_a_peer_message_settles_a_node() {
+    let mut host = unsettled();
     assert_eq!(kinds(&host.deliver(&from_peer(r#""type":"send","peer":2,"text":"more""#))), []);
     assert_eq!(kinds(&host.deliver(&from_peer(r#""type":"ping","msg_id":4"#))), []);
     assert_eq!(kinds(&host.deliver(&init("c1", "n0", &["n0", "n1", "n2"]))), [("c1", "init_ok")]);
@@ -165,7 +165,7 @@ fn neither_init_nor_a_peer_settles_a_node() {
 
 #[test]
 fn without_a_client_a_node_settles_after_a_timeout_and_sends_held_messages_first() {
-    let mut host = newborn();
+    let mut host = unsettled();
     host.deliver(&from_peer(r#""type":"send","peer":2,"text":"more""#));
     host.deliver(&from_peer(r#""type":"call","service":true,"ms":900,"msg_id":5"#));
     assert_eq!(kinds(&host.pass(SETTLE.saturating_sub(Duration::from_nanos(1)))), []);
@@ -177,8 +177,8 @@ fn without_a_client_a_node_settles_after_a_timeout_and_sends_held_messages_first
 }
 
 #[test]
-fn the_first_request_of_a_client_settles_a_node_before_it_is_handled() {
-    let mut host = newborn();
+fn the_first_client_request_settles_a_node_before_it_is_handled() {
+    let mut host = unsettled();
     host.deliver(&from_peer(r#""type":"ping","msg_id":4"#));
     let sent = host.deliver(&from_client(1, r#""type":"call","service":true,"ms":900"#));
     let held = [("n1", "hello"), ("n2", "hello"), ("n1", "ping_ok")];
@@ -189,7 +189,7 @@ fn the_first_request_of_a_client_settles_a_node_before_it_is_handled() {
 
 #[test]
 fn a_rejected_request_settles_a_node_too() {
-    let mut host = newborn();
+    let mut host = unsettled();
     let sent = host.deliver(&from_client(1, r#""type":"dance""#));
     assert_eq!(kinds(&sent)[4..], [("c9", "error")]);
     assert_eq!(settled(&host), 1);
@@ -197,14 +197,14 @@ fn a_rejected_request_settles_a_node_too() {
 
 #[test]
 fn a_node_settles_exactly_once() {
-    let mut asked = newborn();
-    asked.deliver(&from_client(1, r#""type":"ping""#));
-    assert_eq!(settled(&asked), 1);
-    assert_eq!(kinds(&asked.pass(SETTLE * 2)), [], "the settling timer of init has no effect");
-    let mut alone = newborn();
-    alone.pass(SETTLE);
-    assert_eq!(settled(&alone), 1);
-    for host in [&mut asked, &mut alone] {
+    let mut with_client = unsettled();
+    with_client.deliver(&from_client(1, r#""type":"ping""#));
+    assert_eq!(settled(&with_client), 1);
+    assert_eq!(kinds(&with_client.pass(SETTLE * 2)), [], "the settle timer must do nothing once the node has settled");
+    let mut without_client = unsettled();
+    without_client.pass(SETTLE);
+    assert_eq!(settled(&without_client), 1);
+    for host in [&mut with_client, &mut without_client] {
         host.deliver(&from_client(2, r#""type":"ping""#));
         host.deliver(&init("c5", "n0", &["n0", "n1"]));
         host.deliver(&from_client(3, r#""type":"ping""#));
@@ -214,20 +214,20 @@ fn a_node_settles_exactly_once() {
 }
 
 #[test]
-fn a_second_init_is_answered_and_changes_nothing() {
-    let mut host = Host::<Probe>::started();
+fn a_second_init_is_acknowledged_and_changes_nothing() {
+    let mut host = Host::<TestNode>::started();
     host.deliver(&from_client(1, r#""type":"ping""#));
     let sent = host.deliver(&init("c5", "n2", &["n2", "n7"]));
     assert_eq!(kinds(&sent), [("c5", "init_ok")]);
     assert_eq!(sent[0].src, "n0");
     let sent = host.deliver(&from_client(2, r#""type":"ping""#));
     assert_eq!((sent[0].src.as_str(), sent[0].integer("pings")), ("n0", Some(2)));
-    assert_eq!(kinds(&host.pass(SETTLE * 2)), [], "the node does not start again");
+    assert_eq!(kinds(&host.pass(SETTLE * 2)), [], "the node must not restart");
 }
 
 #[test]
 fn an_init_without_msg_id_is_handled_without_a_reply() {
-    let mut host = Host::<Probe>::new();
+    let mut host = Host::<TestNode>::new();
     let silent = r#"{"type":"init","node_id":"n0","node_ids":["n0"]}"#;
     assert_eq!(host.deliver(&line("c0", "n0", silent)), []);
     assert_eq!(host.deliver(&line("c1", "n0", silent)), []);
@@ -236,7 +236,7 @@ fn an_init_without_msg_id_is_handled_without_a_reply() {
 
 #[test]
 fn a_malformed_init_is_rejected_and_a_later_one_accepted() {
-    let mut host = Host::<Probe>::new();
+    let mut host = Host::<TestNode>::new();
     for body in [
         r#"{"type":"init","msg_id":1}"#,
         r#"{"type":"init","node_id":7,"node_ids":["n0"],"msg_id":1}"#,
@@ -253,7 +253,7 @@ fn a_malformed_init_is_rejected_and_a_later_one_accepted() {
 
 #[test]
 fn messages_before_init_are_handled_after_it_in_order() {
-    let mut host = Host::<Probe>::new();
+    let mut host = Host::<TestNode>::new();
     assert_eq!(
         host.deliver(&(from_client(1, r#""type":"ping""#) + &line("n1", "n0", r#"{"type":"ping","msg_id":4}"#))),
         []
@@ -263,7 +263,7 @@ fn messages_before_init_are_handled_after_it_in_order() {
     let sent = host.deliver(&init("c0", "n0", &["n0", "n1"]));
     assert_eq!(kinds(&sent), [("c0", "init_ok"), ("c9", "ping_ok"), ("c9", "ping_ok")]);
     let pings: Vec<_> = sent.iter().filter_map(|message| message.integer("pings")).collect();
-    assert_eq!(pings, [1, 3], "the peer's was the second");
+    assert_eq!(pings, [1, 3], "the peer's ping must be handled second");
     assert_eq!(host.engine.counters().unreadable, 1);
     assert_eq!(settled(&host), 0, "a request before init does not show that the peers are initialized");
     let sent = host.deliver(&from_client(3, r#""type":"ping""#));
@@ -272,19 +272,19 @@ fn messages_before_init_are_handled_after_it_in_order() {
 }
 
 #[test]
-fn messages_before_init_are_buffered_up_to_a_bound_and_counted_beyond_it() {
-    let mut host = Host::<Probe>::new();
+fn messages_before_init_are_buffered_up_to_a_limit_and_then_dropped() {
+    let mut host = Host::<TestNode>::new();
     let ping = from_client(1, r#""type":"ping""#);
-    let room = MAX_EARLY / ping.len();
-    host.deliver(&ping.repeat(room + 5));
+    let capacity = MAX_EARLY / ping.len();
+    host.deliver(&ping.repeat(capacity + 5));
     assert_eq!(host.engine.counters().early_dropped, 5);
     let sent = host.deliver(&init("c0", "n0", &["n0"]));
-    assert_eq!(sent.len(), 1 + room);
+    assert_eq!(sent.len(), 1 + capacity);
 }
 
 #[test]
-fn a_line_before_init_that_exceeds_the_bound_does_not_displace_smaller_ones() {
-    let mut host = Host::<Probe>::new();
+fn an_oversized_line_before_init_does_not_displace_smaller_lines() {
+    let mut host = Host::<TestNode>::new();
     host.deliver(&from_client(1, &format!(r#""type":"ping","pad":"{}""#, "x".repeat(MAX_EARLY))));
     host.deliver(&from_client(2, r#""type":"ping""#));
     assert_eq!(host.engine.counters().early_dropped, 1);
@@ -293,7 +293,7 @@ fn a_line_before_init_that_exceeds_the_bound_does_not_displace_smaller_ones() {
 
 #[test]
 fn an_unknown_type_gets_error_10_and_a_malformed_body_error_12() {
-    let mut host = Host::<Probe>::started();
+    let mut host = Host::<TestNode>::started();
     for (body, code) in [
         (r#""type":"dance""#, 10),
         (r#""kind":"ping""#, 10),
@@ -311,8 +311,8 @@ fn an_unknown_type_gets_error_10_and_a_malformed_body_error_12() {
 }
 
 #[test]
-fn an_error_message_is_never_answered_with_an_error() {
-    let mut host = Host::<Probe>::started();
+fn an_error_message_never_gets_an_error_reply() {
+    let mut host = Host::<TestNode>::started();
     assert_eq!(host.deliver(&line("n1", "n0", r#"{"type":"error","code":10,"text":"?","msg_id":3}"#)), []);
     assert_eq!(host.deliver(&line("n1", "n0", r#"{"type":"error","code":10,"text":"?","in_reply_to":3}"#)), []);
     assert_eq!(host.engine.counters().late_responses, 1);
@@ -320,7 +320,7 @@ fn an_error_message_is_never_answered_with_an_error() {
 
 #[test]
 fn a_message_without_msg_id_gets_no_reply() {
-    let mut host = Host::<Probe>::started();
+    let mut host = Host::<TestNode>::started();
     for number in ["", r#""msg_id":"7","#, r#""msg_id":null,"#, r#""msg_id":1.5,"#, r#""msg_id":18446744073709551615,"#]
     {
         for body in [r#""type":"ping""#, r#""type":"dance""#, r#""type":"wait""#] {
@@ -333,8 +333,8 @@ fn a_message_without_msg_id_gets_no_reply() {
 
 #[test]
 fn a_reply_may_be_deferred_as_long_as_the_client_waits() {
-    let mut host = Host::<Probe>::started();
-    let within = u64::try_from(REPLY_WITHIN.as_millis()).expect("seconds");
+    let mut host = Host::<TestNode>::started();
+    let within = u64::try_from(REPLY_WITHIN.as_millis()).expect("a few seconds fit in u64");
     host.deliver(&from_client(1, &format!(r#""type":"wait","ms":{}"#, within + 1)));
     host.deliver(&from_client(2, &format!(r#""type":"wait","ms":{within}"#)));
     host.deliver(&from_client(3, r#""type":"wait","ms":5"#));
@@ -344,8 +344,8 @@ fn a_reply_may_be_deferred_as_long_as_the_client_waits() {
 }
 
 #[test]
-fn a_request_that_arrives_as_a_timer_fires_is_not_considered_old() {
-    let mut host = Host::<Probe>::started();
+fn a_request_that_arrives_as_a_timer_fires_is_not_considered_stale() {
+    let mut host = Host::<TestNode>::started();
     host.deliver(&from_client(1, r#""type":"arm","delays_ms":[20000]"#));
     host.pass(Duration::from_secs(20));
     assert_eq!(fired(&host), [0]);
@@ -353,13 +353,13 @@ fn a_request_that_arrives_as_a_timer_fires_is_not_considered_old() {
 }
 
 #[test]
-fn input_found_after_a_suspension_is_as_old_as_the_last_poll() {
-    for (stop, answers) in [(REPLY_WITHIN, 1), (REPLY_WITHIN + Duration::from_nanos(1), 0)] {
-        let mut host = Host::<Probe>::started();
+fn input_read_after_a_pause_is_timestamped_with_the_previous_poll() {
+    for (pause, replies) in [(REPLY_WITHIN, 1), (REPLY_WITHIN + Duration::from_nanos(1), 0)] {
+        let mut host = Host::<TestNode>::started();
         host.deliver(&from_client(1, r#""type":"arm","delays_ms":[20000]"#));
         host.pass(MAX_WAIT * 2);
-        host.now = host.now + stop;
-        assert_eq!(host.deliver(&from_client(2, r#""type":"ping""#)).len(), answers, "after {stop:?}");
+        host.now = host.now + pause;
+        assert_eq!(host.deliver(&from_client(2, r#""type":"ping""#)).len(), replies, "after {pause:?}");
         host.pass(MAX_WAIT * 2);
         assert_eq!(kinds(&host.deliver(&from_client(3, r#""type":"ping""#))), [("c9", "ping_ok")]);
     }
@@ -367,15 +367,15 @@ fn input_found_after_a_suspension_is_as_old_as_the_last_poll() {
 
 #[test]
 fn replies_to_peers_are_never_withheld() {
-    let mut host = Host::<Probe>::started();
+    let mut host = Host::<TestNode>::started();
     host.deliver(&line("n2", "n0", r#"{"type":"wait","ms":60000,"msg_id":8}"#));
     assert_eq!(kinds(&host.pass(Duration::from_secs(61))), [("n2", "wait_ok")]);
     assert_eq!(host.engine.counters().late_replies, 0);
 }
 
 #[test]
-fn a_discarded_line_leaves_nothing_behind() {
-    let mut host = Host::<Probe>::started();
+fn a_discarded_reply_leaves_no_output() {
+    let mut host = Host::<TestNode>::started();
     let sent = host.deliver(&from_client(1, r#""type":"discard""#));
     assert_eq!(kinds(&sent), [("c9", "discard_ok")]);
     assert!(!sent[0].body.contains_key("half"));
@@ -383,7 +383,7 @@ fn a_discarded_line_leaves_nothing_behind() {
 
 #[test]
 fn a_response_is_matched_with_its_call() {
-    let mut host = Host::<Probe>::started();
+    let mut host = Host::<TestNode>::started();
     let first = host.deliver(&from_client(1, r#""type":"call","service":true,"ms":900"#));
     let second = host.deliver(&from_client(2, r#""type":"call","service":false,"ms":900"#));
     assert_eq!((kinds(&first), kinds(&second)), (vec![("lin-kv", "question")], vec![("n1", "question")]));
@@ -402,7 +402,7 @@ fn a_response_is_matched_with_its_call() {
 
 #[test]
 fn an_error_without_a_code_is_indefinite() {
-    let mut host = Host::<Probe>::started();
+    let mut host = Host::<TestNode>::started();
     for code in ["", r#","code":"22","text":5"#, r#","code":-1"#] {
         let sent = host.deliver(&from_client(1, r#""type":"call","service":true,"ms":900"#));
         let number = sent[0].integer("msg_id").expect("a call has a msg_id");
@@ -413,7 +413,7 @@ fn an_error_without_a_code_is_indefinite() {
 
 #[test]
 fn a_call_without_a_response_expires_and_a_later_response_is_dropped() {
-    let mut host = Host::<Probe>::started();
+    let mut host = Host::<TestNode>::started();
     let sent = host.deliver(&from_client(1, r#""type":"call","service":false,"ms":900"#));
     let number = sent[0].integer("msg_id").expect("a call has a msg_id");
     assert_eq!(host.pass(Duration::from_millis(899)), []);
@@ -424,22 +424,25 @@ fn a_call_without_a_response_expires_and_a_later_response_is_dropped() {
 }
 
 #[test]
-fn calls_beyond_the_bound_fail_unsent() {
-    let mut host = Host::<Probe>::started();
+fn calls_over_the_limit_fail_without_being_sent() {
+    let mut host = Host::<TestNode>::started();
     let sent = host.deliver(&from_client(1, &format!(r#""type":"many_calls","calls":{}"#, MAX_CALLS + 3)));
     assert_eq!(sent.len(), MAX_CALLS + 1);
     assert_eq!(host.engine.counters().rejected_calls, 3);
     assert_eq!(host.pass(Duration::ZERO), []);
-    assert_eq!(host.engine.node().expect("started").outcomes, ["error 11 too many calls are pending"; 3]);
+    assert_eq!(
+        host.engine.node().expect("the node is initialized").outcomes,
+        ["error 11 too many calls are pending"; 3]
+    );
     host.pass(Duration::from_secs(2));
-    assert_eq!(host.engine.node().expect("started").outcomes.len(), MAX_CALLS + 3);
+    assert_eq!(host.engine.node().expect("the node is initialized").outcomes.len(), MAX_CALLS + 3);
 }
 
 #[test]
-fn timers_fire_in_the_order_of_their_deadlines_then_of_arming() {
-    let mut host = Host::<Probe>::started();
+fn timers_fire_in_deadline_order_with_ties_in_arming_order() {
+    let mut host = Host::<TestNode>::started();
     host.deliver(&from_client(1, r#""type":"arm","delays_ms":[30,10,20,10,0,30,10]"#));
-    assert!(fired(&host).is_empty(), "a handler's timers wait for the end of the batch");
+    assert!(fired(&host).is_empty(), "timers must not fire before the end of the input batch");
     host.pass(Duration::from_millis(19));
     assert_eq!(fired(&host), [4, 1, 3, 6]);
     host.pass(Duration::from_millis(11));
@@ -447,35 +450,35 @@ fn timers_fire_in_the_order_of_their_deadlines_then_of_arming() {
 }
 
 #[test]
-fn a_message_from_a_sender_with_too_long_an_id_is_dropped_and_counted() {
-    let mut host = Host::<Probe>::started();
+fn a_message_with_an_oversized_sender_id_is_dropped_and_counted() {
+    let mut host = Host::<TestNode>::started();
     for id in ["c".repeat(31), format!("c{}", r"\n".repeat(15)), format!("c{}", "é".repeat(15))] {
         assert_eq!(host.deliver(&line(&id, "n0", r#"{"type":"ping","msg_id":1}"#)), [], "{id}");
     }
     assert_eq!(host.engine.counters().rejected, 3);
-    for (id, meant) in [("c".repeat(30), "c".repeat(30)), (r#"c\"\u00e9\n\u0000\\"#.into(), "c\"é\n\0\\".into())] {
+    for (id, expected) in [("c".repeat(30), "c".repeat(30)), (r#"c\"\u00e9\n\u0000\\"#.into(), "c\"é\n\0\\".into())] {
         let sent = host.deliver(&line(&id, "n0", r#"{"type":"ping","msg_id":1}"#));
-        assert_eq!((sent.len(), &sent[0].dest), (1, &meant));
+        assert_eq!((sent.len(), &sent[0].dest), (1, &expected));
     }
 }
 
 #[test]
-fn an_init_beyond_the_bounds_is_rejected_and_a_later_one_accepted() {
-    let mut host = Host::<Probe>::new();
+fn an_init_over_the_limits_is_rejected_and_a_later_one_accepted() {
+    let mut host = Host::<TestNode>::new();
     let long = "n".repeat(MAX_NODE_ID + 1);
     let many: Vec<_> = (0..=MAX_NODES).map(|node| format!("n{node}")).collect();
     let many: Vec<_> = many.iter().map(String::as_str).collect();
     for bad in [init("c0", "n0", &["n0", &long]), init("c0", "n0", &many)] {
         assert_eq!(host.deliver(&bad)[0].code(), Some(12));
     }
-    assert!(host.deliver(&init("c0", &long, &[&long])).is_empty(), "a reply would contain this id");
+    assert!(host.deliver(&init("c0", &long, &[&long])).is_empty(), "a reply would have to contain the oversized ID");
     assert_eq!(host.engine.counters().rejected, 3);
     assert_eq!(kinds(&host.deliver(&init("c0", "n0", &many[..MAX_NODES]))), [("c0", "init_ok")]);
 }
 
 #[test]
 fn node_ids_may_contain_any_characters() {
-    let mut host = Host::<Probe>::new();
+    let mut host = Host::<TestNode>::new();
     let sent = host.deliver(&init("c0", "c\\\"1", &["née", "c\\\"1", "b b"]));
     assert_eq!((sent[0].src.as_str(), sent[0].dest.as_str()), ("c\"1", "c0"));
     let greeted = [("née", "hello"), ("b b", "hello"), ("née", "settled"), ("b b", "settled")];

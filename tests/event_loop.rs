@@ -1,5 +1,5 @@
-//! The event loop, on every kind of descriptor.
-#![expect(clippy::disallowed_methods, reason = "threads at the other ends of the descriptors sleep")]
+//! Tests the event loop on every kind of file descriptor.
+#![expect(clippy::disallowed_methods, reason = "these tests use threads and sleeps to drive the descriptors")]
 
 mod backpressure;
 mod children;

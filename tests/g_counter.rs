@@ -1,4 +1,4 @@
-//! The g-counter's handling of responses from seq-kv, above all after a write whose outcome is unknown.
+//! Tests how the g-counter node handles responses from seq-kv, especially after a write with an unknown outcome.
 
 use std::time::Duration;
 
@@ -8,28 +8,28 @@ use gossip_gloomers::kv::DEFAULT_POLICY;
 use gossip_gloomers::nodes::GCounter;
 use serde_json::{Value, json};
 
-/// A cluster of one counter, which only uses its own key, and the value that seq-kv stores under it.
+/// A single g-counter node, and a mock seq-kv that stores only that node's key.
 struct Fixture {
     host: Host<GCounter>,
     stored: Value,
 }
 
 impl Fixture {
-    /// A new incarnation, which has read the stored value.
+    /// Starts a new incarnation and lets it read the stored value.
     fn new(stored: Value) -> Self {
         let mut host = Host::new();
         host.deliver(&init("c0", "n0", &["n0"]));
         let mut fixture = Self { host, stored };
-        let add = fixture.ask(r#"{"type":"add","delta":0,"msg_id":1}"#);
+        let add = fixture.request(r#"{"type":"add","delta":0,"msg_id":1}"#);
         fixture.serve(&add);
         fixture
     }
 
-    fn ask(&mut self, body: &str) -> Vec<SentMessage> {
+    fn request(&mut self, body: &str) -> Vec<SentMessage> {
         self.host.deliver(&line("c1", "n0", body))
     }
 
-    /// Serves calls of seq-kv until there are none; returns the types of replies to clients.
+    /// Responds to calls to seq-kv until none are left, and returns the types of the replies sent to clients.
     fn serve(&mut self, sent: &[SentMessage]) -> Vec<String> {
         let mut replies = Vec::new();
         let mut sent = sent.to_vec();
@@ -37,7 +37,7 @@ impl Fixture {
             let mut next = Vec::new();
             for request in &sent {
                 if request.dest == "seq-kv" {
-                    next.extend(self.answer(request));
+                    next.extend(self.respond(request));
                 } else {
                     replies.push(request.kind().to_owned());
                 }
@@ -47,14 +47,14 @@ impl Fixture {
         replies
     }
 
-    /// Executes one request and delivers the response; returns the messages that the node sends then.
-    fn answer(&mut self, request: &SentMessage) -> Vec<SentMessage> {
-        let answer = self.execute(request);
+    /// Executes one seq-kv request and delivers the response. Returns the messages that the node sends as a result.
+    fn respond(&mut self, request: &SentMessage) -> Vec<SentMessage> {
+        let response = self.execute(request);
         let id = request.integer("msg_id").expect("a call has a msg_id");
-        self.host.deliver(&line("seq-kv", "n0", &format!(r#"{{{answer},"in_reply_to":{id}}}"#)))
+        self.host.deliver(&line("seq-kv", "n0", &format!(r#"{{{response},"in_reply_to":{id}}}"#)))
     }
 
-    /// Executes one request; returns its response without `in_reply_to`.
+    /// Executes one seq-kv request and returns the fields of the response, except `in_reply_to`.
     fn execute(&mut self, request: &SentMessage) -> String {
         match request.kind() {
             "read" if self.stored.is_null() => r#""type":"error","code":20"#.into(),
@@ -65,7 +65,7 @@ impl Fixture {
             }
             "cas" => r#""type":"error","code":22"#.into(),
             "write" => r#""type":"write_ok""#.into(),
-            other => panic!("seq-kv has no {other}"),
+            other => panic!("seq-kv does not support {other}"),
         }
     }
 
@@ -74,14 +74,14 @@ impl Fixture {
     }
 }
 
-/// Adds five; returns the pending compare-and-set.
+/// Adds 5 to the counter and returns the resulting compare-and-set request.
 fn commit(fixture: &mut Fixture) -> SentMessage {
-    let sent = fixture.ask(r#"{"type":"add","delta":5,"msg_id":2}"#);
+    let sent = fixture.request(r#"{"type":"add","delta":5,"msg_id":2}"#);
     assert!(sent.len() == 1 && sent[0].kind() == "cas", "{sent:?}");
     sent[0].clone()
 }
 
-/// Lets the commit expire; returns the call that the node makes then.
+/// Lets the compare-and-set time out, and returns the write that the node sends next.
 fn expire(fixture: &mut Fixture) -> Vec<SentMessage> {
     let mut sent = fixture.host.pass(DEFAULT_POLICY.timeout);
     sent.retain(|request| request.kind() != "cas");
@@ -99,7 +99,7 @@ fn an_add_is_acknowledged_only_after_it_is_stored() {
 }
 
 #[test]
-fn the_value_stored_by_a_former_incarnation_is_added_to() {
+fn a_new_incarnation_adds_to_the_stored_value() {
     let mut fixture = Fixture::new(json!([100, 7, 1]));
     let cas = commit(&mut fixture);
     fixture.serve(&[cas]);
@@ -123,11 +123,12 @@ fn a_commit_whose_response_was_lost_counts_once() {
 fn a_commit_that_arrives_after_its_retry_counts_once() {
     let mut fixture = Fixture::new(json!([100, 7, 1]));
     let first = commit(&mut fixture);
-    let freshen = expire(&mut fixture);
-    // There is another add by now, but the retry must be the same write, since the first may arrive before or after it.
-    assert_eq!(fixture.ask(r#"{"type":"add","delta":3,"msg_id":3}"#), []);
-    let read = fixture.answer(&freshen[0]);
-    let again = fixture.answer(&read[0]);
+    let barrier = expire(&mut fixture);
+    // Another add arrives. The retry must still write the same value, because the original request may be delivered
+    // before or after the retry.
+    assert_eq!(fixture.request(r#"{"type":"add","delta":3,"msg_id":3}"#), []);
+    let read = fixture.respond(&barrier[0]);
+    let again = fixture.respond(&read[0]);
     assert!(again.len() == 1 && again[0].kind() == "cas", "{again:?}");
     assert_eq!(again[0].body["to"], first.body["to"]);
     fixture.execute(&first);
@@ -138,10 +139,10 @@ fn a_commit_that_arrives_after_its_retry_counts_once() {
 }
 
 #[test]
-fn a_delayed_write_of_a_former_incarnation_is_not_mistaken_for_the_nodes_own() {
+fn a_delayed_write_from_a_previous_incarnation_is_not_mistaken_for_the_current_write() {
     let mut fixture = Fixture::new(json!([100, 7, 1]));
     let cas = commit(&mut fixture);
-    // The former incarnation was about to add five as well.
+    // A delayed write from the previous incarnation also adds 5.
     fixture.stored = json!([105, 8, 1]);
     fixture.serve(&[cas]);
     assert_eq!(fixture.sum(), 110);

@@ -1,6 +1,6 @@
-//! A bare node whose output is parsed as strictly as Maelstrom does.
+//! A wrapper around [`BareNode`] that parses the node's output as strictly as Maelstrom does.
 
-#![allow(dead_code, reason = "each test uses a part")]
+#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use gossip_gloomers::time::Time;
 use crate::bare_node::BareNode;
 use crate::protocol::{self, SentMessage};
 
-/// A bare node and its strictly parsed output.
+/// An in-process node whose output is returned as parsed messages.
 pub(crate) struct Host<N: Node>(BareNode<N>);
 
 impl<N: Node> Deref for Host<N> {
@@ -30,14 +30,14 @@ impl<N: Node> DerefMut for Host<N> {
 }
 
 impl<N: Node<Options: Default>> Host<N> {
-    /// A node before `init`.
+    /// Creates a node that has not received `init` yet.
     pub(crate) fn new() -> Self {
         let mut node = BareNode::with(N::Options::default());
         node.now = Time::from_millis(1000);
         Self(node)
     }
 
-    /// Node `n0` of `n0`, `n1` and `n2`, initialized and settled.
+    /// Creates node `n0` in a cluster of three, already initialized and settled.
     pub(crate) fn started() -> Self {
         let mut host = Self::new();
         let sent = host.deliver(&init("c0", "n0", &["n0", "n1", "n2"]));
@@ -48,7 +48,7 @@ impl<N: Node<Options: Default>> Host<N> {
 }
 
 impl<N: Node> Host<N> {
-    /// Delivers lines; returns the messages that the node sends in response.
+    /// Delivers lines and returns the messages that the node sends in response.
     pub(crate) fn deliver_bytes(&mut self, lines: &[u8]) -> Vec<SentMessage> {
         self.feed(lines);
         self.take_sent()
@@ -59,26 +59,26 @@ impl<N: Node> Host<N> {
         self.deliver_bytes(lines.as_bytes())
     }
 
-    /// Advances the time from deadline to deadline; returns the messages sent.
+    /// Advances the clock by `duration`, firing timers, and returns the messages that the node sent.
     pub(crate) fn pass(&mut self, duration: Duration) -> Vec<SentMessage> {
         let mut sent = Vec::new();
         self.0.pass(duration, |node| sent.extend(protocol::messages(&std::mem::take(node.output()))));
         sent
     }
 
-    /// The messages sent since the last call.
+    /// Returns the messages sent since the last call.
     pub(crate) fn take_sent(&mut self) -> Vec<SentMessage> {
         protocol::messages(&std::mem::take(self.output()))
     }
 }
 
-/// An `init` line; ids are JSON text without the quotes.
+/// Builds an `init` line. The IDs must already be JSON-escaped.
 pub(crate) fn init(client: &str, me: &str, nodes: &[&str]) -> String {
     let nodes = nodes.join(r#"",""#);
     line(client, me, &format!(r#"{{"type":"init","node_id":"{me}","node_ids":["{nodes}"],"msg_id":1}}"#))
 }
 
-/// A line as Maelstrom writes it; ids are JSON text without the quotes.
+/// Builds a line in Maelstrom's format. The IDs must already be JSON-escaped.
 pub(crate) fn line(src: &str, dest: &str, body: &str) -> String {
     format!("{{\"id\":41,\"src\":\"{src}\",\"dest\":\"{dest}\",\"body\":{body}}}\n")
 }

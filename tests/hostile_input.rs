@@ -1,6 +1,6 @@
-//! Nodes under invalid input: they never panic, never stop, and never print a line that would mute them.
+//! Tests nodes with invalid input. A node must never panic, exit, or print a line that Maelstrom would reject.
 //!
-//! Every test ends with a valid request, which must be answered.
+//! After the invalid input, each test checks that the node still replies to a valid request.
 
 mod corpus;
 mod generators;
@@ -18,11 +18,11 @@ use gossip_gloomers::nodes::{Broadcast, Echo, UniqueIds};
 use proptest::prelude::*;
 use serde_json::Value;
 
-/// Asserts that all messages are from `n0`, to existing participants.
+/// Asserts that all messages come from `n0` and are addressed to known participants.
 fn assert_addressed(sent: &[SentMessage]) {
     let mut participants = Participants::new(["n0", "n1", "n2"]);
     for message in sent {
-        // The destination of a reply is a client.
+        // A reply goes to whoever sent the request, so accept its destination as a client.
         if message.integer("in_reply_to").is_some() {
             participants.add(&message.dest);
         }
@@ -30,16 +30,16 @@ fn assert_addressed(sent: &[SentMessage]) {
     participants.assert_know("n0", sent);
 }
 
-/// A node, and a valid request that it must answer after any input.
+/// A node, together with a valid request that it must reply to after any input.
 struct NodeUnderTest<N: Node> {
     host: Host<N>,
-    good: &'static str,
-    asked: i64,
+    valid: &'static str,
+    request_count: i64,
 }
 
 impl<N: Node<Options: Default>> NodeUnderTest<N> {
-    fn new(good: &'static str) -> Self {
-        Self { host: Host::started(), good, asked: 0 }
+    fn new(valid: &'static str) -> Self {
+        Self { host: Host::started(), valid, request_count: 0 }
     }
 
     fn feed(&mut self, lines: &[u8]) -> Vec<SentMessage> {
@@ -50,17 +50,17 @@ impl<N: Node<Options: Default>> NodeUnderTest<N> {
     }
 
     /// # Panics
-    /// The node does not answer its valid request.
-    fn assert_serves(&mut self) {
-        self.asked += 1;
-        let body = format!(r#"{{"msg_id":{},{}}}"#, self.asked, self.good);
-        let request: Value = serde_json::from_str(&body).expect("a good request");
+    /// If the node does not reply correctly to the valid request.
+    fn assert_responsive(&mut self) {
+        self.request_count += 1;
+        let body = format!(r#"{{"msg_id":{},{}}}"#, self.request_count, self.valid);
+        let request: Value = serde_json::from_str(&body).expect("the request is valid JSON");
         let sent = self.host.deliver(&line("c99", "n0", &body));
         assert!(sent.len() == 1 && sent[0].dest == "c99" && answers(&request, &sent[0]), "{sent:?}");
     }
 }
 
-/// One node of each kind.
+/// Returns an echo node, a unique-ids node and a broadcast node.
 fn nodes_under_test() -> (NodeUnderTest<Echo>, NodeUnderTest<UniqueIds>, NodeUnderTest<Broadcast>) {
     (
         NodeUnderTest::new(r#""type":"echo","echo":{"a":[1,"b"]}"#),
@@ -69,19 +69,19 @@ fn nodes_under_test() -> (NodeUnderTest<Echo>, NodeUnderTest<UniqueIds>, NodeUnd
     )
 }
 
-/// Feeds every node, and asserts after each part that it serves.
+/// Feeds each part to every node, and asserts after each part that the node is still responsive.
 fn assert_survived(parts: &[Vec<u8>]) {
     let (mut echo, mut ids, mut broadcast) = nodes_under_test();
     for part in parts {
         echo.feed(part);
-        echo.assert_serves();
+        echo.assert_responsive();
         ids.feed(part);
-        ids.assert_serves();
+        ids.assert_responsive();
         broadcast.feed(part);
-        broadcast.assert_serves();
+        broadcast.assert_responsive();
     }
     broadcast.host.pass(Duration::from_secs(60));
-    broadcast.assert_serves();
+    broadcast.assert_responsive();
 }
 
 #[test]
@@ -110,18 +110,18 @@ fn a_node_survives_bad_lines_before_init() {
 }
 
 #[test]
-fn very_long_strings_are_echoed_whole() {
+fn very_long_strings_are_echoed_intact() {
     let (mut echo, _, mut broadcast) = nodes_under_test();
     for filler in ["x", "\\n", "\u{e9}", "\\u00e9"] {
         let giant = filler.repeat(10_000_000 / filler.len());
         let sent = echo.feed(line("c1", "n0", &format!(r#"{{"type":"echo","msg_id":1,"echo":"{giant}"}}"#)).as_bytes());
-        let meant: String = serde_json::from_str(&format!("\"{giant}\"")).expect("a string");
-        assert_eq!(sent[0].body["echo"].as_str().map(str::len), Some(meant.len()));
-        assert!(sent[0].body["echo"] == *meant);
-        echo.assert_serves();
+        let expected: String = serde_json::from_str(&format!("\"{giant}\"")).expect("a string");
+        assert_eq!(sent[0].body["echo"].as_str().map(str::len), Some(expected.len()));
+        assert!(sent[0].body["echo"] == *expected);
+        echo.assert_responsive();
         broadcast.feed(line("c1", "n0", &format!(r#"{{"type":"{giant}","msg_id":1}}"#)).as_bytes());
         broadcast.feed(line(&giant, "n0", r#"{"type":"read","msg_id":1}"#).as_bytes());
-        broadcast.assert_serves();
+        broadcast.assert_responsive();
     }
 }
 
@@ -138,10 +138,10 @@ fn values_are_echoed_unchanged() {
     ] {
         let sent = echo.feed(line("c1", "n0", &format!(r#"{{"type":"echo","msg_id":1,"echo":{value}}}"#)).as_bytes());
         let number = |value: &Value| value.to_string().parse::<f64>().ok();
-        let meant: Value = serde_json::from_str(value).expect("a value");
+        let expected: Value = serde_json::from_str(value).expect("a value");
         let echoed = &sent[0].body["echo"];
         assert!(
-            *echoed == meant || number(echoed).is_some_and(|echoed| Some(echoed) == number(&meant)),
+            *echoed == expected || number(echoed).is_some_and(|echoed| Some(echoed) == number(&expected)),
             "{value}: {echoed}"
         );
     }
@@ -167,7 +167,7 @@ proptest! {
     }
 
     #[test]
-    fn a_node_survives_messages_with_changed_bytes(
+    fn a_node_survives_messages_with_corrupted_bytes(
         body in prop_oneof![request(), gossip()],
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
     ) {
@@ -193,13 +193,13 @@ proptest! {
             let sent = node.host.pass(Duration::from_millis(pause_ms));
             assert_addressed(&sent);
         }
-        node.assert_serves();
+        node.assert_responsive();
         node.host.pass(Duration::from_secs(20));
-        node.assert_serves();
+        node.assert_responsive();
     }
 }
 
-/// The messages that a node's program prints for this input.
+/// Runs a node binary with the given input and returns the messages that it prints.
 fn output(program: &str, input: &[u8]) -> Vec<SentMessage> {
     let sent = messages(&protocol::output_of(program, input));
     assert_addressed(&sent);
@@ -215,15 +215,15 @@ fn node_processes_survive_the_whole_corpus_in_one_burst() {
         (env!("CARGO_BIN_EXE_unique-ids"), r#"{"type":"generate","msg_id":1}"#),
         (env!("CARGO_BIN_EXE_broadcast"), r#"{"type":"read","msg_id":1}"#),
     ] {
-        // The last line lacks its newline.
-        let good = line("c99", "n0", body);
+        // The final line is sent without a newline.
+        let valid = line("c99", "n0", body);
         let sent = output(
             program,
-            &[start.as_bytes(), &garbage, start.as_bytes(), &garbage, good.trim_end().as_bytes()].concat(),
+            &[start.as_bytes(), &garbage, start.as_bytes(), &garbage, valid.trim_end().as_bytes()].concat(),
         );
-        let request: Value = serde_json::from_str(body).expect("a good request");
-        let answered: Vec<_> = sent.iter().filter(|message| message.dest == "c99").collect();
-        assert!(answered.len() == 1 && answers(&request, answered[0]), "{answered:?}");
+        let request: Value = serde_json::from_str(body).expect("the request is valid JSON");
+        let replies: Vec<_> = sent.iter().filter(|message| message.dest == "c99").collect();
+        assert!(replies.len() == 1 && answers(&request, replies[0]), "{replies:?}");
     }
 }
 
@@ -261,6 +261,6 @@ fn the_test_parser_rejects_what_maelstrom_rejects() {
     ] {
         assert!(protocol::message(bad).is_err(), "{bad}");
     }
-    let good = protocol::message(r#"{"src":"n0","dest":"c1","body":{"type":"x","in_reply_to":1}}"#);
-    assert_eq!(good.map(|message| message.integer("in_reply_to")), Ok(Some(1)));
+    let valid = protocol::message(r#"{"src":"n0","dest":"c1","body":{"type":"x","in_reply_to":1}}"#);
+    assert_eq!(valid.map(|message| message.integer("in_reply_to")), Ok(Some(1)));
 }

@@ -1,4 +1,4 @@
-//! Typed clients of the services: their requests, retransmissions, and how responses are interpreted.
+//! Tests the typed key-value clients: the requests that they send, their retries, and how they interpret responses.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -17,13 +17,13 @@ requests! {
     /// Requests that the node forwards to a service.
     #[derive(Debug)]
     pub enum Request<'a> {
-        /// Read the key.
+        /// Reads the key.
         "read" => Read { store: &'a str },
-        /// Write the key.
+        /// Writes the key.
         "write" => Write { store: &'a str, value: Json<'a> },
-        /// Compare and set the key.
+        /// Performs a compare-and-set on the key.
         "cas" => Cas { store: &'a str, from: Json<'a>, to: Json<'a>, create: bool },
-        /// Request a timestamp.
+        /// Requests a timestamp.
         "ts" => Ts {},
     }
 }
@@ -82,17 +82,17 @@ impl Node for Proxy {
     }
 }
 
-/// A node that has received a request, and the call that it made.
-fn asked(body: &str) -> (Host<Proxy>, SentMessage) {
+/// Sends a request to a new node, and returns the node and the call that it made.
+fn start_call(body: &str) -> (Host<Proxy>, SentMessage) {
     let mut host = Host::<Proxy>::started();
     let mut sent = host.deliver(&line("c1", "n0", body));
     assert_eq!(sent.len(), 1, "{sent:?}");
     (host, sent.remove(0))
 }
 
-/// The outcome of a call with this response.
+/// Returns the outcome that the node records when its call gets the given response.
 fn outcome(request: &str, response: &str) -> String {
-    let (mut host, call) = asked(request);
+    let (mut host, call) = start_call(request);
     reply(&mut host, &call, response);
     outcomes(&host).concat()
 }
@@ -100,11 +100,11 @@ fn outcome(request: &str, response: &str) -> String {
 fn reply(host: &mut Host<Proxy>, call: &SentMessage, response: &str) {
     let id = call.integer("msg_id").expect("a call has a msg_id");
     let sent = host.deliver(&line(&call.dest, "n0", &format!(r#"{{{response},"in_reply_to":{id}}}"#)));
-    assert_eq!(sent, [], "nothing follows");
+    assert_eq!(sent, [], "the node must not send anything");
 }
 
 fn outcomes(host: &Host<Proxy>) -> &[String] {
-    &host.engine.node().expect("it is running").0
+    &host.engine.node().expect("the node is running").0
 }
 
 const READ: &str = r#"{"type":"read","store":"lin-kv"}"#;
@@ -115,9 +115,9 @@ const REFUSED: &str = r#""type":"error","code":22,"text":"current value 8 is not
 const BUSY: &str = r#""type":"error","code":11,"text":"later""#;
 
 #[test]
-fn calls_are_written_as_the_services_read_them() {
+fn requests_have_the_format_that_the_services_expect() {
     let written = |body: &str| {
-        let (_, mut call) = asked(body);
+        let (_, mut call) = start_call(body);
         call.body.remove("msg_id").expect("a call has a msg_id");
         (call.dest, serde_json::to_value(call.body).expect("JSON"))
     };
@@ -133,7 +133,7 @@ fn calls_are_written_as_the_services_read_them() {
 }
 
 #[test]
-fn responses_are_interpreted() {
+fn responses_are_converted_to_typed_results() {
     assert_eq!(outcome(READ, r#""type":"read_ok","value":7"#), "Ok(Some(7))");
     assert_eq!(outcome(READ, r#""type":"error","code":20"#), "Ok(None)");
     assert_eq!(outcome(WRITE, r#""type":"write_ok""#), "Ok(())");
@@ -156,7 +156,7 @@ fn definite_failures_are_distinguished_from_indefinite_ones() {
 #[test]
 fn an_idempotent_request_is_retransmitted_with_the_same_id_until_it_expires() {
     for request in [READ, NEW_CAS] {
-        let (mut host, call) = asked(request);
+        let (mut host, call) = start_call(request);
         let again = host.pass(DEFAULT_POLICY.timeout.saturating_sub(Duration::from_millis(1)));
         assert!((2..=3).contains(&again.len()), "{again:?}");
         assert!(again.iter().all(|again| *again == call), "{again:?}");
@@ -165,20 +165,20 @@ fn an_idempotent_request_is_retransmitted_with_the_same_id_until_it_expires() {
         assert_eq!(outcomes(&host), ["Err(Indefinite)"]);
         assert_eq!(host.pass(Duration::from_secs(60)), [], "an expired call is not retransmitted");
         reply(&mut host, &call, r#""type":"cas_ok""#);
-        assert_eq!(outcomes(&host).len(), 1, "one response for each call");
+        assert_eq!(outcomes(&host).len(), 1, "each call must complete only once");
     }
 }
 
 #[test]
-fn any_other_request_is_sent_once_unless_it_failed_definitely() {
+fn a_non_idempotent_request_is_retried_only_after_a_definite_error() {
     for request in [WRITE, CAS] {
-        let (mut host, call) = asked(request);
+        let (mut host, call) = start_call(request);
         assert_eq!(host.pass(Duration::from_secs(60)), []);
         assert_eq!(outcomes(&host), ["Err(Indefinite)"]);
-        let (mut host, refused) = asked(request);
+        let (mut host, refused) = start_call(request);
         assert_eq!(refused, call);
         reply(&mut host, &refused, BUSY);
-        assert_eq!(outcomes(&host), [""; 0], "it will be retried");
+        assert_eq!(outcomes(&host), [""; 0], "the call must stay pending until it is retried");
         assert_eq!(host.pass(Duration::from_millis(1600)), [call]);
         let done = if request == WRITE { "write_ok" } else { "cas_ok" };
         reply(&mut host, &refused, &format!(r#""type":"{done}""#));
@@ -188,19 +188,19 @@ fn any_other_request_is_sent_once_unless_it_failed_definitely() {
 
 #[test]
 fn an_error_after_an_attempt_without_response_is_indefinite() {
-    let (mut host, call) = asked(NEW_CAS);
-    assert!(!host.pass(Duration::from_secs(2)).is_empty(), "it is retransmitted");
+    let (mut host, call) = start_call(NEW_CAS);
+    assert!(!host.pass(Duration::from_secs(2)).is_empty(), "the request must be retransmitted");
     reply(&mut host, &call, REFUSED);
     assert_eq!(outcomes(&host), ["Err(Indefinite)"], "the first attempt may have caused the error");
-    let (mut host, call) = asked(READ);
-    assert!(!host.pass(Duration::from_secs(2)).is_empty(), "it is retransmitted");
+    let (mut host, call) = start_call(READ);
+    assert!(!host.pass(Duration::from_secs(2)).is_empty(), "the request must be retransmitted");
     reply(&mut host, &call, r#""type":"error","code":20"#);
     assert_eq!(outcomes(&host), ["Ok(None)"], "a read has no effect");
 }
 
 #[test]
-fn a_call_whose_attempts_all_failed_definitely_fails_definitely() {
-    let (mut host, call) = asked(CAS);
+fn a_call_returns_a_definite_error_if_every_attempt_did() {
+    let (mut host, call) = start_call(CAS);
     for _ in 0..8 {
         reply(&mut host, &call, BUSY);
         host.pass(Duration::from_millis(500));
@@ -208,7 +208,7 @@ fn a_call_whose_attempts_all_failed_definitely_fails_definitely() {
     assert_eq!(outcomes(&host), ["Err(Definite(ErrorCode(11)))"]);
 }
 
-/// Forwards reads to lin-kv, and failures to the client.
+/// A node that forwards reads to lin-kv and reports failures to the client.
 #[derive(Debug)]
 struct Forwarder;
 
@@ -233,7 +233,7 @@ impl Node for Forwarder {
 }
 
 #[test]
-fn the_error_of_a_call_without_a_response_reaches_the_client_however_late_the_node_is() {
+fn a_call_timeout_reaches_the_client_even_if_the_timer_fires_late() {
     let ms = Duration::from_millis;
     for late in [0, 1, 50, 99] {
         let mut host = Host::<Forwarder>::started();

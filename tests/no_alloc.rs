@@ -1,4 +1,4 @@
-//! Warm nodes allocate nothing.
+//! Tests that nodes do not allocate once they have warmed up, except to store new data.
 
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, PipeReader, PipeWriter, Write as _, pipe};
@@ -17,7 +17,7 @@ use gossip_gloomers::time::Time;
 use crate::allocations::{self, allocations};
 use crate::bare_node::{BareNode, EPOCH, init};
 
-/// A node in a cluster of three.
+/// An initialized node, by default in a cluster of three, with a preallocated buffer for its output.
 struct Warm<N: Node> {
     node: BareNode<N>,
     /// The number of bytes sent so far.
@@ -28,15 +28,15 @@ struct Warm<N: Node> {
 
 impl<N: Node<Options: Default>> Warm<N> {
     fn new() -> Self {
-        Self::among(r#""n0","n1","n2""#)
+        Self::with_nodes(r#""n0","n1","n2""#)
     }
 
-    fn among(nodes: &str) -> Self {
+    fn with_nodes(nodes: &str) -> Self {
         let node = BareNode::with(N::Options::default());
         let mut warm = Self { node, sent: 0, last: Vec::with_capacity(1 << 20) };
         let body = format!(r#"{{"type":"init","msg_id":1,"node_id":"n0","node_ids":[{nodes}]}}"#);
         warm.feed(&format!(r#"{{"id":0,"src":"c0","dest":"n0","body":{body}}}"#));
-        // Long enough to find that the peers do not respond.
+        // Wait long enough for the node to notice that its peers do not respond.
         warm.pass(SETTLE);
         warm.pass(SETTLE * 4);
         warm
@@ -62,8 +62,8 @@ impl<N: Node<Options: Default>> Warm<N> {
         self.last.append(self.node.output());
     }
 
-    /// Feeds a request, of whose body `body` writes all but the `msg_id`.
-    fn ask(&mut self, line: &mut String, body: impl FnOnce(&mut String) -> std::fmt::Result) {
+    /// Feeds a request to the node. The closure writes all fields of the body except `msg_id`.
+    fn request(&mut self, line: &mut String, body: impl FnOnce(&mut String) -> std::fmt::Result) {
         line.clear();
         line.push_str(r#"{"src":"c1","dest":"n0","body":{"#);
         body(line).expect("writing to a String cannot fail");
@@ -71,7 +71,7 @@ impl<N: Node<Options: Default>> Warm<N> {
         self.feed(line);
     }
 
-    /// Serves calls of services until there are none: writes succeed, and no key exists.
+    /// Responds to service calls until none are left. Writes succeed, and reads report a missing key.
     fn serve(&mut self, line: &mut String) {
         let mut served = 0;
         while let Some(length) = self.last[served..].iter().position(|byte| *byte == b'\n') {
@@ -81,7 +81,7 @@ impl<N: Node<Options: Default>> Warm<N> {
                 continue;
             }
             let number = call.split(r#""msg_id":"#).nth(1).expect("a call has a msg_id");
-            let number = number.split([',', '}']).next().expect("there is a first part");
+            let number = number.split([',', '}']).next().expect("split yields at least one item");
             let response = match call.split(r#""type":""#).nth(1).expect("a body has a type") {
                 kind if kind.starts_with("cas") => r#""type":"cas_ok""#,
                 kind if kind.starts_with("write") => r#""type":"write_ok""#,
@@ -94,7 +94,7 @@ impl<N: Node<Options: Default>> Warm<N> {
         }
     }
 
-    /// The number of allocations of 10,000 requests after 1,000.
+    /// Returns the number of allocations during 10,000 requests, after a warm-up of 1,000.
     fn cost_of(&mut self, bodies: &[&str]) -> u64 {
         let mut line = String::with_capacity(1 << 12);
         let mut request = |warm: &mut Self, number: usize| {
@@ -104,9 +104,9 @@ impl<N: Node<Options: Default>> Warm<N> {
                 .expect("writing to a String cannot fail");
             let before = warm.sent;
             warm.feed(&line);
-            // What a wake-up ends with.
+            // Fire due timers, as the event loop does at the end of each iteration.
             warm.pass(Duration::ZERO);
-            assert!(warm.sent > before, "every request is answered");
+            assert!(warm.sent > before, "every request must get a reply");
         };
         for number in 0..1000 {
             request(self, number);
@@ -130,12 +130,13 @@ fn ten_thousand_echoes_allocate_nothing() {
     assert_eq!(node.cost_of(&bodies), 0);
 }
 
-/// The number of allocations of 10,000 echoes in virtual time, which takes some itself, after 1,000.
+/// Returns the number of allocations during 10,000 simulated echoes, after a warm-up of 1,000. The count includes the
+/// simulator's own allocations.
 #[cfg(feature = "simulation")]
 fn cost_in_virtual_time(simulation: &gossip_gloomers::simulation::Simulation) -> u64 {
     use gossip_gloomers::simulation::Cluster as _;
 
-    let mut cluster = simulation.clone().nodes(1).cluster().expect("it takes no arguments");
+    let mut cluster = simulation.clone().nodes(1).cluster().expect("the node needs no arguments");
     cluster.start(0).expect("a simulated process starts");
     cluster.deliver(0, init(0, 1).as_bytes());
     let mut replies = 0;
@@ -146,18 +147,18 @@ fn cost_in_virtual_time(simulation: &gossip_gloomers::simulation::Simulation) ->
                 b"{\"src\":\"c1\",\"dest\":\"n0\",\"body\":{\"type\":\"echo\",\"echo\":[1],\"msg_id\":1}}\n",
             );
             let until = cluster.now() + Duration::from_millis(1);
-            cluster.wait(Some(until), &mut |_, _, _| replies += 1).expect("nothing interrupts it");
+            cluster.wait(Some(until), &mut |_, _, _| replies += 1).expect("the wait is not interrupted");
         }
     };
     echo(1_000);
     let cost = allocations(|| echo(10_000));
-    assert_eq!(replies, 11_001, "every request is answered");
+    assert_eq!(replies, 11_001, "every request must get a reply");
     cost
 }
 
 #[test]
 #[cfg(feature = "simulation")]
-fn ten_thousand_echoes_of_a_function_allocate_nothing_either() {
+fn a_handler_function_allocates_no_more_than_the_echo_node() {
     use gossip_gloomers::simulation::Simulation;
     use gossip_gloomers::{Json, requests};
 
@@ -174,7 +175,7 @@ fn ten_thousand_ids_allocate_nothing() {
     assert_eq!(Warm::<UniqueIds>::new().cost_of(&[r#""type":"generate""#]), 0);
 }
 
-/// A node that has received 1,000 requests.
+/// Returns a node that has handled 1,000 requests.
 fn filled<N: Node<Options: Default>>(body: impl Fn(u32) -> String) -> Warm<N> {
     let mut node = Warm::new();
     for number in 0..1000 {
@@ -203,14 +204,14 @@ fn ten_thousand_reads_and_duplicate_adds_allocate_nothing() {
 }
 
 #[test]
-fn ten_thousand_reads_of_registers_allocate_nothing() {
+fn ten_thousand_register_reads_allocate_nothing() {
     let mut node = filled::<Txn>(|number| format!(r#""type":"txn","txn":[["w",{},{number}]]"#, number % 10));
     let bodies = [r#""type":"txn","txn":[["r",1,null],["r",7,null],["r",99,null]]"#];
     assert_eq!(node.cost_of(&bodies), 0);
 }
 
 #[test]
-fn ten_thousand_reads_of_counters_allocate_nothing() {
+fn ten_thousand_counter_reads_allocate_nothing() {
     let mut node = filled::<PnCounter>(|number| format!(r#""type":"add","delta":-{number}"#));
     assert_eq!(node.cost_of(&[r#""type":"read""#]), 0);
     let mut node = Warm::<GCounter>::new();
@@ -221,7 +222,7 @@ fn ten_thousand_reads_of_counters_allocate_nothing() {
 
 #[test]
 fn ten_thousand_polls_and_repeated_commits_allocate_nothing() {
-    let mut node = Warm::<Kafka>::among(r#""n0""#);
+    let mut node = Warm::<Kafka>::with_nodes(r#""n0""#);
     for number in 0..1000 {
         let body = format!(r#""type":"send","key":"{}","msg":{number},"msg_id":1"#, number % 5);
         node.feed(&format!(r#"{{"src":"c1","dest":"n0","body":{{{body}}}}}"#));
@@ -237,7 +238,7 @@ fn ten_thousand_polls_and_repeated_commits_allocate_nothing() {
     assert!(String::from_utf8_lossy(&node.last).contains(r#""1":20"#));
 }
 
-/// Feeds a gossip message from `n1` with operations from number `first` on.
+/// Feeds a gossip message from `n1` whose operations start at sequence number `first`.
 fn gossip<N: Node<Options: Default>>(
     node: &mut Warm<N>,
     line: &mut String,
@@ -263,7 +264,7 @@ fn cost_of_merging_known_operations<N: Node<Options: Default>>() -> u64 {
             gossip(&mut node, &mut line, number, 1, format_args!(r#"10,11,"twelve",{{"x":13}}"#));
         }
     };
-    // Long enough to suspect the peers, which never respond, and to have probed all of them.
+    // Warm up until the node suspects its peers, which never respond, and has probed all of them.
     feed(0..16_000);
     allocations(|| feed(16_000..26_000))
 }
@@ -274,15 +275,15 @@ fn merging_known_operations_allocates_nothing() {
     assert_eq!(cost_of_merging_known_operations::<GSet>(), 0);
 }
 
-/// The number of allocations of 10,000 requests with new values, after 1,000.
+/// Returns the number of allocations during 10,000 requests with new values, after a warm-up of 1,000.
 fn cost_of_new_values<N: Node<Options: Default>>(body: fn(&mut String, usize) -> std::fmt::Result) -> u64 {
     let mut node = Warm::<N>::new();
     let mut line = String::with_capacity(1 << 12);
     node.serve(&mut line);
     let mut request = |numbers: std::ops::Range<usize>| {
         for number in numbers {
-            node.ask(&mut line, |line| body(line, number));
-            assert!(!node.last.is_empty(), "every request is answered");
+            node.request(&mut line, |line| body(line, number));
+            assert!(!node.last.is_empty(), "every request must get a reply");
         }
     };
     request(0..1000);
@@ -291,12 +292,12 @@ fn cost_of_new_values<N: Node<Options: Default>>(body: fn(&mut String, usize) ->
 
 #[test]
 fn new_values_allocate_only_as_the_log_doubles() {
-    // The log, its payloads, the reply and the hash table: four doublings each.
+    // The log, its payloads, the cached reply and the hash table each double four times.
     let broadcast = |line: &mut String, number| write!(line, r#""type":"broadcast","message":{number}"#);
     let cost = cost_of_new_values::<Broadcast>(broadcast);
     assert!(cost <= 20, "{cost}");
     let add = |line: &mut String, number| write!(line, r#""type":"add","element":"element {number}""#);
-    // Long values have a list of their own.
+    // Long values are stored in a separate list, which also grows.
     let cost = cost_of_new_values::<GSet>(add);
     assert!(cost <= 24, "{cost}");
     let txn =
@@ -307,21 +308,21 @@ fn new_values_allocate_only_as_the_log_doubles() {
     let cost = cost_of_new_values::<PnCounter>(delta);
     assert!(cost <= 12, "{cost}");
     let send = |line: &mut String, number| write!(line, r#""type":"send","key":"{}","msg":{number}"#, number % 5);
-    // The log, and the heap of each of five keys.
+    // The log grows, and so does the heap for each of the five keys.
     let cost = cost_of_new_values::<Kafka>(send);
     assert!(cost <= 28, "{cost}");
 }
 
-/// The number of allocations of 10,000 requests that call services, after 1,000.
-fn cost_of_asking<N: Node<Options: Default>>(body: fn(&mut String, usize) -> std::fmt::Result) -> u64 {
+/// Returns the number of allocations during 10,000 requests that call a service, after a warm-up of 1,000.
+fn cost_of_service_calls<N: Node<Options: Default>>(body: fn(&mut String, usize) -> std::fmt::Result) -> u64 {
     let mut node = Warm::<N>::new();
     let (mut line, mut response) = (String::with_capacity(1 << 12), String::with_capacity(1 << 12));
     node.serve(&mut response);
     let mut request = |numbers: std::ops::Range<usize>| {
         for number in numbers {
-            node.ask(&mut line, |line| body(line, number));
+            node.request(&mut line, |line| body(line, number));
             node.serve(&mut response);
-            assert!(String::from_utf8_lossy(&node.last).contains(r#""dest":"c1""#), "every request is answered");
+            assert!(String::from_utf8_lossy(&node.last).contains(r#""dest":"c1""#), "every request must get a reply");
             node.last.clear();
             node.pass(Duration::from_millis(10));
             node.serve(&mut response);
@@ -332,16 +333,16 @@ fn cost_of_asking<N: Node<Options: Default>>(body: fn(&mut String, usize) -> std
 }
 
 #[test]
-fn ten_thousand_calls_of_services_allocate_nothing_but_a_larger_wheel() {
+fn ten_thousand_service_calls_allocate_only_to_grow_the_timer_wheel() {
     let delta = |line: &mut String, number| write!(line, r#""type":"add","delta":{number}"#);
-    // About 500 timers run at any time; when there are 513 for the first time, the wheel doubles its memory.
-    let cost = cost_of_asking::<GCounter>(delta);
+    // About 500 timers are armed at any time. The wheel doubles its capacity the first time that there are 513.
+    let cost = cost_of_service_calls::<GCounter>(delta);
     assert!(cost <= 1, "{cost}");
 }
 
 #[test]
-fn commands_of_a_replicated_log_allocate_only_as_the_log_doubles_and_for_snapshots() {
-    let mut node = Warm::<LinKv>::among(r#""n0""#);
+fn raft_commands_allocate_only_for_log_growth_and_snapshots() {
+    let mut node = Warm::<LinKv>::with_nodes(r#""n0""#);
     let bodies = [
         r#""type":"write","key":7,"value":"seven""#,
         r#""type":"cas","key":7,"from":"seven","to":"seven""#,
@@ -350,15 +351,15 @@ fn commands_of_a_replicated_log_allocate_only_as_the_log_doubles_and_for_snapsho
     let cost = node.cost_of(&bodies);
     assert!(cost <= 20, "{cost}");
     let bodies = [r#""type":"txn","txn":[["w",1,[1,2]],["r",1,null]]"#, r#""type":"txn","txn":[["r",1,null]]"#];
-    let cost = Warm::<ListAppend>::among(r#""n0""#).cost_of(&bodies);
+    let cost = Warm::<ListAppend>::with_nodes(r#""n0""#).cost_of(&bodies);
     assert!(cost <= 20, "{cost}");
 }
 
-/// Three nodes, and the messages between them, which take no time.
+/// Three nodes, connected by a network with zero latency.
 struct Replicas<N: Node> {
     nodes: [BareNode<N>; 3],
     lines: Vec<u8>,
-    /// The number of messages between them.
+    /// The number of messages delivered between nodes.
     messages: usize,
 }
 
@@ -372,7 +373,7 @@ impl<N: Node<Options: Default>> Replicas<N> {
         Self { nodes, lines: Vec::with_capacity(1 << 20), messages: 0 }
     }
 
-    /// Lets time pass, and then delivers messages until there are none.
+    /// Advances the clock, and then delivers messages until none are left.
     fn pass(&mut self, duration: Duration) {
         self.nodes.iter_mut().for_each(|node| node.jump(node.now + duration));
         while self.nodes.iter_mut().any(|node| !node.output().is_empty()) {
@@ -386,7 +387,7 @@ impl<N: Node<Options: Default>> Replicas<N> {
                         self.messages += 1;
                         let node = &mut self.nodes[dest];
                         node.feed(line.as_bytes());
-                        // What a wake-up ends with.
+                        // Fire due timers, as the event loop does at the end of each iteration.
                         node.jump(node.now);
                     }
                 }
@@ -396,7 +397,7 @@ impl<N: Node<Options: Default>> Replicas<N> {
 }
 
 #[test]
-fn replicating_a_log_allocates_only_as_it_doubles_and_for_snapshots() {
+fn raft_replication_allocates_only_for_log_growth_and_snapshots() {
     let mut replicas = Replicas::<LinKv>::new();
     (0..40).for_each(|_| replicas.pass(Duration::from_millis(100)));
     let mut line = String::with_capacity(1 << 12);
@@ -408,7 +409,7 @@ fn replicating_a_log_allocates_only_as_it_doubles_and_for_snapshots() {
             writeln!(line, r#"{{"src":"c1","dest":"n1","body":{{{body}}}}}"#).expect("writing to a String");
             replicas.nodes[1].feed(line.as_bytes());
             replicas.pass(Duration::from_millis(1));
-            assert!(replicas.messages > before, "it is replicated");
+            assert!(replicas.messages > before, "the write must be replicated");
         }
     };
     write(0..5_000);
@@ -436,28 +437,28 @@ fn merging_new_operations_allocates_only_as_the_log_doubles() {
     };
     feed(0..1000);
     let cost = allocations(|| feed(1000..11_000));
-    // Payloads, their spans, the reply and the hash table grow elevenfold: four doublings each. So do the lines to
-    // peers that acknowledge nothing.
+    // The payloads, their spans, the cached reply and the hash table grow elevenfold, so each doubles four times. So do
+    // the messages to the peers, which never acknowledge anything.
     assert!(cost <= 32, "{cost}");
     assert_eq!(node.node.node().len(), 55_000);
 }
 
 #[test]
 fn storing_records_allocates_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (mut storage, _) = Storage::open(folder.path()).expect("it is ours");
+    let folder = tempfile::tempdir().expect("create a folder");
+    let (mut storage, _) = Storage::open(folder.path()).expect("open the storage");
     let mut batch = Batch::default();
     let mut store = |batches: usize| {
         for _ in 0..batches {
             (0..10).for_each(|_| batch.push(b"a record"));
-            storage.commit(&mut batch).expect("there is room");
+            storage.commit(&mut batch).expect("commit the batch");
         }
     };
     store(10);
     assert_eq!(allocations(|| store(200)), 0);
 }
 
-/// A node in the event loop, and the number of allocations of its thread when lines arrive.
+/// Wraps an engine and samples the thread's allocation count whenever the event loop delivers lines.
 struct Metered<N: Node> {
     engine: Engine<N>,
     lines: usize,
@@ -465,21 +466,22 @@ struct Metered<N: Node> {
     last: u64,
 }
 
-/// The number of requests that are sent one at a time, and then at once: more than pipes hold.
+/// The number of requests that the client sends one at a time before each flood.
 const ROUND_TRIPS: usize = 300;
+/// The number of requests in a flood, chosen to exceed the capacity of a pipe.
 const FLOOD: usize = 2_000;
-/// The first flood is larger, so that its pending output exceeds that of the later ones.
+/// The first flood is larger, so that it grows the output buffer enough for all later floods.
 const FIRST_FLOOD: usize = 3 * FLOOD;
 /// The number of floods after the first.
 const FLOODS: usize = 8;
-/// The number of lines until the event loop is warm, and in all.
-const WARM: usize = ROUND_TRIPS + FIRST_FLOOD;
-const ALL: usize = WARM + FLOODS * (ROUND_TRIPS + FLOOD);
+/// The number of requests in the warm-up.
+const WARM_UP_REQUESTS: usize = ROUND_TRIPS + FIRST_FLOOD;
+const TOTAL_REQUESTS: usize = WARM_UP_REQUESTS + FLOODS * (ROUND_TRIPS + FLOOD);
 
 impl<N: Node> StateMachine for Metered<N> {
     fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
-        self.last = allocations::so_far();
-        if self.lines > WARM {
+        self.last = allocations::allocation_count();
+        if self.lines > WARM_UP_REQUESTS {
             self.warm.get_or_insert(self.last);
         }
         self.lines += memchr::memchr_iter(b'\n', &buffer[..lines]).count();
@@ -499,44 +501,46 @@ impl<N: Node> StateMachine for Metered<N> {
     }
 }
 
-/// A client that sends requests alternately one at a time and all at once, reading no reply before all are sent.
+/// Acts as a client that alternates between single round trips and floods. It reads no replies during a flood.
 fn send_requests(mut requests: PipeWriter, replies: PipeReader, body: &str) {
     let mut replies = BufReader::new(replies);
     let mut reply = String::new();
     let line = format!("{{\"src\":\"c1\",\"dest\":\"n0\",\"body\":{{{body},\"msg_id\":7}}}}\n");
     let flood = line.repeat(FIRST_FLOOD);
     let init = r#"{"type":"init","msg_id":1,"node_id":"n0","node_ids":["n0"]}"#;
-    requests.write_all(format!("{{\"src\":\"c0\",\"dest\":\"n0\",\"body\":{init}}}\n").as_bytes()).expect("it reads");
+    requests
+        .write_all(format!("{{\"src\":\"c0\",\"dest\":\"n0\",\"body\":{init}}}\n").as_bytes())
+        .expect("write to the node");
     let mut read = |count: usize| {
         for _ in 0..count {
             reply.clear();
-            replies.read_line(&mut reply).expect("it replies");
+            replies.read_line(&mut reply).expect("read a reply");
             assert!(reply.contains("_ok"), "{reply}");
         }
     };
     read(1);
     for count in iter::once(FIRST_FLOOD).chain(iter::repeat_n(FLOOD, FLOODS)) {
         for _ in 0..ROUND_TRIPS {
-            requests.write_all(line.as_bytes()).expect("it reads");
+            requests.write_all(line.as_bytes()).expect("write to the node");
             read(1);
         }
-        requests.write_all(&flood.as_bytes()[..count * line.len()]).expect("it reads");
+        requests.write_all(&flood.as_bytes()[..count * line.len()]).expect("write to the node");
         read(count);
     }
 }
 
-/// The number of allocations of the event loop's thread once it is warm.
-#[expect(clippy::disallowed_methods, reason = "the client is a thread, as only this one is counted")]
+/// Returns the number of allocations on the event loop's thread after the warm-up.
+#[expect(clippy::disallowed_methods, reason = "the client needs its own thread so that it is not counted")]
 fn cost_of_serving<N: Node<Options: Default>>(body: &'static str) -> u64 {
-    let (input, requests) = pipe().expect("a pipe");
-    let (replies, output) = pipe().expect("a pipe");
+    let (input, requests) = pipe().expect("a pipe is available");
+    let (replies, output) = pipe().expect("a pipe is available");
     let client = thread::spawn(move || send_requests(requests, replies, body));
     let config = EngineConfig { incarnation: EPOCH, seed: 7, options: N::Options::default() };
     let mut machine = Metered { engine: Engine::<N>::new(config), lines: 0, warm: None, last: 0 };
-    event_loop::serve(input.as_fd(), output.as_fd(), &mut machine).expect("pipes work");
-    client.join().expect("every request is answered");
-    assert_eq!(machine.lines, ALL + 1);
-    machine.last - machine.warm.expect("it became warm")
+    event_loop::serve(input.as_fd(), output.as_fd(), &mut machine).expect("the event loop succeeds");
+    client.join().expect("every request must get a reply");
+    assert_eq!(machine.lines, TOTAL_REQUESTS + 1);
+    machine.last - machine.warm.expect("the warm-up has finished")
 }
 
 #[test]

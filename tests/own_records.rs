@@ -1,4 +1,4 @@
-//! A node on Raft that stores records of its own: they survive the snapshots that Raft makes.
+//! Tests that a Raft-based node can store its own records, and that they survive Raft's snapshots.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::host::{init, line};
 requests! {
     /// Requests to the node.
     enum Request<'a> {
-        /// Adds one, with a command that is long enough for a snapshot every few.
+        /// Increments the counter. The command is large enough to trigger a snapshot every few requests.
         "add" => Add {},
         /// A message between replicas.
         "raft" => Raft(Received<'a>),
@@ -45,12 +45,12 @@ impl State for Count {
     }
 }
 
-/// What it found at its start, and the count.
+/// A node that consists of the records it recovered at startup and a replicated counter.
 #[derive(Debug)]
 struct Counter(Vec<Vec<u8>>, Replicated<Count>);
 
-/// The second looks like a record of Raft's from the outside.
-const OWN: [&[u8]; 2] = [b"mine", b"e 1 2 3 4 5 6"];
+/// The node's own records. The second deliberately resembles a Raft record.
+const OWN_RECORDS: [&[u8]; 2] = [b"mine", b"e 1 2 3 4 5 6"];
 
 impl Node for Counter {
     type Request<'a> = Request<'a>;
@@ -61,11 +61,12 @@ impl Node for Counter {
     const STORES: bool = true;
 
     fn start(context: &NodeContext<'_, Settings>, out: &mut Outbox<Self>) -> Self {
-        let found = context.stored.records().filter(|record| OWN.contains(record)).map(<[u8]>::to_vec).collect();
+        let found =
+            context.stored.records().filter(|record| OWN_RECORDS.contains(record)).map(<[u8]>::to_vec).collect();
         if context.seed == WITH_SNAPSHOTS {
-            out.persist_snapshot(OWN[0].to_vec());
+            out.persist_snapshot(OWN_RECORDS[0].to_vec());
         } else if context.stored.is_empty() {
-            for record in OWN {
+            for record in OWN_RECORDS {
                 out.persist(record);
             }
         }
@@ -88,43 +89,43 @@ impl Node for Counter {
     }
 }
 
-/// The seed of a node that replaces everything it has stored at each start.
+/// With this seed, the node replaces its stored records with a snapshot on every start.
 const WITH_SNAPSHOTS: u64 = 8;
 
 #[test]
-fn records_of_a_node_survive_the_snapshots_of_its_replicated_state() {
-    survive(7);
+fn node_records_survive_raft_snapshots() {
+    assert_survives_restarts(7);
 }
 
 #[test]
-fn a_snapshot_of_a_node_does_not_replace_its_replicated_state() {
-    survive(WITH_SNAPSHOTS);
+fn a_node_snapshot_does_not_replace_the_raft_state() {
+    assert_survives_restarts(WITH_SNAPSHOTS);
 }
 
-fn survive(seed: u64) {
-    let folder = tempfile::tempdir().expect("a folder");
+fn assert_survives_restarts(seed: u64) {
+    let folder = tempfile::tempdir().expect("create a folder");
     let mut total = 0;
     for (start, adds) in [0, 3, 20, 0].into_iter().enumerate() {
-        let (mut storage, stored) = Storage::open(folder.path()).expect("a good directory");
+        let (mut storage, stored) = Storage::open(folder.path()).expect("open the storage");
         let config = EngineConfig { incarnation: EPOCH + start as u64, seed, options: Settings::default() };
         let mut node = BareNode::of(Engine::<Counter>::durable(config, stored));
         let mut lines = vec![init("c0", "n0", &["n0"])];
         lines.extend((0..adds).map(|_| line("c1", "n0", r#"{"type":"add","msg_id":2}"#)));
         for line in lines {
             node.feed(line.as_bytes());
-            storage.commit(node.engine.unsaved().expect("it has a disk")).expect("stored");
+            storage.commit(node.engine.unsaved().expect("the engine is durable")).expect("commit the batch");
             node.pass(Duration::from_secs(1), |node| {
-                storage.commit(node.engine.unsaved().expect("it has a disk")).expect("stored");
+                storage.commit(node.engine.unsaved().expect("the engine is durable")).expect("commit the batch");
             });
         }
         let replies = String::from_utf8_lossy(node.output()).matches("add_ok").count();
-        let Counter(found, count) = node.engine.node().expect("it has started");
+        let Counter(found, count) = node.engine.node().expect("the node is initialized");
         total += adds as u64;
         assert_eq!((replies, count.state().0), (adds, total), "start {start}");
         if seed == WITH_SNAPSHOTS {
             assert_eq!(found.is_empty(), start == 0, "start {start}");
         } else {
-            assert_eq!(found.len(), if start == 0 { 0 } else { OWN.len() }, "start {start}");
+            assert_eq!(found.len(), if start == 0 { 0 } else { OWN_RECORDS.len() }, "start {start}");
         }
     }
 }

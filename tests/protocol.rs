@@ -1,7 +1,8 @@
-//! A strict parser of what nodes print: one envelope per line without unknown keys, addressed to an existing
-//! participant (protocol §1.4, §1.7), and for clients one reply of the exact schema per request (protocol §2.6).
+//! A strict parser for node output. Each line must be one envelope with no unknown keys, addressed to an existing
+//! participant (protocol §1.4, §1.7). Each client request must get one reply that exactly matches the schema (protocol
+//! §2.6).
 
-#![allow(dead_code, reason = "each test uses a part")]
+#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,7 +16,7 @@ use serde_json::value::RawValue;
 /// The services that Maelstrom always runs.
 pub(crate) const SERVICES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
-/// A parsed message of a node.
+/// A message that a node has sent.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct SentMessage {
     pub(crate) src: String,
@@ -37,7 +38,7 @@ impl SentMessage {
     }
 }
 
-/// An object without repeated keys.
+/// A JSON object that fails to deserialize if it has duplicate keys.
 struct Object<T>(BTreeMap<String, T>);
 
 impl<'a, T: Deserialize<'a>> Deserialize<'a> for Object<T> {
@@ -64,15 +65,16 @@ impl<'a, T: Deserialize<'a>> Deserialize<'a> for Object<T> {
     }
 }
 
-/// Parses one line, without its newline.
+/// Parses one line, which must not include the newline.
 pub(crate) fn message(line: &str) -> Result<SentMessage, String> {
-    let Object(mut envelope) = serde_json::from_str::<Object<&RawValue>>(line).map_err(|why| why.to_string())?;
+    let Object(mut envelope) = serde_json::from_str::<Object<&RawValue>>(line).map_err(|error| error.to_string())?;
     let mut take = |key: &str| envelope.remove(key).ok_or_else(|| format!("no {key}"));
-    let id = |value: &RawValue| serde_json::from_str::<String>(value.get()).map_err(|why| format!("an id: {why}"));
+    let id =
+        |value: &RawValue| serde_json::from_str::<String>(value.get()).map_err(|error| format!("invalid ID: {error}"));
     let (src, dest) = (id(take("src")?)?, id(take("dest")?)?);
-    let Object(body) = serde_json::from_str(take("body")?.get()).map_err(|why| format!("body: {why}"))?;
+    let Object(body) = serde_json::from_str(take("body")?.get()).map_err(|error| format!("body: {error}"))?;
     if let Some(key) = envelope.keys().next() {
-        return Err(format!("{key:?} does not belong into an envelope"));
+        return Err(format!("{key:?} is not allowed in an envelope"));
     }
     for key in ["msg_id", "in_reply_to"] {
         if body.get(key).is_some_and(|number: &Value| number.as_i64().is_none()) {
@@ -88,16 +90,16 @@ pub(crate) fn message(line: &str) -> Result<SentMessage, String> {
 /// Parses the output of a node.
 ///
 /// # Panics
-/// Maelstrom would not accept a line.
+/// If Maelstrom would reject one of the lines.
 pub(crate) fn messages(output: &[u8]) -> Vec<SentMessage> {
     let text = std::str::from_utf8(output).expect("output is UTF-8");
-    assert!(text.is_empty() || text.ends_with('\n'), "the last line has no end");
-    assert!(!text.contains('\r'), "a carriage return also ends a line");
-    let read = |line| message(line).unwrap_or_else(|why| panic!("{why}: {:.400}", format!("{line:?}")));
+    assert!(text.is_empty() || text.ends_with('\n'), "the last line has no newline");
+    assert!(!text.contains('\r'), "Maelstrom treats a carriage return as a line break");
+    let read = |line| message(line).unwrap_or_else(|error| panic!("{error}: {:.400}", format!("{line:?}")));
     text.split_terminator('\n').map(read).collect()
 }
 
-/// The participants of the network.
+/// The IDs of the nodes, clients and services on the network.
 #[derive(Debug, Default)]
 pub(crate) struct Participants(BTreeSet<String>);
 
@@ -111,7 +113,7 @@ impl Participants {
     }
 
     /// # Panics
-    /// A message has another source than `me`, or an unknown destination.
+    /// If a message is not from `me`, or has an unknown destination.
     pub(crate) fn assert_know(&self, me: &str, messages: &[SentMessage]) {
         for message in messages {
             assert_eq!(message.src, me, "{message:?}");
@@ -120,12 +122,12 @@ impl Participants {
     }
 }
 
-/// Whether `reply` answers `request`, with the right type and fields and no others.
+/// Returns whether `reply` is a valid reply to `request`: it has the right type and fields, and no other fields.
 pub(crate) fn answers(request: &Value, reply: &SentMessage) -> bool {
     let field = |key: &str| reply.body.get(key);
     let is_list = |key: &str| field(key).is_some_and(Value::is_array);
     let is_object = |key: &str| field(key).is_some_and(Value::is_object);
-    // A `read` of broadcast returns `messages`, of other workloads a `value`.
+    // `read` returns `messages` in the broadcast workload, and `value` in the others.
     let read: &[&str] = if field("value").is_some() { &["value"] } else { &["messages"] };
     let (keys, fits): (&[&str], bool) = match request["type"].as_str().unwrap_or_default() {
         "init" => (&[], reply.kind() == "init_ok"),
@@ -150,10 +152,10 @@ pub(crate) fn answers(request: &Value, reply: &SentMessage) -> bool {
     fits && reply.body.keys().all(is_known) && reply.integer("in_reply_to") == request["msg_id"].as_i64()
 }
 
-/// Starts a node's program, with pipes as stdin and stdout.
+/// Starts a node binary with piped stdin and stdout.
 ///
 /// # Panics
-/// The program cannot be started.
+/// If the program cannot be started.
 pub(crate) fn spawn(program: &str) -> Child {
     Command::new(program)
         .stdin(Stdio::piped())
@@ -163,16 +165,16 @@ pub(crate) fn spawn(program: &str) -> Child {
         .expect("the program runs")
 }
 
-/// The output of a node's program for all of this input.
+/// Runs a node binary with the given input and returns its stdout.
 ///
 /// # Panics
-/// The node does not read to the end, or fails.
+/// If the node does not read all of its input, or exits with an error.
 pub(crate) fn output_of(program: &str, input: &[u8]) -> Vec<u8> {
     let mut child = spawn(program);
-    let mut stdin = child.stdin.take().expect("a pipe");
+    let mut stdin = child.stdin.take().expect("a pipe is available");
     let output = std::thread::scope(|scope| {
         scope.spawn(move || stdin.write_all(input).expect("the node reads to the end"));
-        child.wait_with_output().expect("a child")
+        child.wait_with_output().expect("run the child process")
     });
     assert!(output.status.success(), "{}", output.status);
     output.stdout

@@ -1,7 +1,7 @@
-//! The replicated log on bare engines: a network with faults, and an oracle that reads every line.
+//! Tests the replicated logs on in-process nodes, using a faulty network and an oracle that inspects every message.
 //!
-//! `SEEDS=10000 cargo test --test runtime replicas` tries each claim with that many seeds instead of the default;
-//! `SEED=17 cargo test --test runtime a_claim` repeats one.
+//! `SEEDS=10000 cargo test --test runtime replicas` runs each test with that many seeds instead of its default.
+//! `SEED=17 cargo test --test runtime TEST_NAME` replays a single seed.
 
 mod any_text;
 mod cluster;
@@ -29,5 +29,5 @@ mod transactions;
 
 use std::time::Duration;
 
-/// The longest wait of an operation at one node for the next round.
-const LONGEST_WAIT: Duration = Duration::from_millis(380);
+/// The longest time that an operation waits at a node for the next gossip round.
+const MAX_ROUND_WAIT: Duration = Duration::from_millis(380);

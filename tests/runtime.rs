@@ -1,4 +1,4 @@
-//! The runtime: the event loop, the engine, the replicated logs, storage, and every node on them.
+//! Integration tests for the runtime: the event loop, the engine, the replicated logs, storage and the built-in nodes.
 
 mod allocations;
 mod bare_node;

@@ -1,4 +1,5 @@
-//! `--data-dir`: a node remembers over `kill -9`, refuses a directory in use or damaged, and syncs before it answers.
+//! Tests `--data-dir`: a node keeps its data across `kill -9`, rejects a directory that is in use or corrupt, and syncs
+//! before it replies.
 
 #[cfg(feature = "workbench")]
 use std::collections::BTreeSet;
@@ -11,14 +12,14 @@ use crate::skip::skip;
 
 const UNIQUE_IDS: &str = env!("CARGO_BIN_EXE_unique-ids");
 
-/// The line of a client's request.
+/// Builds a client request line from the given body fields.
 fn request(body: &str) -> String {
     format!("{{\"src\":\"c1\",\"dest\":\"n1\",\"body\":{{\"msg_id\":1,{body}}}}}\n")
 }
 
 const INIT: &str = r#""type":"init","node_id":"n1","node_ids":["n1"]"#;
 
-/// A node with a directory.
+/// A node process with a data directory.
 struct Process {
     child: Child,
     stdin: ChildStdin,
@@ -29,19 +30,19 @@ impl Process {
     fn start(program: &str, directory: &Path) -> Self {
         let mut command = Command::new(program);
         command.arg("--data-dir").arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        Self::of(command.spawn().expect("it starts"))
+        Self::of(command.spawn().expect("the node starts"))
     }
 
-    /// A child whose standard streams are pipes.
+    /// Wraps a child process whose standard streams are piped.
     fn of(mut child: Child) -> Self {
-        let stdin = child.stdin.take().expect("a pipe");
-        let stdout = BufReader::new(child.stdout.take().expect("a pipe"));
+        let stdin = child.stdin.take().expect("a pipe is available");
+        let stdout = BufReader::new(child.stdout.take().expect("a pipe is available"));
         Self { child, stdin, stdout }
     }
 
-    /// Sends a request; returns the reply.
-    fn ask(&mut self, body: &str) -> String {
-        self.stdin.write_all(request(body).as_bytes()).expect("it reads");
+    /// Sends a request and returns the next line of output.
+    fn request(&mut self, body: &str) -> String {
+        self.stdin.write_all(request(body).as_bytes()).expect("write to the node");
         self.line()
     }
 
@@ -51,44 +52,44 @@ impl Process {
         line
     }
 
-    /// The next id.
+    /// Requests a new ID and returns it.
     fn generate(&mut self) -> String {
-        let reply = self.ask(r#""type":"generate""#);
+        let reply = self.request(r#""type":"generate""#);
         reply.split("\"id\":\"").nth(1).and_then(|rest| rest.split('"').next()).expect("an id").to_owned()
     }
 
     fn initialized(program: &str, directory: &Path) -> Self {
         let mut process = Self::start(program, directory);
-        let reply = process.ask(INIT);
+        let reply = process.request(INIT);
         assert!(reply.contains("init_ok"), "{reply}");
         process
     }
 
     fn kill(mut self) {
-        self.child.kill().and_then(|()| self.child.wait()).expect("it was running");
+        self.child.kill().and_then(|()| self.child.wait()).expect("kill the node");
     }
 
-    /// What it wrote to stderr, once it has ended by itself with a failure.
+    /// Waits for the process to exit with an error, and returns its stderr.
     fn failure(mut self) -> String {
         drop(self.stdin);
-        assert!(!self.child.wait().expect("it ends").success());
+        assert!(!self.child.wait().expect("the process exits").success());
         let mut text = String::new();
-        self.child.stderr.take().expect("a pipe").read_to_string(&mut text).expect("text");
+        self.child.stderr.take().expect("a pipe is available").read_to_string(&mut text).expect("text");
         text
     }
 }
 
 fn only_file(directory: &Path, kind: &str) -> PathBuf {
-    let files = fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry").path());
+    let files = fs::read_dir(directory).expect("list the directory").map(|entry| entry.expect("an entry").path());
     let mut files = files.filter(|path| path.extension().is_some_and(|extension| extension == kind));
-    let file = files.next().expect("a file");
-    assert!(files.next().is_none(), "one file");
+    let file = files.next().expect("the file is accessible");
+    assert!(files.next().is_none(), "expected exactly one {kind} file");
     file
 }
 
 #[test]
-fn ids_of_a_killed_node_do_not_repeat() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn ids_do_not_repeat_after_a_kill() {
+    let folder = tempfile::tempdir().expect("create a folder");
     let directory = folder.path().join("n1");
     let mut expected = None;
     for _ in 0..3 {
@@ -97,17 +98,18 @@ fn ids_of_a_killed_node_do_not_repeat() {
         process.kill();
         let start = starts(&ids[0]).next().expect("a number");
         assert_eq!(ids, [format!("n1-s{start}-0"), format!("n1-s{start}-1")]);
-        assert_eq!(start, expected.unwrap_or(start), "one more than the last, whatever the clock says");
+        assert_eq!(start, expected.unwrap_or(start), "the start counter must increase by 1 regardless of the clock");
         expected = Some(start + 1);
     }
 }
 
-/// The programs that store something, what earlier versions did with them, and how it is read.
+/// The nodes that store data, as (name, binary, read request, expected part of the reply). The replies reflect the data
+/// that earlier versions stored in `tests/earlier`.
 const EARLIER: [(&str, &str, &str, &str); 8] = [
     ("broadcast", env!("CARGO_BIN_EXE_broadcast"), r#""type":"read""#, r#""messages":[0,1,2,3,4,5,6,7,8,9]"#),
     ("g-set", env!("CARGO_BIN_EXE_g-set"), r#""type":"read""#, r#""value":[0,1,2,3,4,5,6,7,8,9]"#),
     ("pn-counter", env!("CARGO_BIN_EXE_pn-counter"), r#""type":"read""#, r#""value":10"#),
-    // It had started, and waited for lin-kv.
+    // This node had started but was still waiting for lin-kv, so it stored no messages.
     ("kafka", env!("CARGO_BIN_EXE_kafka"), r#""type":"poll","offsets":{"k":0}"#, r#""msgs":{}"#),
     ("txn", env!("CARGO_BIN_EXE_txn"), r#""type":"txn","txn":[["r",1,null]]"#, r#""txn":[["r",1,7]]"#),
     ("lin-kv", env!("CARGO_BIN_EXE_lin-kv"), r#""type":"read","key":3"#, r#""value":30"#),
@@ -120,54 +122,58 @@ const EARLIER: [(&str, &str, &str, &str); 8] = [
     ("unique-ids", UNIQUE_IDS, r#""type":"generate""#, r#""id":"n1-s"#),
 ];
 
-/// A copy of a directory in a new folder.
+/// Copies a data directory to a new temporary folder.
 fn copy(directory: &Path) -> tempfile::TempDir {
-    let folder = tempfile::tempdir().expect("a folder");
-    for file in fs::read_dir(directory).expect("a directory").map(|file| file.expect("readable")) {
-        fs::copy(file.path(), folder.path().join(file.file_name())).expect("copied");
+    let folder = tempfile::tempdir().expect("create a folder");
+    for file in fs::read_dir(directory).expect("list the directory").map(|file| file.expect("the read succeeds")) {
+        fs::copy(file.path(), folder.path().join(file.file_name())).expect("copy the file");
     }
     folder
 }
 
 #[test]
-fn what_every_earlier_version_stored_is_opened_whole_and_continued() {
+fn data_from_every_earlier_version_can_be_read_and_appended_to() {
     for version in ["f0842c2", "37cb4ea", "dc6be48"] {
         let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier").join(version).join("data");
-        for (name, program, question, expected) in EARLIER {
+        for (name, program, query, expected) in EARLIER {
             let directory = copy(&stored.join(name));
-            // The second start finds what the first has added.
+            // Start twice, to check that the second start can read the data that the first one wrote.
             for _ in 0..2 {
-                assert_continues(&format!("{name} of {version}"), program, directory.path(), question, expected);
+                assert_continues(&format!("{name} from {version}"), program, directory.path(), query, expected);
             }
         }
     }
 }
 
-/// Earlier versions did not write down whose a directory is. What is in it shows on which log its node stands, if any.
+/// Earlier versions did not record a directory's owner, but the stored data shows which replicated log, if any, wrote
+/// it.
 #[test]
-fn what_an_earlier_version_stored_is_refused_by_nodes_of_another_kind_and_left_as_it_is() {
+fn other_node_kinds_reject_data_from_an_earlier_version_without_modifying_it() {
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/37cb4ea/data");
     let log = |name: &str| match name {
         "lin-kv" | "txn-list-append" => "raft",
         "unique-ids" => "none",
         _ => "gossip",
     };
-    for (owner, program, question, expected) in EARLIER {
+    for (owner, program, query, expected) in EARLIER {
         let directory = copy(&stored.join(owner));
         for (other, program, ..) in EARLIER.into_iter().filter(|(other, ..)| log(other) != log(owner)) {
             let mut process = Process::start(program, directory.path());
-            process.ask(INIT);
-            let why = process.failure();
-            assert!(why.contains("a node of another kind has stored something in it"), "{other} of {owner}: {why}");
+            process.request(INIT);
+            let error = process.failure();
+            assert!(
+                error.contains("a node of another kind has stored something in it"),
+                "{other} on data from {owner}: {error}"
+            );
         }
-        assert_continues(owner, program, directory.path(), question, expected);
+        assert_continues(owner, program, directory.path(), query, expected);
     }
 }
 
-/// Asserts that a node has what it had stored, and ends it.
-fn assert_continues(name: &str, program: &str, directory: &Path, question: &str, expected: &str) {
+/// Starts a node, asserts that it has recovered the expected data, and kills it.
+fn assert_continues(name: &str, program: &str, directory: &Path, query: &str, expected: &str) {
     let mut process = Process::initialized(program, directory);
-    let mut reply = process.ask(question);
+    let mut reply = process.request(query);
     while !reply.contains(r#""dest":"c1""#) {
         reply = process.line();
     }
@@ -176,27 +182,30 @@ fn assert_continues(name: &str, program: &str, directory: &Path, question: &str,
 }
 
 #[test]
-fn what_a_later_version_has_written_is_not_taken_for_damage() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn data_from_a_newer_version_is_not_reported_as_corrupt() {
+    let folder = tempfile::tempdir().expect("create a folder");
     Process::initialized(UNIQUE_IDS, folder.path()).kill();
     for kind in ["log", "snapshot"] {
         let file = only_file(folder.path(), kind);
-        let before = fs::read(&file).expect("a file");
+        let before = fs::read(&file).expect("the file is accessible");
         let mut bytes = before.clone();
         bytes[7] += 1;
-        fs::write(&file, bytes).expect("ours");
-        let why = Process::start(UNIQUE_IDS, folder.path()).failure();
-        assert!(why.contains("a later version of gossip-gloomers has written it") && !why.contains("damaged"), "{why}");
-        fs::write(&file, before).expect("ours");
+        fs::write(&file, bytes).expect("the temporary folder is writable");
+        let error = Process::start(UNIQUE_IDS, folder.path()).failure();
+        assert!(
+            error.contains("a later version of gossip-gloomers has written it") && !error.contains("damaged"),
+            "{error}"
+        );
+        fs::write(&file, before).expect("the temporary folder is writable");
     }
 }
 
 #[test]
-fn a_directory_of_another_node_is_refused_and_left_as_it_is() {
+fn a_directory_owned_by_another_node_is_rejected_and_left_unchanged() {
     let broadcast = env!("CARGO_BIN_EXE_broadcast");
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a folder");
     let mut owner = Process::initialized(broadcast, folder.path());
-    assert!(owner.ask(r#""type":"broadcast","message":7"#).contains("broadcast_ok"));
+    assert!(owner.request(r#""type":"broadcast","message":7"#).contains("broadcast_ok"));
     owner.kill();
     let others = [
         (UNIQUE_IDS, INIT.to_owned(), "unique-ids node n1 of n1"),
@@ -205,69 +214,72 @@ fn a_directory_of_another_node_is_refused_and_left_as_it_is() {
     ];
     for (program, init, name) in others {
         let mut other = Process::start(program, folder.path());
-        let reply = other.ask(&init);
+        let reply = other.request(&init);
         assert!(!reply.contains("init_ok"), "{reply}");
-        let why = other.failure();
+        let error = other.failure();
         let expected = format!("it belongs to \"broadcast node n1 of n1\", and this is \"{name}\"");
-        assert!(why.contains(&expected), "{why}");
+        assert!(error.contains(&expected), "{error}");
     }
-    let reply = Process::initialized(broadcast, folder.path()).ask(r#""type":"read""#);
+    let reply = Process::initialized(broadcast, folder.path()).request(r#""type":"read""#);
     assert!(reply.contains(r#""messages":[7]"#), "{reply}");
 }
 
 #[test]
-fn a_log_that_was_removed_is_missed() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn a_missing_segment_is_detected() {
+    let folder = tempfile::tempdir().expect("create a folder");
     Process::initialized(env!("CARGO_BIN_EXE_broadcast"), folder.path()).kill();
-    fs::remove_file(only_file(folder.path(), "log")).expect("ours");
-    let why = Process::start(env!("CARGO_BIN_EXE_broadcast"), folder.path()).failure();
-    assert!(why.contains("a file is missing"), "{why}");
+    fs::remove_file(only_file(folder.path(), "log")).expect("the temporary folder is writable");
+    let error = Process::start(env!("CARGO_BIN_EXE_broadcast"), folder.path()).failure();
+    assert!(error.contains("a file is missing"), "{error}");
 }
 
-/// Logs of version 1 do not say whether another one follows.
+/// Segments in format version 1 do not record whether another segment follows.
 #[test]
-fn a_log_that_was_removed_is_missed_also_after_one_of_version_1() {
+fn a_missing_segment_is_detected_after_a_version_1_segment() {
     let directory = copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/f0842c2/data/broadcast"));
     let broadcast = env!("CARGO_BIN_EXE_broadcast");
     let mut node = Process::initialized(broadcast, directory.path());
-    assert!(node.ask(r#""type":"broadcast","message":70"#).contains("broadcast_ok"));
+    assert!(node.request(r#""type":"broadcast","message":70"#).contains("broadcast_ok"));
     node.kill();
-    let logs = fs::read_dir(directory.path()).expect("a folder").map(|file| file.expect("a file").path());
+    let logs = fs::read_dir(directory.path())
+        .expect("list the directory")
+        .map(|file| file.expect("the file is accessible").path());
     let newest = logs.filter(|file| file.extension().is_some_and(|end| end == "log")).max().expect("two logs");
-    fs::remove_file(newest).expect("ours");
-    let why = Process::start(broadcast, directory.path()).failure();
-    assert!(why.contains("a file is missing"), "{why}");
+    fs::remove_file(newest).expect("the temporary folder is writable");
+    let error = Process::start(broadcast, directory.path()).failure();
+    assert!(error.contains("a file is missing"), "{error}");
 }
 
-/// A shell that sees a disk of one MiB at this directory, as nobody else does; `None` if the system forbids it.
+/// Returns a command that runs `script` with a 1 MiB file system privately mounted at `directory`. Returns `None` if
+/// the system does not allow that.
 fn small_disk(directory: &Path, script: &str) -> Option<Command> {
     let mount = format!("mount -t tmpfs -o size=1m none '{}'", directory.display());
     let mut unshare = Command::new("unshare");
     unshare.args(["--map-root-user", "--mount", "sh", "-c"]);
-    let may = Command::new(unshare.get_program()).args(unshare.get_args()).arg(&mount).stderr(Stdio::null()).status();
+    let probe = Command::new(unshare.get_program()).args(unshare.get_args()).arg(&mount).stderr(Stdio::null()).status();
     unshare.arg(format!("{mount} && {script}"));
-    may.is_ok_and(|status| status.success()).then_some(unshare)
+    probe.is_ok_and(|status| status.success()).then_some(unshare)
 }
 
 #[test]
-fn a_full_disk_ends_a_node_and_loses_nothing_acknowledged() {
-    let folder = tempfile::tempdir().expect("a folder");
-    // When the disk is full, so is the pipe.
+fn a_full_disk_stops_the_node_without_losing_acknowledged_writes() {
+    let folder = tempfile::tempdir().expect("create a folder");
+    // Delay the reader, so that the stdout pipe is also full when the disk fills up.
     let script = "for life in 1 2; do \"$NODE\" --data-dir \"$DISK/n1\" <\"$DISK.$life\" | (sleep 0.5; cat); done";
     let disk = folder.path().join("disk");
-    fs::create_dir(&disk).expect("a folder");
+    fs::create_dir(&disk).expect("create a folder");
     let Some(mut shell) = small_disk(&disk, script) else {
         skip("a full disk", "permission to mount a file system");
         return;
     };
-    // Each value takes a kibibyte.
+    // Each value takes about 1 KiB.
     let values = (0..2_000).map(|value| request(&format!(r#""type":"broadcast","message":"{value:01000}""#)));
-    let lives = [request(INIT) + &values.collect::<String>(), request(INIT) + &request(r#""type":"read""#)];
-    for (life, input) in (1..).zip(lives) {
-        fs::write(disk.with_extension(life.to_string()), input).expect("a file");
+    let inputs = [request(INIT) + &values.collect::<String>(), request(INIT) + &request(r#""type":"read""#)];
+    for (life, input) in (1..).zip(inputs) {
+        fs::write(disk.with_extension(life.to_string()), input).expect("the file is accessible");
     }
     shell.env("NODE", env!("CARGO_BIN_EXE_broadcast")).env("DISK", &disk);
-    let output = shell.output().expect("it runs");
+    let output = shell.output().expect("the command runs");
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     for line in stdout.lines() {
         assert!(serde_json::from_str::<serde::de::IgnoredAny>(line).is_ok(), "a line is cut off: {line}");
@@ -275,108 +287,115 @@ fn a_full_disk_ends_a_node_and_loses_nothing_acknowledged() {
     let acknowledged = stdout.matches("broadcast_ok").count();
     assert!(acknowledged > 100 && acknowledged < 2_000, "{acknowledged}\n{stderr}");
     assert!(stderr.contains("No space left on device"), "{stderr}");
-    assert!(stdout.contains(r#""type":"error","#) && stdout.contains(r#""code":13"#), "who was not stored is told so");
+    assert!(
+        stdout.contains(r#""type":"error","#) && stdout.contains(r#""code":13"#),
+        "writes that were not stored must get error 13"
+    );
     let read = stdout.lines().find(|line| line.contains("read_ok")).expect("a reply");
     let lost: Vec<_> = (0..acknowledged).filter(|value| !read.contains(&format!("\"{value:01000}\""))).collect();
-    assert!(lost.is_empty(), "{lost:?} of {acknowledged}");
+    assert!(lost.is_empty(), "lost {lost:?} of {acknowledged} acknowledged values");
 }
 
 #[test]
-fn a_wake_up_syncs_once_and_before_it_answers() {
+fn each_iteration_syncs_once_before_it_replies() {
     if !Command::new("strace").args(["-o", "/dev/null", "true"]).output().is_ok_and(|output| output.status.success()) {
         skip("the number of syncs", "strace");
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a folder");
     let trace = folder.path().join("trace");
     let mut strace = Command::new("strace");
     strace.arg("-o").arg(&trace).args(["-s", "4096", "-e", "trace=read,write,fdatasync,epoll_wait"]);
     strace.arg(env!("CARGO_BIN_EXE_broadcast")).arg("--data-dir").arg(folder.path().join("n1"));
-    let child =
-        strace.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it ran before");
+    let child = strace
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("strace was checked above");
     let mut process = Process::of(child);
-    process.ask(INIT);
+    process.request(INIT);
     for value in 0..100 {
-        // Three requests that arrive together.
+        // Send three requests in one write, so that they arrive together.
         let broadcast = |part: u32| request(&format!(r#""type":"broadcast","message":{}"#, 3 * value + part));
         let together = [0, 1, 2].map(broadcast).concat();
-        process.stdin.write_all(together.as_bytes()).expect("it reads");
+        process.stdin.write_all(together.as_bytes()).expect("write to the node");
         (0..3).for_each(|_| assert!(process.line().contains("broadcast_ok")));
     }
     drop(process.stdin);
-    process.child.wait().expect("it ends");
+    process.child.wait().expect("the process exits");
     let trace = fs::read_to_string(trace).expect("a trace");
-    let wake_ups: Vec<&str> = trace.split("epoll_wait(").filter(|calls| calls.contains("broadcast_ok")).collect();
-    assert!(wake_ups.len() >= 100, "{}", wake_ups.len());
-    for calls in wake_ups {
+    let iterations: Vec<&str> = trace.split("epoll_wait(").filter(|calls| calls.contains("broadcast_ok")).collect();
+    assert!(iterations.len() >= 100, "{}", iterations.len());
+    for calls in iterations {
         let at = |call: &str| calls.find(call).expect(call);
         assert_eq!(calls.matches("fdatasync(").count(), 1, "{calls}");
         assert!(at("fdatasync(") < at("write(1,"), "{calls}");
     }
 }
 
-/// The numbers of the starts in ids.
+/// Extracts the start counter from each ID of the form `n1-s7-0` in `text`.
 fn starts(text: &str) -> impl Iterator<Item = u64> {
     text.split("-s").skip(1).filter_map(|rest| rest.split('-').next()?.parse().ok())
 }
 
 #[test]
 fn a_directory_in_use_is_refused() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a folder");
     let first = Process::initialized(UNIQUE_IDS, folder.path());
-    let why = Process::start(UNIQUE_IDS, folder.path()).failure();
-    assert!(why.contains("another process uses "), "{why}");
+    let error = Process::start(UNIQUE_IDS, folder.path()).failure();
+    assert!(error.contains("another process uses "), "{error}");
     first.kill();
 }
 
 #[test]
-fn a_damaged_file_is_named_and_nothing_is_answered() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn a_corrupt_file_stops_the_node_and_is_named_in_the_error() {
+    let folder = tempfile::tempdir().expect("create a folder");
     Process::initialized(UNIQUE_IDS, folder.path()).kill();
     let snapshot = only_file(folder.path(), "snapshot");
     let mut bytes = fs::read(&snapshot).expect("a snapshot");
     *bytes.last_mut().expect("bytes") ^= 1;
-    fs::write(&snapshot, bytes).expect("ours");
-    let why = Process::start(UNIQUE_IDS, folder.path()).failure();
-    assert!(why.contains(&format!("{} is damaged at byte 12", snapshot.display())), "{why}");
+    fs::write(&snapshot, bytes).expect("the temporary folder is writable");
+    let error = Process::start(UNIQUE_IDS, folder.path()).failure();
+    assert!(error.contains(&format!("{} is damaged at byte 12", snapshot.display())), "{error}");
 }
 
 #[test]
-fn a_directory_that_cannot_be_written_ends_the_node_before_it_answers() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn an_unwritable_directory_stops_the_node_at_startup() {
+    let folder = tempfile::tempdir().expect("create a folder");
     let file = folder.path().join("file");
-    fs::write(&file, "").expect("a file");
-    let why = Process::start(UNIQUE_IDS, &file.join("below")).failure();
-    assert!(why.contains("cannot create"), "{why}");
+    fs::write(&file, "").expect("the file is accessible");
+    let error = Process::start(UNIQUE_IDS, &file.join("below")).failure();
+    assert!(error.contains("cannot create"), "{error}");
 }
 
 #[test]
-fn a_node_that_stores_nothing_says_so() {
-    let why = Process::start(env!("CARGO_BIN_EXE_echo"), "unused".as_ref()).failure();
-    assert!(why.contains("--data-dir has no effect: this node stores nothing"), "{why}");
+fn a_node_that_stores_nothing_rejects_data_dir() {
+    let error = Process::start(env!("CARGO_BIN_EXE_echo"), "unused".as_ref()).failure();
+    assert!(error.contains("--data-dir has no effect: this node stores nothing"), "{error}");
 }
 
-/// Runs a test of unique ids under kills in a folder; returns what it printed.
+/// Runs the unique-ids workload with kills in `folder`, and returns the stdout of `gloomers`.
 #[cfg(feature = "workbench")]
 fn unique_ids(folder: &Path, options: &str) -> String {
     let options = format!("test -w unique-ids --durable --node-count 2 --rate 50 --nemesis kill {options}");
     let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
-    let output = command.args(options.split_whitespace()).current_dir(folder).output().expect("it runs");
+    let output = command.args(options.split_whitespace()).current_dir(folder).output().expect("the command runs");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[cfg(feature = "workbench")]
 #[test]
 fn nodes_keep_their_disks_when_they_are_killed_in_virtual_time() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a folder");
     for bin in [String::new(), format!("--bin {UNIQUE_IDS}")] {
         let options = format!("--virtual-time --seed 1 --time-limit 30 --nemesis-interval 1 {bin}");
-        let page = unique_ids(folder.path(), &options);
-        if page.contains("does not let one process control another") {
+        let stdout = unique_ids(folder.path(), &options);
+        if stdout.contains("does not let one process control another") {
             skip("a durable program in virtual time", "ptrace");
             continue;
         }
-        assert!(page.contains("Everything looks good"), "{bin}: {page}");
+        assert!(stdout.contains("Everything looks good"), "{bin}: {stdout}");
         let history = fs::read_to_string(folder.path().join("store/latest/history.edn")).expect("a history");
         let starts: BTreeSet<_> = starts(&history).collect();
         assert!(starts.iter().any(|start| starts.contains(&(start + 1))), "{bin}: {starts:?}");
@@ -385,10 +404,10 @@ fn nodes_keep_their_disks_when_they_are_killed_in_virtual_time() {
 
 #[cfg(feature = "workbench")]
 #[test]
-fn processes_have_a_folder_each_in_that_of_the_run() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let page = unique_ids(folder.path(), "--time-limit 1 --nemesis-interval 0.5 --quiet");
-    assert!(!page.contains("more than once"), "{page}");
+fn each_process_gets_a_data_directory_in_the_run_folder() {
+    let folder = tempfile::tempdir().expect("create a folder");
+    let stdout = unique_ids(folder.path(), "--time-limit 1 --nemesis-interval 0.5 --quiet");
+    assert!(!stdout.contains("more than once"), "{stdout}");
     for node in ["n0", "n1"] {
         let data = folder.path().join("store/latest/data").join(node);
         assert!(data.join("lock").exists(), "{}", data.display());
@@ -397,10 +416,10 @@ fn processes_have_a_folder_each_in_that_of_the_run() {
 
 #[cfg(feature = "workbench")]
 #[test]
-fn a_built_in_node_that_stores_nothing_is_named_before_the_test() {
+fn durable_is_rejected_for_a_built_in_node_that_stores_nothing() {
     for command in ["test", "swarm"] {
         let output = Command::new(env!("CARGO_BIN_EXE_gloomers")).args([command, "-w", "echo", "--durable"]).output();
-        let output = output.expect("it runs");
+        let output = output.expect("the command runs");
         assert_eq!(output.status.code(), Some(254));
         assert!(String::from_utf8_lossy(&output.stdout).contains("the built-in node of echo stores nothing"));
     }

@@ -1,4 +1,4 @@
-//! Two nodes and lin-kv, between which every line is parsed within the bounds on its length and depth.
+//! A cluster of two nodes and a mock lin-kv, which checks every line against the length and depth limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use gossip_gloomers::wire::{Json, MAX_LINE, Message, PADDING, Reader};
 
 use crate::bare_node::BareNode;
 
-/// A line in transit: its destination and its text.
+/// A line in transit, as (destination, text).
 type Sent = (String, Vec<u8>);
 
 /// The nodes `n0` and `n1`, lin-kv, and a client.
@@ -19,28 +19,28 @@ pub(crate) struct Pair<N: Node> {
     now: Time,
     lin_kv: BTreeMap<Vec<u8>, Vec<u8>>,
     replies: Vec<Vec<u8>>,
-    asked: u64,
+    last_msg_id: u64,
 }
 
-/// A value as a node writes it.
+/// Serializes a value the way a node does.
 pub(crate) fn text(value: Json<'_>) -> Vec<u8> {
     let mut text = Vec::new();
     value.write(&mut text);
     text
 }
 
-/// Parses a line as a node does.
+/// Parses a line the way a node does, and passes the message to `handle`.
 ///
 /// # Panics
-/// It exceeds a bound, or is not a message.
+/// If the line exceeds a limit or is not a valid message.
 pub(crate) fn read<R>(line: &[u8], handle: impl FnOnce(&Message<'_>) -> R) -> R {
-    assert!(line.len() <= MAX_LINE, "a line of {} bytes", line.len());
+    assert!(line.len() <= MAX_LINE, "line too long: {} bytes", line.len());
     let mut buffer = [line, &[0; PADDING]].concat();
     Reader::default().read(&mut buffer, line.len(), |message| handle(message.expect("a valid message")))
 }
 
-/// The text of a value after it was parsed and written once.
-pub(crate) fn normal(value: &str) -> Vec<u8> {
+/// Normalizes a JSON value by parsing and serializing it.
+pub(crate) fn normalize(value: &str) -> Vec<u8> {
     let line = format!(r#"{{"src":"a","dest":"b","body":{{"v":{value}}}}}"#);
     read(line.as_bytes(), |message| text(message.body.get("v").expect("a value")))
 }
@@ -49,24 +49,24 @@ impl<N: Node<Options: Default>> Pair<N> {
     pub(crate) fn new() -> Self {
         let nodes = [(); 2].map(|()| BareNode::with(N::Options::default()));
         let mut pair =
-            Self { nodes, now: Time::from_millis(1000), lin_kv: BTreeMap::new(), replies: Vec::new(), asked: 0 };
+            Self { nodes, now: Time::from_millis(1000), lin_kv: BTreeMap::new(), replies: Vec::new(), last_msg_id: 0 };
         for me in 0..2 {
-            pair.ask(me, &format!(r#""type":"init","node_id":"n{me}","node_ids":["n0","n1"]"#));
+            pair.request(me, &format!(r#""type":"init","node_id":"n{me}","node_ids":["n0","n1"]"#));
         }
         pair.pass(Duration::from_secs(3));
         pair
     }
 
-    /// Sends a request; the reply will be in [`Self::replies`].
+    /// Sends a request without waiting. Use [`Self::replies`] to collect the reply.
     pub(crate) fn send(&mut self, node: usize, fields: &str) {
-        self.asked += 1;
-        let body = format!(r#"{{{fields},"msg_id":{}}}"#, self.asked);
+        self.last_msg_id += 1;
+        let body = format!(r#"{{{fields},"msg_id":{}}}"#, self.last_msg_id);
         let line = format!(r#"{{"id":1,"src":"c1","dest":"n{node}","body":{body}}}"#);
         self.deliver(vec![(format!("n{node}"), line.into_bytes())]);
     }
 
-    /// Sends a request; returns the type and the body of its reply, of which there is exactly one within 3 s.
-    pub(crate) fn ask(&mut self, node: usize, fields: &str) -> (String, Vec<u8>) {
+    /// Sends a request and returns the type and body of the reply. Exactly one reply must arrive within 3 s.
+    pub(crate) fn request(&mut self, node: usize, fields: &str) -> (String, Vec<u8>) {
         self.send(node, fields);
         for _ in 0..300 {
             if !self.replies.is_empty() {
@@ -79,12 +79,12 @@ impl<N: Node<Options: Default>> Pair<N> {
         read(&replies[0], |message| (message.kind.to_owned(), text(message.body)))
     }
 
-    /// The replies to the client since the last call.
+    /// Returns the replies that the client has received since the last call.
     pub(crate) fn replies(&mut self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.replies)
     }
 
-    /// Advances the time.
+    /// Advances the clock, firing timers and delivering the resulting messages.
     pub(crate) fn pass(&mut self, duration: Duration) {
         let end = self.now + duration;
         let next = |node: &BareNode<N>| node.engine.next_deadline();
@@ -99,7 +99,7 @@ impl<N: Node<Options: Default>> Pair<N> {
         self.now = end;
     }
 
-    /// The new output of a node.
+    /// Takes the lines that a node has sent since the last call.
     fn sent(&mut self, node: usize) -> Vec<Sent> {
         let output = std::mem::take(self.nodes[node].output());
         let mut start = 0;
@@ -115,7 +115,7 @@ impl<N: Node<Options: Default>> Pair<N> {
                     assert!(line.len() <= MAX_LINE, "the request itself is too long");
                     self.nodes[node].now = self.now;
                     self.nodes[node].feed(&line);
-                    assert_eq!(self.nodes[node].engine.counters().unreadable, 0, "a node could not read another");
+                    assert_eq!(self.nodes[node].engine.counters().unreadable, 0, "a node could not parse a line");
                     sent.extend(self.sent(node));
                 }
                 "lin-kv" => {
@@ -127,14 +127,14 @@ impl<N: Node<Options: Default>> Pair<N> {
         }
     }
 
-    /// The response of lin-kv to a call.
+    /// Executes a request to lin-kv and returns the response.
     fn serve(&mut self, line: &[u8]) -> Sent {
         let table = &mut self.lin_kv;
         read(line, |message| {
             let get = |name| message.body.get(name).map(text);
             let key = get("key").expect("a key");
             let before = table.get(&key);
-            let answer = match message.kind {
+            let response = match message.kind {
                 "read" => match before {
                     Some(value) => [br#""type":"read_ok","value":"#, value.as_slice()].concat(),
                     None => br#""type":"error","code":20"#.to_vec(),
@@ -150,7 +150,7 @@ impl<N: Node<Options: Default>> Pair<N> {
             };
             let head = format!(r#"{{"src":"lin-kv","dest":"{}","body":{{"#, message.src);
             let tail = format!(r#","in_reply_to":{}}}}}"#, message.msg_id.expect("a number"));
-            (message.src.to_owned(), [head.as_bytes(), answer.as_slice(), tail.as_bytes()].concat())
+            (message.src.to_owned(), [head.as_bytes(), response.as_slice(), tail.as_bytes()].concat())
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Pipes, sockets, files, terminals and `/dev/null`, with input in one piece and in many.
+//! Tests the event loop on pipes, sockets, files, terminals and `/dev/null`, with input split at arbitrary points.
 
 use crate::event_loop::echo::{Echo, assert_same, numbered_lines, read_all, serve, write_all};
 use proptest::prelude::*;
@@ -11,22 +11,22 @@ use std::os::unix::net::UnixStream;
 use std::thread;
 
 fn pipe() -> (io::PipeReader, io::PipeWriter) {
-    io::pipe().expect("a pipe")
+    io::pipe().expect("a pipe is available")
 }
 
-/// The output on a pipe for this input on another.
+/// Runs the event loop between two pipes, feeds it `bytes`, and returns its output.
 fn through_pipes(bytes: &[u8], echo: Echo) -> Vec<u8> {
     let (input, to) = pipe();
     let (from, output) = pipe();
     let served = serve(input, output, echo);
     write_all(to, bytes.to_vec());
     let got = read_all(from);
-    served.machine();
+    served.finish();
     got
 }
 
 #[test]
-fn lines_come_back_in_order_and_whole() {
+fn lines_are_echoed_intact_and_in_order() {
     let lines = numbered_lines(50_000);
     assert_same(&through_pipes(&lines, Echo::default()), &lines);
     assert_same(&through_pipes(&lines, Echo::ticking(1)), &lines);
@@ -50,117 +50,117 @@ fn a_hang_up_right_after_data_loses_nothing() {
     for echo in [Echo::default(), Echo::ticking(1)] {
         let lines = numbered_lines(600);
         let (input, mut to) = pipe();
-        to.write_all(&lines).expect("less than a pipe holds");
-        to.write_all(b"last").expect("less than a pipe holds");
+        to.write_all(&lines).expect("the data fits in the pipe buffer");
+        to.write_all(b"last").expect("the data fits in the pipe buffer");
         drop(to);
         let (from, output) = pipe();
         let served = serve(input, output, echo);
         assert_same(&read_all(from), &[lines.as_slice(), b"last\n"].concat());
-        served.machine();
+        served.finish();
     }
 }
 
 #[test]
-fn a_socket_may_be_both_ends() {
+fn one_socket_can_be_both_input_and_output() {
     for echo in [Echo::default(), Echo::ticking(1)] {
-        let (ours, theirs) = UnixStream::pair().expect("a socket");
-        let served = serve(theirs.try_clone().expect("a descriptor"), theirs, echo);
+        let (ours, theirs) = UnixStream::pair().expect("create a socket pair");
+        let served = serve(theirs.try_clone().expect("duplicate the descriptor"), theirs, echo);
         let lines = numbered_lines(20_000);
-        let (mut to, expected) = (ours.try_clone().expect("a descriptor"), lines.clone());
+        let (mut to, expected) = (ours.try_clone().expect("duplicate the descriptor"), lines.clone());
         thread::spawn(move || {
-            to.write_all(&lines).expect("the other end reads");
-            to.shutdown(std::net::Shutdown::Write).expect("open");
+            to.write_all(&lines).expect("write to the event loop");
+            to.shutdown(std::net::Shutdown::Write).expect("the descriptor is open");
         });
         assert_same(&read_all(ours), &expected);
-        served.machine();
+        served.finish();
     }
 }
 
 #[test]
-fn a_file_is_read_and_a_file_is_written() {
+fn input_and_output_can_be_regular_files() {
     for echo in [Echo::default(), Echo::ticking(1)] {
         let lines = numbered_lines(50_000);
-        let mut input = tempfile::tempfile().expect("a file");
-        input.write_all(&lines).expect("room on disk");
-        input.rewind().expect("a file has a beginning");
-        let mut output = tempfile::tempfile().expect("a file");
-        serve(input, output.try_clone().expect("a descriptor"), echo).machine();
-        output.rewind().expect("a file has a beginning");
+        let mut input = tempfile::tempfile().expect("the file is accessible");
+        input.write_all(&lines).expect("write the file");
+        input.rewind().expect("rewind the file");
+        let mut output = tempfile::tempfile().expect("the file is accessible");
+        serve(input, output.try_clone().expect("duplicate the descriptor"), echo).finish();
+        output.rewind().expect("rewind the file");
         assert_same(&read_all(output), &lines);
     }
 }
 
 #[test]
-fn dev_null_may_be_both_ends() {
+fn input_and_output_can_be_dev_null() {
     for echo in [Echo::default(), Echo::ticking(1)] {
-        let null = || File::options().read(true).write(true).open("/dev/null").expect("a device");
-        serve(null(), null(), echo).machine();
+        let null = || File::options().read(true).write(true).open("/dev/null").expect("open /dev/null");
+        serve(null(), null(), echo).finish();
     }
     let (input, mut to) = pipe();
-    to.write_all(&numbered_lines(100)).expect("less than a pipe holds");
+    to.write_all(&numbered_lines(100)).expect("the data fits in the pipe buffer");
     drop(to);
-    serve(input, File::create("/dev/null").expect("a device"), Echo::default()).machine();
+    serve(input, File::create("/dev/null").expect("open /dev/null"), Echo::default()).finish();
 }
 
-/// A new pseudoterminal: the side of the user, and that of a program.
+/// Opens a pseudoterminal and returns the user's end and the program's end.
 fn terminal() -> (File, File) {
-    let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
-    grantpt(&ours).expect("ours");
-    unlockpt(&ours).expect("ours");
-    let name = ptsname(&ours, Vec::new()).expect("a name");
+    let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("open a pseudoterminal");
+    grantpt(&ours).expect("grant access to the terminal");
+    unlockpt(&ours).expect("unlock the terminal");
+    let name = ptsname(&ours, Vec::new()).expect("get the terminal's name");
     let theirs = std::ffi::OsStr::from_bytes(name.as_bytes());
-    let theirs = File::options().read(true).write(true).open(theirs).expect("a terminal");
+    let theirs = File::options().read(true).write(true).open(theirs).expect("open a pseudoterminal");
     (File::from(ours), theirs)
 }
 
 #[test]
-fn a_terminal_may_be_both_ends_and_gives_one_line_at_a_time() {
+fn a_line_buffered_terminal_can_be_both_input_and_output() {
     for mut echo in [Echo::default(), Echo::ticking(1)] {
         echo.prompt = "> ";
         let (mut ours, theirs) = terminal();
-        let stdin: OwnedFd = theirs.try_clone().expect("a descriptor").into();
+        let stdin: OwnedFd = theirs.try_clone().expect("duplicate the descriptor").into();
         let served = serve(stdin, theirs, echo);
-        // Three lines in one write, then the control character for the end of input.
-        ours.write_all(b"one\ntwo\nthree\n\x04").expect("a keyboard");
-        let mut answers = Vec::new();
+        // Send three lines in one write, followed by Ctrl-D to end the input.
+        ours.write_all(b"one\ntwo\nthree\n\x04").expect("write to the terminal");
+        let mut replies = Vec::new();
         for line in BufReader::new(ours).lines().map_while(Result::ok) {
-            if let Some(answer) = line.strip_prefix("> ") {
-                answers.push(answer.to_owned());
+            if let Some(reply) = line.strip_prefix("> ") {
+                replies.push(reply.to_owned());
             }
-            if answers.len() == 3 {
+            if replies.len() == 3 {
                 break;
             }
         }
-        assert_eq!(answers, ["one", "two", "three"]);
-        served.machine();
+        assert_eq!(replies, ["one", "two", "three"]);
+        served.finish();
     }
 }
 
 #[test]
-fn a_terminal_that_hangs_up_is_the_end() {
+fn a_terminal_hangup_ends_the_event_loop() {
     let (ours, theirs) = terminal();
-    let served = serve(theirs, File::create("/dev/null").expect("a device"), Echo::ticking(1));
+    let served = serve(theirs, File::create("/dev/null").expect("open /dev/null"), Echo::ticking(1));
     drop(ours);
-    served.machine();
+    served.finish();
 }
 
 #[test]
-fn lines_are_answered_while_input_stays_open() {
+fn lines_are_echoed_while_input_stays_open() {
     for echo in [Echo::default(), Echo::ticking(1000)] {
         let (input, mut to) = pipe();
         let (mut from, output) = pipe();
         let served = serve(input, output, echo);
         for _ in 0..1_000 {
-            to.write_all(b"ping\nhalf").expect("the other end reads");
-            let mut answer = [0; 5];
-            from.read_exact(&mut answer).expect("an answer");
-            to.write_all(b" a line\n").expect("the other end reads");
-            let mut answer = [0; 12];
-            from.read_exact(&mut answer).expect("an answer");
-            assert_eq!(&answer, b"half a line\n");
+            to.write_all(b"ping\nhalf").expect("write to the event loop");
+            let mut reply = [0; 5];
+            from.read_exact(&mut reply).expect("read the echo");
+            to.write_all(b" a line\n").expect("write to the event loop");
+            let mut reply = [0; 12];
+            from.read_exact(&mut reply).expect("read the echo");
+            assert_eq!(&reply, b"half a line\n");
         }
         drop(to);
-        served.machine();
+        served.finish();
     }
 }
 
@@ -170,7 +170,7 @@ proptest! {
     #[test]
     fn lines_are_the_same_however_the_bytes_are_split(
         lengths in prop::collection::vec(prop_oneof![9 => 0..300_usize, 1 => 0..200_000_usize], 1..40),
-        cuts in prop::collection::vec((0..1_000_000_usize, any::<bool>()), 0..40),
+        splits in prop::collection::vec((0..1_000_000_usize, any::<bool>()), 0..40),
         terminated: bool, ticking: bool,
     ) {
         let mut bytes = Vec::new();
@@ -183,23 +183,23 @@ proptest! {
         if !terminated {
             bytes.pop();
         }
-        let mut cuts: Vec<_> = cuts.into_iter().map(|(at, pause)| (at % bytes.len(), pause)).collect();
-        cuts.sort_unstable();
+        let mut splits: Vec<_> = splits.into_iter().map(|(at, pause)| (at % bytes.len(), pause)).collect();
+        splits.sort_unstable();
         let (input, mut to) = pipe();
         let (from, output) = pipe();
         let served = serve(input, output, if ticking { Echo::ticking(1) } else { Echo::default() });
         thread::spawn(move || {
             let mut written = 0;
-            for (at, pause) in cuts {
-                to.write_all(&bytes[written..at]).expect("the other end reads");
+            for (at, pause) in splits {
+                to.write_all(&bytes[written..at]).expect("write to the event loop");
                 written = at;
                 if pause {
                     thread::sleep(std::time::Duration::from_micros(200));
                 }
             }
-            to.write_all(&bytes[written..]).expect("the other end reads");
+            to.write_all(&bytes[written..]).expect("write to the event loop");
         });
         assert_same(&read_all(from), &expected);
-        served.machine();
+        served.finish();
     }
 }

@@ -1,4 +1,4 @@
-//! The state machine of these tests, and a thread that serves it.
+//! The state machine used by the event loop tests, and helpers that run it on a thread.
 
 use gossip_gloomers::engine::StateMachine;
 use gossip_gloomers::event_loop;
@@ -9,32 +9,32 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
-/// Longer than any test takes.
+/// How long to wait before assuming that a test has hung.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Echoes each line, and optionally sets deadlines.
+/// A state machine that echoes each line and can set periodic deadlines.
 #[derive(Debug, Default)]
 pub(crate) struct Echo {
     output: Vec<u8>,
-    /// Written before each line.
+    /// A prefix for each output line.
     pub(crate) prompt: &'static str,
-    /// The time between deadlines, if there are any.
+    /// The interval between deadlines, or `None` for no deadlines.
     period: Option<Duration>,
     next: Time,
-    /// When deadlines were handled.
+    /// The times at which deadlines fired.
     pub(crate) ticks: Vec<Time>,
-    /// The number of calls of `output`, a few for each wake-up.
+    /// How many times `output` was called. The event loop calls it a few times per iteration.
     pub(crate) output_calls: usize,
-    /// The maximum length of the output.
+    /// The largest size that the output buffer reached, in bytes.
     pub(crate) peak: usize,
-    /// The length of the last input buffer.
+    /// The size of the most recent input buffer, in bytes.
     pub(crate) buffer: usize,
-    /// The lengths of the lines that were too long.
+    /// The lengths of the lines that were skipped as too long.
     pub(crate) oversize: Vec<u64>,
 }
 
 impl Echo {
-    /// With a deadline every `ms` milliseconds, so that the event loop polls.
+    /// Creates a machine with a deadline every `ms` milliseconds, which forces the event loop to poll.
     pub(crate) fn ticking(ms: u64) -> Self {
         Self { period: Some(Duration::from_millis(ms)), ..Self::default() }
     }
@@ -44,12 +44,12 @@ impl StateMachine for Echo {
     fn on_lines(&mut self, buffer: &mut [u8], lines: usize, _now: Time) {
         assert!(lines > 0, "called without lines");
         assert_eq!(buffer[lines - 1], b'\n', "a line is incomplete");
-        assert!(buffer.len() >= lines + PADDING, "no room to parse in place");
+        assert!(buffer.len() >= lines + PADDING, "the buffer has no padding for in-place parsing");
         for line in buffer[..lines].split_inclusive(|&byte| byte == b'\n') {
             self.output.extend_from_slice(self.prompt.as_bytes());
             self.output.extend_from_slice(line);
         }
-        // As parsing in place overwrites the lines.
+        // Overwrite the input, as in-place parsing would.
         buffer[..lines].fill(b'\n');
         self.peak = self.peak.max(self.output.len());
         self.buffer = buffer.len();
@@ -75,32 +75,32 @@ impl StateMachine for Echo {
     }
 }
 
-/// A state machine served on a thread.
+/// A handle to an event loop that is running on another thread.
 #[derive(Debug)]
-pub(crate) struct Served(Receiver<(io::Result<()>, Echo)>);
+pub(crate) struct RunningLoop(Receiver<(io::Result<()>, Echo)>);
 
-/// Serves `echo` on a thread, which owns the descriptors.
-pub(crate) fn serve(input: impl Into<OwnedFd>, output: impl Into<OwnedFd>, mut echo: Echo) -> Served {
+/// Runs the event loop for `echo` on a new thread, which takes ownership of the descriptors.
+pub(crate) fn serve(input: impl Into<OwnedFd>, output: impl Into<OwnedFd>, mut echo: Echo) -> RunningLoop {
     let (input, output) = (input.into(), output.into());
     let (done, result) = channel();
     thread::spawn(move || {
         let served = event_loop::serve(input.as_fd(), output.as_fd(), &mut echo);
         drop((input, output));
-        done.send((served, echo)).expect("the test waits");
+        done.send((served, echo)).expect("the test is waiting for the result");
     });
-    Served(result)
+    RunningLoop(result)
 }
 
-impl Served {
-    /// The result of `serve`, and the state machine.
-    pub(crate) fn ended(self) -> (io::Result<()>, Echo) {
+impl RunningLoop {
+    /// Waits for the event loop to return, and returns its result and the state machine.
+    pub(crate) fn join(self) -> (io::Result<()>, Echo) {
         self.0.recv_timeout(TIMEOUT).expect("the event loop returns")
     }
 
-    /// The state machine, after `serve` succeeded.
-    pub(crate) fn machine(self) -> Echo {
-        let (served, echo) = self.ended();
-        served.expect("nothing failed");
+    /// Waits for the event loop to return successfully, and returns the state machine.
+    pub(crate) fn finish(self) -> Echo {
+        let (served, echo) = self.join();
+        served.expect("the event loop succeeds");
         echo
     }
 }
@@ -113,11 +113,11 @@ pub(crate) fn write_all(mut to: impl Write + Send + 'static, bytes: Vec<u8>) {
 /// Reads until the other end is closed.
 pub(crate) fn read_all(mut from: impl Read) -> Vec<u8> {
     let mut bytes = Vec::new();
-    from.read_to_end(&mut bytes).expect("readable");
+    from.read_to_end(&mut bytes).expect("the read succeeds");
     bytes
 }
 
-/// `count` different lines of about a hundred bytes.
+/// Returns `count` distinct lines of about 100 bytes each.
 pub(crate) fn numbered_lines(count: usize) -> Vec<u8> {
     let mut lines = Vec::new();
     for number in 0..count {
@@ -129,5 +129,5 @@ pub(crate) fn numbered_lines(count: usize) -> Vec<u8> {
 /// Asserts that the bytes are equal, without printing megabytes.
 pub(crate) fn assert_same(got: &[u8], expected: &[u8]) {
     let differs = got.iter().zip(expected).position(|(a, b)| a != b);
-    assert_eq!((got.len(), differs), (expected.len(), None), "length, and the first byte that differs");
+    assert_eq!((got.len(), differs), (expected.len(), None), "comparing (length, index of first difference)");
 }

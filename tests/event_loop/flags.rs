@@ -1,4 +1,4 @@
-//! The flags of descriptors are restored.
+//! Tests that the event loop restores each descriptor's `O_NONBLOCK` flag when it returns.
 
 use crate::event_loop::echo::{Echo, serve};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
@@ -6,60 +6,61 @@ use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
-fn blocks(fd: impl AsFd) -> bool {
-    !fcntl_getfl(fd).expect("open").contains(OFlags::NONBLOCK)
+fn is_blocking(fd: impl AsFd) -> bool {
+    !fcntl_getfl(fd).expect("the descriptor is open").contains(OFlags::NONBLOCK)
 }
 
 fn clone(fd: impl AsFd) -> OwnedFd {
-    fd.as_fd().try_clone_to_owned().expect("a descriptor")
+    fd.as_fd().try_clone_to_owned().expect("duplicate the descriptor")
 }
 
 #[test]
-fn pipes_block_again_after_the_end_of_input() {
+fn blocking_mode_is_restored_after_eof() {
     for echo in [Echo::default(), Echo::ticking(1)] {
-        let (input, mut to) = io::pipe().expect("a pipe");
-        let (_from, output) = io::pipe().expect("a pipe");
+        let (input, mut to) = io::pipe().expect("a pipe is available");
+        let (_from, output) = io::pipe().expect("a pipe is available");
         let served = serve(clone(&input), clone(&output), echo);
-        to.write_all(b"line\n").expect("the other end reads");
+        to.write_all(b"line\n").expect("write to the event loop");
         drop(to);
-        served.machine();
-        assert!(blocks(input) && blocks(output));
+        served.finish();
+        assert!(is_blocking(input) && is_blocking(output));
     }
 }
 
 #[test]
-fn pipes_block_again_after_a_failure() {
-    let (input, mut to) = io::pipe().expect("a pipe");
-    let (from, output) = io::pipe().expect("a pipe");
+fn blocking_mode_is_restored_after_an_error() {
+    let (input, mut to) = io::pipe().expect("a pipe is available");
+    let (from, output) = io::pipe().expect("a pipe is available");
     drop(from);
     let served = serve(clone(&input), clone(&output), Echo::ticking(1));
-    to.write_all(b"line\n").expect("the other end reads");
-    served.ended().0.expect_err("the other end is closed");
-    assert!(blocks(input) && blocks(output));
+    to.write_all(b"line\n").expect("write to the event loop");
+    served.join().0.expect_err("the other end is closed");
+    assert!(is_blocking(input) && is_blocking(output));
 }
 
 #[test]
-fn descriptors_that_were_non_blocking_stay_so() {
+fn non_blocking_descriptors_stay_non_blocking() {
     for echo in [Echo::default(), Echo::ticking(1)] {
-        let (input, to) = io::pipe().expect("a pipe");
-        let (_from, output) = io::pipe().expect("a pipe");
+        let (input, to) = io::pipe().expect("a pipe is available");
+        let (_from, output) = io::pipe().expect("a pipe is available");
         for fd in [input.as_fd(), output.as_fd()] {
-            fcntl_setfl(fd, fcntl_getfl(fd).expect("open") | OFlags::NONBLOCK).expect("a pipe can");
+            fcntl_setfl(fd, fcntl_getfl(fd).expect("the descriptor is open") | OFlags::NONBLOCK)
+                .expect("set O_NONBLOCK");
         }
         let served = serve(clone(&input), clone(&output), echo);
         drop(to);
-        served.machine();
-        assert!(!blocks(input) && !blocks(output));
+        served.finish();
+        assert!(!is_blocking(input) && !is_blocking(output));
     }
 }
 
 #[test]
-fn an_open_file_that_is_both_ends_blocks_again() {
+fn blocking_mode_is_restored_when_input_and_output_share_a_socket() {
     for echo in [Echo::default(), Echo::ticking(1)] {
-        let (ours, theirs) = UnixStream::pair().expect("a socket");
+        let (ours, theirs) = UnixStream::pair().expect("create a socket pair");
         let served = serve(clone(&theirs), clone(&theirs), echo);
-        ours.shutdown(std::net::Shutdown::Write).expect("open");
-        served.machine();
-        assert!(blocks(theirs));
+        ours.shutdown(std::net::Shutdown::Write).expect("the descriptor is open");
+        served.finish();
+        assert!(is_blocking(theirs));
     }
 }

@@ -1,17 +1,17 @@
-//! Lines up to the limit, and beyond it.
+//! Tests input lines at and above the maximum line length.
 
 use crate::event_loop::echo::{Echo, assert_same, read_all, serve, write_all};
 use gossip_gloomers::wire::MAX_LINE;
 use std::io::{self, Read, Write};
 
-/// The output for this input, and the state machine.
+/// Feeds `bytes` to the event loop, and returns its output and the state machine.
 fn through_pipes(bytes: Vec<u8>) -> (Vec<u8>, Echo) {
-    let (input, to) = io::pipe().expect("a pipe");
-    let (from, output) = io::pipe().expect("a pipe");
+    let (input, to) = io::pipe().expect("a pipe is available");
+    let (from, output) = io::pipe().expect("a pipe is available");
     let served = serve(input, output, Echo::default());
     write_all(to, bytes);
     let got = read_all(from);
-    (got, served.machine())
+    (got, served.finish())
 }
 
 fn line(length: usize) -> Vec<u8> {
@@ -21,7 +21,7 @@ fn line(length: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_line_of_exactly_the_limit_is_handled_with_its_neighbors() {
+fn a_maximum_length_line_and_its_neighbors_are_handled() {
     let mut bytes = b"before\n".to_vec();
     bytes.extend(line(MAX_LINE));
     bytes.extend(b"after\n");
@@ -31,14 +31,14 @@ fn a_line_of_exactly_the_limit_is_handled_with_its_neighbors() {
 }
 
 #[test]
-fn a_line_of_exactly_the_limit_may_be_the_last_and_lack_its_newline() {
+fn a_maximum_length_last_line_needs_no_newline() {
     let expected = line(MAX_LINE);
     let (got, _) = through_pipes(vec![b'x'; MAX_LINE]);
     assert_same(&got, &expected);
 }
 
 #[test]
-fn a_longer_line_is_skipped_and_reported_and_its_neighbors_handled() {
+fn an_oversized_line_is_skipped_and_reported_without_affecting_its_neighbors() {
     for beyond in [1, 300_000] {
         let mut bytes = b"before\n".to_vec();
         bytes.extend(line(MAX_LINE + beyond));
@@ -50,7 +50,7 @@ fn a_longer_line_is_skipped_and_reported_and_its_neighbors_handled() {
 }
 
 #[test]
-fn a_longer_line_that_never_ends_is_skipped_and_reported() {
+fn an_oversized_line_without_a_newline_is_skipped_and_reported() {
     let (got, echo) = through_pipes(vec![b'x'; MAX_LINE + 5]);
     assert!(got.is_empty());
     assert_eq!(echo.oversize, [MAX_LINE as u64 + 5]);
@@ -58,22 +58,22 @@ fn a_longer_line_that_never_ends_is_skipped_and_reported() {
 
 #[test]
 fn memory_is_freed_after_a_very_long_line() {
-    let (input, mut to) = io::pipe().expect("a pipe");
-    let (mut from, output) = io::pipe().expect("a pipe");
+    let (input, mut to) = io::pipe().expect("a pipe is available");
+    let (mut from, output) = io::pipe().expect("a pipe is available");
     let served = serve(input, output, Echo::default());
     let giant = line(3 << 20);
-    let mut answer = vec![0; giant.len()];
+    let mut reply = vec![0; giant.len()];
     let writer = std::thread::spawn(move || {
-        to.write_all(&giant).expect("the other end reads");
+        to.write_all(&giant).expect("write to the event loop");
         to
     });
-    from.read_exact(&mut answer).expect("an answer");
-    let mut to = writer.join().expect("written");
-    to.write_all(b"small\n").expect("the other end reads");
+    from.read_exact(&mut reply).expect("read the echo");
+    let mut to = writer.join().expect("the writer thread succeeds");
+    to.write_all(b"small\n").expect("write to the event loop");
     drop(to);
     assert_eq!(read_all(from), b"small\n");
-    let mut echo = served.machine();
+    let mut echo = served.finish();
     assert!(echo.buffer <= 1 << 20, "the last buffer had {} bytes", echo.buffer);
     let capacity = gossip_gloomers::engine::StateMachine::output(&mut echo).capacity();
-    assert!(capacity <= 1 << 20, "the output keeps {capacity} bytes");
+    assert!(capacity <= 1 << 20, "the output buffer still has a capacity of {capacity} bytes");
 }

@@ -1,29 +1,30 @@
-//! A program that is one function: `examples/first_node/echo.rs`, as a process.
+//! Tests `serve` by running `examples/first_node/echo.rs` as a process.
 
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
 
 use crate::skip::skip;
 
-/// Runs the program on these lines; `None`, and a line that says so, if it was not built.
+/// Runs the example with `lines` as its input. If it has not been built, reports a skipped test and returns `None`.
 fn run(arguments: &[&str], lines: &str) -> Option<Output> {
-    // Tests are in `deps`, examples beside it.
-    let tests = std::env::current_exe().expect("a program");
-    let program = tests.parent().and_then(|deps| deps.parent()).expect("a folder").join("examples/first_node");
+    // Cargo puts test binaries in `deps`, and examples in the sibling folder `examples`.
+    let tests = std::env::current_exe().expect("locate the test binary");
+    let program =
+        tests.parent().and_then(|deps| deps.parent()).expect("the test is in deps").join("examples/first_node");
     if !program.exists() {
-        skip("a function as a process", "built-examples");
+        skip("a handler function in its own process", "built-examples");
         return None;
     }
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.env_remove("RUST_LOG").spawn().expect("a child");
-    // It may have ended already.
-    child.stdin.take().expect("a pipe").write_all(lines.as_bytes()).ok();
-    Some(child.wait_with_output().expect("a child"))
+    let mut child = command.env_remove("RUST_LOG").spawn().expect("run the child process");
+    // The write fails if the child has already exited.
+    child.stdin.take().expect("a pipe is available").write_all(lines.as_bytes()).ok();
+    Some(child.wait_with_output().expect("run the child process"))
 }
 
 #[test]
-fn a_function_serves_requests_until_stdin_ends() {
+fn a_handler_serves_requests_until_stdin_is_closed() {
     let lines = r#"{"src":"c0","dest":"n0","body":{"type":"init","msg_id":1,"node_id":"n0","node_ids":["n0"]}}
 {"src":"c1","dest":"n0","body":{"type":"echo","msg_id":2,"echo":{"a":["b"]}}}
 {"src":"c1","dest":"n0","body":{"type":"shout","msg_id":3}}
@@ -38,13 +39,13 @@ fn a_function_serves_requests_until_stdin_ends() {
 }
 
 #[test]
-fn a_function_takes_no_arguments_and_says_so() {
-    for (arguments, said) in [
+fn a_handler_rejects_command_line_arguments() {
+    for (arguments, expected) in [
         (&["--fast"][..], "error: unexpected argument \"--fast\": this node takes none\n"),
         (&["--data-dir", "/nowhere"], "error: --data-dir has no effect: this node stores nothing\n"),
     ] {
         let Some(run) = run(arguments, "") else { return };
         assert_eq!((run.status.code(), &*run.stdout), (Some(1), &b""[..]));
-        assert_eq!(String::from_utf8_lossy(&run.stderr), said);
+        assert_eq!(String::from_utf8_lossy(&run.stderr), expected);
     }
 }

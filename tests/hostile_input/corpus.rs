@@ -2,9 +2,9 @@
 
 use crate::host::line;
 
-/// Invalid lines, and some unusual valid ones.
+/// Returns many invalid lines, and a few that are valid but unusual.
 pub(crate) fn corpus() -> Vec<Vec<u8>> {
-    let mut corpus: Vec<Vec<u8>> = SCRAPS.iter().map(|line| line.as_bytes().to_vec()).collect();
+    let mut corpus: Vec<Vec<u8>> = FRAGMENTS.iter().map(|line| line.as_bytes().to_vec()).collect();
     for (body, src) in BODIES.iter().flat_map(|body| ["c1", "n1", "n2", "n0", "lin-kv"].map(|src| (body, src))) {
         corpus.push(line(src, "n0", body).into_bytes());
     }
@@ -15,7 +15,7 @@ pub(crate) fn corpus() -> Vec<Vec<u8>> {
     corpus
 }
 
-const SCRAPS: &[&str] = &[
+const FRAGMENTS: &[&str] = &[
     "",
     " ",
     "\r",
@@ -103,7 +103,7 @@ const BODIES: &[&str] = &[
     r#"{"type":"gossip","at":18446744073709551615,"age":0,"msg_id":1}"#,
 ];
 
-/// Ids that need escapes, or are too long.
+/// Returns requests whose sender IDs need escaping or are too long.
 fn odd_ids() -> Vec<Vec<u8>> {
     let mut corpus = Vec::new();
     for id in [
@@ -119,7 +119,7 @@ fn odd_ids() -> Vec<Vec<u8>> {
     corpus
 }
 
-/// Values nested up to the bound, and beyond it.
+/// Returns lines with values nested up to and beyond the depth limit.
 fn deep() -> Vec<Vec<u8>> {
     let mut corpus = Vec::new();
     for depth in [100, 127, 128, 129, 5000, 1_000_000] {
@@ -131,7 +131,7 @@ fn deep() -> Vec<Vec<u8>> {
     corpus
 }
 
-/// Bytes that are not UTF-8, or not allowed in JSON, in every place for text.
+/// Returns lines with invalid UTF-8 or forbidden bytes in a value, in the type and in the sender ID.
 fn broken_text() -> Vec<Vec<u8>> {
     let mut corpus = Vec::new();
     for broken in [b"\xff\xfe".as_slice(), b"\xc0\x80", b"\xed\xa0\x80", b"\xf5\x80\x80\x80", b"\xe2\x82", b"a\0b"] {
@@ -150,7 +150,7 @@ fn broken_text() -> Vec<Vec<u8>> {
     corpus
 }
 
-/// Every prefix and suffix of a valid line.
+/// Returns every prefix and suffix of a valid line.
 fn torn() -> Vec<Vec<u8>> {
     let whole = line("c1", "n0", r#"{"type":"broadcast","msg_id":1,"message":{"k":[1,"\u00e9\n",2.5e3]}}"#);
     let whole = whole.as_bytes();

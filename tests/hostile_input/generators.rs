@@ -1,9 +1,9 @@
-//! Generators of random messages that are almost valid.
+//! Proptest strategies for messages that are almost valid.
 
 use proptest::prelude::*;
 use serde_json::Value;
 
-/// JSON of any kind, as text.
+/// Generates the text of an arbitrary JSON value.
 pub(crate) fn json() -> impl Strategy<Value = String> {
     let leaf = prop_oneof![
         Just("null".to_owned()),
@@ -25,7 +25,7 @@ pub(crate) fn json() -> impl Strategy<Value = String> {
     })
 }
 
-/// Plausible times, edge cases, and values that are no number.
+/// Generates values for a numeric field: plausible timestamps, edge cases, and values that are not numbers.
 fn number() -> impl Strategy<Value = String> {
     let edges = [0, 1, 2, 3, 1 << 31, (1 << 32) - 1, 1 << 32, (1 << 63) - 1, 1 << 63, u64::MAX - 1, u64::MAX];
     prop_oneof![
@@ -37,10 +37,10 @@ fn number() -> impl Strategy<Value = String> {
     ]
 }
 
-/// Gossip messages with arbitrary values.
+/// Generates gossip messages with arbitrary field values.
 pub(crate) fn gossip() -> impl Strategy<Value = String> {
     let numbers = || prop::collection::vec(number(), 0..8).prop_map(|items| format!("[{}]", items.join(",")));
-    // Runs of operations, and entries of digests.
+    // Runs of operations and digest entries have the same shape.
     let entry = || {
         (0..4_u8, number(), prop::collection::vec(number(), 0..6))
             .prop_map(|(node, first, numbers)| format!("[{node},0,{}]", [vec![first], numbers].concat().join(",")))
@@ -55,10 +55,10 @@ pub(crate) fn gossip() -> impl Strategy<Value = String> {
         prop_oneof![4 => present, 1 => Just(String::new())]
     };
     let pair = || (number(), number()).prop_map(|(first, second)| format!("[{first},{second}]"));
-    // Mostly of the incarnation that receives it.
+    // Usually refer to the receiver's actual incarnation.
     let heard = (prop_oneof![3 => Just("-500".to_owned()), 1 => number()], 0..9_000_000_u32, number(), number())
         .prop_map(|(incarnation, age, hold, have)| format!("[{incarnation},{age},{hold},{have}]"));
-    // Mostly one incarnation, so that messages are not ignored.
+    // Usually use the same sender incarnation, so that the receiver does not ignore the message as stale.
     let incarnation = (0..9_000_000_u64).prop_map(|age| (1_763_838_000_000_500 + age, age));
     let incarnation = incarnation.prop_map(|(at, age)| format!(",\"at\":{at},\"age\":{age}"));
     let odd_incarnation = (number(), number()).prop_map(|(at, age)| format!(",\"at\":{at},\"age\":{age}"));
@@ -81,7 +81,7 @@ pub(crate) fn gossip() -> impl Strategy<Value = String> {
         })
 }
 
-/// Bodies with known keys and arbitrary values.
+/// Generates bodies with known keys and arbitrary values.
 pub(crate) fn request() -> impl Strategy<Value = String> {
     let kinds = ["init", "echo", "generate", "broadcast", "read", "topology", "gossip", "error", "read_ok", "?"];
     let keys = ["msg_id", "in_reply_to", "echo", "message", "topology", "node_id", "node_ids", "code", "text", "type"];

@@ -1,4 +1,4 @@
-//! Rejected input is quoted briefly on stderr and in replies, with its full length.
+//! Tests that errors on stderr and in replies quote only the start of a rejected input, and state its full length.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -16,14 +16,15 @@ use crate::protocol::SentMessage;
 /// The size of the rejected input, in bytes.
 const GIANT: usize = 3_000_000;
 
-/// Upper bound on the output for one line: two messages, with up to six bytes per quoted byte, and their envelopes.
-const ROOM: usize = 2 * (6 * MAX_QUOTE + MAX_ERROR_TEXT + 500);
+/// An upper bound on the output caused by one line, in bytes. It allows for two messages with their envelopes, and for
+/// each quoted byte to be escaped as six.
+const MAX_OUTPUT: usize = 2 * (6 * MAX_QUOTE + MAX_ERROR_TEXT + 500);
 
 fn giant() -> String {
     "é".repeat(GIANT / 2)
 }
 
-/// The stdout and stderr of a program for this input.
+/// Runs a program with the given input and returns its stdout and stderr.
 fn output(program: &str, arguments: &[&str], input: String) -> (String, String) {
     let mut command = Command::new(program);
     command.args(arguments).env("RUST_LOG", "trace");
@@ -33,24 +34,32 @@ fn output(program: &str, arguments: &[&str], input: String) -> (String, String) 
         .stderr(Stdio::piped())
         .spawn()
         .expect("the program starts");
-    let mut to = child.stdin.take().expect("it is piped");
+    let mut to = child.stdin.take().expect("stdin is piped");
     let writer = std::thread::Builder::new().spawn(move || to.write_all(input.as_bytes()));
-    let output = child.wait_with_output().expect("it exits at the end of input");
+    let output = child.wait_with_output().expect("the program exits at EOF");
     // A program that rejects its arguments does not read its input.
-    let _ = writer.expect("a thread").join().expect("it does not panic");
+    let _ = writer.expect("spawn a thread").join().expect("the writer does not panic");
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
     (text(output.stdout), text(output.stderr))
 }
 
-/// Asserts that a program reports a long line after `init` briefly, with its length.
+/// Sends `init` followed by the long line `bad`, and asserts that the error is short and includes the length.
 fn assert_brief(program: &str, bad: &str) {
     let start = init("c0", "n0", &["n0"]);
     let (stdout, stderr) = output(program, &[], format!("{start}{bad}"));
     let shown: String = bad.chars().filter(|character| *character != 'é').collect();
     assert!(!stderr.is_empty(), "{shown} is not reported");
-    assert!(stderr.len() <= ROOM && stdout.len() <= ROOM, "{shown}: {} and {} bytes", stdout.len(), stderr.len());
+    assert!(
+        stderr.len() <= MAX_OUTPUT && stdout.len() <= MAX_OUTPUT,
+        "{shown}: {} and {} bytes",
+        stdout.len(),
+        stderr.len()
+    );
     let length = stderr.split(|character: char| !character.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
-    assert!(length.max().is_some_and(|length: usize| length >= GIANT), "{shown}: its length is missing: {stderr}");
+    assert!(
+        length.max().is_some_and(|length: usize| length >= GIANT),
+        "{shown}: the error does not state the length: {stderr}"
+    );
 }
 
 #[test]
@@ -87,7 +96,10 @@ fn a_rejected_init_and_a_rejected_argument_are_reported_briefly() {
         line(&giant, "n0", r#"{"type":"init","node_id":"n0","node_ids":["n0"],"msg_id":1}"#),
     ] {
         let (stdout, stderr) = output(program, &[], bad);
-        assert!(!stderr.is_empty() && stderr.len() <= ROOM && stdout.len() <= ROOM, "{stdout:.300} {stderr:.300}");
+        assert!(
+            !stderr.is_empty() && stderr.len() <= MAX_OUTPUT && stdout.len() <= MAX_OUTPUT,
+            "{stdout:.300} {stderr:.300}"
+        );
     }
     let long = "é".repeat(50_000);
     for (program, arguments) in [
@@ -96,11 +108,11 @@ fn a_rejected_init_and_a_rejected_argument_are_reported_briefly() {
         (env!("CARGO_BIN_EXE_echo"), &[&long]),
     ] {
         let (_, stderr) = output(program, arguments, String::new());
-        assert!(stderr.contains("100000 bytes") && stderr.len() <= ROOM, "{stderr:.300}");
+        assert!(stderr.contains("100000 bytes") && stderr.len() <= MAX_OUTPUT, "{stderr:.300}");
     }
 }
 
-/// The error replies to requests.
+/// Sends each body to a new node as a request, and returns the error replies.
 fn errors<N: Node<Options: Default>>(bodies: &[String]) -> Vec<SentMessage> {
     let mut host = Host::<N>::started();
     bodies.iter().flat_map(|body| host.deliver(&line("c1", "n0", body))).filter(|sent| sent.kind() == "error").collect()
@@ -109,7 +121,7 @@ fn errors<N: Node<Options: Default>>(bodies: &[String]) -> Vec<SentMessage> {
 #[test]
 fn an_error_text_keeps_what_follows_a_truncated_quote() {
     let giant = giant();
-    let text = |sent: Vec<SentMessage>| sent[0].body["text"].as_str().expect("a text").to_owned();
+    let text = |sent: Vec<SentMessage>| sent[0].body["text"].as_str().expect("the error has a text").to_owned();
     let counter = text(errors::<PnCounter>(&[format!(r#"{{"type":"add","delta":"{giant}","msg_id":1}}"#)]));
     assert!(counter.ends_with(&format!("… ({GIANT} bytes), expected i64")), "{counter}");
     let kafka = text(errors::<Kafka>(&[format!(r#"{{"type":"poll","offsets":"{giant}","msg_id":1}}"#)]));
@@ -119,15 +131,15 @@ fn an_error_text_keeps_what_follows_a_truncated_quote() {
 }
 
 requests! {
-    /// Requests to a proxy.
+    /// Requests to [`Proxy`].
     #[derive(Debug)]
     enum Request<'a> {
-        /// Read this key in lin-kv.
+        /// Reads a key from lin-kv.
         "read" => Read { key: u64 },
     }
 }
 
-/// Passes errors of a service on to its clients.
+/// A node that relays errors from lin-kv to its clients.
 #[derive(Debug)]
 struct Proxy;
 
@@ -155,13 +167,16 @@ impl Node for Proxy {
 }
 
 #[test]
-fn a_long_error_text_of_a_service_is_truncated_in_the_reply() {
+fn a_long_error_text_from_a_service_is_truncated_in_the_reply() {
     let mut host = Host::<Proxy>::started();
-    let asked = host.deliver(&line("c1", "n0", r#"{"type":"read","key":1,"msg_id":1}"#));
-    let number = asked[0].integer("msg_id").expect("a call has a msg_id");
+    let calls = host.deliver(&line("c1", "n0", r#"{"type":"read","key":1,"msg_id":1}"#));
+    let number = calls[0].integer("msg_id").expect("a call has a msg_id");
     let giant = giant();
     let error = format!(r#"{{"type":"error","code":12,"text":"{giant}","in_reply_to":{number}}}"#);
     let sent = host.deliver(&line("lin-kv", "n0", &error));
-    let text = sent[0].body["text"].as_str().expect("a text");
-    assert!(sent[0].code() == Some(12) && text.ends_with(&format!("… ({GIANT} bytes)")) && text.len() < ROOM, "{text}");
+    let text = sent[0].body["text"].as_str().expect("the error has a text");
+    assert!(
+        sent[0].code() == Some(12) && text.ends_with(&format!("… ({GIANT} bytes)")) && text.len() < MAX_OUTPUT,
+        "{text}"
+    );
 }

@@ -1,4 +1,4 @@
-//! A value is replicated or rejected, whatever it is and whatever invalid gossip a third node has sent.
+//! Tests that every value is either replicated or rejected, even after a node has received invalid gossip.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use gossip_gloomers::wire::{MAX_DEPTH, REQUEST};
 use crate::host::{Host, init, line};
 use crate::protocol::SentMessage;
 
-/// Nodes `n0` and `n1` of a cluster of three.
+/// Nodes `n0` and `n1` in a cluster of three.
 struct Pair([Host<Broadcast>; 2]);
 
 impl Pair {
@@ -22,7 +22,7 @@ impl Pair {
         pair
     }
 
-    /// Advances the time and delivers messages between the two; returns their number.
+    /// Advances the clock, delivering messages between the two nodes. Returns the number of messages delivered.
     fn pass(&mut self, duration: Duration) -> usize {
         let mut count = 0;
         for _ in 0..duration.as_millis() {
@@ -43,7 +43,7 @@ impl Pair {
         // Replicas respond to gossip only when a timer fires.
         assert!(
             self.0[to]
-                .deliver(&line(src, dest, &serde_json::to_string(&message.body).expect("it was JSON")))
+                .deliver(&line(src, dest, &serde_json::to_string(&message.body).expect("the body is serializable")))
                 .is_empty()
         );
     }
@@ -64,7 +64,7 @@ fn nested(depth: usize) -> String {
 }
 
 #[test]
-fn a_nested_value_is_replicated_up_to_the_bound_and_rejected_beyond_it() {
+fn a_nested_value_is_replicated_up_to_the_depth_limit_and_rejected_beyond_it() {
     let mut pair = Pair::new();
     let (deep, deeper) = (nested(REQUEST.depth), nested(REQUEST.depth + 1));
     assert_eq!(pair.broadcast(&deep), "broadcast_ok");
@@ -77,8 +77,8 @@ fn a_nested_value_is_replicated_up_to_the_bound_and_rejected_beyond_it() {
 fn an_absurd_period_in_a_message_does_not_silence_a_follower() {
     let mut pair = Pair::new();
     pair.pass(Duration::from_secs(1));
-    let for_ever = "\"next\":[18446744073709551615,18446744073709551615]";
-    let from_hub = format!(r#"{{"type":"gossip","at":1763838009000000,"age":9000000,"follows":0,{for_ever}}}"#);
+    let forever = "\"next\":[18446744073709551615,18446744073709551615]";
+    let from_hub = format!(r#"{{"type":"gossip","at":1763838009000000,"age":9000000,"follows":0,{forever}}}"#);
     pair.0[1].deliver(&line("n0", "n1", &from_hub));
     let sent = pair.0[1].deliver(&line("c1", "n1", r#"{"type":"broadcast","message":7,"msg_id":1}"#));
     assert_eq!(sent[0].kind(), "broadcast_ok");
@@ -88,32 +88,32 @@ fn an_absurd_period_in_a_message_does_not_silence_a_follower() {
 }
 
 #[test]
-fn an_invalid_incarnation_is_not_gossiped_about_for_ever() {
+fn an_invalid_incarnation_does_not_cause_endless_gossip() {
     let mut pair = Pair::new();
     let ops =
         r#"{"type":"gossip","at":1763838009000000,"age":9000000,"follows":0,"ops":[[2,9223372036854775807,1,777]]}"#;
     pair.0[0].deliver(&line("n2", "n0", ops));
     pair.pass(Duration::from_secs(10));
     let sent = pair.pass(Duration::from_secs(10));
-    assert!(sent <= 2, "they are idle, and one asks the other whether it is there, but {sent} messages are sent");
+    assert!(sent <= 2, "idle nodes should exchange only a liveness check, but sent {sent} messages");
 }
 
 #[test]
-fn a_log_or_a_digest_that_nobody_can_have_is_not_gossiped_about_for_ever() {
+fn an_impossible_log_range_or_digest_does_not_cause_endless_gossip() {
     for odd in [r#""log":[1000000000,1000000000]"#, r#""have":[[1,0,4000000000]],"log":[0,1]"#] {
         let mut pair = Pair::new();
         let body = format!(r#"{{"type":"gossip","at":1763838000001000,"age":1000,"follows":0,{odd}}}"#);
         pair.0[0].deliver(&line("n1", "n0", &body));
         pair.pass(Duration::from_secs(30));
         let sent = pair.pass(Duration::from_secs(10));
-        assert!(sent <= 2, "{sent} messages are sent after {odd}");
+        assert!(sent <= 2, "{sent} messages were sent after {odd}");
     }
 }
 
 #[test]
-fn operations_above_a_gap_are_forwarded_as_deep_as_a_line_can_nest() {
+fn operations_after_a_gap_are_forwarded_even_at_the_maximum_nesting_depth() {
     let mut pair = Pair::new();
-    // The first and the third are never sent.
+    // Operations 1 and 3 are never sent, which leaves gaps in the sequence.
     let deepest = nested(MAX_DEPTH - 4);
     let ops = format!(
         r#"{{"type":"gossip","at":1763838009000000,"age":9000000,"log":[0,2],"ops":[[2,0,2,{deepest}],[2,0,4,7]]}}"#

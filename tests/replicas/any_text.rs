@@ -1,4 +1,4 @@
-//! Whatever text an operation is encoded as, all nodes see the same, and only valid lines are sent.
+//! Tests operations that are not encoded as valid JSON. All nodes must see the same text and send only valid lines.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use crate::host::{Host, init, line};
 requests! {
     /// Requests to the node.
     pub(crate) enum Request<'a> {
-        /// Keep this text.
+        /// Appends the text to the log.
         "say" => Say { text: String },
     }
 }
 
-/// All texts, in the order in which they came.
+/// All texts, in arrival order.
 #[derive(Debug, Default)]
 struct Texts(Vec<Vec<u8>>);
 
@@ -42,7 +42,7 @@ impl Application for Texts {
     fn on_request(log: &mut Self::Log, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Replica<Self>>) {
         match request {
             Request::Say { text } => {
-                log.append(Raw(text.as_bytes()), out).expect("it is short");
+                log.append(Raw(text.as_bytes()), out).expect("the text is short");
                 out.reply(from, "say_ok").end();
             }
         }
@@ -50,7 +50,7 @@ impl Application for Texts {
 }
 
 #[test]
-fn an_operation_that_is_no_json_is_a_string_at_every_node() {
+fn an_operation_that_is_not_json_becomes_a_string_at_every_node() {
     let texts = ["7", "", "hello", "[1,", "a\nb", "{}{}", "[1,\n2]"];
     let expected = ["7", r#""""#, r#""hello""#, r#""[1,""#, r#""a\nb""#, r#""{}{}""#, "[1,2]"];
     let mut nodes = ["n0", "n1"].map(|me| {
@@ -74,9 +74,9 @@ fn an_operation_that_is_no_json_is_a_string_at_every_node() {
         }
     }
     for node in &nodes {
-        let said = node.engine.node().expect("it has started").log().view().0.iter();
-        // The messages of this test are written anew, without space between elements.
-        let said: Vec<_> = said.map(|text| String::from_utf8_lossy(text).replace([' ', '\t'], "")).collect();
-        assert_eq!(said, expected);
+        let texts = node.engine.node().expect("the node is initialized").log().view().0.iter();
+        // This test reserializes each message, which removes whitespace between elements, so ignore whitespace.
+        let texts: Vec<_> = texts.map(|text| String::from_utf8_lossy(text).replace([' ', '\t'], "")).collect();
+        assert_eq!(texts, expected);
     }
 }

@@ -1,4 +1,4 @@
-//! A cluster of complete nodes with clients, and a network that delays or loses messages.
+//! A cluster of built-in nodes with a client, on a network that delays and drops messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::replicas::rng::Rng;
 /// Selects a message by its body.
 pub(crate) type Predicate = Box<dyn FnMut(&Value) -> bool>;
 
-/// A node, and when it was started.
+/// A node and its start time.
 struct Process<N: Node> {
     node: BareNode<N>,
     started: Time,
@@ -26,7 +26,7 @@ impl<N: Node> Process<N> {
     }
 }
 
-/// A cluster of nodes of one kind, with a client and lin-kv.
+/// A cluster of nodes of the same type, with a client and a mock lin-kv.
 pub(crate) struct NodeCluster<N: Node> {
     processes: Vec<Process<N>>,
     now: Time,
@@ -35,30 +35,30 @@ pub(crate) struct NodeCluster<N: Node> {
     rng: Rng,
     network: BTreeMap<(Time, u64), (usize, Vec<u8>)>,
     sequence: u64,
-    /// Links, from and to, that lose every message.
-    pub(crate) cut: BTreeSet<(usize, usize)>,
-    /// The next message that this selects is lost.
-    loses: Option<Predicate>,
-    /// The messages lost for that reason.
-    pub(crate) lost: Vec<Value>,
+    /// Directed links, as (from, to), that drop every message.
+    pub(crate) blocked: BTreeSet<(usize, usize)>,
+    /// The next message that matches this predicate is dropped.
+    drop_next: Option<Predicate>,
+    /// The messages that were dropped because they matched `drop_next`.
+    pub(crate) dropped: Vec<Value>,
     replies: Vec<Value>,
-    /// How much longer lin-kv takes to answer than nodes do.
+    /// Extra latency for responses from lin-kv.
     pub(crate) lin_kv_delay: Duration,
-    /// The state of lin-kv.
-    registered: BTreeMap<String, Value>,
-    /// The number of messages between nodes.
+    /// The contents of lin-kv.
+    lin_kv: BTreeMap<String, Value>,
+    /// The number of messages sent between nodes.
     pub(crate) messages: usize,
 }
 
 impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
-    /// A cluster two seconds after its start.
+    /// Creates a cluster with default options and runs it for two seconds.
     pub(crate) fn of(nodes: usize, latency: Duration, rng: Rng) -> Self {
         let mut cluster = Self::starting(nodes, latency, N::Options::default(), rng);
         cluster.pass(Duration::from_secs(2));
         cluster
     }
 
-    /// A cluster that starts now.
+    /// Creates a cluster whose nodes have just received `init`.
     pub(crate) fn starting(nodes: usize, latency: Duration, settings: N::Options, rng: Rng) -> Self {
         let now = Time::from_millis(1);
         let process = |_| Process { node: BareNode::with(settings), started: now };
@@ -70,35 +70,35 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
             rng,
             network: BTreeMap::new(),
             sequence: 0,
-            cut: BTreeSet::new(),
-            loses: None,
-            lost: Vec::new(),
+            blocked: BTreeSet::new(),
+            drop_next: None,
+            dropped: Vec::new(),
             replies: Vec::new(),
             lin_kv_delay: Duration::ZERO,
-            registered: BTreeMap::new(),
+            lin_kv: BTreeMap::new(),
             messages: 0,
         };
         for node in 0..nodes {
-            cluster.begin(node);
+            cluster.start(node);
         }
         cluster
     }
 
-    /// Partitions the nodes into two random sides.
+    /// Partitions the nodes into two random groups.
     pub(crate) fn partition(&mut self, rng: &mut Rng) {
         let nodes = self.processes.len();
         let side: Vec<bool> = (0..nodes).map(|_| rng.percent(50)).collect();
         let links = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
-        self.cut = links.filter(|(from, to)| side[*from] != side[*to]).collect();
+        self.blocked = links.filter(|(from, to)| side[*from] != side[*to]).collect();
     }
 
-    /// Loses the next message that this selects.
-    pub(crate) fn lose(&mut self, loses: impl FnMut(&Value) -> bool + 'static) {
-        self.loses = Some(Box::new(loses));
+    /// Drops the next message between nodes that matches the predicate.
+    pub(crate) fn drop_next(&mut self, drop_next: impl FnMut(&Value) -> bool + 'static) {
+        self.drop_next = Some(Box::new(drop_next));
     }
 
     /// Starts a new incarnation of a node.
-    fn begin(&mut self, node: usize) {
+    fn start(&mut self, node: usize) {
         let incarnation = EPOCH + self.now.as_nanos() / 1000;
         let fresh = BareNode::incarnation(incarnation, self.rng.below(u64::MAX), self.settings);
         self.processes[node] = Process { node: fresh, started: self.now };
@@ -107,10 +107,10 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
 
     /// Kills a node and starts its next incarnation.
     pub(crate) fn restart(&mut self, node: usize) {
-        self.begin(node);
+        self.start(node);
     }
 
-    /// Advances the time.
+    /// Advances the clock, firing timers and delivering messages.
     pub(crate) fn pass(&mut self, duration: Duration) {
         let end = self.now + duration;
         loop {
@@ -121,7 +121,7 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
             let Some(next) = next else { break };
             self.now = self.now.max(next);
             if arrival == Some(next) {
-                let (_, (node, line)) = self.network.pop_first().expect("it is the next");
+                let (_, (node, line)) = self.network.pop_first().expect("a message is in transit");
                 self.deliver(node, &line);
             } else if let Some((_, node)) = due {
                 let process = &mut self.processes[node];
@@ -141,17 +141,17 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
         self.collect(node);
     }
 
-    /// Sends the output of a node to where it is addressed.
+    /// Routes each line of a node's output to its destination.
     fn collect(&mut self, node: usize) {
         let output = std::mem::take(self.processes[node].node.output());
         for line in output.split_inclusive(|byte| *byte == b'\n') {
             let message: Value = serde_json::from_slice(line).expect("nodes print JSON");
-            let dest = message["dest"].as_str().expect("it is addressed");
+            let dest = message["dest"].as_str().expect("a message has a dest");
             self.sequence += 1;
             let arrival = (self.now + self.rng.up_to(self.latency), self.sequence);
             if dest == "lin-kv" {
-                let answer = swap(&mut self.registered, node, &message["body"]);
-                self.network.insert((arrival.0 + self.lin_kv_delay, arrival.1), (node, answer.into_bytes()));
+                let response = swap(&mut self.lin_kv, node, &message["body"]);
+                self.network.insert((arrival.0 + self.lin_kv_delay, arrival.1), (node, response.into_bytes()));
                 continue;
             }
             let Some(to) = dest.strip_prefix('n').and_then(|index| index.parse().ok()) else {
@@ -159,23 +159,23 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
                 continue;
             };
             self.messages += 1;
-            if self.loses.as_mut().is_some_and(|loses| loses(&message["body"])) {
-                self.loses = None;
-                self.lost.push(message);
-            } else if !self.cut.contains(&(node, to)) {
+            if self.drop_next.as_mut().is_some_and(|drop_next| drop_next(&message["body"])) {
+                self.drop_next = None;
+                self.dropped.push(message);
+            } else if !self.blocked.contains(&(node, to)) {
                 self.network.insert(arrival, (to, line.to_vec()));
             }
         }
     }
 
-    /// Sends a request, and waits for its reply.
-    pub(crate) fn ask(&mut self, node: usize, body: Value) -> Value {
-        let asked = body.to_string();
+    /// Sends a request and waits for the reply.
+    pub(crate) fn request(&mut self, node: usize, body: Value) -> Value {
+        let request = body.to_string();
         self.send(node, body);
-        self.reply_within(Duration::from_secs(5)).unwrap_or_else(|| panic!("no reply to {asked}"))
+        self.reply_within(Duration::from_secs(5)).unwrap_or_else(|| panic!("no reply to {request}"))
     }
 
-    /// Sends a request.
+    /// Sends a request without waiting for the reply.
     pub(crate) fn send(&mut self, node: usize, mut body: Value) {
         self.replies.clear();
         body["msg_id"] = json!(1);
@@ -196,16 +196,17 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     }
 }
 
-/// Executes a compare-and-set with `create_if_not_exists`; returns the response.
-fn swap(registered: &mut BTreeMap<String, Value>, node: usize, body: &Value) -> String {
+/// Executes a compare-and-set with `create_if_not_exists`, and returns the response line.
+fn swap(lin_kv: &mut BTreeMap<String, Value>, node: usize, body: &Value) -> String {
     let key = body["key"].as_str().expect("a key").to_owned();
-    let value = registered.entry(key).or_insert_with(|| body["from"].clone());
+    let value = lin_kv.entry(key).or_insert_with(|| body["from"].clone());
     let done = *value == body["from"];
     if done {
         *value = body["to"].clone();
     }
-    let answer = if done { json!({"type": "cas_ok"}) } else { json!({"type": "error", "code": 22, "text": "differs"}) };
-    let mut line = json!({"src": "lin-kv", "dest": format!("n{node}"), "body": answer});
+    let response =
+        if done { json!({"type": "cas_ok"}) } else { json!({"type": "error", "code": 22, "text": "differs"}) };
+    let mut line = json!({"src": "lin-kv", "dest": format!("n{node}"), "body": response});
     line["body"]["in_reply_to"] = body["msg_id"].clone();
     format!("{line}\n")
 }

@@ -1,10 +1,10 @@
-//! A decoder of gossip messages that is independent of the implementation.
+//! A decoder for gossip messages that shares no code with the implementation.
 
 use std::ops::Range;
 
 use serde::Deserialize;
 
-use crate::replicas::recording_node::Name;
+use crate::replicas::recording_node::OpId;
 
 #[derive(Deserialize)]
 struct Envelope<'a> {
@@ -28,10 +28,10 @@ struct Body<'a> {
     ops: Vec<Vec<i64>>,
 }
 
-/// The origin of operations: a node in one of its incarnations.
+/// The origin of an operation, as (node, incarnation).
 pub(crate) type Origin = (u32, u64);
 
-/// Consecutive operations of one origin.
+/// Consecutive operations from one origin.
 #[derive(Debug, Clone)]
 pub(crate) struct Run {
     origin: Origin,
@@ -40,8 +40,8 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// The operations with their names.
-    pub(crate) fn named(&self) -> impl Iterator<Item = (Name, i64)> + '_ {
+    /// Returns each operation with its ID.
+    pub(crate) fn operations_with_ids(&self) -> impl Iterator<Item = (OpId, i64)> + '_ {
         (self.first..)
             .zip(&self.operations)
             .map(|(number, operation)| ((self.origin.0, self.origin.1, number), *operation))
@@ -54,31 +54,31 @@ pub(crate) struct GossipMessage {
     pub(crate) to: usize,
     /// The sender's incarnation.
     pub(crate) incarnation: u64,
-    /// The node that the sender follows; itself if it is a hub.
+    /// The hub that the sender follows, or the sender itself if it is a hub.
     pub(crate) follows: Option<usize>,
-    /// The numbers of everything that it holds, by origin.
+    /// The sender's digest: the ranges of sequence numbers that it holds, for each origin.
     pub(crate) have: Option<Vec<(Origin, Range<u32>)>>,
     pub(crate) runs: Vec<Run>,
 }
 
 impl GossipMessage {
-    /// The number of operations in it.
+    /// Returns the number of operations in the message.
     pub(crate) fn carried(&self) -> usize {
         self.runs.iter().map(|run| run.operations.len()).sum()
     }
 
-    /// The operations in it, with their names.
-    pub(crate) fn named(&self) -> impl Iterator<Item = (Name, i64)> + '_ {
-        self.runs.iter().flat_map(Run::named)
+    /// Returns each operation in the message with its ID.
+    pub(crate) fn operations_with_ids(&self) -> impl Iterator<Item = (OpId, i64)> + '_ {
+        self.runs.iter().flat_map(Run::operations_with_ids)
     }
 
-    /// The names of everything that the sender holds, if it states that.
-    pub(crate) fn held(&self) -> Option<impl Iterator<Item = Name> + '_> {
-        let names = |((node, start), numbers): &(Origin, Range<u32>)| {
+    /// Returns the IDs of all operations that the sender holds, if the message includes a digest.
+    pub(crate) fn held(&self) -> Option<impl Iterator<Item = OpId> + '_> {
+        let ids = |((node, start), numbers): &(Origin, Range<u32>)| {
             let origin = (*node, *start);
             numbers.clone().map(move |number| (origin.0, origin.1, number))
         };
-        self.have.as_ref().map(|have| have.iter().flat_map(names))
+        self.have.as_ref().map(|have| have.iter().flat_map(ids))
     }
 }
 
@@ -89,14 +89,14 @@ pub(crate) enum Output {
     ToClient { kind: String },
 }
 
-fn small(number: i64) -> u32 {
-    u32::try_from(number).expect("a small number")
+fn to_u32(number: i64) -> u32 {
+    u32::try_from(number).expect("the number fits in u32")
 }
 
-/// Reads one line, without its newline.
+/// Decodes one line, which must not include the newline.
 pub(crate) fn read(text: &[u8]) -> Output {
     let Envelope { src, dest, body } =
-        serde_json::from_slice(text).unwrap_or_else(|why| panic!("{why}: {}", String::from_utf8_lossy(text)));
+        serde_json::from_slice(text).unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(text)));
     let node = |id: &str| id.strip_prefix('n').and_then(|index| index.parse().ok());
     let Some(to) = node(dest) else {
         return Output::ToClient { kind: body.kind.into() };
@@ -104,12 +104,12 @@ pub(crate) fn read(text: &[u8]) -> Output {
     assert_eq!(body.kind, "gossip", "replicas only gossip");
     let incarnation = body.at - body.age;
     let entry = |list: &[i64]| {
-        assert!(list.len() >= 3, "an origin and a number: {list:?}");
-        ((small(list[0]), incarnation.checked_add_signed(list[1]).expect("an incarnation")), small(list[2]))
+        assert!(list.len() >= 3, "expected a node, an incarnation and a sequence number: {list:?}");
+        ((to_u32(list[0]), incarnation.checked_add_signed(list[1]).expect("an incarnation")), to_u32(list[2]))
     };
     let held = |list: &Vec<i64>| {
         let (origin, next) = entry(list);
-        let above = list[3..].chunks_exact(2).map(|range| small(range[0])..small(range[1]));
+        let above = list[3..].chunks_exact(2).map(|range| to_u32(range[0])..to_u32(range[1]));
         std::iter::once(1..next).chain(above).map(|range| (origin, range)).collect::<Vec<_>>()
     };
     let run = |list: &Vec<i64>| {

@@ -1,4 +1,4 @@
-//! Direct messages on networks that make them hard: links that work in one direction, and latencies that vary.
+//! Tests direct mode under difficult conditions, such as one-way links and variable latency.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,24 +16,24 @@ const LATENCY: Duration = Duration::from_millis(100);
 const DIRECT: Settings = Settings { max_staleness: Some(Duration::ZERO) };
 
 #[test]
-fn operations_pass_a_ring_of_one_way_links() {
+fn operations_propagate_around_a_ring_of_one_way_links() {
     for settings in [Settings::default(), DIRECT] {
         let network = Network::constant(LATENCY);
         let mut cluster = Cluster::new(3, network, settings, Rng::new(1));
-        cluster.plan(Duration::ZERO, Action::Cut(BTreeSet::from([(1, 0), (2, 1), (0, 2)])));
+        cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::from([(1, 0), (2, 1), (0, 2)])));
         cluster.pass(Duration::from_secs(2));
         for node in 0..3 {
-            let name = cluster.append(node);
-            let is_everywhere = |cluster: &Cluster| (0..3).all(|node| cluster.holds(node, name));
-            assert!(cluster.pass_until(Duration::from_secs(8), is_everywhere), "of n{node}, {settings:?}");
+            let id = cluster.append(node);
+            let is_everywhere = |cluster: &Cluster| (0..3).all(|node| cluster.holds(node, id));
+            assert!(cluster.pass_until(Duration::from_secs(8), is_everywhere), "origin n{node}, {settings:?}");
         }
     }
 }
 
 #[test]
-fn operations_that_overtake_each_other_are_not_asked_for() {
+fn reordered_operations_do_not_trigger_retransmissions() {
     let holds = |seed| {
-        let network = Network { shortest: Duration::ZERO, longest: LATENCY * 3, loss: 0, duplication: 0 };
+        let network = Network { min_latency: Duration::ZERO, max_latency: LATENCY * 3, loss: 0, duplication: 0 };
         let mut cluster = Cluster::new(5, network, DIRECT, Rng::new(seed));
         cluster.pass(Duration::from_secs(1));
         let (operations, before) = (2_000, cluster.oracle.messages);
@@ -42,24 +42,24 @@ fn operations_that_overtake_each_other_are_not_asked_for() {
             cluster.pass(Duration::from_millis(3));
         }
         let messages = cluster.oracle.messages - before;
-        assert!(messages * 20 <= operations * 4 * 21, "{messages} for {operations} operations");
+        assert!(messages * 20 <= operations * 4 * 21, "{messages} messages for {operations} operations");
     };
-    each_seed("operations_that_overtake_each_other_are_not_asked_for", 5, holds);
-    // A node suspects the hub wrongly, and follows another one for a while.
+    each_seed("reordered_operations_do_not_trigger_retransmissions", 5, holds);
+    // With this seed, a node wrongly suspects the hub and follows a different hub for a while.
     holds(532);
 }
 
 #[test]
-fn long_operations_leave_at_once() {
+fn large_operations_are_sent_immediately() {
     let mut cluster = NodeCluster::<Broadcast>::starting(3, Duration::ZERO, DIRECT, Rng::new(1));
     cluster.pass(Duration::from_secs(2));
     for value in ["a", "b", "c", "d"] {
-        // Two of them exceed a message.
+        // Two of these values do not fit in one message.
         cluster.send(1, json!({"type": "broadcast", "message": value.repeat(200_000)}));
     }
     cluster.pass(Duration::from_millis(100));
     for node in 0..3 {
-        let reply = cluster.ask(node, json!({"type": "read"}));
+        let reply = cluster.request(node, json!({"type": "read"}));
         assert_eq!(reply["messages"].as_array().map(Vec::len), Some(4), "n{node}");
     }
 }

@@ -1,6 +1,6 @@
-//! Every placement of up to three faults in a small cluster with two operations: which message is lost, and as which
-//! message is sent a link is cut and a node restarts. Nothing wrong is ever sent or held (the oracle checks that), and
-//! all nodes are equal soon after the end of the faults.
+//! An exhaustive search over fault timings in a small cluster with two operations. Each run has at most one dropped
+//! message, one link failure and one restart, and each fault is triggered when a particular message is sent. The oracle
+//! checks that no node sends or stores anything incorrect, and all nodes must converge soon after the faults end.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -12,45 +12,47 @@ use crate::replicas::network::{Action, Cluster, Network};
 use crate::replicas::rng::Rng;
 
 const LATENCY: Duration = Duration::from_millis(20);
-/// When the operations are appended, from the start on.
+/// The times at which the two operations are appended, relative to the start of the run.
 const APPENDED: [Duration; 2] = [Duration::from_millis(700), Duration::from_millis(800)];
-/// By then all nodes are equal.
-const REPAIR: Duration = Duration::from_secs(8);
+/// The time that the nodes have to converge after the faults end.
+const REPAIR_TIME: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Fault {
-    /// The message is lost.
+    /// The triggering message is dropped.
     Loss,
-    /// From now on, two nodes cannot reach each other.
-    Cut(usize, usize),
-    /// A node is killed and starts again.
+    /// The two nodes can no longer reach each other.
+    Partition(usize, usize),
+    /// The node is killed and restarted.
     Restart(usize),
 }
 
-/// A cluster in which there are faults, of which no two are of one kind.
+/// The configuration of one search. Each run in the search has at most one fault of each kind.
 #[derive(Debug, Clone, Copy)]
 struct Scope {
     nodes: usize,
     settings: Settings,
-    /// Whether each message arrives twice, at different times.
-    doubles: bool,
-    /// How long there are faults.
-    faults_for: Duration,
+    /// Whether every message is delivered twice, at different times.
+    duplicates: bool,
+    /// The duration of the phase in which faults are injected.
+    fault_duration: Duration,
 }
 
 impl Scope {
-    /// A run with faults, each at the number of the message that is sent then; returns the number of messages until
-    /// their end.
+    /// Runs the cluster with the given faults, each paired with the index of the message that triggers it. Returns the
+    /// number of messages sent during the fault phase.
     fn run(self, faults: &[(usize, Fault)]) -> usize {
         let calm = Network::constant(LATENCY);
-        let network = if self.doubles { Network { longest: LATENCY * 5, duplication: 100, ..calm } } else { calm };
+        let network =
+            if self.duplicates { Network { max_latency: LATENCY * 5, duplication: 100, ..calm } } else { calm };
         let mut cluster = Cluster::new(self.nodes, network, self.settings, Rng::new(7));
         for (number, fault) in faults {
             let at_message = cluster.faults.entry(*number).or_default();
             match fault {
-                Fault::Loss => cluster.lost = Some(*number),
-                Fault::Cut(one, other) => {
-                    at_message.push((Duration::ZERO, Action::Cut(BTreeSet::from([(*one, *other), (*other, *one)]))));
+                Fault::Loss => cluster.dropped = Some(*number),
+                Fault::Partition(one, other) => {
+                    at_message
+                        .push((Duration::ZERO, Action::Partition(BTreeSet::from([(*one, *other), (*other, *one)]))));
                 }
                 Fault::Restart(node) => {
                     at_message.push((Duration::ZERO, Action::Kill(*node)));
@@ -60,14 +62,18 @@ impl Scope {
         }
         let ran = catch_unwind(AssertUnwindSafe(|| {
             for (node, after) in [1, self.nodes - 1].into_iter().zip(APPENDED) {
-                cluster.plan(after, Action::Append(node));
+                cluster.schedule(after, Action::Append(node));
             }
-            cluster.pass(self.faults_for);
+            cluster.pass(self.fault_duration);
             let messages = cluster.oracle.messages;
-            cluster.plan(Duration::ZERO, Action::Heal);
+            cluster.schedule(Duration::ZERO, Action::Heal);
             cluster.pass(Duration::from_millis(1));
-            let is_equal = cluster.pass_until(REPAIR, |cluster| cluster.oracle.are_equal(cluster.living()));
-            assert!(is_equal, "after {REPAIR:?} the nodes lack {:?}", [0, 1].map(|node| cluster.oracle.missing(node)));
+            let converged = cluster.pass_until(REPAIR_TIME, |cluster| cluster.oracle.have_converged(cluster.running()));
+            assert!(
+                converged,
+                "after {REPAIR_TIME:?} the nodes are missing {:?}",
+                [0, 1].map(|node| cluster.oracle.missing(node))
+            );
             cluster.assert_quiet();
             messages
         }));
@@ -77,10 +83,11 @@ impl Scope {
         })
     }
 
-    /// Runs with these faults, and then with each further one.
+    /// Runs the cluster with `faults`, and then recursively with every possible additional fault.
     fn try_all(self, faults: &[(usize, Fault)]) {
         let messages = self.run(faults);
-        let pairs = (0..self.nodes).flat_map(|one| (one + 1..self.nodes).map(move |other| Fault::Cut(one, other)));
+        let pairs =
+            (0..self.nodes).flat_map(|one| (one + 1..self.nodes).map(move |other| Fault::Partition(one, other)));
         let kinds: Vec<_> =
             std::iter::once(Fault::Loss).chain(pairs).chain((0..self.nodes).map(Fault::Restart)).collect();
         let is_new = |fault: &Fault| {
@@ -94,36 +101,37 @@ impl Scope {
     }
 }
 
-/// Tries all placements, in rounds and with direct messages.
-fn assert_unbreakable(nodes: usize, doubles: bool, seconds: u64) {
+/// Tries every placement of faults, both with rounds and in direct mode.
+fn assert_all_placements_converge(nodes: usize, duplicates: bool, seconds: u64) {
     for max_staleness in [None, Some(Duration::ZERO)] {
-        let faults_for = Duration::from_secs(seconds);
-        Scope { nodes, settings: Settings { max_staleness }, doubles, faults_for }.try_all(&[]);
+        let fault_duration = Duration::from_secs(seconds);
+        Scope { nodes, settings: Settings { max_staleness }, duplicates, fault_duration }.try_all(&[]);
     }
 }
 
 #[test]
-#[ignore = "a complete search: .ci/thorough"]
+#[ignore = "slow: exhaustive search; run by .ci/thorough"]
 fn no_placement_of_faults_breaks_two_nodes() {
-    assert_unbreakable(2, false, 15);
-    assert_unbreakable(2, true, 15);
+    assert_all_placements_converge(2, false, 15);
+    assert_all_placements_converge(2, true, 15);
 }
 
 #[test]
-#[ignore = "a complete search: .ci/thorough"]
+#[ignore = "slow: exhaustive search; run by .ci/thorough"]
 fn no_placement_of_faults_breaks_three_nodes() {
-    assert_unbreakable(3, false, 4);
+    assert_all_placements_converge(3, false, 4);
 }
 
 #[test]
-#[ignore = "a complete search: .ci/thorough"]
+#[ignore = "slow: exhaustive search; run by .ci/thorough"]
 fn no_placement_of_faults_breaks_three_nodes_if_every_message_arrives_twice() {
-    assert_unbreakable(3, true, 4);
+    assert_all_placements_converge(3, true, 4);
 }
 
 #[test]
-fn a_node_tells_its_new_parent_again_if_the_message_is_lost() {
+fn a_node_retransmits_a_dropped_message_to_its_new_parent() {
     let settings = Settings { max_staleness: Some(Duration::ZERO) };
-    let scope = Scope { nodes: 3, settings, doubles: true, faults_for: Duration::from_secs(4) };
-    (15..40).for_each(|lost| _ = scope.run(&[(14, Fault::Cut(0, 1)), (14, Fault::Restart(1)), (lost, Fault::Loss)]));
+    let scope = Scope { nodes: 3, settings, duplicates: true, fault_duration: Duration::from_secs(4) };
+    (15..40)
+        .for_each(|lost| _ = scope.run(&[(14, Fault::Partition(0, 1)), (14, Fault::Restart(1)), (lost, Fault::Loss)]));
 }

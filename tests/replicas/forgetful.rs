@@ -1,4 +1,4 @@
-//! A node that does not forward [`Node::on_settled`] to its replicated log.
+//! Tests a node that forgets to forward [`Node::on_settled`] to its replicated log.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::host::{Host, init, line};
 requests! {
     /// Requests to the node.
     enum Request<'a> {
-        /// Add this.
+        /// Adds `delta` to the total.
         "add" => Add { delta: i64 },
         /// A message from another replica.
         "gossip" => Gossip(Message<'a>),
@@ -48,7 +48,7 @@ impl Node for Forgetful {
     fn on_request(&mut self, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Self>) {
         match request {
             Request::Add { delta } => {
-                self.0.append(delta, out).expect("a number is not too large");
+                self.0.append(delta, out).expect("an integer fits in an operation");
                 out.reply(from, "add_ok").end();
             }
             Request::Gossip(message) => self.0.on_message(from, &message, out),
@@ -61,7 +61,7 @@ impl Node for Forgetful {
 }
 
 #[test]
-fn a_node_that_does_not_forward_that_it_may_start_replicates_all_the_same() {
+fn replication_works_even_if_the_node_does_not_forward_on_settled() {
     let mut nodes = ["n0", "n1"].map(|me| {
         let mut host = Host::<Forgetful>::new();
         host.deliver(&init("c0", me, &["n0", "n1"]));
@@ -81,6 +81,6 @@ fn a_node_that_does_not_forward_that_it_may_start_replicates_all_the_same() {
             sent.extend(node.pass(Duration::from_millis(10)));
         }
     }
-    let totals = nodes.each_ref().map(|node| node.engine.node().expect("it has started").0.view().0);
+    let totals = nodes.each_ref().map(|node| node.engine.node().expect("the node is initialized").0.view().0);
     assert_eq!(totals, [7, 7]);
 }

@@ -1,4 +1,4 @@
-//! The incarnations of a node are distinct origins: each numbers its operations from one.
+//! Tests restarts. Each incarnation of a node is a separate origin, whose sequence numbers start at 1.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,19 +15,19 @@ use crate::replicas::rng::{Rng, each_seed};
 
 const NODES: usize = 4;
 
-/// Operations in each incarnation.
+/// The number of operations that each incarnation appends.
 const OPERATIONS: usize = 5;
 
-/// Long enough for all nodes to receive and acknowledge them.
+/// Enough time for all nodes to receive and acknowledge an operation.
 const SETTLED: Duration = Duration::from_secs(5);
 
 fn append_all(cluster: &mut Cluster, node: usize) {
     for _ in 0..OPERATIONS {
-        cluster.plan(Duration::ZERO, Action::Append(node));
+        cluster.schedule(Duration::ZERO, Action::Append(node));
     }
-    let is_equal = cluster.pass_until(SETTLED, |cluster| cluster.oracle.are_equal(cluster.living()));
-    let lacking: Vec<_> = (0..NODES).map(|node| cluster.oracle.missing(node)).collect();
-    assert!(is_equal, "n{node}: {lacking:?}");
+    let converged = cluster.pass_until(SETTLED, |cluster| cluster.oracle.have_converged(cluster.running()));
+    let missing: Vec<_> = (0..NODES).map(|node| cluster.oracle.missing(node)).collect();
+    assert!(converged, "n{node}: {missing:?}");
     cluster.pass(SETTLED);
 }
 
@@ -36,8 +36,8 @@ fn a_new_incarnation_is_replicated_from_its_first_operation() {
     each_seed("a_new_incarnation_is_replicated_from_its_first_operation", 60, |seed| {
         let mut rng = Rng::new(seed);
         let network = Network {
-            shortest: Duration::ZERO,
-            longest: Duration::from_millis(rng.one_of(&[0, 10, 100])),
+            min_latency: Duration::ZERO,
+            max_latency: Duration::from_millis(rng.one_of(&[0, 10, 100])),
             loss: 0,
             duplication: 0,
         };
@@ -47,21 +47,21 @@ fn a_new_incarnation_is_replicated_from_its_first_operation() {
         cluster.pass(SETTLE * 2);
         for incarnation in 1..=3 {
             append_all(&mut cluster, node);
-            assert_eq!(cluster.oracle.made(), incarnation * OPERATIONS);
-            for other in cluster.living() {
-                let recording = cluster.recording(other).expect("it is running");
+            assert_eq!(cluster.oracle.appended(), incarnation * OPERATIONS);
+            for other in cluster.running() {
+                let recording = cluster.recording(other).expect("the node is running");
                 assert_eq!(recording.entries().len(), incarnation * OPERATIONS, "n{other}");
                 cluster.oracle.check(other, recording, true);
             }
-            cluster.plan(Duration::ZERO, Action::Kill(node));
-            cluster.plan(Duration::from_millis(1), Action::Start(node));
+            cluster.schedule(Duration::ZERO, Action::Kill(node));
+            cluster.schedule(Duration::from_millis(1), Action::Start(node));
             cluster.pass(Duration::from_millis(2));
         }
     });
 }
 
-/// Lets a node hear many incarnations of another, each with one operation.
-pub(crate) fn hear<N: Node>(node: &mut BareNode<N>, incarnations: u32) {
+/// Initializes `node` and sends it one operation from each of many incarnations of a peer.
+pub(crate) fn feed_incarnations<N: Node>(node: &mut BareNode<N>, incarnations: u32) {
     node.feed(init(0, 2).as_bytes());
     for incarnation in 1..=incarnations {
         let (at, age) = (EPOCH + u64::from(incarnation) + 1000, 1000);
@@ -72,66 +72,67 @@ pub(crate) fn hear<N: Node>(node: &mut BareNode<N>, incarnations: u32) {
 }
 
 #[test]
-fn every_incarnation_is_heard() {
+fn operations_from_every_incarnation_are_applied() {
     let mut node = BareNode::<RecordingNode>::with(Settings::default());
-    hear(&mut node, 2_000);
+    feed_incarnations(&mut node, 2_000);
     assert_eq!(node.node().entries().len(), 2_000);
 }
 
 #[test]
-fn an_echo_of_an_incarnation_whose_clock_was_ahead_acknowledges_nothing() {
+fn an_acknowledgement_for_a_previous_incarnation_with_a_later_clock_is_ignored() {
     let network = Network::constant(Duration::from_millis(10));
     let mut cluster = Cluster::new(2, network, Settings::default(), Rng::new(1));
     cluster.append(0);
     cluster.pass(Duration::from_secs(20));
-    cluster.plan(Duration::ZERO, Action::Kill(0));
-    cluster.plan(Duration::ZERO, Action::Cut(BTreeSet::from([(0, 1)])));
-    // It starts after its former start, and before its end, and the other one does not hear it.
+    cluster.schedule(Duration::ZERO, Action::Kill(0));
+    cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::from([(0, 1)])));
+    // Set n0's clock back, so that its new start time falls within its previous lifetime. n1 cannot receive its
+    // messages.
     cluster.skew[0] -= Duration::from_secs(4);
-    cluster.plan(Duration::ZERO, Action::Start(0));
+    cluster.schedule(Duration::ZERO, Action::Start(0));
     cluster.pass(Duration::from_secs(1));
-    let name = cluster.append(0);
+    let id = cluster.append(0);
     for _ in 0..1_000 {
-        // Both have something to tell, and the other one echoes what it heard last.
+        // Both nodes have operations to send, and n1 echoes the last timestamp that it received from n0.
         cluster.append(0);
         cluster.append(1);
         cluster.pass(Duration::from_millis(10));
     }
-    cluster.plan(Duration::ZERO, Action::Heal);
-    assert!(cluster.pass_until(SETTLED, |cluster| cluster.holds(1, name)));
+    cluster.schedule(Duration::ZERO, Action::Heal);
+    assert!(cluster.pass_until(SETTLED, |cluster| cluster.holds(1, id)));
 }
 
 #[test]
-fn a_restarted_node_asks_another_one_if_the_first_does_not_reply() {
+fn a_restarted_node_asks_another_peer_if_the_first_does_not_reply() {
     let direct = Settings { max_staleness: Some(Duration::ZERO) };
     let mut cluster = Cluster::new(3, Network::constant(Duration::from_millis(100)), direct, Rng::new(1));
-    let name = cluster.append(0);
+    let id = cluster.append(0);
     cluster.pass(Duration::from_millis(3_400));
-    cluster.plan(Duration::ZERO, Action::Kill(0));
-    cluster.plan(Duration::from_secs(3), Action::Start(0));
+    cluster.schedule(Duration::ZERO, Action::Kill(0));
+    cluster.schedule(Duration::from_secs(3), Action::Start(0));
     cluster.pass(Duration::from_millis(3_550));
     cluster.append(2);
-    // n0 learns from n1 that it lacks something, and hears nothing of it after that.
+    // n0 learns from n1 that it is missing operations, and then stops receiving messages from n1.
     cluster.pass(Duration::from_millis(400));
-    cluster.plan(Duration::ZERO, Action::Cut(BTreeSet::from([(1, 0), (1, 2)])));
+    cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::from([(1, 0), (1, 2)])));
     cluster.pass(Duration::from_millis(10));
     cluster.append(1);
     cluster.pass(Duration::from_millis(600));
     cluster.append(2);
-    assert!(cluster.pass_until(SETTLED * 2, |cluster| cluster.holds(0, name)));
+    assert!(cluster.pass_until(SETTLED * 2, |cluster| cluster.holds(0, id)));
 }
 
 #[test]
-fn with_a_disk_each_incarnation_is_greater_than_the_last_although_the_clock_is_set_back() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn with_a_disk_incarnations_increase_even_if_the_clock_is_set_back() {
+    let folder = tempfile::tempdir().expect("create a folder");
     let mut last = 0;
     for clock in [EPOCH, EPOCH - 5, EPOCH - 5] {
-        let (mut storage, stored) = Storage::open(folder.path()).expect("a directory");
+        let (mut storage, stored) = Storage::open(folder.path()).expect("open the storage");
         let config = EngineConfig { incarnation: clock, seed: 7, options: Settings::default() };
         let mut node = BareNode::<RecordingNode>::of(Engine::durable(config, stored));
         node.feed(init(0, 2).as_bytes());
         node.pass(SETTLE * 2, |_| {});
-        storage.commit(node.engine.unsaved().expect("it has a disk")).expect("stored");
+        storage.commit(node.engine.unsaved().expect("the engine is durable")).expect("commit the batch");
         let incarnation = node.node().log.me().incarnation;
         assert!(incarnation > last, "{incarnation} after {last}");
         last = incarnation;
@@ -150,12 +151,12 @@ fn a_hub_whose_clock_was_set_back_is_followed_again() {
         }
     };
     work(&mut cluster);
-    cluster.plan(Duration::ZERO, Action::Kill(0));
+    cluster.schedule(Duration::ZERO, Action::Kill(0));
     work(&mut cluster);
     assert_eq!(cluster.follows(2), Some(1));
-    // It starts after its former start, and before its end.
+    // Set n0's clock back, so that its new start time falls within its previous lifetime.
     cluster.skew[0] -= Duration::from_secs(30);
-    cluster.plan(Duration::ZERO, Action::Start(0));
+    cluster.schedule(Duration::ZERO, Action::Start(0));
     work(&mut cluster);
     assert_eq!([1, 2, 3].map(|node| cluster.follows(node)), [Some(0); 3]);
 }

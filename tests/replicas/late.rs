@@ -1,4 +1,4 @@
-//! Operations that are late for their round do not wait for the next one.
+//! Tests that operations that arrive late for their round do not have to wait for the next round.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,19 +7,18 @@ use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::time::Time;
 
 use crate::replicas::network::{Cluster, Network};
-use crate::replicas::recording_node::Name;
+use crate::replicas::recording_node::OpId;
 use crate::replicas::rng::{Rng, each_seed};
 
 const LATENCY: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_millis(370);
 const STEP: Duration = Duration::from_millis(5);
-/// The maximum margin of a hub, its coalescing time, and the slack of timers.
+/// Extra time allowed for the hub's maximum margin (20 ms), its coalescing delay (5 ms) and timer slack (10 ms).
 const LEEWAY: Duration = Duration::from_millis(20 + 5 + 10);
 
-/// Appends operations for some time, one in twenty milliseconds on average, and asserts that each reaches all nodes
-/// within the bound.
+/// Appends an operation every 20 ms on average for `duration`, and asserts that each reaches all nodes in time.
 fn assert_spread(cluster: &mut Cluster, nodes: usize, duration: Duration, within: Duration, rng: &mut Rng) {
-    let mut in_transit: BTreeMap<Name, Time> = BTreeMap::new();
+    let mut in_transit: BTreeMap<OpId, Time> = BTreeMap::new();
     let end = cluster.now + duration;
     while cluster.now < end || !in_transit.is_empty() {
         if cluster.now < end && rng.percent(25) {
@@ -27,10 +26,10 @@ fn assert_spread(cluster: &mut Cluster, nodes: usize, duration: Duration, within
             in_transit.insert(cluster.append(origin), cluster.now);
         }
         cluster.pass(STEP);
-        in_transit.retain(|name, appended| {
+        in_transit.retain(|id, appended| {
             let age = cluster.now.since(*appended);
-            let is_everywhere = (0..nodes).all(|node| cluster.holds(node, *name));
-            assert!(is_everywhere || age <= within, "{name:?} is {age:?} old and not at all nodes");
+            let is_everywhere = (0..nodes).all(|node| cluster.holds(node, *id));
+            assert!(is_everywhere || age <= within, "{id:?} is {age:?} old and has not reached all nodes");
             !is_everywhere
         });
     }
@@ -48,13 +47,13 @@ fn operations_that_miss_their_round_do_not_wait_for_the_next() {
         let settling = Duration::from_secs(2) + rng.up_to(PERIOD);
         assert_spread(&mut cluster, nodes, settling, 2 * at_best, &mut rng);
         let delay = Duration::from_millis(1) + rng.up_to(Duration::from_millis(60));
-        (cluster.network.shortest, cluster.network.longest) = (LATENCY + delay, LATENCY + delay);
+        (cluster.network.min_latency, cluster.network.max_latency) = (LATENCY + delay, LATENCY + delay);
         assert_spread(&mut cluster, nodes, PERIOD, at_best + 2 * delay, &mut rng);
     });
 }
 
 #[test]
-fn a_burst_after_idle_time_does_not_put_the_round_off() {
+fn a_burst_after_an_idle_period_does_not_postpone_the_round() {
     let bound = Duration::from_millis(600);
     let settings = Settings { max_staleness: Some(bound) };
     let mut cluster = Cluster::new(5, Network::constant(LATENCY), settings, Rng::new(1));

@@ -1,5 +1,5 @@
-//! Everything that a peer needs is retransmitted until it is acknowledged, whichever message is lost, even if there are
-//! no operations afterwards.
+//! Tests that everything a peer needs is retransmitted until it is acknowledged, no matter which message is dropped and
+//! even if no further operations follow.
 
 use std::time::Duration;
 
@@ -12,28 +12,28 @@ use crate::replicas::cluster::{NodeCluster, Predicate};
 use crate::replicas::recording_node::RecordingNode;
 use crate::replicas::rng::{Rng, each_seed};
 
-/// By then a lost message has been retransmitted.
-const REPAIR: Duration = Duration::from_secs(8);
+/// Enough time for a dropped message to be retransmitted.
+const REPAIR_TIME: Duration = Duration::from_secs(8);
 
-/// Appends a few messages to a log, and loses one gossip message selected by `is_it`; asserts that all nodes show the
-/// same log in the end.
-fn try_log(seed: u64, is_it: impl FnMut(&Value) -> bool + 'static) -> NodeCluster<Kafka> {
+/// Appends a few messages to a log while dropping the first gossip message that matches `should_drop`. Asserts that all
+/// nodes eventually return the same log.
+fn check_log(seed: u64, should_drop: impl FnMut(&Value) -> bool + 'static) -> NodeCluster<Kafka> {
     let mut rng = Rng::new(seed);
     let nodes = rng.one_of(&[2, 3, 4]);
     let latency = Duration::from_millis(rng.one_of(&[0, 10, 100]));
     let mut cluster = NodeCluster::<Kafka>::starting(nodes, latency, Settings::default(), Rng::new(!seed));
-    cluster.lose(is_it);
+    cluster.drop_next(should_drop);
     cluster.pass(rng.up_to(Duration::from_secs(2)));
     for message in 0..=rng.below(4) {
         cluster.send(rng.index(nodes), json!({"type": "send", "key": "0", "msg": message}));
         cluster.pass(rng.up_to(Duration::from_secs(1)));
     }
-    cluster.pass(REPAIR);
+    cluster.pass(REPAIR_TIME);
     let polls: Vec<_> =
-        (0..nodes).map(|node| cluster.ask(node, json!({"type": "poll", "offsets": {"0": 0}}))).collect();
+        (0..nodes).map(|node| cluster.request(node, json!({"type": "poll", "offsets": {"0": 0}}))).collect();
     let lacks = polls.iter().position(|poll| *poll != polls[0]);
-    assert_eq!(lacks, None, "n0 shows {}, others {polls:?}, lost: {:?}", polls[0], cluster.lost);
-    assert!(polls[0]["msgs"]["0"].is_array(), "n0 shows nothing, lost: {:?}", cluster.lost);
+    assert_eq!(lacks, None, "n0 returned {}, all polls: {polls:?}, dropped: {:?}", polls[0], cluster.dropped);
+    assert!(polls[0]["msgs"]["0"].is_array(), "n0 returned no messages, dropped: {:?}", cluster.dropped);
     cluster
 }
 
@@ -41,11 +41,11 @@ fn carries(body: &Value, list: &str) -> bool {
     body[list].as_array().is_some_and(|list| !list.is_empty())
 }
 
-/// Tries a claim with the loss of each message in turn, until there are no more of them.
-fn each_message(mut lost_with: impl FnMut(Predicate) -> Vec<Value>) {
+/// Runs a test repeatedly, dropping the first message, then the second, and so on, until a run drops nothing.
+fn each_message(mut run_dropping: impl FnMut(Predicate) -> Vec<Value>) {
     for number in 0_u32.. {
         let mut before = 0..number;
-        if lost_with(Box::new(move |_| before.next().is_none())).is_empty() {
+        if run_dropping(Box::new(move |_| before.next().is_none())).is_empty() {
             break;
         }
     }
@@ -55,22 +55,22 @@ fn each_message(mut lost_with: impl FnMut(Predicate) -> Vec<Value>) {
 fn a_lost_message_with_only_stable_operations_is_retransmitted() {
     let mut lost = 0;
     each_seed("a_lost_message_with_only_stable_operations_is_retransmitted", 200, |seed| {
-        let cluster = try_log(seed, |body| carries(body, "stable") && !carries(body, "ops"));
-        lost += cluster.lost.len();
+        let cluster = check_log(seed, |body| carries(body, "stable") && !carries(body, "ops"));
+        lost += cluster.dropped.len();
     });
-    assert!(lost > 0, "there was no such message");
+    assert!(lost > 0, "no message matched, so none was dropped");
 }
 
 #[test]
 fn all_nodes_converge_whichever_message_is_lost() {
     each_seed("all_nodes_converge_whichever_message_is_lost", 40, |seed| {
-        each_message(|is_it| try_log(seed, is_it).lost);
+        each_message(|should_drop| check_log(seed, should_drop).dropped);
     });
 }
 
-/// Loses one gossip message, selected by `is_it`, after a heal while all nodes are idle; asserts that later broadcasts
-/// reach all nodes after one hop.
-fn heal(seed: u64, is_it: impl FnMut(&Value) -> bool + 'static) -> NodeCluster<Broadcast> {
+/// Heals a partition while all nodes are idle, and drops the next gossip message that matches `should_drop`. Asserts
+/// that later broadcasts reach all nodes in one hop.
+fn heal(seed: u64, should_drop: impl FnMut(&Value) -> bool + 'static) -> NodeCluster<Broadcast> {
     let mut rng = Rng::new(seed);
     let nodes = rng.one_of(&[3, 4, 5]);
     let latency = Duration::from_millis(rng.one_of(&[1, 10, 100]));
@@ -78,23 +78,23 @@ fn heal(seed: u64, is_it: impl FnMut(&Value) -> bool + 'static) -> NodeCluster<B
     let mut cluster = NodeCluster::<Broadcast>::starting(nodes, latency, settings, Rng::new(!seed));
     let alone = rng.index(nodes);
     let others = (0..nodes).filter(|node| *node != alone);
-    cluster.cut = others.flat_map(|node| [(node, alone), (alone, node)]).collect();
+    cluster.blocked = others.flat_map(|node| [(node, alone), (alone, node)]).collect();
     for node in 0..nodes {
-        cluster.ask(node, json!({"type": "broadcast", "message": node}));
+        cluster.request(node, json!({"type": "broadcast", "message": node}));
     }
-    cluster.pass(REPAIR + rng.up_to(Duration::from_secs(2)));
-    cluster.cut.clear();
-    cluster.lose(is_it);
-    cluster.pass(REPAIR);
-    cluster.lose(|_| false);
+    cluster.pass(REPAIR_TIME + rng.up_to(Duration::from_secs(2)));
+    cluster.blocked.clear();
+    cluster.drop_next(should_drop);
+    cluster.pass(REPAIR_TIME);
+    cluster.drop_next(|_| false);
     for origin in 0..nodes {
-        cluster.ask(origin, json!({"type": "broadcast", "message": 100 + origin}));
+        cluster.request(origin, json!({"type": "broadcast", "message": 100 + origin}));
         cluster.pass(latency);
         for node in 0..nodes {
-            let read = cluster.ask(node, json!({"type": "read"}));
+            let read = cluster.request(node, json!({"type": "read"}));
             let values = read["messages"].as_array().expect("a list");
             let has_it = values.contains(&json!(100 + origin));
-            assert!(has_it, "n{node} lacks the value of n{origin}: {values:?}, lost: {:?}", cluster.lost);
+            assert!(has_it, "n{node} is missing the value from n{origin}: {values:?}, dropped: {:?}", cluster.dropped);
         }
     }
     cluster
@@ -103,7 +103,7 @@ fn heal(seed: u64, is_it: impl FnMut(&Value) -> bool + 'static) -> NodeCluster<B
 #[test]
 fn direct_mode_resumes_after_a_heal_whichever_message_is_lost() {
     each_seed("direct_mode_resumes_after_a_heal_whichever_message_is_lost", 10, |seed| {
-        each_message(|is_it| heal(seed, is_it).lost);
+        each_message(|should_drop| heal(seed, should_drop).dropped);
     });
 }
 
@@ -117,7 +117,7 @@ fn a_node_that_does_not_respond_is_sent_at_most_a_hundred_kilobytes_a_second() {
         let body = format!(r#"{{"type":"append","operation":"{operation}"}}"#);
         node.feed(format!(r#"{{"src":"c1","dest":"n0","body":{body}}}"#).as_bytes());
     }
-    // As long as it takes the other for reachable, it tries more often.
+    // Skip the first minute, because the node retries more often while it still considers the peer reachable.
     node.pass(MINUTE, |_| {});
     node.output().clear();
     node.pass(MINUTE, |_| {});

@@ -1,4 +1,4 @@
-//! The memory of a replica: operations that all peers have acknowledged take no memory outside of the log.
+//! Tests a replica's memory use. Once all peers have acknowledged an operation, it uses memory only in the log.
 
 use std::time::Duration;
 
@@ -8,18 +8,18 @@ use gossip_gloomers::gossip::{Settings, View};
 use gossip_gloomers::time::Time;
 use gossip_gloomers::wire::Raw;
 
-use crate::allocations::size_of;
+use crate::allocations::heap_size;
 use crate::bare_node::{BareNode, init};
 use crate::replicas::decode::{self, Output};
-use crate::replicas::incarnations::hear;
+use crate::replicas::incarnations::feed_incarnations;
 use crate::replicas::network::append;
 use crate::replicas::recording_node::RecordingNode;
 
-/// A view without state.
+/// A view that stores nothing.
 #[derive(Debug, Default)]
-struct Nothing;
+struct EmptyView;
 
-impl View for Nothing {
+impl View for EmptyView {
     type Op<'a> = Raw<'a>;
 
     fn apply(&mut self, _: Origin, _: u32, _: Raw<'_>) -> bool {
@@ -27,7 +27,7 @@ impl View for Nothing {
     }
 }
 
-/// A copy of a log.
+/// Rebuilds a log from its operations, so that its size can be measured separately.
 fn copy(log: &Log) -> Log {
     let mut copy = Log::default();
     for (run, part) in log.runs(0..log.end()) {
@@ -40,8 +40,8 @@ fn copy(log: &Log) -> Log {
 
 const NODES: usize = 4;
 
-/// Replicas without latency, after a number of operations and their acknowledgements.
-fn replicas(operations: i64, max_staleness: Option<Duration>) -> Vec<BareNode<RecordingNode<Nothing>>> {
+/// Runs a cluster with zero latency until all operations have been appended and acknowledged, and returns its nodes.
+fn replicas(operations: i64, max_staleness: Option<Duration>) -> Vec<BareNode<RecordingNode<EmptyView>>> {
     let mut nodes: Vec<_> = (0..NODES).map(|_| BareNode::with(Settings { max_staleness })).collect();
     let mut now = Time::from_millis(1);
     for node in &mut nodes {
@@ -50,7 +50,7 @@ fn replicas(operations: i64, max_staleness: Option<Duration>) -> Vec<BareNode<Re
     let mut packet: Vec<(usize, Vec<u8>)> = (0..NODES).map(|node| (node, init(node, NODES).into_bytes())).collect();
     for step in 0..operations + 20_000 {
         if (1000..1000 + operations).contains(&step) {
-            let node = usize::try_from(step).expect("positive") % NODES;
+            let node = usize::try_from(step).expect("the step is not negative") % NODES;
             packet.push((node, append(node, step).into_bytes()));
         }
         while let Some((to, line)) = packet.pop() {
@@ -73,35 +73,35 @@ fn replicas(operations: i64, max_staleness: Option<Duration>) -> Vec<BareNode<Re
 }
 
 #[test]
-fn each_incarnation_of_a_peer_takes_a_hundred_bytes_besides_its_operations() {
+fn each_peer_incarnation_uses_at_most_150_bytes() {
     let size = |incarnations| {
-        let mut node = BareNode::<RecordingNode<Nothing>>::with(Settings::default());
-        hear(&mut node, incarnations);
-        size_of(node)
+        let mut node = BareNode::<RecordingNode<EmptyView>>::with(Settings::default());
+        feed_incarnations(&mut node, incarnations);
+        heap_size(node)
     };
     let each = (size(4_000) - size(2_000)) / 2_000;
     assert!(each <= 150, "{each} bytes");
 }
 
-/// The maximum memory of a replica besides its log, in bytes.
-fn besides(operations: i64, max_staleness: Option<Duration>) -> usize {
-    let besides = |node: BareNode<RecordingNode<Nothing>>| {
+/// Returns the most memory that any replica uses outside its log, in bytes.
+fn overhead(operations: i64, max_staleness: Option<Duration>) -> usize {
+    let overhead = |node: BareNode<RecordingNode<EmptyView>>| {
         let log = node.node().log.log();
         assert_eq!(i64::from(log.end()), operations);
-        let log = size_of(copy(log));
-        size_of(node) - log
+        let log = heap_size(copy(log));
+        heap_size(node) - log
     };
-    replicas(operations, max_staleness).into_iter().map(besides).max().expect("some")
+    replicas(operations, max_staleness).into_iter().map(overhead).max().expect("the collection is not empty")
 }
 
 #[test]
 fn acknowledged_operations_take_memory_only_in_the_log() {
     for max_staleness in [None, Some(Duration::ZERO), Some(Duration::from_secs(1))] {
-        // The smaller number already fills the buffers, whose memory is reused.
-        let (few, many) = (besides(20_000, max_staleness), besides(60_000, max_staleness));
-        // Larger numbers make longer lines, for which a buffer may double, but even one byte per operation would exceed
-        // this.
-        let sizes = format!("{few} bytes besides the log with 20,000 operations, {many} with 60,000");
+        // 20,000 operations are enough to fill the reusable buffers.
+        let (few, many) = (overhead(20_000, max_staleness), overhead(60_000, max_staleness));
+        // Larger numbers make lines longer, so a buffer may double. A leak of one byte per operation would still exceed
+        // this limit.
+        let sizes = format!("{few} bytes outside the log with 20,000 operations, {many} with 60,000");
         assert!(many < few + 36_000, "{sizes}, {max_staleness:?}");
     }
 }

@@ -1,4 +1,5 @@
-//! Merging is commutative, associative and idempotent: what a replica holds follows from the set of messages alone.
+//! Tests that merging is commutative, associative and idempotent, so a replica's state depends only on the set of
+//! messages that it has received.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,28 +13,28 @@ use crate::bare_node::{BareNode, EPOCH, init};
 use crate::replicas::cluster::NodeCluster;
 use crate::replicas::fault_plan::{self, FaultPlan};
 use crate::replicas::network::Packet;
-use crate::replicas::recording_node::{Name, RecordingNode};
+use crate::replicas::recording_node::{OpId, RecordingNode};
 use crate::replicas::rng::{Rng, each_seed};
 
-/// The messages delivered in a cluster from nodes other than `me`, each of the last incarnation of its sender, since
-/// former ones are ignored once a later one is known.
+/// Runs a cluster and returns its size and the delivered messages from nodes other than `me`. Only messages from each
+/// sender's last incarnation are kept, because a replica ignores earlier incarnations once it knows of a later one.
 fn messages(seed: u64, me: usize) -> (usize, Vec<Packet>) {
     let duration = Duration::from_secs(4);
-    let mut cluster = fault_plan::cluster(seed, FaultPlan::ALL.any(&mut Rng::new(!seed)), duration);
+    let mut cluster = fault_plan::cluster(seed, FaultPlan::ALL.random_subset(&mut Rng::new(!seed)), duration);
     cluster.arrived = Some(Vec::new());
     cluster.pass(duration * 2);
-    let mut all = cluster.arrived.take().expect("kept");
+    let mut all = cluster.arrived.take().expect("deliveries were recorded");
     let mut last = BTreeMap::new();
     for packet in &all {
         let incarnation: &mut u64 = last.entry(packet.from).or_default();
         *incarnation = packet.message.incarnation.max(*incarnation);
     }
     all.retain(|packet| packet.from != me && packet.message.incarnation == last[&packet.from]);
-    (cluster.living().count(), all)
+    (cluster.running().count(), all)
 }
 
-/// What a replica holds after some messages.
-fn merge<'a>(me: usize, nodes: usize, batches: impl Iterator<Item = Vec<&'a Packet>>) -> BTreeMap<Name, Box<[u8]>> {
+/// Feeds the batches of messages to a new replica and returns the operations that it then holds.
+fn merge<'a>(me: usize, nodes: usize, batches: impl Iterator<Item = Vec<&'a Packet>>) -> BTreeMap<OpId, Box<[u8]>> {
     let mut node = BareNode::<RecordingNode>::incarnation(2 * EPOCH, 7, Settings::default());
     node.now = Time::from_millis(1);
     node.feed(init(me, nodes).as_bytes());
@@ -44,8 +45,8 @@ fn merge<'a>(me: usize, nodes: usize, batches: impl Iterator<Item = Vec<&'a Pack
     node.node().entries().clone()
 }
 
-/// All messages in random order, some of them repeated, in batches of random size.
-fn disorder<'a>(all: &'a [Packet], rng: &mut Rng) -> Vec<Vec<&'a Packet>> {
+/// Shuffles the messages, duplicates some of them, and splits them into batches of random size.
+fn shuffled_batches<'a>(all: &'a [Packet], rng: &mut Rng) -> Vec<Vec<&'a Packet>> {
     let mut pile: Vec<&Packet> = all.iter().flat_map(|packet| vec![packet; 1 + rng.index(3)]).collect();
     rng.shuffle(&mut pile);
     let mut batches = Vec::new();
@@ -57,16 +58,16 @@ fn disorder<'a>(all: &'a [Packet], rng: &mut Rng) -> Vec<Vec<&'a Packet>> {
 }
 
 #[test]
-fn messages_merge_to_the_same_state_in_any_order_grouping_and_number() {
-    each_seed("messages_merge_to_the_same_state_in_any_order_grouping_and_number", 300, |seed| {
+fn merging_is_unaffected_by_reordering_batching_and_duplication() {
+    each_seed("merging_is_unaffected_by_reordering_batching_and_duplication", 300, |seed| {
         let (nodes, all) = messages(seed, 0);
         let mut rng = Rng::new(seed);
         let plain = merge(0, nodes, all.iter().map(|packet| vec![packet]));
-        let received = all.iter().flat_map(|packet| packet.message.named());
-        let union = received.map(|(name, operation)| (name, operation.to_string().into_bytes().into())).collect();
-        assert_eq!(plain, union, "a replica holds the union of what it receives");
+        let received = all.iter().flat_map(|packet| packet.message.operations_with_ids());
+        let union = received.map(|(id, operation)| (id, operation.to_string().into_bytes().into())).collect();
+        assert_eq!(plain, union, "a replica must hold the union of all received operations");
         for _ in 0..3 {
-            assert_eq!(merge(0, nodes, disorder(&all, &mut rng).into_iter()), plain);
+            assert_eq!(merge(0, nodes, shuffled_batches(&all, &mut rng).into_iter()), plain);
         }
     });
 }
@@ -79,10 +80,10 @@ fn a_value_added_at_several_nodes_is_read_once() {
             cluster.send(node, json!({"type": "broadcast", "message": value}));
         }
     }
-    cluster.ask(1, json!({"type": "broadcast", "message": 7}));
+    cluster.request(1, json!({"type": "broadcast", "message": 7}));
     cluster.pass(Duration::from_secs(2));
     for node in 0..3 {
-        let read = cluster.ask(node, json!({"type": "read"}));
+        let read = cluster.request(node, json!({"type": "read"}));
         let mut texts: Vec<_> = read["messages"].as_array().expect("a list").iter().map(Value::to_string).collect();
         texts.sort();
         assert_eq!(texts, ["\"a long string\"", "5", "6", "7", "[5]"], "n{node}");

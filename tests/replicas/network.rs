@@ -1,4 +1,4 @@
-//! Engines and the network between them: a queue of events, each at its time.
+//! A discrete-event simulation of gossip replicas and the network between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,34 +10,34 @@ use gossip_gloomers::time::Time;
 use crate::bare_node::{BareNode, EPOCH, init};
 use crate::replicas::decode::{self, GossipMessage, Output};
 use crate::replicas::oracle::Oracle;
-use crate::replicas::recording_node::{Name, RecordingNode};
+use crate::replicas::recording_node::{OpId, RecordingNode};
 use crate::replicas::rng::Rng;
 
 /// The maximum difference between the wall clocks of nodes.
 const SKEW: Duration = Duration::from_secs(3600);
 
-/// An event of the simulation.
+/// A scheduled event.
 #[derive(Debug)]
 enum Event {
     /// A message arrives.
     Arrival(Packet),
-    /// The test acts.
+    /// The test injects an operation or a fault.
     Action(Action),
 }
 
-/// An action of a test.
+/// An operation or fault that a test can schedule.
 #[derive(Debug, Clone)]
 pub(crate) enum Action {
-    /// A client appends an operation at a node, if it is running.
+    /// Appends an operation at a node, if the node is running.
     Append(usize),
     Kill(usize),
     /// Starts a node's next incarnation, with an empty log.
     Start(usize),
     Pause(usize),
     Resume(usize),
-    /// From now on these links, from and to, lose all messages.
-    Cut(BTreeSet<(usize, usize)>),
-    /// Ends all cuts, losses and duplicates, and restarts and resumes all nodes.
+    /// Replaces the set of directed links, as (from, to), that drop all messages.
+    Partition(BTreeSet<(usize, usize)>),
+    /// Ends all partitions, message loss and duplication, and restarts or resumes every node that is not running.
     Heal,
 }
 
@@ -49,25 +49,25 @@ pub(crate) struct Packet {
     pub(crate) message: GossipMessage,
 }
 
-/// Input of a node.
+/// A gossip message or client request to deliver to a node.
 #[derive(Debug)]
 enum Input {
     Packet(Packet),
     Request(i64),
 }
 
-/// The request that appends an operation.
+/// Builds the request line that appends an operation.
 pub(crate) fn append(node: usize, operation: i64) -> String {
     let body = format!(r#"{{"type":"append","msg_id":7,"operation":{operation}}}"#);
     format!("{{\"src\":\"c1\",\"dest\":\"n{node}\",\"body\":{body}}}\n")
 }
 
-/// One process.
+/// One incarnation of a node.
 #[derive(Debug)]
 struct Process {
     node: BareNode<RecordingNode>,
     started: Time,
-    /// The input since it was paused, if it is.
+    /// While the process is paused, the input that has been queued for it.
     paused: Option<Vec<Input>>,
 }
 
@@ -86,21 +86,21 @@ impl Process {
     }
 }
 
-/// The properties of the network.
+/// The network's latency and fault rates.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
-    /// Minimum and maximum latency.
-    pub(crate) shortest: Duration,
-    pub(crate) longest: Duration,
-    /// Probabilities in percent.
+    /// The minimum and maximum latency.
+    pub(crate) min_latency: Duration,
+    pub(crate) max_latency: Duration,
+    /// The probabilities that a message is dropped or duplicated, in percent.
     pub(crate) loss: u64,
     pub(crate) duplication: u64,
 }
 
 impl Network {
-    /// A network on which every message takes the same time, and arrives once.
+    /// Returns a network with constant latency that delivers every message exactly once.
     pub(crate) const fn constant(latency: Duration) -> Self {
-        Self { shortest: latency, longest: latency, loss: 0, duplication: 0 }
+        Self { min_latency: latency, max_latency: latency, loss: 0, duplication: 0 }
     }
 }
 
@@ -113,24 +113,24 @@ pub(crate) struct Cluster {
     pub(crate) settings: Settings,
     rng: Rng,
     processes: Vec<Option<Process>>,
-    /// How far the wall clock of each node is ahead.
+    /// The offset of each node's wall clock from the simulated time.
     pub(crate) skew: Vec<Duration>,
     events: BTreeMap<(Time, u64), Event>,
     sequence: u64,
-    cut: BTreeSet<(usize, usize)>,
-    /// The node that each node follows, according to its messages.
+    blocked: BTreeSet<(usize, usize)>,
+    /// The hub that each node follows, according to its messages.
     follows: Vec<Option<usize>>,
     buffer: Vec<u8>,
-    /// The message with this number is lost.
-    pub(crate) lost: Option<usize>,
-    /// What happens as messages with these numbers are sent, and how long afterwards.
+    /// The index of a message to drop.
+    pub(crate) dropped: Option<usize>,
+    /// Actions to schedule when the message with the given index is sent, each with a delay.
     pub(crate) faults: BTreeMap<usize, Vec<(Duration, Action)>>,
-    /// All messages delivered, if they are to be kept.
+    /// If this is `Some`, every delivered message is recorded here.
     pub(crate) arrived: Option<Vec<Packet>>,
 }
 
 impl Cluster {
-    /// A cluster that starts now.
+    /// Creates a cluster whose nodes have just received `init`.
     pub(crate) fn new(nodes: usize, network: Network, settings: Settings, mut rng: Rng) -> Self {
         let skew = (0..nodes).map(|_| rng.up_to(SKEW)).collect();
         let mut cluster = Self {
@@ -143,10 +143,10 @@ impl Cluster {
             skew,
             events: BTreeMap::new(),
             sequence: 0,
-            cut: BTreeSet::new(),
+            blocked: BTreeSet::new(),
             follows: vec![None; nodes],
             buffer: Vec::new(),
-            lost: None,
+            dropped: None,
             faults: BTreeMap::new(),
             arrived: None,
         };
@@ -160,30 +160,30 @@ impl Cluster {
         self.processes[node].as_ref().map(Process::recording)
     }
 
-    /// The node that a node follows, according to its last message; itself if it is a hub.
+    /// Returns the hub that `node` follows according to its latest message. A hub follows itself.
     pub(crate) fn follows(&self, node: usize) -> Option<usize> {
         self.follows[node]
     }
 
-    pub(crate) fn living(&self) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn running(&self) -> impl Iterator<Item = usize> + '_ {
         (0..self.processes.len()).filter(|node| self.processes[*node].is_some())
     }
 
-    /// Appends an operation at a node, which must be running; returns its name.
-    pub(crate) fn append(&mut self, node: usize) -> Name {
-        self.plan(Duration::ZERO, Action::Append(node));
+    /// Appends an operation at a running node and returns the operation's ID.
+    pub(crate) fn append(&mut self, node: usize) -> OpId {
+        self.schedule(Duration::ZERO, Action::Append(node));
         self.pass(Duration::from_micros(1));
-        let entries = self.recording(node).expect("it is running").entries();
-        *entries.keys().rfind(|name| name.0 as usize == node).expect("it was appended")
+        let entries = self.recording(node).expect("the node is running").entries();
+        *entries.keys().rfind(|id| id.0 as usize == node).expect("the operation was appended")
     }
 
-    /// Whether a node is running and holds an operation.
-    pub(crate) fn holds(&self, node: usize, name: Name) -> bool {
-        self.recording(node).is_some_and(|recording| recording.entries().contains_key(&name))
+    /// Returns whether `node` is running and holds the operation.
+    pub(crate) fn holds(&self, node: usize, id: OpId) -> bool {
+        self.recording(node).is_some_and(|recording| recording.entries().contains_key(&id))
     }
 
-    /// Plans an action, some time from now.
-    pub(crate) fn plan(&mut self, after: Duration, action: Action) {
+    /// Schedules an action to run after a delay.
+    pub(crate) fn schedule(&mut self, after: Duration, action: Action) {
         self.push(self.now + after, Event::Action(action));
     }
 
@@ -192,12 +192,12 @@ impl Cluster {
         self.events.insert((at, self.sequence), event);
     }
 
-    /// Advances the time.
+    /// Advances the clock, processing events and timers.
     pub(crate) fn pass(&mut self, duration: Duration) {
         self.pass_until(duration, |_| false);
     }
 
-    /// Advances the time until the condition holds, at most by `duration`; returns whether it holds.
+    /// Advances the clock until the condition holds, for at most `duration`. Returns whether the condition holds.
     pub(crate) fn pass_until(&mut self, duration: Duration, condition: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + duration;
         loop {
@@ -214,27 +214,27 @@ impl Cluster {
             };
             self.now = self.now.max(next);
             if event == Some(next) {
-                let (_, event) = self.events.pop_first().expect("there is one");
+                let (_, event) = self.events.pop_first().expect("an event is scheduled");
                 self.on_event(event);
             } else if let Some((_, node)) = timer {
                 let now = self.now;
-                let process = self.processes[node].as_mut().expect("it has a timer");
+                let process = self.processes[node].as_mut().expect("only a running node has a timer");
                 process.node.engine.on_deadline(process.local(now));
                 self.collect(node);
             }
         }
     }
 
-    /// Nodes that hold the same, and get nothing new, soon have little to say.
+    /// Asserts that a converged, idle cluster soon sends only a few messages.
     pub(crate) fn assert_quiet(&mut self) {
         self.pass(Duration::from_secs(10));
         let before = self.oracle.messages;
         self.pass(Duration::from_secs(5));
         let (messages, nodes) = (self.oracle.messages - before, self.processes.len());
-        assert!(messages <= 10 * nodes, "{messages} messages between {nodes} nodes that are equal");
+        assert!(messages <= 10 * nodes, "{messages} messages between {nodes} converged nodes");
     }
 
-    /// Whether a message with operations is in transit to a running node.
+    /// Returns whether a message with operations is in transit to a running node.
     pub(crate) fn has_operations_in_transit(&self) -> bool {
         self.events.values().any(|event| match event {
             Event::Arrival(packet) => packet.message.carried() > 0 && self.processes[packet.message.to].is_some(),
@@ -252,7 +252,7 @@ impl Cluster {
     fn on_action(&mut self, action: Action) {
         match action {
             Action::Append(node) => {
-                let operation = i64::try_from(self.sequence).expect("few events");
+                let operation = i64::try_from(self.sequence).expect("the event count fits in i64");
                 self.sequence += 1;
                 self.on_input(node, Input::Request(operation));
             }
@@ -268,9 +268,9 @@ impl Cluster {
                 }
             }
             Action::Resume(node) => self.resume(node),
-            Action::Cut(links) => self.cut = links,
+            Action::Partition(links) => self.blocked = links,
             Action::Heal => {
-                self.cut.clear();
+                self.blocked.clear();
                 (self.network.loss, self.network.duplication) = (0, 0);
                 for node in 0..self.processes.len() {
                     self.start(node);
@@ -289,7 +289,7 @@ impl Cluster {
         }
     }
 
-    /// Starts the node's next incarnation, unless it is running.
+    /// Starts the node's next incarnation, unless the node is already running.
     fn start(&mut self, node: usize) {
         if self.processes[node].is_some() {
             return;
@@ -331,50 +331,50 @@ impl Cluster {
             }
         }
         self.feed(node);
-        let recording = self.processes[node].as_ref().expect("it is running").recording();
+        let recording = self.processes[node].as_ref().expect("the node is running").recording();
         self.oracle.check(node, recording, false);
     }
 
     fn feed(&mut self, node: usize) {
-        let process = self.processes[node].as_mut().expect("it is running");
+        let process = self.processes[node].as_mut().expect("the node is running");
         process.node.now = process.local(self.now);
         process.node.feed(&self.buffer);
         self.collect(node);
     }
 
-    /// Sends the output of a node over the network.
+    /// Sends a node's output over the network.
     fn collect(&mut self, node: usize) {
-        let process = self.processes[node].as_mut().expect("it is running");
+        let process = self.processes[node].as_mut().expect("the node is running");
         let output = std::mem::take(process.node.output());
         let counters = process.node.engine.counters();
-        assert_eq!((counters.unreadable, counters.rejected), (0, 0), "n{node} accepts every message");
+        assert_eq!((counters.unreadable, counters.rejected), (0, 0), "n{node} must accept every message");
         for line in output.split_inclusive(|byte| *byte == b'\n') {
             match decode::read(&line[..line.len() - 1]) {
                 Output::ToClient { kind } => assert!(["init_ok", "append_ok"].contains(&kind.as_str()), "{kind}"),
                 Output::ToReplica(message) => {
                     self.oracle.on_send(node, &message);
                     self.follows[node] = message.follows.or(self.follows[node]);
-                    self.carry(&Packet { from: node, line: line.to_vec(), message });
+                    self.transmit(&Packet { from: node, line: line.to_vec(), message });
                 }
             }
         }
     }
 
-    fn carry(&mut self, packet: &Packet) {
+    fn transmit(&mut self, packet: &Packet) {
         let number = self.oracle.messages;
         for (after, action) in self.faults.remove(&number).into_iter().flatten() {
-            self.plan(after, action);
+            self.schedule(after, action);
         }
-        if self.lost == Some(number) {
+        if self.dropped == Some(number) {
             return;
         }
-        let Network { shortest, longest, loss, duplication } = self.network;
-        if self.cut.contains(&(packet.from, packet.message.to)) || self.rng.percent(loss) {
+        let Network { min_latency, max_latency, loss, duplication } = self.network;
+        if self.blocked.contains(&(packet.from, packet.message.to)) || self.rng.percent(loss) {
             return;
         }
         let copies = 1 + usize::from(self.rng.percent(duplication));
         for _ in 0..copies {
-            let at = self.now + shortest + self.rng.up_to(longest.saturating_sub(shortest));
+            let at = self.now + min_latency + self.rng.up_to(max_latency.saturating_sub(min_latency));
             self.push(at, Event::Arrival(packet.clone()));
         }
     }

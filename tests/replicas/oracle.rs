@@ -1,19 +1,19 @@
-//! An oracle that sees every line, and so knows what each replica must hold, may acknowledge and may send.
+//! An oracle that observes every message, and so can check what each replica holds, acknowledges and sends.
 //!
-//! A replica must hold the union of its own operations and those it received in this incarnation; that is checked at
-//! every delivery, so merging is commutative, associative and idempotent.
+//! A replica must hold exactly the operations that it has appended or received in its current incarnation. Checking
+//! this after every delivery shows that merging is commutative, associative and idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::replicas::decode::GossipMessage;
-use crate::replicas::recording_node::{Name, RecordingNode};
+use crate::replicas::recording_node::{OpId, RecordingNode};
 
-/// A replica's knowledge of another.
+/// One replica's knowledge about a peer.
 #[derive(Debug, Default, Clone)]
 struct PeerView {
     incarnation: u64,
-    /// What the other is known to hold: it has sent or stated it in this incarnation.
-    held: BTreeSet<Name>,
+    /// Operations that the peer is known to hold, because its current incarnation sent them or listed them in a digest.
+    held: BTreeSet<OpId>,
 }
 
 impl PeerView {
@@ -28,8 +28,8 @@ impl PeerView {
 #[derive(Debug, Default)]
 struct Replica {
     incarnation: Option<u64>,
-    made: u32,
-    held: BTreeSet<Name>,
+    appended: u32,
+    held: BTreeSet<OpId>,
     others: Vec<PeerView>,
 }
 
@@ -38,13 +38,13 @@ struct Replica {
 pub(crate) struct Oracle {
     replicas: Vec<Replica>,
     /// All operations ever appended.
-    made: BTreeMap<Name, i64>,
-    /// Operations that no living replica holds.
-    lost: BTreeSet<Name>,
+    appended: BTreeMap<OpId, i64>,
+    /// Operations that no running replica holds.
+    lost: BTreeSet<OpId>,
     pub(crate) messages: usize,
-    /// The number of messages with all operations of their sender to a receiver that held half of them.
+    /// The number of messages that contained the sender's whole log although the receiver held at least half of it.
     pub(crate) redundant: usize,
-    /// The number of operations in all messages.
+    /// The total number of operations in all messages.
     pub(crate) carried: usize,
 }
 
@@ -53,8 +53,8 @@ impl Oracle {
         Self { replicas: (0..nodes).map(|_| Replica::default()).collect(), ..Self::default() }
     }
 
-    pub(crate) fn made(&self) -> usize {
-        self.made.len()
+    pub(crate) fn appended(&self) -> usize {
+        self.appended.len()
     }
 
     pub(crate) fn on_start(&mut self, node: usize, incarnation: u64) {
@@ -62,37 +62,38 @@ impl Oracle {
         self.replicas[node] = Replica { incarnation: Some(incarnation), others, ..Replica::default() };
     }
 
-    /// Operations that only this replica held are lost, unless a message with them is still in transit.
+    /// Marks operations as lost if only this replica held them. A message still in transit may recover them later.
     pub(crate) fn on_kill(&mut self, node: usize) {
         let dead = std::mem::take(&mut self.replicas[node]);
-        let held = |name: &Name| self.replicas.iter().any(|replica| replica.held.contains(name));
-        self.lost.extend(dead.held.into_iter().filter(|name| !held(name)));
+        let held = |id: &OpId| self.replicas.iter().any(|replica| replica.held.contains(id));
+        self.lost.extend(dead.held.into_iter().filter(|id| !held(id)));
     }
 
     pub(crate) fn on_append(&mut self, node: usize, operation: i64) {
         let replica = &mut self.replicas[node];
-        replica.made += 1;
-        let name = (small(node), replica.incarnation.expect("it is running"), replica.made);
-        replica.held.insert(name);
-        self.made.insert(name, operation);
+        replica.appended += 1;
+        let id = (to_u32(node), replica.incarnation.expect("the node is running"), replica.appended);
+        replica.held.insert(id);
+        self.appended.insert(id, operation);
     }
 
-    /// Checks a message that is sent: its content is correct, and the receiver is not known to hold any of it.
+    /// Checks an outgoing message: its contents must be correct, and must include no operation that the sender knows
+    /// the receiver holds.
     pub(crate) fn on_send(&mut self, from: usize, message: &GossipMessage) {
         let sender = &self.replicas[from];
-        assert_eq!(Some(message.incarnation), sender.incarnation, "n{from} states its incarnation");
+        assert_eq!(Some(message.incarnation), sender.incarnation, "n{from} sent the wrong incarnation");
         if let Some(held) = message.held() {
             assert!(
                 held.eq(sender.held.iter().copied())
                     || message.held().is_some_and(|held| { held.collect::<BTreeSet<_>>() == sender.held }),
-                "n{from} states what it holds"
+                "n{from} sent an incorrect digest"
             );
         }
         let known = &sender.others[message.to].held;
-        for (name, operation) in message.named() {
-            assert!(!known.contains(&name), "n{from} sends n{} {name:?}, which it has stated to hold", message.to);
-            assert!(sender.held.contains(&name), "n{from} sends {name:?}, which it does not hold");
-            assert_eq!(self.made[&name], operation, "{name:?} is what was appended");
+        for (id, operation) in message.operations_with_ids() {
+            assert!(!known.contains(&id), "n{from} sent {id:?} to n{}, which is known to hold it", message.to);
+            assert!(sender.held.contains(&id), "n{from} sent {id:?}, which it does not hold");
+            assert_eq!(self.appended[&id], operation, "{id:?} differs from the appended operation");
         }
         self.carried += message.carried();
         self.messages += 1;
@@ -101,7 +102,7 @@ impl Oracle {
         self.redundant += usize::from(is_whole && all.intersection(there).count() * 2 >= all.len());
     }
 
-    /// Handles a message that is delivered to a running node.
+    /// Records the delivery of a message to a running node.
     pub(crate) fn on_arrival(&mut self, from: usize, message: &GossipMessage) {
         let receiver = &mut self.replicas[message.to];
         if message.incarnation < receiver.others[from].incarnation {
@@ -109,46 +110,47 @@ impl Oracle {
         }
         receiver.others[from].on_incarnation(message.incarnation);
         receiver.others[from].held.extend(message.held().into_iter().flatten());
-        for (name, _) in message.named() {
-            receiver.others[from].held.insert(name);
-            receiver.held.insert(name);
-            // Whoever knows an operation of a new incarnation knows that the former one has ended.
-            let (node, incarnation, _) = name;
+        for (id, _) in message.operations_with_ids() {
+            receiver.others[from].held.insert(id);
+            receiver.held.insert(id);
+            // An operation from a new incarnation tells the receiver that the previous incarnation has ended.
+            let (node, incarnation, _) = id;
             if node as usize != message.to {
                 receiver.others[node as usize].on_incarnation(incarnation);
             }
         }
-        self.lost.retain(|name| !receiver.held.contains(name));
+        self.lost.retain(|id| !receiver.held.contains(id));
     }
 
-    /// Checks that a replica holds what it received, and that each operation is as it was appended.
+    /// Checks that a replica holds as many operations as it received. With `thoroughly`, also compares their IDs and
+    /// contents.
     pub(crate) fn check(&self, node: usize, recording: &RecordingNode, thoroughly: bool) {
         let held = &self.replicas[node].held;
-        assert_eq!(recording.entries().len(), held.len(), "n{node} holds what it received");
+        assert_eq!(recording.entries().len(), held.len(), "n{node} must hold exactly the received operations");
         if !thoroughly {
             return;
         }
-        assert!(recording.entries().keys().eq(held), "n{node} holds what it received");
+        assert!(recording.entries().keys().eq(held), "n{node} must hold exactly the received operations");
         let logged = recording.logged();
-        assert!(logged.keys().eq(held), "n{node} logs what it received");
-        for (name, text) in logged.into_iter().chain(recording.entries().iter().map(|(name, text)| (*name, &**text))) {
-            assert_eq!(text, self.made[&name].to_string().as_bytes(), "n{node}: {name:?}");
+        assert!(logged.keys().eq(held), "n{node} must log exactly the received operations");
+        for (id, text) in logged.into_iter().chain(recording.entries().iter().map(|(id, text)| (*id, &**text))) {
+            assert_eq!(text, self.appended[&id].to_string().as_bytes(), "n{node}: {id:?}");
         }
     }
 
-    /// Whether each of these replicas holds every operation that is not lost.
-    pub(crate) fn are_equal(&self, mut nodes: impl Iterator<Item = usize>) -> bool {
-        let kept = self.made.len() - self.lost.len();
+    /// Returns whether each of these replicas holds every operation that has not been lost.
+    pub(crate) fn have_converged(&self, mut nodes: impl Iterator<Item = usize>) -> bool {
+        let kept = self.appended.len() - self.lost.len();
         nodes.all(|node| self.replicas[node].held.len() == kept)
     }
 
-    /// The operations that a replica lacks.
-    pub(crate) fn missing(&self, node: usize) -> Vec<Name> {
-        let lacks = |name: &&Name| !self.lost.contains(*name) && !self.replicas[node].held.contains(*name);
-        self.made.keys().filter(lacks).copied().collect()
+    /// Returns the IDs of the surviving operations that a replica is missing.
+    pub(crate) fn missing(&self, node: usize) -> Vec<OpId> {
+        let lacks = |id: &&OpId| !self.lost.contains(*id) && !self.replicas[node].held.contains(*id);
+        self.appended.keys().filter(lacks).copied().collect()
     }
 }
 
-fn small(index: usize) -> u32 {
-    u32::try_from(index).expect("few nodes")
+fn to_u32(index: usize) -> u32 {
+    u32::try_from(index).expect("a node index fits in u32")
 }

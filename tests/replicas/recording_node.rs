@@ -1,4 +1,4 @@
-//! A node that records the operations that it applies by name, and panics if one is applied twice.
+//! A node that records every operation it applies, and panics if an operation is applied twice.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -11,52 +11,52 @@ use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
 use gossip_gloomers::wire::{Json, Raw};
 
-/// The name of an operation: node, incarnation and number.
-pub(crate) type Name = (u32, u64, u32);
+/// The ID of an operation, as (node, incarnation, sequence number).
+pub(crate) type OpId = (u32, u64, u32);
 
 requests! {
     /// Requests to the node.
     #[derive(Debug)]
     pub(crate) enum Request<'a> {
-        /// Append this operation.
+        /// Appends an operation to the log.
         "append" => Append { operation: Json<'a> },
         /// A message from another replica.
         "gossip" => Gossip(Message<'a>),
     }
 }
 
-/// Operations by name.
+/// A view that maps each operation's ID to its text.
 #[derive(Debug, Default)]
-pub(crate) struct Entries(BTreeMap<Name, Box<[u8]>>);
+pub(crate) struct Entries(BTreeMap<OpId, Box<[u8]>>);
 
 impl View for Entries {
     type Op<'a> = Raw<'a>;
 
     fn apply(&mut self, origin: Origin, number: u32, op: Raw<'_>) -> bool {
-        let name = (origin.node, origin.incarnation, number);
-        let before = self.0.insert(name, op.0.into());
-        assert!(before.is_none(), "{name:?} is applied twice");
+        let id = (origin.node, origin.incarnation, number);
+        let before = self.0.insert(id, op.0.into());
+        assert!(before.is_none(), "{id:?} is applied twice");
         true
     }
 }
 
-/// The node.
+/// A node that only appends operations to a replicated log.
 #[derive(Debug)]
 pub(crate) struct RecordingNode<V: View = Entries> {
     pub(crate) log: Replicated<V>,
 }
 
 impl RecordingNode {
-    /// All operations applied.
-    pub(crate) fn entries(&self) -> &BTreeMap<Name, Box<[u8]>> {
+    /// Returns all operations that have been applied to the view.
+    pub(crate) fn entries(&self) -> &BTreeMap<OpId, Box<[u8]>> {
         &self.log.view().0
     }
 
-    /// The operations of the log, by name.
-    pub(crate) fn logged(&self) -> BTreeMap<Name, &[u8]> {
+    /// Returns all operations in the log, keyed by ID.
+    pub(crate) fn logged(&self) -> BTreeMap<OpId, &[u8]> {
         let log = self.log.log();
-        let name = |(origin, number, text): (Origin, u32, _)| ((origin.node, origin.incarnation, number), text);
-        log.operations(0..log.end()).map(name).collect()
+        let id = |(origin, number, text): (Origin, u32, _)| ((origin.node, origin.incarnation, number), text);
+        log.operations(0..log.end()).map(id).collect()
     }
 }
 

@@ -1,4 +1,4 @@
-//! A seeded random number generator, and the seeds to try.
+//! A seeded random number generator, and a helper that runs a test with many seeds.
 
 use std::time::Duration;
 
@@ -11,37 +11,37 @@ impl Rng {
         Self(seed)
     }
 
-    fn word(&mut self) -> u64 {
+    fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
         mixed ^ mixed >> 31
     }
 
-    /// A number below `limit`, which must not be zero.
+    /// Returns a random number below `limit`, which must not be zero.
     pub(crate) fn below(&mut self, limit: u64) -> u64 {
-        self.word() % limit
+        self.next_u64() % limit
     }
 
-    /// An index into a list of that length.
+    /// Returns a random index into a list of length `len`.
     pub(crate) fn index(&mut self, len: usize) -> usize {
-        usize::try_from(self.below(len as u64)).expect("below a length")
+        usize::try_from(self.below(len as u64)).expect("the value is less than len")
     }
 
-    /// `true` with this probability.
+    /// Returns `true` with the given probability, in percent.
     pub(crate) fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// A random element.
+    /// Returns a random element of `all`.
     pub(crate) fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.index(all.len())]
     }
 
-    /// A duration up to `longest`, in whole microseconds.
-    pub(crate) fn up_to(&mut self, longest: Duration) -> Duration {
-        let longest = u64::try_from(longest.as_micros()).expect("short");
-        Duration::from_micros(self.below(longest + 1))
+    /// Returns a random duration of at most `max`, in whole microseconds.
+    pub(crate) fn up_to(&mut self, max: Duration) -> Duration {
+        let max = u64::try_from(max.as_micros()).expect("the duration fits in u64");
+        Duration::from_micros(self.below(max + 1))
     }
 
     pub(crate) fn shuffle<T>(&mut self, all: &mut [T]) {
@@ -51,16 +51,16 @@ impl Rng {
     }
 }
 
-/// Prints how to repeat a seed if it fails.
+/// A guard that prints the command to replay a seed if the test panics.
 struct Replay {
-    claim: &'static str,
+    test_name: &'static str,
     seed: u64,
 }
 
 impl Drop for Replay {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("seed {0}: SEED={0} cargo test --test runtime {1}", self.seed, self.claim);
+            eprintln!("seed {0}: SEED={0} cargo test --test runtime {1}", self.seed, self.test_name);
         }
     }
 }
@@ -69,14 +69,15 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|number| number.parse().ok())
 }
 
-/// Runs a test, given with its name, for each seed: `few` of them, or `SEEDS`, or only `SEED`.
-pub(crate) fn each_seed(claim: &'static str, few: u64, mut holds: impl FnMut(u64)) {
+/// Runs `test` once for each seed. The environment variable `SEEDS` overrides the number of seeds, and `SEED` selects a
+/// single seed. `test_name` appears in the replay command.
+pub(crate) fn each_seed(test_name: &'static str, default_seeds: u64, mut test: impl FnMut(u64)) {
     let seeds = match number("SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("SEEDS").unwrap_or(few),
+        None => 0..number("SEEDS").unwrap_or(default_seeds),
     };
     for seed in seeds {
-        let _replay = Replay { claim, seed };
-        holds(seed);
+        let _replay = Replay { test_name, seed };
+        test(seed);
     }
 }
