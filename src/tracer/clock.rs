@@ -1,51 +1,53 @@
-//! A node's own clock, which may run fast or slow but never goes back, for programs and for simulated nodes.
+//! A node's local clock, which may run fast or slow but never goes backward. Traced programs and simulated nodes both
+//! use it.
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// The wall clock of all nodes at time zero, in microseconds since 1970: the same for every run.
+/// The wall-clock time at which every run starts, in microseconds since the Unix epoch.
 pub const EPOCH_US: u64 = 1_700_000_000_000_000;
 
-/// A rate of one, in millionths.
+/// The rate of an accurate clock, in parts per million.
 const TRUE_RATE: u64 = 1_000_000;
 
-/// A monotonic function from true time to the time that the clock shows.
+/// A monotonic mapping from true time to a node's local time.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
-    /// When its rate last changed, and what it showed then.
+    /// The true time of the last rate change.
     since: Time,
-    shown: Time,
-    /// In millionths of the true one, above zero.
+    /// The local time of the last rate change.
+    local: Time,
+    /// The rate relative to true time, in parts per million. Always positive.
     rate: u64,
 }
 
 impl Clock {
-    /// A clock that shows the true time.
-    pub const ACCURATE: Self = Self { since: Time::ZERO, shown: Time::ZERO, rate: TRUE_RATE };
+    /// A clock without drift.
+    pub const ACCURATE: Self = Self { since: Time::ZERO, local: Time::ZERO, rate: TRUE_RATE };
 
-    /// What it shows.
+    /// Returns the local time at the true time `now`.
     #[must_use]
     pub fn at(&self, now: Time) -> Time {
-        self.shown + scaled(now.since(self.since), self.rate, TRUE_RATE, false)
+        self.local + scaled(now.since(self.since), self.rate, TRUE_RATE, false)
     }
 
-    /// The first instant at which it shows `time`, which it has not shown before its last change.
+    /// Returns the earliest true time at which the clock reads `time`. `time` must not precede the last rate change.
     #[must_use]
     pub fn when(&self, time: Time) -> Time {
-        self.since + scaled(time.since(self.shown), TRUE_RATE, self.rate, true)
+        self.since + scaled(time.since(self.local), TRUE_RATE, self.rate, true)
     }
 
-    /// Changes the rate from `now` on by this many millionths of the true rate; it always stays positive.
+    /// Sets the drift to `faster_ppm` parts per million, starting at `now`. The rate is clamped to stay positive.
     pub fn run(&mut self, now: Time, faster_ppm: i32) {
-        (self.shown, self.since) = (self.at(now), now);
+        (self.local, self.since) = (self.at(now), now);
         self.rate = TRUE_RATE.saturating_add_signed(faster_ppm.into()).max(1);
     }
 }
 
-/// A duration times a ratio, in whole nanoseconds.
-fn scaled(duration: Duration, over: u64, under: u64, up: bool) -> Duration {
-    let product = duration.as_nanos() * u128::from(over);
-    let under = u128::from(under);
-    let nanos = if up { product.div_ceil(under) } else { product / under };
+/// Multiplies `duration` by a fraction and rounds to whole nanoseconds, saturating on overflow.
+fn scaled(duration: Duration, numerator: u64, denominator: u64, round_up: bool) -> Duration {
+    let product = duration.as_nanos() * u128::from(numerator);
+    let denominator = u128::from(denominator);
+    let nanos = if round_up { product.div_ceil(denominator) } else { product / denominator };
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
@@ -56,13 +58,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_right_clock_shows_the_time() {
+    fn an_accurate_clock_reads_true_time() {
         let now = Time::from_nanos(1_234_567_891);
         assert_eq!((Clock::ACCURATE.at(now), Clock::ACCURATE.when(now)), (now, now));
     }
 
     #[test]
-    fn a_clock_keeps_what_it_has_gained() {
+    fn a_clock_keeps_its_offset_when_its_drift_ends() {
         let mut clock = Clock::ACCURATE;
         clock.run(Time::from_millis(1_000), 50_000);
         assert_eq!(clock.at(Time::from_millis(2_000)), Time::from_millis(2_050));
@@ -73,7 +75,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_time_is_shown_when_it_is_said_to_be_and_not_before(
+        fn when_returns_the_earliest_instant_at_which_the_clock_reads_a_time(
             faster_ppm in -50_000_i32..50_000, since in 0..1_000_000_u64, later in 0..10_000_000_000_u64,
         ) {
             let mut clock = Clock::ACCURATE;

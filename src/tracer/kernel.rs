@@ -1,8 +1,8 @@
-//! A model of what the kernel does for programs, as far as time and order matter: who runs next, clocks, timers,
-//! locks, signals, waits for descriptors, and what a power failure leaves of files.
+//! A model of the kernel features that affect timing and ordering: scheduling, clocks, timers, futexes, signals, waits
+//! on file descriptors, and the loss of unsynced writes in a power failure.
 //!
-//! It knows no process. Time, memory and what is ready are arguments, and what it returns says which threads go on; the
-//! tracer carries that out.
+//! The model does no I/O. It takes the time, memory and readiness as arguments and returns the threads to wake; the
+//! `ptrace` module applies the result to the real processes.
 
 pub(crate) mod clocks;
 pub(crate) mod descriptors;
@@ -15,16 +15,17 @@ pub(crate) mod unsynced;
 
 use std::io;
 
-/// The index of a process; never reused.
+/// An index into the tracer's process table. Indices are never reused.
 pub(crate) type ProcessId = usize;
-/// The index of a thread; never reused.
+/// An index into the tracer's thread table. Indices are never reused.
 pub(crate) type ThreadId = usize;
 
-/// The memory of a process, as its system calls use it.
+/// Access to the memory of a process that is making a system call.
 pub(crate) trait Memory {
     fn read_u32(&self, address: u64) -> io::Result<u32>;
     fn read_u64(&self, address: u64) -> io::Result<u64>;
     fn write_u32(&self, address: u64, value: u32) -> io::Result<()>;
-    /// The word at an address, which other processes may see at other addresses.
-    fn word(&self, address: u64) -> futexes::Word;
+    /// Returns the key of the futex at `address`. Processes that share memory get the same key even if they map it at
+    /// different addresses.
+    fn word(&self, address: u64) -> futexes::FutexKey;
 }

@@ -1,12 +1,12 @@
-//! Programs on a simulated clock: unmodified processes whose system calls are trapped if they wait, or ask for the time
-//! or for random bytes.
+//! Runs unmodified programs on a simulated clock by trapping the system calls that block, read the time or return
+//! random bytes.
 //!
-//! They run under ptrace, one thread at a time over all nodes, in an order that follows from a seed. Computing takes no
-//! time; when every thread waits, the host advances the clock to the next event. A [`Tracer`] knows nothing of what the
-//! programs say to each other: its host has their stdin and stdout. `docs/programs-in-virtual-time.md` of the
-//! repository says what is exact and what is not.
+//! The programs run under ptrace, one thread at a time across all nodes, in an order determined by a seed. Computation
+//! takes no virtual time. When every thread is blocked, the caller advances the clock to the next event. A [`Tracer`]
+//! does not interpret the programs' messages; the caller owns their stdin and stdout.
+//! `docs/programs-in-virtual-time.md` in the repository describes what is deterministic and what is not.
 //!
-//! It is the only crate of gossip-gloomers with unsafe code, which is in one file.
+//! This is the only gossip-gloomers crate with unsafe code, all of which is in `ptrace/system.rs`.
 
 pub mod clock;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]

@@ -1,16 +1,17 @@
-//! The network between the programs of a run: TCP and UDP in virtual time.
+//! The simulated network between the programs of a run: TCP and UDP in virtual time.
 //!
-//! What a program takes for a socket of TCP is a Unix socket for the kernel, whose other end is here. So a run uses no
-//! port of the machine, nothing leaves it, and no timer or background work of the kernel decides anything. What a
-//! program has written when every thread waits is one segment; it crosses [`Links`] and is then written to the other
-//! program's socket.
+//! Each TCP socket that a program opens is really a Unix socket whose other end belongs to the tracer. A run therefore
+//! uses no real ports, sends nothing off the machine, and does not depend on the kernel's timers or background work.
+//! Whatever a program has written by the time all threads block forms one segment, which crosses the [`Links`] and is
+//! then written to the receiver's socket.
 
 mod address;
 mod connection;
 mod datagrams;
 mod paths;
 mod ports;
-mod sockets;
+mod socket;
+mod socket_calls;
 mod stream;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -29,96 +30,97 @@ use datagrams::{Datagram, IS_DATAGRAM, Peers};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use paths::Paths;
 use ports::Ports;
-use stream::{Segment, Step};
+use stream::{Segment, StreamEvent};
 
-pub(crate) use address::{Family, LONGEST};
-pub(crate) use connection::{ConnectionId, ROOM};
-pub(crate) use datagrams::sender;
-pub(crate) use sockets::{Cookie, Place, Socket};
+pub(crate) use address::{Family, MAX_ADDRESS_BYTES};
+pub(crate) use connection::SEND_BUFFER_BYTES;
+pub(crate) use datagrams::decode_sender;
+pub(crate) use socket::{ConnectionId, Cookie, Socket, SocketLocation};
 
-/// Draws one delay each time it is called.
+/// Returns a new random delay on each call.
 pub type DrawDelay = Box<dyn FnMut() -> Duration>;
 
 /// The links between nodes.
 pub trait Links {
-    /// How long a segment needs from one node to another if it leaves now; `None` if it is lost.
+    /// Returns the latency of a segment sent now from one node to another, or `None` if the segment is dropped.
     fn latency(&mut self, from: usize, to: usize) -> Option<Duration>;
 
-    /// Whether nothing gets from one node to another at present.
+    /// Returns whether a partition currently blocks traffic from `from` to `to`.
     fn is_cut(&self, from: usize, to: usize) -> bool;
 }
 
 /// Data that one node has sent to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Transfer {
-    /// The sender, by its index.
+    /// The index of the sending node.
     pub from: usize,
-    /// The receiver.
+    /// The index of the receiving node.
     pub to: usize,
-    /// The port of the one that listened.
+    /// The server's port for TCP, or the destination port for UDP.
     pub port: u16,
-    /// How much it was.
+    /// The size of the payload.
     pub bytes: usize,
-    /// When it was sent.
+    /// The time at which the data was sent.
     pub sent: Time,
-    /// What became of it.
+    /// Whether and when the data arrives.
     pub fate: Fate,
 }
 
-/// What becomes of data between nodes.
+/// The outcome of a [`Transfer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// It arrives at this time.
+    /// The data arrives at this time.
     Arrives(Time),
-    /// The link was cut.
+    /// A partition dropped the data.
     Cut,
-    /// It was lost.
+    /// The data was dropped for another reason, such as packet loss.
     Lost,
 }
 
-/// How many transfers are remembered, the first ones: more than a page can show.
+/// The maximum number of transfers recorded, which is more than the report page can show. Later ones are not recorded.
 const MAX_TRANSFERS: usize = 200_000;
 
-/// The first interval at which a request for a connection is repeated, and how often (`tcp_syn_retries`): it fails
-/// after two minutes.
-const KNOCK_AGAIN: Duration = Duration::from_secs(1);
-const MAX_KNOCKS: u32 = 6;
-/// The maximum of bytes that are read at a time, and of ends that are looked at.
+/// The initial SYN retransmission timeout, which doubles on each retry.
+const SYN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum number of SYN retransmissions (`tcp_syn_retries`). `connect` fails after about two minutes.
+const MAX_SYN_RETRIES: u32 = 6;
+/// The maximum number of bytes read from a socket at once.
 const CHUNK: usize = 64 << 10;
-const MAX_ENDS: usize = 256;
+/// The maximum number of events fetched by one `epoll_wait`.
+const MAX_EPOLL_EVENTS: usize = 256;
 
-/// What happens at some time.
+/// A scheduled network event.
 #[derive(Debug)]
 enum Event {
-    /// A request for a connection is sent, for which this many were lost.
-    Knock(ConnectionId, u32),
-    /// It arrives.
-    Request(ConnectionId, u32),
-    /// The answer arrives.
-    Answer(ConnectionId, Result<(), Errno>),
-    /// A segment arrives for this side.
+    /// The client sends a SYN. The count is the number of earlier attempts that were dropped.
+    SendSyn(ConnectionId, u32),
+    /// The SYN reaches the server.
+    SynArrives(ConnectionId, u32),
+    /// The server's reply to the SYN reaches the client.
+    SynReply(ConnectionId, Result<(), Errno>),
+    /// A segment reaches the given side.
     Arrival(ConnectionId, usize, Segment),
-    /// This side sends again what was lost.
+    /// The given side retransmits its unacknowledged segments.
     Retry(ConnectionId, usize),
     /// A datagram arrives.
     Datagram(Datagram),
-    /// This side learns that the other has closed its socket, or has waited for it for too long.
+    /// The given side's connection is reset, because its peer closed the socket or retransmission timed out.
     Reset(ConnectionId, usize),
 }
 
-/// What an exchange has changed.
+/// The effects of one [`Network::exchange`].
 #[derive(Debug, Default)]
-pub(crate) struct Exchanged {
-    /// Nodes for whose programs a descriptor may have become ready.
+pub(crate) struct ExchangeEffects {
+    /// The nodes on which a file descriptor may have become ready.
     pub(crate) nodes: BTreeSet<usize>,
-    /// Calls of `connect` that were waiting: the node, for which connection, and what they return.
-    pub(crate) answered: Vec<(usize, ConnectionId, i64)>,
-    /// Whether there was anything.
+    /// The `connect` calls that have completed, as the node, the connection and the return value.
+    pub(crate) completed_connects: Vec<(usize, ConnectionId, i64)>,
+    /// Whether any data moved or any event was processed.
     pub(crate) any: bool,
 }
 
-/// Finds the open socket of a program.
-pub(crate) type Find<'a> = &'a dyn Fn(&Place) -> Option<OwnedFd>;
+/// Returns a duplicate of a program's socket, or `None` if the program has closed it.
+pub(crate) type FindSocket<'a> = &'a dyn Fn(&SocketLocation) -> Option<OwnedFd>;
 
 /// All sockets, connections and segments of a run.
 pub(crate) struct Network {
@@ -129,72 +131,73 @@ pub(crate) struct Network {
     peers: Peers,
     connections: BTreeMap<ConnectionId, Connection>,
     events: BTreeMap<(Time, u64), Event>,
-    /// How many connections and events there were.
+    /// The most recently assigned connection ID.
     last_connection: ConnectionId,
+    /// The sequence number of the last event, which orders events scheduled for the same time.
     last_event: u64,
-    /// Sides for whose program something has arrived that the kernel has no room for.
+    /// The sides with data that has arrived but does not fit into the program's socket buffer.
     stuck: BTreeSet<(ConnectionId, usize)>,
-    /// Tells which programs have written.
-    ends: OwnedFd,
-    /// Where the socket of a program meets its other end.
-    door: OwnedFd,
-    door_name: SocketAddrUnix,
+    /// An epoll instance that watches the tracer's ends of all sockets for data from programs.
+    epoll: OwnedFd,
+    /// The listening socket through which a program's socket is connected to the tracer's end.
+    listener: OwnedFd,
+    listener_name: SocketAddrUnix,
     chunk: Vec<u8>,
     transfers: Vec<Transfer>,
-    /// What programs read as `/etc/hosts`.
+    /// The in-memory file that programs get when they open `/etc/hosts`.
     hosts: OwnedFd,
 }
 
 impl Network {
-    /// A network for nodes of these names.
+    /// Creates a network for the named nodes.
     pub(crate) fn new(names: &[String], rng: &mut ChaCha8Rng) -> io::Result<Self> {
         let hosts = memfd_create("hosts", MemfdFlags::CLOEXEC)?;
         let machine = rustix::system::uname();
         rustix::io::pwrite(&hosts, address::hosts(names, &machine.nodename().to_string_lossy()).as_bytes(), 0)?;
-        let door = local_socket(SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
-        let door_name = name(&door)?;
-        listen(&door, 1)?;
+        let listener = local_socket(SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
+        let listener_name = name(&listener)?;
+        listen(&listener, 1)?;
         Ok(Self {
             paths: Paths::new(names.len()),
             sockets: HashMap::new(),
-            ports: Ports::of(names.len(), SocketType::STREAM).drawn(rng),
-            datagram_ports: Ports::of(names.len(), SocketType::DGRAM).drawn(rng),
+            ports: Ports::of(names.len(), SocketType::STREAM).with_random_start(rng),
+            datagram_ports: Ports::of(names.len(), SocketType::DGRAM).with_random_start(rng),
             peers: Peers::new(),
             connections: BTreeMap::new(),
             events: BTreeMap::new(),
             last_connection: 0,
             last_event: 0,
             stuck: BTreeSet::new(),
-            ends: epoll::create(epoll::CreateFlags::CLOEXEC)?,
-            door,
-            door_name,
+            epoll: epoll::create(epoll::CreateFlags::CLOEXEC)?,
+            listener,
+            listener_name,
             chunk: vec![0; CHUNK],
             transfers: Vec::new(),
             hosts,
         })
     }
 
-    /// Segments cross these links from now on.
-    pub(crate) fn connect_by(&mut self, links: Box<dyn Links>) {
+    /// Routes all further traffic over `links`.
+    pub(crate) fn set_links(&mut self, links: Box<dyn Links>) {
         self.paths.links = links;
     }
 
-    /// Packets spend this time in the network stacks from now on.
+    /// Sets the source of the time that each packet spends in the network stacks.
     pub(crate) fn set_packet_delay(&mut self, delay: DrawDelay) {
         self.paths.stack_delay = delay;
     }
 
-    /// Draws the time that a packet spends in the network stacks.
-    pub(crate) fn draw_packet_delay(&mut self) -> Duration {
+    /// Samples the time that a packet spends in the network stacks.
+    pub(crate) fn sample_packet_delay(&mut self) -> Duration {
         (self.paths.stack_delay)()
     }
 
-    /// The path of the file that names the nodes.
+    /// Returns the path of the simulated `/etc/hosts`.
     pub(crate) fn hosts_file(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.hosts.as_raw_fd())
     }
 
-    /// When something happens next.
+    /// Returns the time of the next event.
     pub(crate) fn next(&self) -> Option<Time> {
         self.events.first_key_value().map(|((at, _), _)| *at)
     }
@@ -204,76 +207,76 @@ impl Network {
         self.events.insert((at, self.last_event), event);
     }
 
-    /// Whether no program has anything to send or to get.
-    pub(crate) fn is_silent(&self) -> bool {
+    /// Returns whether the network has no connections, pending events or UDP endpoints.
+    pub(crate) fn is_idle(&self) -> bool {
         self.connections.is_empty() && self.events.is_empty() && self.peers.is_empty()
     }
 
-    /// Takes what programs have written, and hands over what has arrived by now.
-    pub(crate) fn exchange(&mut self, now: Time, find: Find<'_>) -> io::Result<Exchanged> {
-        let mut done = Exchanged::default();
+    /// Collects the data that programs have written, and delivers the data that has arrived by `now`.
+    pub(crate) fn exchange(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<ExchangeEffects> {
+        let mut effects = ExchangeEffects::default();
         for (connection, side) in self.stuck.clone() {
-            self.hand_over(connection, side, now, &mut done);
+            self.deliver(connection, side, now, &mut effects);
         }
-        self.hand_over_datagrams(&mut done);
-        // What is handed over makes room for more of what its sender has written.
+        self.deliver_waiting_datagrams(&mut effects);
+        // Delivering data opens the sender's window, so there may be more to collect.
         loop {
-            self.collect(now, &mut done)?;
-            if !self.happen(now, find, &mut done) {
-                return Ok(done);
+            self.collect(now, &mut effects)?;
+            if !self.process_due_events(now, find, &mut effects) {
+                return Ok(effects);
             }
         }
     }
 
-    /// Lets happen what is due; returns whether there was anything.
-    fn happen(&mut self, now: Time, find: Find<'_>, done: &mut Exchanged) -> bool {
+    /// Processes the events that are due, and returns whether there were any.
+    fn process_due_events(&mut self, now: Time, find: FindSocket<'_>, effects: &mut ExchangeEffects) -> bool {
         let mut any = false;
         while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= now) {
             any = true;
             match entry.remove() {
-                Event::Knock(connection, lost) => self.knock(connection, lost, now),
-                Event::Request(connection, lost) => self.on_request(connection, lost, now),
-                Event::Answer(connection, answer) => self.on_answer(connection, answer, now, find, done),
+                Event::SendSyn(connection, retries) => self.send_syn(connection, retries, now),
+                Event::SynArrives(connection, retries) => self.on_syn(connection, retries, now),
+                Event::SynReply(connection, reply) => self.on_syn_reply(connection, reply, now, find, effects),
                 Event::Arrival(connection, side, segment) => {
                     if let Some(found) = self.connections.get_mut(&connection) {
                         found.sides[side].arrived.push_back(segment);
-                        self.hand_over(connection, side, now, done);
+                        self.deliver(connection, side, now, effects);
                     }
                 }
-                Event::Datagram(datagram) => self.on_datagram(datagram, done),
+                Event::Datagram(datagram) => self.on_datagram(datagram, effects),
                 Event::Retry(connection, side) => self.transmit(connection, side, None, now),
-                Event::Reset(connection, side) => self.break_off(connection, side, find, done),
+                Event::Reset(connection, side) => self.reset(connection, side, find, effects),
             }
         }
-        done.any |= any;
+        effects.any |= any;
         any
     }
 
-    /// Reads what programs have written.
-    fn collect(&mut self, now: Time, done: &mut Exchanged) -> io::Result<()> {
+    /// Reads and sends the data that programs have written.
+    fn collect(&mut self, now: Time, effects: &mut ExchangeEffects) -> io::Result<()> {
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
         loop {
-            let mut ready = Vec::with_capacity(MAX_ENDS);
-            rustix::io::retry_on_intr(|| epoll::wait(&self.ends, spare_capacity(&mut ready), Some(&at_once)))?;
-            let (is_all, before) = (ready.len() < MAX_ENDS, self.last_event);
+            let mut ready = Vec::with_capacity(MAX_EPOLL_EVENTS);
+            rustix::io::retry_on_intr(|| epoll::wait(&self.epoll, spare_capacity(&mut ready), Some(&at_once)))?;
+            let (is_all, before) = (ready.len() < MAX_EPOLL_EVENTS, self.last_event);
             let mut ready: Vec<_> = ready.into_iter().map(|event| event.data.u64()).collect();
             ready.sort_unstable();
             for which in ready {
                 if which & IS_DATAGRAM == 0 {
-                    self.read(which >> 1, usize::from(which & 1 == 1), now, done);
+                    self.read(which >> 1, usize::from(which & 1 == 1), now, effects);
                 } else {
-                    self.read_datagrams(which & !IS_DATAGRAM, now, done);
+                    self.read_datagrams(which & !IS_DATAGRAM, now, effects);
                 }
             }
-            // Those that have to wait with what they send are ready all the time.
+            // Sockets with a full window stay readable, so stop once a pass makes no progress.
             if is_all || self.last_event == before {
                 return Ok(());
             }
         }
     }
 
-    /// Remembers data that one node has sent to another.
-    fn note(&mut self, [from, to]: [usize; 2], port: u16, bytes: usize, sent: Time, arrives: Option<Time>) {
+    /// Records a transfer between two different nodes.
+    fn record_transfer(&mut self, [from, to]: [usize; 2], port: u16, bytes: usize, sent: Time, arrives: Option<Time>) {
         if from == to || bytes == 0 || self.transfers.len() >= MAX_TRANSFERS {
             return;
         }
@@ -285,12 +288,12 @@ impl Network {
         self.transfers.push(Transfer { from, to, port, bytes, sent, fate });
     }
 
-    /// What nodes have sent each other since this was last asked.
+    /// Returns the transfers recorded since the previous call.
     pub(crate) fn take_transfers(&mut self) -> Vec<Transfer> {
         std::mem::take(&mut self.transfers)
     }
 
-    /// Sends a segment from one side to the other, or again what was lost.
+    /// Sends `segment` from one side of a connection to the other, or retransmits if it is `None`.
     fn transmit(&mut self, connection: ConnectionId, from: usize, segment: Option<Segment>, now: Time) {
         let Some(found) = self.connections.get_mut(&connection) else { return };
         let (here, there) = (found.sides[from].node, found.sides[1 - from].node);
@@ -303,24 +306,24 @@ impl Network {
         let port = found.sides[SERVER].address.port();
         for step in steps {
             match step {
-                Step::Arrives(at, segment) => {
-                    self.note([here, there], port, segment.length(), now, Some(at));
+                StreamEvent::Arrives(at, segment) => {
+                    self.record_transfer([here, there], port, segment.length(), now, Some(at));
                     self.schedule(at, Event::Arrival(connection, 1 - from, segment));
                 }
-                Step::Lost(bytes) => self.note([here, there], port, bytes, now, None),
-                Step::Retry(at) => self.schedule(at, Event::Retry(connection, from)),
-                Step::GiveUp => self.schedule(now, Event::Reset(connection, from)),
+                StreamEvent::Lost(bytes) => self.record_transfer([here, there], port, bytes, now, None),
+                StreamEvent::Retry(at) => self.schedule(at, Event::Retry(connection, from)),
+                StreamEvent::GiveUp => self.schedule(now, Event::Reset(connection, from)),
             }
         }
     }
 }
 
-/// A Unix socket.
+/// Creates a Unix socket.
 fn local_socket(kind: SocketType, flags: SocketFlags) -> rustix::io::Result<OwnedFd> {
     socket_with(AddressFamily::UNIX, kind, flags, None)
 }
 
-/// Lets the kernel choose a name for a Unix socket.
+/// Binds a Unix socket to a name chosen by the kernel, and returns that name.
 fn name(socket: &OwnedFd) -> rustix::io::Result<SocketAddrUnix> {
     bind(socket, &SocketAddrUnix::new_unnamed())?;
     SocketAddrUnix::try_from(getsockname(socket)?)

@@ -1,10 +1,9 @@
-//! Runs one thread at a time, over all nodes; time passes only when no thread is ready.
+//! The tracer's main loop. It runs one thread at a time across all nodes, and time passes only when no thread is ready.
 //!
-//! A thread runs until it stops at a call that might block; the next one is chosen at random from the seed. When none
-//! is ready and nothing that a thread waits for has happened, the run is quiescent: the tracer's caller advances the
-//! clock.
+//! A thread runs until it stops at a system call that might block. The next thread is then picked at random, based on
+//! the seed. When no thread is ready and none can be woken, the run is quiescent and the caller advances the clock.
 
-#![expect(clippy::cast_possible_truncation, reason = "of a register, the kernel too reads the half that it needs")]
+#![expect(clippy::cast_possible_truncation, reason = "the kernel also truncates system call arguments to their C type")]
 
 mod budget;
 mod classes;
@@ -16,11 +15,13 @@ mod elf;
 mod events;
 mod filter;
 mod futex;
+mod memory;
 mod nodes;
-mod numbers;
 mod pace;
 mod paths;
+mod pids;
 mod process;
+mod program;
 mod random_device;
 mod random_instructions;
 mod reads;
@@ -34,6 +35,7 @@ mod switches;
 mod system;
 mod timerfds;
 mod timers;
+mod vdso;
 mod waits;
 mod work;
 
@@ -49,96 +51,99 @@ use libc::pid_t;
 use rand::{RngExt as _, SeedableRng as _};
 
 use crate::kernel::clocks::Clocks;
-use crate::kernel::descriptors::News;
+use crate::kernel::descriptors::WakeReason;
 use crate::kernel::futexes::Futexes;
 use crate::kernel::schedule::Schedule;
 use crate::kernel::timers::Timers;
 use crate::network::Network;
 use cores::Core;
 use disks::Disk;
-use elf::Derived;
+use elf::FileCache;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use pace::CallPace;
-use process::{Due, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting};
+use process::{Deadline, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
+use program::RandomSites;
 use random_device::Device;
-use random_instructions::Places;
-use stalls::Deviations;
+use stalls::Nondeterminism;
 use switches::Switches;
 use system::{Ticks, Until};
 use work::Work;
 
-/// The interval at which a running thread is checked.
+/// How often the tracer checks on a running thread that has not stopped, in milliseconds of real time.
 const TICK_MS: i64 = 20;
 
-/// After so many yields of a node at one instant, its threads that wait for descriptors get their turn.
-const PATIENT_YIELDS: u32 = 64;
+/// After a node's threads have yielded this many times at one instant, blocked threads are rechecked so that they do
+/// not starve.
+const YIELDS_BEFORE_RECHECK: u32 = 64;
 
-/// The state of a node's host, which outlives its processes.
+/// The state of a node's simulated machine, which outlives the node's processes.
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 struct NodeState {
     paused: bool,
-    /// Whether its program is still starting up: see [`Tracer::end_start_up`].
+    /// Whether the node's program is still starting up. See [`Tracer::end_start_up`].
     is_starting: bool,
-    /// What has happened since its waiting threads were last rechecked.
-    news: News,
-    /// Whether it has run since its output was last read.
+    /// What has happened since the node's blocked threads were last rechecked.
+    wake_reason: WakeReason,
+    /// Whether the node has run since its output was last read.
     wrote: bool,
-    /// Whether a signal may have become pending since then.
-    signalled: bool,
-    /// Whether the kernel may signal it that a descriptor is ready.
+    /// Whether a signal may have become pending since the last recheck.
+    signaled: bool,
+    /// Whether the node has used `F_SETOWN`, so that the kernel may signal it when a file descriptor becomes ready.
     owns_descriptors: bool,
-    /// What it asked for that does not exist here.
+    /// An unsupported kernel feature that the node tried to use.
     missed: Option<&'static str>,
-    /// Whether it has made a `signalfd`.
+    /// Whether the node has created a `signalfd`.
     reads_signals: bool,
-    /// Its processes that have not been reaped.
+    /// The node's processes that have not been reaped.
     processes: Vec<ProcessId>,
-    /// The program itself.
+    /// The process that the caller started.
     root: Option<ProcessId>,
     next_pid: pid_t,
     rng: ChaCha8Rng,
-    /// The files that are its stdin, and its stdout and stderr, by their device and number.
+    /// The device and inode numbers of the node's stdin.
     input: Option<(u64, u64)>,
+    /// The device and inode numbers of the node's stdout and stderr.
     outputs: Vec<(u64, u64)>,
-    /// How often its threads have stopped since all threads last waited, and how many steps of time had to pass for
-    /// them.
+    /// The number of ptrace stops since the run was last quiescent or the node was last preempted.
     stops: u32,
+    /// How much the node has been preempted since the run was last quiescent. Too much aborts the run.
     busy_steps: u32,
-    /// How often they have yielded since its waiting threads were last looked at.
+    /// The number of `sched_yield` calls since the node's blocked threads were last rechecked.
     yields: u32,
-    /// Threads that would be ready if it were not paused.
+    /// Threads that would be ready if the node were not paused.
     held: Vec<ThreadId>,
-    /// Its files, if it may lose power.
+    /// The node's disk, if power failures are simulated.
     disk: Option<Disk>,
 }
 
-/// The clocks of two machines are never the same to the nanosecond: programs that draw random numbers from the time of
-/// day, such as `etcd`, would all draw the same. Microseconds show nothing of it.
+/// The upper bound of each node's random wall-clock offset, in nanoseconds. Without an offset, programs that seed a
+/// random generator from the time of day, such as `etcd`, would generate the same numbers on every node. The offset is
+/// too small to show at microsecond resolution.
 const MAX_CLOCK_ERROR_NS: u64 = 1_000;
 
-/// Virtual process numbers start at or above this one, by the seed: some programs, such as Java, name files after their
-/// number, and these must not collide with those of other nodes and of concurrent runs.
+/// The lowest virtual PID. The seed adds an offset because some programs, such as Java, name files after their PID, and
+/// those names must not collide across nodes or concurrent runs.
 const FIRST_PID: pid_t = 1_000;
-const DRAWN_PIDS: pid_t = 100_000;
-/// The distance between the first numbers of two nodes.
-const PIDS_OF_A_NODE: pid_t = 40;
+const PID_SLOTS: pid_t = 100_000;
+/// The gap between the first PIDs of consecutive nodes.
+const PIDS_PER_NODE: pid_t = 40;
 
 impl NodeState {
-    fn new(seed: u64, node: usize, drawn: pid_t) -> Self {
+    fn new(seed: u64, node: usize, first_slot: pid_t) -> Self {
         let rng = stream(seed, Purpose::Bytes, node);
-        let before = pid_t::try_from(node).unwrap_or_default().saturating_add(drawn);
+        let slot = pid_t::try_from(node).expect("a run has few nodes") + first_slot;
         Self {
             paused: false,
             is_starting: true,
-            news: News::Nothing,
+            wake_reason: WakeReason::Nothing,
             wrote: false,
-            signalled: false,
+            signaled: false,
             owns_descriptors: false,
             missed: None,
             reads_signals: false,
             processes: Vec::new(),
             root: None,
-            next_pid: FIRST_PID.saturating_add(before.saturating_mul(PIDS_OF_A_NODE)),
+            next_pid: FIRST_PID + slot * PIDS_PER_NODE,
             rng,
             input: None,
             outputs: Vec::new(),
@@ -151,7 +156,8 @@ impl NodeState {
     }
 }
 
-/// Programs in virtual time. All are killed when it is dropped, and by the kernel if it never is.
+/// Runs programs in virtual time. Dropping the tracer kills all tracees; if the tracer exits without being dropped, the
+/// kernel kills them.
 pub struct Tracer {
     seed: u64,
     now: Time,
@@ -164,30 +170,30 @@ pub struct Tracer {
     timers: Timers,
     futexes: Futexes,
     untracked: BTreeSet<ThreadId>,
-    /// New threads that have stopped before the event of the thread that started them.
+    /// New threads whose first stop was reported before their parent's clone event.
     early: HashSet<pid_t>,
-    /// Programs that have ended by themselves, by their nodes.
+    /// The nodes whose programs have exited without being killed by the caller.
     ended: Vec<usize>,
-    deviations: Deviations,
+    nondeterminism: Nondeterminism,
     names: Vec<String>,
     network: Network,
-    /// Whether time has passed although a thread was ready.
+    /// Whether time was advanced while a thread was still ready.
     preempted: bool,
     switches: Switches,
     /// `None` if system calls take no time.
     pace: Option<CallPace>,
     /// See [`Tracer::work`].
     work: u64,
-    devices: Derived<Option<Device>>,
-    random_instructions: Derived<Places>,
+    devices: FileCache<Option<Device>>,
+    random_instructions: FileCache<RandomSites>,
     _ticks: Ticks,
-    /// This thread and all programs run on one core.
+    /// Pins this thread and all tracees to one core.
     _core: Core,
-    /// Whether this thread had blocked `SIGCHLD`, which every stop of a program would raise.
+    /// Whether this thread already blocked `SIGCHLD` before the tracer did. Every ptrace stop raises that signal.
     was_sigchld_blocked: bool,
 }
 
-/// What random numbers are drawn for.
+/// Identifies one of the independent random streams derived from the seed.
 #[derive(Debug, Clone, Copy)]
 enum Purpose {
     Order,
@@ -198,7 +204,8 @@ enum Purpose {
     Disks,
 }
 
-/// The random numbers for a purpose and a node. They have a key of their own, since the host draws from the same seed.
+/// Returns the random stream for a purpose and a node. The key includes the purpose, so the stream is also independent
+/// of the generators that the caller derives from the same seed.
 fn stream(seed: u64, purpose: Purpose, node: usize) -> ChaCha8Rng {
     let mut key = [purpose as u8; 32];
     key[..8].copy_from_slice(&seed.to_le_bytes());
@@ -207,7 +214,7 @@ fn stream(seed: u64, purpose: Purpose, node: usize) -> ChaCha8Rng {
     rng
 }
 
-/// The clocks of so many nodes.
+/// Creates the nodes' clocks, each with a small random wall-clock offset.
 fn clocks(nodes: usize, seed: u64) -> Clocks {
     let mut clocks = Clocks::new(nodes);
     for node in 0..nodes {
@@ -218,19 +225,19 @@ fn clocks(nodes: usize, seed: u64) -> Clocks {
 }
 
 impl Tracer {
-    /// Nodes of these names, none of them started yet. Several threads of a process may have a tracer each, which stays
-    /// on its thread.
+    /// Creates a tracer for the named nodes, without starting any of them. Each thread of a process may have its own
+    /// tracer, but a tracer must stay on the thread that created it.
     ///
     /// # Errors
     ///
-    /// When the system refuses a timer.
+    /// Fails if the system cannot create the tracer's timer or sockets.
     pub fn new(names: Vec<String>, seed: u64) -> io::Result<Self> {
         let mut rng = stream(seed, Purpose::Order, 0);
-        let drawn = rng.random_range(0..DRAWN_PIDS);
+        let first_slot = rng.random_range(0..PID_SLOTS);
         Ok(Self {
             seed,
             now: Time::ZERO,
-            nodes: (0..names.len()).map(|node| NodeState::new(seed, node, drawn)).collect(),
+            nodes: (0..names.len()).map(|node| NodeState::new(seed, node, first_slot)).collect(),
             processes: Vec::new(),
             threads: Vec::new(),
             by_tid: HashMap::new(),
@@ -241,47 +248,48 @@ impl Tracer {
             untracked: BTreeSet::new(),
             early: HashSet::new(),
             ended: Vec::new(),
-            deviations: Deviations::default(),
+            nondeterminism: Nondeterminism::default(),
             network: Network::new(&names, &mut stream(seed, Purpose::Ports, 0))?,
             names,
             preempted: false,
             switches: Switches::new(seed),
             pace: None,
             work: 0,
-            devices: Derived::new(),
-            random_instructions: Derived::new(),
+            devices: FileCache::new(),
+            random_instructions: FileCache::new(),
             _ticks: Ticks::every_ms(TICK_MS)?,
             _core: Core::take(),
             was_sigchld_blocked: system::block_signal(libc::SIGCHLD, true),
         })
     }
 
-    /// The time, from the start of the run. Only [`Tracer::advance_to`] moves it, and threads that compute without an
-    /// end.
+    /// Returns the virtual time since the start of the run. It advances only through [`Tracer::advance_to`] and when a
+    /// busy thread is preempted.
     #[must_use]
     pub fn now(&self) -> Time {
         self.now
     }
 
-    /// Advances the clock to this time, unless it is later already. What is due then happens in [`Tracer::wake_due`].
+    /// Advances the clock to `time`, unless it is already later. Call [`Tracer::wake_due`] to process the events that
+    /// are then due.
     pub fn advance_to(&mut self, time: Time) {
         self.now = self.now.max(time);
     }
 
-    /// Runs all that can run, until every thread waits. It ends early after a thread had to be interrupted: time has
-    /// passed then, and [`Tracer::is_anyone_ready`].
+    /// Runs threads until all of them are blocked. Returns early if a busy thread had to be preempted; in that case
+    /// time has advanced and [`Tracer::is_anyone_ready`] is true.
     ///
     /// # Errors
     ///
-    /// The run makes no progress, or the system has failed.
+    /// Fails if the run makes no progress or a system call of the tracer fails.
     pub fn run(&mut self) -> io::Result<()> {
         self.preempted = false;
         loop {
             while let Some(thread) = self.next_ready() {
                 self.run_thread(thread)?;
-                // A thread that never waits may be waiting for one that its last calls have woken.
+                // A thread that never blocks may be spinning on another thread that it has just made runnable.
                 let node = &mut self.nodes[self.threads[thread].node];
-                if self.preempted || node.yields >= PATIENT_YIELDS {
+                if self.preempted || node.yields >= YIELDS_BEFORE_RECHECK {
                     node.yields = 0;
                     self.recheck()?;
                 }
@@ -289,7 +297,7 @@ impl Tracer {
                     return Ok(());
                 }
             }
-            // A thread that waited for room in a socket runs before others.
+            // A thread that was blocked on a full socket buffer runs before the others.
             if self.exchange()? && (self.await_untracked()? || self.is_anyone_ready()) {
                 continue;
             }
@@ -302,11 +310,11 @@ impl Tracer {
         }
     }
 
-    /// A ready thread, chosen at random from the seed.
+    /// Picks a ready thread at random, setting aside the threads of paused nodes.
     fn next_ready(&mut self) -> Option<ThreadId> {
         loop {
-            let thread = self.schedule.draw()?;
-            let Thread { state: State::Ready(_), node, .. } = self.threads[thread] else { continue };
+            let thread = self.schedule.pick()?;
+            let Thread { state: ThreadState::Ready(_), node, .. } = self.threads[thread] else { continue };
             if self.nodes[node].paused {
                 self.nodes[node].held.push(thread);
             } else {
@@ -315,22 +323,23 @@ impl Tracer {
         }
     }
 
-    /// Whether a thread is ready.
+    /// Returns whether any thread is ready to run.
     #[must_use]
     pub fn is_anyone_ready(&self) -> bool {
         self.schedule.is_anyone_ready()
     }
 
     fn run_thread(&mut self, thread: ThreadId) -> io::Result<()> {
-        let State::Ready(mut resume) = std::mem::replace(&mut self.threads[thread].state, State::Running) else {
-            return Ok(());
+        let ThreadState::Ready(mut resume) = std::mem::replace(&mut self.threads[thread].state, ThreadState::Running)
+        else {
+            unreachable!("`next_ready` returns only ready threads");
         };
         let state = &mut self.nodes[self.threads[thread].node];
-        state.news.add(News::Activity);
+        state.wake_reason.add(WakeReason::Activity);
         state.wrote = true;
         self.count_work(Work::Turn);
-        self.show_time(self.threads[thread].process)?;
-        self.draw_switch(self.threads[thread].process);
+        self.update_time_table(self.threads[thread].process)?;
+        self.maybe_set_breakpoint(self.threads[thread].process);
         loop {
             self.resume(thread, resume)?;
             let Some(status) = self.wait_for(thread)? else { return Ok(()) };
@@ -345,12 +354,12 @@ impl Tracer {
         }
     }
 
-    /// Resumes a stopped thread. If it has been killed, its end will be reported later.
+    /// Resumes a stopped thread. If the thread has been killed, a later wait reports its exit.
     fn resume(&self, thread: ThreadId, resume: Resume) -> io::Result<()> {
         let Thread { tid, at_exit, entered, delay, .. } = self.threads[thread];
         let until = if at_exit.is_some() || delay.is_some() { Until::CallEnd } else { Until::NextEvent };
         let resumed = match resume {
-            Resume::On => system::resume(tid, until, 0),
+            Resume::Continue => system::resume(tid, until, 0),
             Resume::Signal(signal) => system::resume(tid, until, signal),
             Resume::Return(value) => {
                 entered.map_or(Ok(()), |call| call.skip(tid, value)).and_then(|()| system::resume(tid, until, 0))
@@ -359,54 +368,58 @@ impl Tracer {
         resumed.or_else(ignore_no_such_thread)
     }
 
-    /// Makes a thread ready; returns what it waited for.
+    /// Makes a thread ready. Returns the call in which it was parked, if any.
     fn make_ready(&mut self, thread: ThreadId, resume: Resume) -> Option<Parked> {
         self.stop_waiting(thread);
         self.schedule.add([thread]);
-        match std::mem::replace(&mut self.threads[thread].state, State::Ready(resume)) {
-            State::Parked(parked) => Some(parked),
-            State::Ready(_) | State::Running | State::InVfork | State::Untracked | State::Gone => None,
+        match std::mem::replace(&mut self.threads[thread].state, ThreadState::Ready(resume)) {
+            ThreadState::Parked(parked) => Some(parked),
+            ThreadState::Ready(_)
+            | ThreadState::Running
+            | ThreadState::InVfork
+            | ThreadState::Untracked
+            | ThreadState::Gone => None,
         }
     }
 
-    /// Parks a thread.
+    /// Keeps a thread stopped until its wait ends or times out.
     fn park(&mut self, thread: ThreadId, parked: Parked) {
-        if let Some(Due { at, .. }) = parked.due {
+        if let Some(Deadline { at, .. }) = parked.due {
             self.schedule.wait(thread, at);
         }
         if let Waiting::Futex(waiter) = parked.waiting {
             self.futexes.wait(waiter);
         }
-        self.threads[thread].state = State::Parked(parked);
+        self.threads[thread].state = ThreadState::Parked(parked);
     }
 
-    /// A thread is about to wait no longer.
+    /// Removes a thread from the deadline queue and from any futex queue.
     fn stop_waiting(&mut self, thread: ThreadId) {
-        self.forget_due(thread);
-        if let State::Parked(Parked { waiting: Waiting::Futex(_), .. }) = self.threads[thread].state {
+        self.cancel_deadline(thread);
+        if let ThreadState::Parked(Parked { waiting: Waiting::Futex(_), .. }) = self.threads[thread].state {
             self.futexes.forget(thread);
         }
     }
 
-    /// The time-out of a thread is about to change, or to end.
-    fn forget_due(&mut self, thread: ThreadId) {
-        if let State::Parked(Parked { due: Some(due), .. }) = &self.threads[thread].state {
+    /// Removes a parked thread's deadline from the schedule.
+    fn cancel_deadline(&mut self, thread: ThreadId) {
+        if let ThreadState::Parked(Parked { due: Some(due), .. }) = &self.threads[thread].state {
             self.schedule.forget(thread, due.at);
         }
     }
 
-    /// The deadline at which a node's clock shows a time.
-    fn due(&self, node: usize, node_time: Time) -> Due {
+    /// Returns the deadline for a wait until the node's clock reads `node_time`.
+    fn due(&self, node: usize, node_time: Time) -> Deadline {
         self.clocks.due(node, node_time)
     }
 
-    /// What a node's clock shows.
+    /// Returns the current time on a node's local clock.
     fn node_time(&self, node: usize) -> Time {
         self.clocks.time(node, self.now)
     }
 
-    /// When the next segment arrives, the next delayed call returns, or the next timer or time-out of a node that is
-    /// not paused is due.
+    /// Returns the time of the next event: a network event, the end of a system call's delay, or a timer or timeout on
+    /// a node that is not paused.
     #[must_use]
     pub fn next_due(&self) -> Option<Time> {
         let paused = |node: usize| self.nodes[node].paused;
@@ -415,11 +428,12 @@ impl Tracer {
         dues.into_iter().chain(timers).chain(self.network.next()).chain(self.schedule.next_release()).min()
     }
 
-    /// Hands over the segments that are due, and if there are none ends delays and expires timers and time-outs.
+    /// Delivers the network traffic that is due. If there is none, ends the delays and fires the timers and timeouts
+    /// that are due.
     ///
     /// # Errors
     ///
-    /// The system has failed.
+    /// Fails if a system call of the tracer fails.
     pub fn wake_due(&mut self) -> io::Result<()> {
         if self.exchange()? {
             return Ok(());
@@ -434,23 +448,24 @@ impl Tracer {
         Ok(())
     }
 
-    /// Recomputes the deadlines of a node after a change of its clock or its lag.
+    /// Recomputes a node's deadlines after its clock or lag has changed.
     fn reschedule(&mut self, node: usize) {
         self.timers.reschedule(node, &self.clocks);
         for thread in self.threads_of(node) {
-            self.forget_due(thread);
-            let State::Parked(Parked { due: Some(Due { node_time, .. }), .. }) = self.threads[thread].state else {
+            self.cancel_deadline(thread);
+            let ThreadState::Parked(Parked { due: Some(Deadline { node_time, .. }), .. }) = self.threads[thread].state
+            else {
                 continue;
             };
             let due = self.due(node, node_time);
-            if let State::Parked(parked) = &mut self.threads[thread].state {
+            if let ThreadState::Parked(parked) = &mut self.threads[thread].state {
                 parked.due = Some(due);
             }
             self.schedule.wait(thread, due.at);
         }
     }
 
-    /// The threads of a node, in the order in which they were started.
+    /// Returns a node's live threads, grouped by process and in order of creation.
     fn threads_of(&self, node: usize) -> Vec<ThreadId> {
         let living =
             self.nodes[node].processes.iter().filter(|process| self.processes[**process].state == ProcessState::Alive);
@@ -475,7 +490,7 @@ impl std::fmt::Debug for Tracer {
     }
 }
 
-/// Ignores that a thread has been killed meanwhile: its end will be reported later.
+/// Ignores `ESRCH`, which means that the thread has been killed. A later wait reports its exit.
 fn ignore_no_such_thread(error: io::Error) -> io::Result<()> {
     if error.raw_os_error() == Some(libc::ESRCH) { Ok(()) } else { Err(error) }
 }

@@ -1,81 +1,81 @@
-//! The clocks of all nodes: what they show, and when a thread that waits for a time goes on.
+//! The nodes' clocks, and the conversion of local deadlines to the times at which threads wake up.
 
 use crate::clock::{Clock, EPOCH_US};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// What monotonic clocks show at the start of a run: some programs use zero for "never".
+/// The initial value of the monotonic clocks. It is nonzero because some programs use zero to mean "never".
 const UPTIME: Duration = Duration::from_secs(1_000);
 
-/// A wait shorter than this ends at most this late: it is the timer slack of Linux, and the processor stays awake.
-/// With one processor, Go waits twice for 20 µs before it handles a message.
+/// Linux's default timer slack. A shorter wait ends at most this late, because the CPU does not go to sleep. This
+/// matters for Go, which on a single CPU sleeps twice for 20 µs before it handles a message.
 const TIMER_SLACK: Duration = Duration::from_micros(50);
 
-/// A deadline, on the clock of a node and in the time of the run.
+/// A deadline, both in the node's local time (`node_time`) and in the run's true time (`at`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Due {
+pub(crate) struct Deadline {
     pub(crate) node_time: Time,
     pub(crate) at: Time,
 }
 
-/// The clocks of a node.
 #[derive(Debug, Clone, Copy)]
 struct NodeClocks {
     clock: Clock,
-    /// How far its wall clock was set forward.
+    /// How far the wall clock has been set forward.
     ahead: Duration,
-    /// How late its timers fire, because the node is slow and because of the simulated delay of wake-ups.
+    /// How late timers fire because of an injected slowdown.
     lag: Duration,
-    waking: Duration,
+    /// How late timers fire because of simulated wake-up latency.
+    wake_latency: Duration,
 }
 
 /// The clocks of all nodes.
 pub(crate) struct Clocks {
     nodes: Vec<NodeClocks>,
-    /// When a node does what it would do at some time.
+    /// Maps a node and a wake-up time to the time at which the wake-up happens, after any stall of the node's machine.
     stalled: Box<dyn Fn(usize, Time) -> Time>,
 }
 
 impl Clocks {
-    /// Those of this many nodes, all accurate.
+    /// Creates accurate clocks for `nodes` nodes.
     pub(crate) fn new(nodes: usize) -> Self {
         let zero = Duration::ZERO;
-        let accurate = NodeClocks { clock: Clock::ACCURATE, ahead: zero, lag: zero, waking: zero };
+        let accurate = NodeClocks { clock: Clock::ACCURATE, ahead: zero, lag: zero, wake_latency: zero };
         Self { nodes: vec![accurate; nodes], stalled: Box::new(|_, at| at) }
     }
 
-    /// What the clock of a node shows, from the start of the run.
+    /// Returns a node's local time, measured from the start of the run.
     pub(crate) fn time(&self, node: usize, now: Time) -> Time {
         self.nodes[node].clock.at(now)
     }
 
-    /// When a thread goes on that waits from `now` until the clock of its node shows a time.
-    pub(crate) fn due_from(&self, node: usize, now: Time, node_time: Time) -> Due {
-        let waking = self.nodes[node].waking;
+    /// Like [`Clocks::due`], for a wait that starts at `now`. Short waits get less wake-up latency.
+    pub(crate) fn due_from(&self, node: usize, now: Time, node_time: Time) -> Deadline {
+        let wake_latency = self.nodes[node].wake_latency;
         let is_short = node_time.since(self.time(node, now)) < TIMER_SLACK;
-        self.due_after(node, node_time, if is_short { waking.min(TIMER_SLACK) } else { waking })
+        self.due_after(node, node_time, if is_short { wake_latency.min(TIMER_SLACK) } else { wake_latency })
     }
 
-    /// When a thread goes on that waits until the clock of its node shows a time.
-    pub(crate) fn due(&self, node: usize, node_time: Time) -> Due {
-        self.due_after(node, node_time, self.nodes[node].waking)
+    /// Returns the deadline for a wait until the node's clock reads `node_time`.
+    pub(crate) fn due(&self, node: usize, node_time: Time) -> Deadline {
+        self.due_after(node, node_time, self.nodes[node].wake_latency)
     }
 
-    fn due_after(&self, node: usize, node_time: Time, waking: Duration) -> Due {
+    fn due_after(&self, node: usize, node_time: Time, wake_latency: Duration) -> Deadline {
         let NodeClocks { clock, lag, .. } = self.nodes[node];
-        Due { node_time, at: (self.stalled)(node, clock.when(node_time) + lag + waking) }
+        Deadline { node_time, at: (self.stalled)(node, clock.when(node_time) + lag + wake_latency) }
     }
 
-    /// Nanoseconds on the clock of a node that counts from its start.
+    /// Returns the node's `CLOCK_MONOTONIC` in nanoseconds.
     pub(crate) fn monotonic_ns(&self, node: usize, now: Time) -> u64 {
         (self.time(node, now) + UPTIME).as_nanos()
     }
 
-    /// Nanoseconds since 1970 on the clock of a node.
+    /// Returns the node's `CLOCK_REALTIME` in nanoseconds since the Unix epoch.
     pub(crate) fn real_ns(&self, node: usize, now: Time) -> u64 {
         EPOCH_US * 1_000 + (self.time(node, now) + self.nodes[node].ahead).as_nanos()
     }
 
-    /// What a node's clock of this number shows, in nanoseconds; `None` if it is none that shows the time.
+    /// Reads the node's clock with the ID `clock`, in nanoseconds. Returns `None` for CPU-time clocks and unknown IDs.
     pub(crate) fn reading(&self, node: usize, now: Time, clock: i32) -> Option<u64> {
         match clock {
             libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_REALTIME_ALARM | libc::CLOCK_TAI => {
@@ -90,23 +90,23 @@ impl Clocks {
         }
     }
 
-    /// Changes the rate of a node's clocks by this many millionths, and sets its time of day forward.
+    /// Sets a node's clock drift in parts per million, and moves its wall clock forward by `ahead`.
     pub(crate) fn skew(&mut self, node: usize, now: Time, faster_ppm: i32, ahead: Duration) {
         self.nodes[node].clock.run(now, faster_ppm);
         self.nodes[node].ahead += ahead;
     }
 
-    /// How late the threads of a slow node go on.
+    /// Sets the delay that an injected slowdown adds to each of the node's wake-ups.
     pub(crate) fn slow(&mut self, node: usize, lag: Duration) {
         self.nodes[node].lag = lag;
     }
 
-    /// How late they go on for other reasons.
-    pub(crate) fn set_waking(&mut self, node: usize, waking: Duration) {
-        self.nodes[node].waking = waking;
+    /// Sets the node's normal wake-up latency.
+    pub(crate) fn set_waking(&mut self, node: usize, wake_latency: Duration) {
+        self.nodes[node].wake_latency = wake_latency;
     }
 
-    /// Makes what a node would do at some time happen at another.
+    /// Sets the function that postpones wake-ups while a node's machine is stalled.
     pub(crate) fn set_stalls(&mut self, stalled: impl Fn(usize, Time) -> Time + 'static) {
         self.stalled = Box::new(stalled);
     }
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_of_day_jumps_and_the_time_since_the_start_does_not() {
+    fn a_wall_clock_jump_does_not_affect_the_monotonic_clock() {
         let (now, second) = (Time::from_millis(5_000), Duration::from_secs(1));
         let mut clocks = Clocks::new(2);
         let before = (clocks.real_ns(1, now), clocks.monotonic_ns(1, now));
@@ -130,18 +130,18 @@ mod tests {
     }
 
     #[test]
-    fn a_short_wait_is_late_by_the_timer_slack_at_most() {
-        let (now, waking) = (Time::from_millis(7), Duration::from_millis(1));
+    fn a_short_wait_is_late_by_at_most_the_timer_slack() {
+        let (now, wake_latency) = (Time::from_millis(7), Duration::from_millis(1));
         let mut clocks = Clocks::new(1);
-        clocks.set_waking(0, waking);
-        for (wait, late) in [(TIMER_SLACK / 2, TIMER_SLACK), (TIMER_SLACK, waking)] {
+        clocks.set_waking(0, wake_latency);
+        for (wait, late) in [(TIMER_SLACK / 2, TIMER_SLACK), (TIMER_SLACK, wake_latency)] {
             assert_eq!(clocks.due_from(0, now, now + wait).at, now + wait + late);
         }
     }
 
     proptest! {
         #[test]
-        fn nobody_goes_on_before_the_clock_shows_the_time(
+        fn no_thread_wakes_before_its_local_deadline(
             faster_ppm in -50_000_i32..50_000, lag in 0..1_000_000_u64, wanted in 0..10_000_000_000_u64,
         ) {
             let mut clocks = Clocks::new(1);

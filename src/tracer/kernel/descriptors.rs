@@ -1,75 +1,75 @@
-//! Calls that wait for descriptors: whether one runs, or waits and until when, and which waits are worth another look.
+//! Decides whether a system call on file descriptors blocks and until when, and which blocked calls need rechecking.
 //!
-//! What pipes and sockets hold is known only to the kernel, so whether one is ready is an argument here.
+//! Only the real kernel knows the contents of pipes and sockets, so the caller passes readiness as an argument.
 
 use gossip_gloomers_runtime::time::Time;
 
-/// What a descriptor is open for, as far as waiting for it is concerned.
+/// The type of a file descriptor, as far as it affects blocking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// A file or a folder, which is always ready.
+pub(crate) enum DescriptorKind {
+    /// A regular file or directory, which is always ready.
     File,
     /// `/dev/random` or `/dev/urandom`.
     Random,
-    /// The node's stdin, which only the host fills.
+    /// The node's stdin, which only the tracer's caller writes to.
     Input,
-    /// A socket, which may have a time-out.
+    /// A socket, which may have a timeout.
     Socket,
     /// A pipe, a timer, or anything else.
     Other,
 }
 
-/// How long a call is willing to wait.
+/// How long a system call may block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Patience {
-    /// Not at all: it has a flag for that, or its descriptor has.
-    None,
-    /// Until this time of its node.
+pub(crate) enum Blocking {
+    /// The call or its file descriptor is nonblocking.
+    Never,
+    /// The call blocks until this local time at the latest.
     Until(Time),
-    Endless,
+    Forever,
 }
 
-/// What a call does.
+/// How a system call on file descriptors proceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    /// It runs, and does not block.
+pub(crate) enum WaitOutcome {
+    /// A file descriptor is ready, so the call runs without blocking.
     Runs,
-    /// It runs, and finds nothing: it may be one of a [loop that polls](super::polling).
+    /// Nothing is ready and the call returns at once. It may be part of a [polling loop](super::polling).
     Polls,
-    /// It waits, for ever or until this time.
+    /// The call blocks, either indefinitely or until the given time.
     Waits(Option<Time>),
 }
 
-/// What a call does at this time of its node.
-pub(crate) fn call(is_ready: bool, patience: Patience, now: Time) -> Outcome {
-    match patience {
-        _ if is_ready => Outcome::Runs,
-        Patience::Until(due) if now < due => Outcome::Waits(Some(due)),
-        Patience::Endless => Outcome::Waits(None),
-        Patience::None | Patience::Until(_) => Outcome::Polls,
+/// Decides how a call proceeds at the local time `now`.
+pub(crate) fn call(is_ready: bool, blocking: Blocking, now: Time) -> WaitOutcome {
+    match blocking {
+        _ if is_ready => WaitOutcome::Runs,
+        Blocking::Until(due) if now < due => WaitOutcome::Waits(Some(due)),
+        Blocking::Forever => WaitOutcome::Waits(None),
+        Blocking::Never | Blocking::Until(_) => WaitOutcome::Polls,
     }
 }
 
-/// What has happened in a node since its waiting threads were last looked at; each includes those before it.
+/// What has happened on a node since its blocked threads were last rechecked. Each variant implies the earlier ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum News {
+pub(crate) enum WakeReason {
     #[default]
     Nothing,
-    /// One of its threads has run, a timer has expired, or the network has brought something.
+    /// A thread has run, a timer has expired, or network traffic has arrived.
     Activity,
-    /// Its host has written to its stdin.
+    /// The tracer's caller has written to the node's stdin.
     Input,
 }
 
-impl News {
-    /// Adds what has happened since.
-    pub(crate) fn add(&mut self, news: Self) {
-        *self = news.max(*self);
+impl WakeReason {
+    /// Merges a new event into this one.
+    pub(crate) fn add(&mut self, wake_reason: Self) {
+        *self = wake_reason.max(*self);
     }
 
-    /// Whether a descriptor that was not ready before may be so now.
-    pub(crate) fn concerns(self, kind: Kind) -> bool {
-        self >= if kind == Kind::Input { Self::Input } else { Self::Activity }
+    /// Returns whether a file descriptor of this kind may have become ready.
+    pub(crate) fn affects(self, kind: DescriptorKind) -> bool {
+        self >= if kind == DescriptorKind::Input { Self::Input } else { Self::Activity }
     }
 }
 
@@ -81,27 +81,32 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_call_waits_only_if_nothing_is_ready_and_its_time_is_not_up(
+        fn a_call_blocks_only_if_nothing_is_ready_and_it_has_not_timed_out(
             is_ready: bool, due in 0..9_u64, now in 0..9_u64,
         ) {
             let [due, now] = [due, now].map(Time::from_nanos);
-            let all = [Patience::None, Patience::Until(due), Patience::Endless];
-            let outcomes = all.map(|patience| call(is_ready, patience, now));
-            let limited = if due > now { Outcome::Waits(Some(due)) } else { Outcome::Polls };
-            let expected = if is_ready { [Outcome::Runs; 3] } else { [Outcome::Polls, limited, Outcome::Waits(None)] };
+            let all = [Blocking::Never, Blocking::Until(due), Blocking::Forever];
+            let outcomes = all.map(|blocking| call(is_ready, blocking, now));
+            let limited = if due > now { WaitOutcome::Waits(Some(due)) } else { WaitOutcome::Polls };
+            let not_ready = [WaitOutcome::Polls, limited, WaitOutcome::Waits(None)];
+            let expected = if is_ready { [WaitOutcome::Runs; 3] } else { not_ready };
             prop_assert_eq!(outcomes, expected);
         }
 
         #[test]
-        fn input_is_not_forgotten_whatever_follows_it(
-            all in prop::collection::vec(prop::sample::select(&[News::Nothing, News::Activity, News::Input][..]), 0..5),
+        fn later_activity_does_not_hide_new_input(
+            all in prop::collection::vec(
+                prop::sample::select(&[WakeReason::Nothing, WakeReason::Activity, WakeReason::Input][..]),
+                0..5,
+            ),
         ) {
-            let mut news = News::default();
+            let mut wake_reason = WakeReason::default();
             for more in &all {
-                news.add(*more);
+                wake_reason.add(*more);
             }
-            prop_assert_eq!(news.concerns(Kind::Input), all.contains(&News::Input));
-            prop_assert_eq!(news.concerns(Kind::Socket), all.iter().any(|news| *news != News::Nothing));
+            prop_assert_eq!(wake_reason.affects(DescriptorKind::Input), all.contains(&WakeReason::Input));
+            let has_activity = all.iter().any(|reason| *reason != WakeReason::Nothing);
+            prop_assert_eq!(wake_reason.affects(DescriptorKind::Socket), has_activity);
         }
     }
 }

@@ -1,13 +1,17 @@
-//! Loops that poll. Computing takes no time, so they would never see what they wait for: after some polls that find
-//! nothing, each further one sleeps.
+//! Backoff for polling loops. Computation takes no virtual time, so a loop that polls would stop the clock forever.
+//! After a number of empty polls, each further poll therefore sleeps.
 
 use gossip_gloomers_runtime::time::Duration;
 
-/// The first of these sleeps, and the longest: they double.
-const SHORTEST: Duration = Duration::from_micros(1);
-const LONGEST: Duration = Duration::from_millis(1);
+/// The number of consecutive empty polls after which each poll takes virtual time.
+pub(crate) const FREE_POLLS: u32 = 16;
+/// The equivalent of [`FREE_POLLS`] for yields and clock reads, which are also common outside of polling loops.
+pub(crate) const FREE_READS: u32 = 100;
+/// The sleep starts at `MIN_SLEEP` and doubles up to `MAX_SLEEP`.
+const MIN_SLEEP: Duration = Duration::from_micros(1);
+const MAX_SLEEP: Duration = Duration::from_millis(1);
 
-/// The polls in a row in which a thread has found nothing.
+/// Tracks a thread's consecutive empty polls.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Polling {
     polls: u32,
@@ -15,11 +19,11 @@ pub(crate) struct Polling {
 }
 
 impl Polling {
-    /// Counts another one; returns how long it sleeps, which it does from poll number `free` on.
-    pub(crate) fn on_nothing(&mut self, free: u32) -> Option<Duration> {
+    /// Records an empty poll. From the `free`th poll on, returns how long the thread must sleep.
+    pub(crate) fn on_empty_poll(&mut self, free: u32) -> Option<Duration> {
         self.polls = self.polls.saturating_add(1);
         (self.polls >= free).then(|| {
-            self.slept = (self.slept * 2).clamp(SHORTEST, LONGEST);
+            self.slept = (self.slept * 2).clamp(MIN_SLEEP, MAX_SLEEP);
             self.slept
         })
     }
@@ -30,9 +34,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loop_sleeps_twice_as_long_each_time_up_to_a_millisecond() {
+    fn the_backoff_doubles_up_to_a_millisecond() {
         let mut polling = Polling::default();
-        let slept: Vec<_> = (0..14).map(|_| polling.on_nothing(3).unwrap_or_default().as_micros()).collect();
+        let slept: Vec<_> = (0..14).map(|_| polling.on_empty_poll(3).unwrap_or_default().as_micros()).collect();
         assert_eq!(slept, [0, 0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
     }
 }

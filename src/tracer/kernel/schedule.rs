@@ -1,4 +1,5 @@
-//! Which thread goes on: one that is ready, drawn from the seed; when there is none, the next whose time is up.
+//! The scheduler's queues. The next thread is picked at random from the ready ones; if none is ready, the earliest
+//! deadline comes next.
 
 use std::collections::BTreeSet;
 
@@ -8,21 +9,21 @@ use rand::RngExt as _;
 use super::ThreadId;
 use gossip_gloomers_runtime::time::Time;
 
-/// The threads that are ready, and those that wait for a time.
+/// The threads that are ready, delayed, or blocked with a deadline.
 pub(crate) struct Schedule {
     ready: Vec<ThreadId>,
-    /// Threads that become ready at a time, whatever happens until then.
+    /// Threads that become ready at a fixed time and cannot be woken earlier.
     delayed: BTreeSet<(Time, ThreadId)>,
-    dues: BTreeSet<(Time, ThreadId)>,
+    deadlines: BTreeSet<(Time, ThreadId)>,
     rng: ChaCha8Rng,
 }
 
 impl Schedule {
     pub(crate) fn new(rng: ChaCha8Rng) -> Self {
-        Self { ready: Vec::new(), delayed: BTreeSet::new(), dues: BTreeSet::new(), rng }
+        Self { ready: Vec::new(), delayed: BTreeSet::new(), deadlines: BTreeSet::new(), rng }
     }
 
-    /// These threads can go on.
+    /// Marks threads as ready.
     pub(crate) fn add(&mut self, threads: impl IntoIterator<Item = ThreadId>) {
         self.ready.extend(threads);
     }
@@ -32,12 +33,12 @@ impl Schedule {
         self.delayed.insert((time, thread));
     }
 
-    /// When the next delayed thread becomes ready.
+    /// Returns when the next delayed thread becomes ready.
     pub(crate) fn next_release(&self) -> Option<Time> {
         self.delayed.first().map(|(time, _)| *time)
     }
 
-    /// Makes the threads ready whose delay has ended.
+    /// Marks the threads whose delay has ended as ready.
     pub(crate) fn release(&mut self, now: Time) {
         while self.next_release().is_some_and(|time| time <= now) {
             self.ready.extend(self.delayed.pop_first().map(|(_, thread)| thread));
@@ -48,8 +49,8 @@ impl Schedule {
         !self.ready.is_empty()
     }
 
-    /// The thread that goes on.
-    pub(crate) fn draw(&mut self) -> Option<ThreadId> {
+    /// Removes and returns a random ready thread.
+    pub(crate) fn pick(&mut self) -> Option<ThreadId> {
         let index = match self.ready.len() {
             0 => return None,
             1 => 0,
@@ -58,24 +59,24 @@ impl Schedule {
         Some(self.ready.swap_remove(index))
     }
 
-    /// A thread waits until a time at most.
+    /// Registers the deadline of a blocked thread.
     pub(crate) fn wait(&mut self, thread: ThreadId, until: Time) {
-        self.dues.insert((until, thread));
+        self.deadlines.insert((until, thread));
     }
 
-    /// It no longer waits until that time.
+    /// Cancels a deadline registered with [`Schedule::wait`].
     pub(crate) fn forget(&mut self, thread: ThreadId, until: Time) {
-        self.dues.remove(&(until, thread));
+        self.deadlines.remove(&(until, thread));
     }
 
-    /// When the time of the next thread is up that `may` go on.
-    pub(crate) fn next(&self, may: impl Fn(ThreadId) -> bool) -> Option<Time> {
-        self.dues.iter().find(|(_, thread)| may(*thread)).map(|(at, _)| *at)
+    /// Returns the earliest deadline among the threads that `can_run` accepts.
+    pub(crate) fn next(&self, can_run: impl Fn(ThreadId) -> bool) -> Option<Time> {
+        self.deadlines.iter().find(|(_, thread)| can_run(*thread)).map(|(at, _)| *at)
     }
 
-    /// The threads whose time is up, who waited for the earliest first.
+    /// Returns the threads whose deadline has passed, earliest first.
     pub(crate) fn due(&self, now: Time) -> Vec<ThreadId> {
-        self.dues.range(..=(now, ThreadId::MAX)).map(|(_, thread)| *thread).collect()
+        self.deadlines.range(..=(now, ThreadId::MAX)).map(|(_, thread)| *thread).collect()
     }
 }
 
@@ -89,12 +90,12 @@ mod tests {
     fn order(seed: u64, threads: usize) -> Vec<ThreadId> {
         let mut schedule = Schedule::new(ChaCha8Rng::seed_from_u64(seed));
         schedule.add(0..threads);
-        std::iter::from_fn(|| schedule.draw()).collect()
+        std::iter::from_fn(|| schedule.pick()).collect()
     }
 
     proptest! {
         #[test]
-        fn every_ready_thread_goes_on_once_in_an_order_that_follows_from_the_seed(seed: u64, threads in 0..20_usize) {
+        fn every_ready_thread_runs_once_in_an_order_determined_by_the_seed(seed: u64, threads in 0..20_usize) {
             let mut drawn = order(seed, threads);
             prop_assert_eq!(&drawn, &order(seed, threads));
             drawn.sort_unstable();
@@ -102,7 +103,7 @@ mod tests {
         }
 
         #[test]
-        fn nobody_is_late_or_early(
+        fn threads_are_due_exactly_at_their_deadlines(
             waits in prop::collection::vec((0..100_u64, any::<bool>()), 1..20), now in 0..100_u64,
         ) {
             let mut schedule = Schedule::new(ChaCha8Rng::seed_from_u64(0));
@@ -127,14 +128,14 @@ mod tests {
         schedule.add_at(1, Time::from_nanos(20));
         schedule.add_at(2, Time::from_nanos(10));
         schedule.release(Time::from_nanos(9));
-        assert_eq!((schedule.draw(), schedule.next_release()), (None, Some(Time::from_nanos(10))));
+        assert_eq!((schedule.pick(), schedule.next_release()), (None, Some(Time::from_nanos(10))));
         schedule.release(Time::from_nanos(10));
-        assert_eq!((schedule.draw(), schedule.draw()), (Some(2), None));
+        assert_eq!((schedule.pick(), schedule.pick()), (Some(2), None));
         assert_eq!(schedule.next_release(), Some(Time::from_nanos(20)));
     }
 
     #[test]
-    fn different_seeds_draw_different_orders() {
+    fn different_seeds_give_different_orders() {
         assert!((1..10).any(|seed| order(seed, 10) != order(0, 10)));
     }
 }

@@ -1,18 +1,19 @@
-//! Which of the waiting threads of a process a signal wakes.
+//! Decides which of a process's blocked threads a signal wakes.
 
-/// Signals that do nothing unless they are caught.
-const HARMLESS: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINCH) | bit(libc::SIGCONT);
+/// The signals that have no effect on a running process unless it has a handler for them.
+const IGNORED_BY_DEFAULT: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINCH) | bit(libc::SIGCONT);
 
-/// The bit of a signal in a set.
+/// Returns a signal's bit in a signal set, or 0 if a tracee passed an invalid signal number.
 pub(crate) const fn bit(signal: i32) -> u64 {
-    1 << (signal - 1)
+    if matches!(signal, 1..=64) { 1 << (signal - 1) } else { 0 }
 }
 
-/// The signals of a thread, as sets.
+/// A thread's signal sets.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Signals {
-    /// Pending for the thread alone, and for whichever thread of its process takes them.
+    /// The signals pending for this thread only.
     pub(crate) own: u64,
+    /// The signals pending for the process, which any of its threads may accept.
     pub(crate) shared: u64,
     pub(crate) blocked: u64,
     pub(crate) ignored: u64,
@@ -24,13 +25,14 @@ impl Signals {
         self.own | self.shared
     }
 
-    /// Whether a signal ends a wait of the thread, which may be for the `awaited` ones. `taken` are those of the
-    /// process that have woken one of its threads.
+    /// Returns whether a pending signal interrupts the thread's wait. `awaited` holds the signals that the thread is
+    /// explicitly waiting for. `taken` accumulates the process-directed signals that have already woken a thread, so
+    /// that each wakes only one.
     pub(crate) const fn wake(&self, awaited: u64, taken: &mut u64) -> bool {
-        let heeded = !(self.blocked | self.ignored | HARMLESS & !self.caught) | awaited;
-        let shared = self.shared & !*taken & heeded;
+        let effective = !(self.blocked | self.ignored | IGNORED_BY_DEFAULT & !self.caught) | awaited;
+        let shared = self.shared & !*taken & effective;
         *taken |= shared;
-        self.own & heeded | shared != 0
+        self.own & effective | shared != 0
     }
 }
 
@@ -51,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_child_wakes_only_a_thread_that_catches_or_awaits_it() {
+    fn sigchld_wakes_only_a_thread_that_catches_or_awaits_it() {
         let child = bit(libc::SIGCHLD);
         let pending = Signals { own: child, ..Signals::default() };
         assert!(!pending.wake(0, &mut 0));

@@ -1,17 +1,17 @@
-//! Addresses of the simulated network, and the form in which programs pass them to the system (`sockaddr`).
+//! The addresses of the simulated network, and their `sockaddr` encoding.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use rustix::io::Errno;
 
-/// The longest form of an address: that of IPv6.
-pub(crate) const LONGEST: usize = 28;
-/// The lengths of both forms.
+/// The size of `sockaddr_in6`, the largest supported address.
+pub(crate) const MAX_ADDRESS_BYTES: usize = 28;
+/// The size of `sockaddr_in`.
 const V4_LENGTH: usize = 16;
-/// `sockaddr_in6` of old, which lacks the scope.
+/// The size of the older `sockaddr_in6` without a scope ID, which is still accepted.
 const V6_LENGTH: usize = 24;
 
-/// The version of the internet protocol for which a socket was opened.
+/// The IP version of a socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Family {
     V4,
@@ -19,7 +19,7 @@ pub(crate) enum Family {
 }
 
 impl Family {
-    /// The family of this number.
+    /// Converts an `AF_*` constant.
     pub(crate) const fn of(number: i32) -> Option<Self> {
         match number {
             libc::AF_INET => Some(Self::V4),
@@ -28,7 +28,7 @@ impl Family {
         }
     }
 
-    /// Its number.
+    /// Returns the `AF_*` constant.
     pub(crate) const fn number(self) -> i32 {
         match self {
             Self::V4 => libc::AF_INET,
@@ -36,7 +36,7 @@ impl Family {
         }
     }
 
-    /// The address of no host in particular.
+    /// Returns the wildcard address.
     pub(crate) const fn unspecified(self) -> IpAddr {
         match self {
             Self::V4 => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
@@ -44,13 +44,14 @@ impl Family {
         }
     }
 
-    /// An address as a program reads it from a socket of this family: on one of IPv6, those of IPv4 are mapped.
+    /// Encodes an address as the `sockaddr` for a socket of this family. IPv6 sockets see IPv4 addresses as
+    /// IPv4-mapped.
     pub(crate) fn encode(self, address: SocketAddr) -> Vec<u8> {
-        let mut bytes = u16::try_from(self.number()).unwrap_or_default().to_ne_bytes().to_vec();
+        let mut bytes = u16::try_from(self.number()).expect("address families fit in 16 bits").to_ne_bytes().to_vec();
         bytes.extend(address.port().to_be_bytes());
         match (self, address.ip()) {
             (Self::V4, IpAddr::V4(ip)) => bytes.extend(ip.octets()),
-            // There is none on a socket of IPv4.
+            // An IPv4 socket cannot represent an IPv6 address.
             (Self::V4, IpAddr::V6(_)) => bytes.extend([0; 4]),
             (Self::V6, ip) => {
                 let ip = match ip {
@@ -61,11 +62,11 @@ impl Family {
                 bytes.extend(ip.octets());
             }
         }
-        bytes.resize(if self == Self::V4 { V4_LENGTH } else { LONGEST }, 0);
+        bytes.resize(if self == Self::V4 { V4_LENGTH } else { MAX_ADDRESS_BYTES }, 0);
         bytes
     }
 
-    /// The address that a program has passed with a socket of this family, as one of IPv4 where it is a mapped one.
+    /// Decodes a `sockaddr` that a program passed for a socket of this family. IPv4-mapped addresses become IPv4.
     pub(crate) fn decode(self, bytes: &[u8]) -> Result<SocketAddr, Errno> {
         let [low, high, port @ .., _, _, _, _] = bytes.first_chunk::<8>().ok_or(Errno::INVAL)?;
         let port = u16::from_be_bytes([port[0], port[1]]);
@@ -74,7 +75,7 @@ impl Family {
             (_, Self::V4) if bytes.len() < V4_LENGTH => return Err(Errno::INVAL),
             (Self::V4, Self::V4) => IpAddr::from([bytes[4], bytes[5], bytes[6], bytes[7]]),
             (Self::V6, Self::V6) if bytes.len() >= V6_LENGTH => {
-                let octets: [u8; 16] = bytes[8..24].try_into().unwrap_or_default();
+                let octets: [u8; 16] = bytes[8..24].try_into().expect("the slice has 16 bytes");
                 IpAddr::from(octets).to_canonical()
             }
             (Self::V6, Self::V6) => return Err(Errno::INVAL),
@@ -84,18 +85,18 @@ impl Family {
     }
 }
 
-/// The address of a node: `10.0.0.1` is that of the first.
+/// Returns a node's IP address. The first node is `10.0.0.1`.
 pub(crate) fn of_node(node: usize) -> IpAddr {
-    let [high, low] = u16::try_from(node + 1).unwrap_or(u16::MAX).to_be_bytes();
+    let [high, low] = u16::try_from(node + 1).expect("a run has fewer than 65,536 nodes").to_be_bytes();
     IpAddr::from([10, 0, high, low])
 }
 
-/// The node with this address, of so many.
+/// Returns which of the `nodes` nodes has the address `ip`.
 pub(crate) fn node_at(ip: IpAddr, nodes: usize) -> Option<usize> {
     (0..nodes).find(|node| of_node(*node) == ip)
 }
 
-/// The file that names the nodes and this machine (`/etc/hosts`).
+/// Returns the contents of an `/etc/hosts` that lists the nodes and this machine.
 pub(crate) fn hosts(names: &[String], machine: &str) -> String {
     let nodes = names.iter().enumerate().map(|(node, name)| format!("{} {name}\n", of_node(node)));
     let own = format!("127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n127.0.1.1 {machine}\n");
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_reads_the_addresses_that_it_has_passed() {
+    fn addresses_survive_encoding_and_decoding() {
         for (family, address) in [
             (Family::V4, "10.0.0.3:2380"),
             (Family::V4, "0.0.0.0:0"),
@@ -115,14 +116,14 @@ mod tests {
             (Family::V6, "[::]:65535"),
             (Family::V6, "127.0.0.1:1"),
         ] {
-            let address: SocketAddr = address.parse().expect("an address");
+            let address: SocketAddr = address.parse().expect("the address is valid");
             assert_eq!(family.decode(&family.encode(address)), Ok(address));
         }
     }
 
     #[test]
-    fn what_is_no_address_of_the_family_is_refused_as_by_the_kernel() {
-        let v4 = Family::V4.encode("10.0.0.1:1".parse().expect("an address"));
+    fn invalid_addresses_fail_with_the_same_errors_as_in_the_kernel() {
+        let v4 = Family::V4.encode("10.0.0.1:1".parse().expect("the address is valid"));
         assert_eq!(Family::V6.decode(&v4), Err(Errno::AFNOSUPPORT));
         assert_eq!(Family::V4.decode(&v4[..12]), Err(Errno::INVAL));
         assert_eq!(Family::V4.decode(&[]), Err(Errno::INVAL));
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_has_an_address_of_its_own() {
+    fn each_node_has_its_own_address() {
         for node in [0, 4, 255, 1000] {
             assert_eq!(node_at(of_node(node), 1001), Some(node));
         }

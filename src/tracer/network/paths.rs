@@ -1,10 +1,10 @@
-//! How long a packet takes from one program to another: through the network stacks, and between nodes over a link.
+//! Computes a packet's delay: the time in the network stacks, plus the link's latency if it goes to another node.
 
-use super::stream::Crossing;
+use super::stream::Delivery;
 use super::{DrawDelay, Links};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// Links that deliver everything at once.
+/// Links with no latency and no loss.
 struct Direct;
 
 impl Links for Direct {
@@ -20,14 +20,14 @@ impl Links for Direct {
 /// The paths between all nodes, and from each node to itself.
 pub(super) struct Paths {
     pub(super) links: Box<dyn Links>,
-    /// Draws the time that a packet spends in the network stacks.
+    /// Samples the time that a packet spends in the network stacks.
     pub(super) stack_delay: DrawDelay,
-    /// When the latest packet of each node leaves its stack. A stack keeps packets in order; only links reorder them.
+    /// The time at which each node's latest packet leaves its stack. Stacks preserve order; only links reorder packets.
     last_departures: Vec<Time>,
 }
 
 impl Paths {
-    /// Paths that take no time.
+    /// Creates paths without any delay.
     pub(super) fn new(nodes: usize) -> Self {
         Self {
             links: Box::new(Direct),
@@ -36,19 +36,19 @@ impl Paths {
         }
     }
 
-    /// How a packet that is sent now crosses the network between two nodes, or the loopback of one.
-    pub(super) fn cross(&mut self, from: usize, to: usize, now: Time) -> Crossing {
+    /// Decides whether and when a packet sent at `now` arrives. If `from` equals `to`, it uses the loopback.
+    pub(super) fn cross(&mut self, from: usize, to: usize, now: Time) -> Delivery {
         let departure = self.last_departures[from].max(now + (self.stack_delay)());
         self.last_departures[from] = departure;
         let in_stack = departure.since(now);
         if from == to {
-            return Crossing::Arrives { after: in_stack, is_acknowledged: true };
+            return Delivery::Arrives { after: in_stack, is_acknowledged: true };
         }
         match self.links.latency(from, to) {
             Some(latency) => {
-                Crossing::Arrives { after: in_stack + latency, is_acknowledged: !self.links.is_cut(to, from) }
+                Delivery::Arrives { after: in_stack + latency, is_acknowledged: !self.links.is_cut(to, from) }
             }
-            None => Crossing::Lost,
+            None => Delivery::Lost,
         }
     }
 }
@@ -58,12 +58,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_packet_on_the_loopback_takes_its_delay_and_overtakes_no_earlier_one() {
+    fn loopback_packets_are_delayed_but_stay_in_order() {
         let mut paths = Paths::new(2);
         let mut delays = [30, 10, 10].map(Duration::from_nanos).into_iter();
-        paths.stack_delay = Box::new(move || delays.next().expect("three packets"));
+        paths.stack_delay = Box::new(move || delays.next().expect("the test sends three packets"));
         for (node, sent, after) in [(0, 0, 30), (0, 5, 25), (1, 5, 10)] {
-            let expected = Crossing::Arrives { after: Duration::from_nanos(after), is_acknowledged: true };
+            let expected = Delivery::Arrives { after: Duration::from_nanos(after), is_acknowledged: true };
             assert_eq!(paths.cross(node, node, Time::from_nanos(sent)), expected);
         }
     }

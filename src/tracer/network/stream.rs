@@ -1,113 +1,118 @@
-//! One direction of a TCP connection over a network that loses segments.
+//! One direction of a TCP connection over a lossy network.
 //!
-//! A segment that does not arrive, or whose acknowledgement does not come back, holds up all that follow: it is sent
-//! again after a time-out that doubles each time, as by Linux. A segment here is what a program wrote at one instant.
+//! A segment that is dropped or not acknowledged blocks all later segments. As in Linux, it is retransmitted after a
+//! timeout that doubles each time. A segment here is everything that a program wrote at one instant.
 
 use std::collections::VecDeque;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// The first time-out and the longest (`TCP_RTO_MIN`, `TCP_RTO_MAX`).
-const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(120);
-/// How often a segment is sent again before the connection is given up (`tcp_retries2`): for some 15 minutes.
+/// The bounds of the retransmission timeout (`TCP_RTO_MIN` and `TCP_RTO_MAX`).
+const MIN_RTO: Duration = Duration::from_millis(200);
+const MAX_RTO: Duration = Duration::from_secs(120);
+/// The maximum number of retransmissions before the connection fails (`tcp_retries2`). They take about 15 minutes.
 const MAX_RETRIES: u32 = 15;
 
-/// What is sent over a connection.
+/// A unit of transmission on a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Segment {
-    /// The connection is established, and the listener can accept it.
+    /// The final ACK of the handshake, after which the server can accept the connection.
     Established,
-    /// Data.
+    /// Payload data.
     Bytes(Vec<u8>),
-    /// The program sends nothing more.
-    End,
+    /// A FIN: the sender has no more data.
+    Fin,
 }
 
 impl Segment {
-    /// How many bytes of data it has.
+    /// Returns the size of the payload in bytes.
     pub(super) const fn length(&self) -> usize {
         if let Self::Bytes(bytes) = self { bytes.len() } else { 0 }
     }
 }
 
-/// How a segment crosses the network.
+/// The outcome of one attempt to send a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Crossing {
-    /// It does not arrive.
+pub(super) enum Delivery {
+    /// The packet is dropped.
     Lost,
-    /// It arrives after this time, and its sender learns that, or does not.
+    /// The packet arrives after a delay. Its acknowledgment may still be dropped.
     Arrives { after: Duration, is_acknowledged: bool },
 }
 
-/// What follows from sending.
+/// An event that the caller must schedule or record after a transmission.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum StreamEvent {
     Arrives(Time, Segment),
-    /// So many bytes do not arrive.
+    /// A segment with this many bytes was dropped.
     Lost(usize),
-    /// [`Stream::retry`] is to be called then.
+    /// The caller must call [`Stream::retry`] at this time.
     Retry(Time),
     /// The connection has failed.
     GiveUp,
 }
 
-/// What a program sends to another.
+/// The sender's state for one direction of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Stream {
-    /// Segments that have not got through; `None` for one that has arrived, but without an acknowledgement.
-    unsent: VecDeque<Option<Segment>>,
-    /// How often the first of them has been sent again.
+    /// The unacknowledged segments. `None` stands for a segment that has arrived but whose acknowledgment was dropped.
+    unacknowledged: VecDeque<Option<Segment>>,
+    /// The number of times that the first segment has been retransmitted, or `None` if no retransmission is pending.
     retries: Option<u32>,
-    /// When the latest segment arrives, which none overtakes.
+    /// The arrival time of the latest segment. Later segments never arrive before it.
     last_arrival: Time,
 }
 
 impl Stream {
-    /// Sends a segment. `cross` says how each crosses the network.
-    pub(super) fn send(&mut self, segment: Segment, now: Time, cross: &mut dyn FnMut() -> Crossing) -> Vec<Step> {
-        self.unsent.push_back(Some(segment));
+    /// Queues a segment and sends it unless a retransmission is pending. `cross` decides the outcome of each attempt.
+    pub(super) fn send(
+        &mut self,
+        segment: Segment,
+        now: Time,
+        cross: &mut dyn FnMut() -> Delivery,
+    ) -> Vec<StreamEvent> {
+        self.unacknowledged.push_back(Some(segment));
         if self.retries.is_some() { Vec::new() } else { self.transmit(now, cross) }
     }
 
-    /// Sends again what has not got through.
-    pub(super) fn retry(&mut self, now: Time, cross: &mut dyn FnMut() -> Crossing) -> Vec<Step> {
+    /// Retransmits the unacknowledged segments.
+    pub(super) fn retry(&mut self, now: Time, cross: &mut dyn FnMut() -> Delivery) -> Vec<StreamEvent> {
         self.transmit(now, cross)
     }
 
-    /// When the latest segment arrives.
+    /// Returns the arrival time of the latest segment.
     pub(super) const fn last_arrival(&self) -> Time {
         self.last_arrival
     }
 
-    fn transmit(&mut self, now: Time, cross: &mut dyn FnMut() -> Crossing) -> Vec<Step> {
+    fn transmit(&mut self, now: Time, cross: &mut dyn FnMut() -> Delivery) -> Vec<StreamEvent> {
         let mut steps = Vec::new();
-        while let Some(segment) = self.unsent.front_mut() {
-            let is_through = match cross() {
-                Crossing::Lost => {
-                    steps.push(Step::Lost(segment.as_ref().map_or(0, Segment::length)));
+        while let Some(segment) = self.unacknowledged.front_mut() {
+            let is_delivered = match cross() {
+                Delivery::Lost => {
+                    steps.push(StreamEvent::Lost(segment.as_ref().map_or(0, Segment::length)));
                     false
                 }
-                Crossing::Arrives { after, is_acknowledged } => {
+                Delivery::Arrives { after, is_acknowledged } => {
                     if let Some(segment) = segment.take() {
                         self.last_arrival = self.last_arrival.max(now + after);
-                        steps.push(Step::Arrives(self.last_arrival, segment));
+                        steps.push(StreamEvent::Arrives(self.last_arrival, segment));
                     }
                     is_acknowledged
                 }
             };
-            if !is_through {
+            if !is_delivered {
                 let retries = self.retries.map_or(0, |retries| retries + 1);
                 self.retries = Some(retries);
                 steps.push(if retries > MAX_RETRIES {
-                    Step::GiveUp
+                    StreamEvent::GiveUp
                 } else {
-                    Step::Retry(now + (FIRST_TIMEOUT * (1 << retries)).min(LONGEST_TIMEOUT))
+                    StreamEvent::Retry(now + (MIN_RTO * (1 << retries)).min(MAX_RTO))
                 });
                 return steps;
             }
             self.retries = None;
-            self.unsent.pop_front();
+            self.unacknowledged.pop_front();
         }
         steps
     }
@@ -120,7 +125,7 @@ mod tests {
     use super::*;
 
     const LATENCY: Duration = Duration::from_millis(10);
-    const ARRIVES: Crossing = Crossing::Arrives { after: LATENCY, is_acknowledged: true };
+    const ARRIVES: Delivery = Delivery::Arrives { after: LATENCY, is_acknowledged: true };
 
     fn at(ms: u64) -> Time {
         Time::from_millis(ms)
@@ -133,85 +138,88 @@ mod tests {
     #[test]
     fn segments_arrive_in_order_whatever_their_latency() {
         let mut stream = Stream::default();
-        let slow = Crossing::Arrives { after: LATENCY * 5, is_acknowledged: true };
-        assert_eq!(stream.send(bytes("a"), at(0), &mut || slow), [Step::Arrives(at(50), bytes("a"))]);
-        assert_eq!(stream.send(bytes("b"), at(1), &mut || ARRIVES), [Step::Arrives(at(50), bytes("b"))]);
-        assert_eq!(stream.send(Segment::End, at(60), &mut || ARRIVES), [Step::Arrives(at(70), Segment::End)]);
+        let slow = Delivery::Arrives { after: LATENCY * 5, is_acknowledged: true };
+        assert_eq!(stream.send(bytes("a"), at(0), &mut || slow), [StreamEvent::Arrives(at(50), bytes("a"))]);
+        assert_eq!(stream.send(bytes("b"), at(1), &mut || ARRIVES), [StreamEvent::Arrives(at(50), bytes("b"))]);
+        assert_eq!(stream.send(Segment::Fin, at(60), &mut || ARRIVES), [StreamEvent::Arrives(at(70), Segment::Fin)]);
     }
 
     #[test]
-    fn a_partition_delays_everything_and_the_time_out_doubles() {
+    fn a_partition_delays_all_segments_and_the_timeout_doubles() {
         let mut stream = Stream::default();
-        assert_eq!(stream.send(bytes("a"), at(0), &mut || Crossing::Lost), [Step::Lost(1), Step::Retry(at(200))]);
-        assert_eq!(stream.send(bytes("b"), at(100), &mut || ARRIVES), [], "it waits for the first");
-        assert_eq!(stream.retry(at(200), &mut || Crossing::Lost), [Step::Lost(1), Step::Retry(at(600))]);
-        let both = [Step::Arrives(at(610), bytes("a")), Step::Arrives(at(610), bytes("b"))];
+        assert_eq!(
+            stream.send(bytes("a"), at(0), &mut || Delivery::Lost),
+            [StreamEvent::Lost(1), StreamEvent::Retry(at(200))]
+        );
+        assert_eq!(stream.send(bytes("b"), at(100), &mut || ARRIVES), [], "the second segment waits for the first");
+        assert_eq!(stream.retry(at(200), &mut || Delivery::Lost), [StreamEvent::Lost(1), StreamEvent::Retry(at(600))]);
+        let both = [StreamEvent::Arrives(at(610), bytes("a")), StreamEvent::Arrives(at(610), bytes("b"))];
         assert_eq!(stream.retry(at(600), &mut || ARRIVES), both);
-        let anew = [Step::Lost(1), Step::Retry(at(900))];
-        assert_eq!(stream.send(bytes("c"), at(700), &mut || Crossing::Lost), anew);
+        let restarted = [StreamEvent::Lost(1), StreamEvent::Retry(at(900))];
+        assert_eq!(stream.send(bytes("c"), at(700), &mut || Delivery::Lost), restarted);
     }
 
     #[test]
-    fn without_acknowledgements_one_segment_arrives_once() {
+    fn without_acknowledgments_only_the_first_segment_arrives_and_only_once() {
         let mut stream = Stream::default();
-        let mut unheard = || Crossing::Arrives { after: LATENCY, is_acknowledged: false };
-        let steps = stream.send(bytes("a"), at(0), &mut unheard);
-        assert_eq!(steps, [Step::Arrives(at(10), bytes("a")), Step::Retry(at(200))]);
-        assert_eq!(stream.send(bytes("b"), at(1), &mut unheard), []);
-        assert_eq!(stream.retry(at(200), &mut unheard), [Step::Retry(at(600))]);
-        assert_eq!(stream.retry(at(600), &mut || ARRIVES), [Step::Arrives(at(610), bytes("b"))]);
+        let mut unacknowledged = || Delivery::Arrives { after: LATENCY, is_acknowledged: false };
+        let steps = stream.send(bytes("a"), at(0), &mut unacknowledged);
+        assert_eq!(steps, [StreamEvent::Arrives(at(10), bytes("a")), StreamEvent::Retry(at(200))]);
+        assert_eq!(stream.send(bytes("b"), at(1), &mut unacknowledged), []);
+        assert_eq!(stream.retry(at(200), &mut unacknowledged), [StreamEvent::Retry(at(600))]);
+        assert_eq!(stream.retry(at(600), &mut || ARRIVES), [StreamEvent::Arrives(at(610), bytes("b"))]);
     }
 
     #[test]
-    fn a_connection_is_given_up_after_a_quarter_of_an_hour() {
+    fn a_connection_times_out_after_about_fifteen_minutes() {
         let mut stream = Stream::default();
-        let mut steps = stream.send(bytes("a"), at(0), &mut || Crossing::Lost);
+        let mut steps = stream.send(bytes("a"), at(0), &mut || Delivery::Lost);
         let mut now = at(0);
-        while let [Step::Lost(1), Step::Retry(next)] = steps[..] {
+        while let [StreamEvent::Lost(1), StreamEvent::Retry(next)] = steps[..] {
             now = next;
-            steps = stream.retry(now, &mut || Crossing::Lost);
+            steps = stream.retry(now, &mut || Delivery::Lost);
         }
-        assert_eq!(steps, [Step::Lost(1), Step::GiveUp]);
+        assert_eq!(steps, [StreamEvent::Lost(1), StreamEvent::GiveUp]);
         assert_eq!(now.since(Time::ZERO).as_secs(), 924);
     }
 
     proptest! {
-        #[test]
-        fn whatever_is_lost_everything_arrives_once_and_in_order(
-            fates in prop::collection::vec(0..3_u8, 0..12), latencies in prop::collection::vec(0..50_u64, 1..20),
-        ) {
-            let (mut fates, mut next) = (fates.into_iter(), 0);
-            let mut cross = || {
-                next += 1;
-                let after = Duration::from_millis(latencies[next % latencies.len()]);
-                match fates.next() {
-                    Some(0) => Crossing::Lost,
-                    fate => Crossing::Arrives { after, is_acknowledged: fate != Some(1) },
-                }
-            };
-            let (mut stream, mut arrived, mut retry) = (Stream::default(), Vec::new(), None);
-            let mut take = |steps: Vec<Step>, retry: &mut Option<Time>| {
-                for step in steps {
-                    match step {
-                        Step::Arrives(at, segment) => arrived.push((at, segment)),
-                        Step::Retry(at) => *retry = Some(at),
-                        Step::Lost(_) => {}
-                        Step::GiveUp => panic!("it was lost too rarely"),
+            #[test]
+            fn segments_arrive_once_and_in_order_despite_loss(
+                fates in prop::collection::vec(0..3_u8, 0..12), latencies in prop::collection::vec(0..50_u64, 1..20),
+            ) {
+                let (mut fates, mut next) = (fates.into_iter(), 0);
+                let mut cross = || {
+                    next += 1;
+                    let after = Duration::from_millis(latencies[next % latencies.len()]);
+                    match fates.next() {
+                        Some(0) => Delivery::Lost,
+                        fate => Delivery::Arrives { after, is_acknowledged: fate != Some(1) },
                     }
+                };
+                let (mut stream, mut arrived, mut retry) = (Stream::default(), Vec::new(), None);
+                let mut take = |steps: Vec<StreamEvent>, retry: &mut Option<Time>| {
+                    for step in steps {
+                        match step {
+                            StreamEvent::Arrives(at, segment) => arrived.push((at, segment)),
+                            StreamEvent::Retry(at) => *retry = Some(at),
+                            StreamEvent::Lost(_) => {}
+    StreamEvent::GiveUp => panic!("too few segments are dropped for the connection to fail"),
+                        }
+                    }
+                };
+                let segments: Vec<_> = (0..10).map(|number: u8| Segment::Bytes(vec![number])).collect();
+                for (ms, segment) in (0..).step_by(150).zip(&segments) {
+                    while let Some(at) = retry.take_if(|due| *due <= at(ms)) {
+                        take(stream.retry(at, &mut cross), &mut retry);
+                    }
+                    take(stream.send(segment.clone(), at(ms), &mut cross), &mut retry);
                 }
-            };
-            let segments: Vec<_> = (0..10).map(|number: u8| Segment::Bytes(vec![number])).collect();
-            for (ms, segment) in (0..).step_by(150).zip(&segments) {
-                while let Some(at) = retry.take_if(|due| *due <= at(ms)) {
+                while let Some(at) = retry.take() {
                     take(stream.retry(at, &mut cross), &mut retry);
                 }
-                take(stream.send(segment.clone(), at(ms), &mut cross), &mut retry);
+                prop_assert!(arrived.is_sorted_by_key(|(at, _)| *at));
+                prop_assert_eq!(arrived.into_iter().map(|(_, segment)| segment).collect::<Vec<_>>(), segments);
             }
-            while let Some(at) = retry.take() {
-                take(stream.retry(at, &mut cross), &mut retry);
-            }
-            prop_assert!(arrived.is_sorted_by_key(|(at, _)| *at));
-            prop_assert_eq!(arrived.into_iter().map(|(_, segment)| segment).collect::<Vec<_>>(), segments);
         }
-    }
 }

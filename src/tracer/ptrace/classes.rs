@@ -1,34 +1,34 @@
-//! Every system call, and what is done about it: one that is in no list does not exist for programs.
+//! Classifies every system call by how the tracer handles it. Unlisted calls fail with `ENOSYS`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::registers::CALLS;
 
-/// What a system call is to a program on a simulated clock.
+/// The reason why a system call is or is not trapped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
-    /// It may wait, or makes something that other calls wait for.
+    /// The call may block, or creates something that other calls block on.
     Waits,
-    /// It reads a clock or sets one, or a timer.
+    /// The call reads or sets a clock or a timer.
     Time,
-    /// It returns random bytes, or may read them from a device.
+    /// The call returns random bytes, or may read them from a device.
     Random,
-    /// It has numbers of processes and threads, or paths that may contain them.
-    Numbers,
-    /// It asks for something of the machine that is not the same here.
+    /// The call takes or returns PIDs or TIDs, or takes a path that may contain them.
+    Pids,
+    /// The call concerns a part of the machine that is simulated, such as the CPUs or the network.
     Machine,
-    /// It may wait, and does so in the kernel: in most programs shortly, if at all.
-    Unseen,
-    /// The same, but it writes or syncs, so it stops where nodes may lose power or calls take time.
+    /// The call may block in the kernel, but is not trapped because it rarely blocks for long.
+    Untrapped,
+    /// The call writes or syncs. It is trapped only when power failures or system call delays are simulated.
     Disk,
-    /// It does the same here, or is seen by other means, as those that start and end processes are.
+    /// The call needs no emulation, or is observed through ptrace events, as process creation and exit are.
     Harmless,
-    /// It fails as if the kernel lacked it. Programs then do without, or with a call that can be seen.
+    /// The call fails with `ENOSYS`. Programs then do without it or fall back to a call that the tracer supports.
     Missing,
 }
 
-/// The calls of each class, on all processors.
+/// The system calls in each class, across all architectures.
 #[rustfmt::skip]
 const CLASSES: [(Class, &str); 9] = [
     (Class::Waits, "\
@@ -41,7 +41,7 @@ const CLASSES: [(Class, &str); 9] = [
         timer_delete timerfd_settime timerfd_gettime"),
     (Class::Random, "\
         getrandom pread64 preadv preadv2"),
-    (Class::Numbers, "\
+    (Class::Pids, "\
         getpid gettid getppid getpgrp getpgid getsid setpgid setsid set_tid_address kill tkill tgkill \
         rt_sigqueueinfo rt_tgsigqueueinfo pidfd_send_signal pidfd_open prlimit64 open openat openat2 fcntl \
         getpriority setpriority ioprio_get ioprio_set sched_getparam sched_setparam sched_getscheduler \
@@ -51,7 +51,7 @@ const CLASSES: [(Class, &str); 9] = [
     (Class::Machine, "\
         getcpu sched_getaffinity sched_setaffinity ptrace io_uring_setup socket bind getsockname getpeername \
         getsockopt setsockopt sendmsg sendmmsg shutdown"),
-    (Class::Unseen, "\
+    (Class::Untrapped, "\
         sendto sendfile splice tee vmsplice copy_file_range flock sync_file_range msgsnd msgrcv semop semtimedop \
         mq_timedsend mq_timedreceive io_getevents io_pgetevents"),
     (Class::Disk, "\
@@ -86,10 +86,10 @@ const CLASSES: [(Class, &str); 9] = [
         file_getattr file_setattr uretprobe"),
 ];
 
-/// The calls that have the same number on all processors, and the first of these numbers.
-const FIRST_NEWER: usize = 424;
+/// The number of the first call in `UNIFIED_CALLS`. From here on, all architectures use the same numbers.
+const FIRST_UNIFIED: usize = 424;
 #[rustfmt::skip]
-const NEWER: &str = "\
+const UNIFIED_CALLS: &str = "\
     pidfd_send_signal io_uring_setup io_uring_enter io_uring_register open_tree move_mount fsopen fsconfig fsmount \
     fspick pidfd_open clone3 close_range openat2 pidfd_getfd faccessat2 process_madvise epoll_pwait2 mount_setattr \
     quotactl_fd landlock_create_ruleset landlock_add_rule landlock_restrict_self memfd_secret process_mrelease \
@@ -97,19 +97,19 @@ const NEWER: &str = "\
     statmount listmount lsm_get_self_attr lsm_set_self_attr lsm_list_modules mseal setxattrat getxattrat listxattrat \
     removexattrat open_tree_attr file_getattr file_setattr";
 
-/// The calls of this processor, by number.
+/// The names of this architecture's system calls, keyed by number.
 static NAMES: LazyLock<BTreeMap<i64, &str>> = LazyLock::new(|| {
-    let newer = (FIRST_NEWER..).zip(NEWER.split(' '));
+    let newer = (FIRST_UNIFIED..).zip(UNIFIED_CALLS.split(' '));
     let all = (0..).zip(CALLS.split(' ')).chain(newer).filter(|(_, name)| *name != "-");
-    all.filter_map(|(number, name)| Some((i64::try_from(number).ok()?, name))).collect()
+    all.map(|(number, name)| (i64::try_from(number).expect("system call numbers are small"), name)).collect()
 });
 
-/// The name of a system call, or its number.
+/// Returns the name of a system call, or a description with its number if it is unknown.
 pub(super) fn name(call: i64) -> String {
     NAMES.get(&call).map_or_else(|| format!("system call {call}"), |name| (*name).to_owned())
 }
 
-/// The calls of this processor and their classes, by number.
+/// Returns the class of each of this architecture's system calls, keyed by number.
 pub(super) fn all() -> BTreeMap<i64, Class> {
     let classes: BTreeMap<_, _> =
         CLASSES.iter().flat_map(|(class, names)| names.split(' ').map(|name| (name, *class))).collect();
@@ -122,7 +122,7 @@ mod tests {
 
     use super::*;
 
-    /// The calls that a header defines: `#define __NR_read 0`, or in Rust `pub const __NR_read: u32 = 0;`.
+    /// Parses definitions of the form `#define __NR_read 0` or `pub const __NR_read: u32 = 0;`.
     fn defined(text: &str) -> BTreeMap<i64, String> {
         let call = |line: &str| {
             let (_, definition) = line.split_once("__NR_")?;
@@ -133,7 +133,7 @@ mod tests {
         text.lines().filter_map(call).collect()
     }
 
-    /// The headers of this processor: of the system, and those that a crate on which `rustix` depends has in Rust.
+    /// Returns the candidate headers for this architecture: the system's own, and the Rust bindings in `linux-raw-sys`.
     fn headers() -> Vec<PathBuf> {
         let arch = std::env::consts::ARCH;
         let mut headers = vec![PathBuf::from(format!("/usr/include/{arch}-linux-gnu/asm/unistd_64.h"))];
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn every_call_of_the_newest_headers_has_a_class() {
+    fn every_system_call_in_the_newest_headers_has_a_class() {
         let found = headers().into_iter().filter_map(|path| std::fs::read_to_string(path).ok());
         let newest = found.map(|text| defined(&text)).max_by_key(|calls| calls.keys().next_back().copied());
         let Some(newest) = newest.filter(|newest| !newest.is_empty()) else {
@@ -160,7 +160,7 @@ mod tests {
         let undecided: Vec<_> = newest.iter().filter(|(number, _)| !classes.contains_key(number)).collect();
         assert!(undecided.is_empty(), "src/tracer/ptrace/classes.rs has no class for {undecided:?}");
         let misnamed: Vec<_> = newest.iter().filter(|(number, called)| name(**number) != **called).collect();
-        assert!(misnamed.is_empty(), "these have other names: {misnamed:?}");
+        assert!(misnamed.is_empty(), "the headers name these system calls differently: {misnamed:?}");
     }
 
     #[test]

@@ -1,19 +1,19 @@
-//! Pins each cluster to a core: a stop costs three times as much across cores.
+//! Pins the tracer and its tracees to one core, because a ptrace stop costs three times as much across cores.
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 
-/// Pins a thread, and all that it starts, to a core until it is dropped.
+/// A guard that pins the current thread, and the processes it starts, to one core.
 pub(super) struct Core {
-    /// The former affinity of the thread; `None` if that is unknown.
+    /// The thread's previous affinity, or `None` if it could not be read.
     before: Option<CpuSet>,
     _claim: Option<UnixDatagram>,
 }
 
 impl Core {
-    /// Takes the core on which this thread runs, or another one if a cluster of any process has claimed that.
+    /// Pins the thread to its current core, or to a free one if another tracer on this machine has claimed that core.
     pub(super) fn take() -> Self {
         let before = sched_getaffinity(None).ok();
         let current = sched_getcpu();
@@ -28,7 +28,8 @@ impl Core {
     }
 }
 
-/// Claims a core for as long as this socket is open: only one socket can have an address. `None` if it is taken.
+/// Claims a core by binding an abstract socket named after it. The claim lasts until the socket is closed. Returns
+/// `None` if the core is already claimed.
 fn claim(core: usize) -> Option<UnixDatagram> {
     let address = SocketAddr::from_abstract_name(format!("gloomers in virtual time on core {core}")).ok()?;
     UnixDatagram::bind_addr(&address).ok()
@@ -47,12 +48,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_cluster_claims_a_core_and_its_thread_runs_anywhere_afterwards() {
-        let before = sched_getaffinity(None).expect("an affinity");
+    fn a_core_is_claimed_and_the_affinity_is_restored_on_drop() {
+        let before = sched_getaffinity(None).expect("the affinity can be read");
         let core = Core::take();
-        assert_eq!(sched_getaffinity(None).expect("an affinity").count(), 1);
+        assert_eq!(sched_getaffinity(None).expect("the affinity can be read").count(), 1);
         assert!((0..CpuSet::MAX_CPU).filter(|core| before.is_set(*core)).any(|core| claim(core).is_none()));
         drop(core);
-        assert_eq!(sched_getaffinity(None).expect("an affinity"), before);
+        assert_eq!(sched_getaffinity(None).expect("the affinity can be read"), before);
     }
 }

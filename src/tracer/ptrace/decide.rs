@@ -1,27 +1,23 @@
-//! Decides what happens to each trapped system call, and rechecks those that wait.
+//! Dispatches trapped system calls, and rechecks or times out the calls that are blocked.
 
 use std::io;
 
 use super::Tracer;
-use super::process::{Decision, OnTimeout, Parked, ProcessState, Resume, State, Thread, ThreadId, Waiting};
+use super::process::{Decision, OnTimeout, Parked, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls};
-use crate::kernel::descriptors::News;
-use crate::kernel::polling::Polling;
+use crate::kernel::descriptors::WakeReason;
+use crate::kernel::polling::{FREE_POLLS, FREE_READS, Polling};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// After this many polls in a row that find nothing, each further one takes time, so that a polling loop ends.
-pub(super) const FREE_POLLS: u32 = 16;
-/// The same for yielding and for reading a clock, which programs also do without polling.
-pub(super) const FREE_READS: u32 = 100;
-/// Options of `waitid`, and the kinds of its number: of a process, and a pidfd.
+/// The options and ID types of `waitid`.
 const WNOHANG: u64 = 1;
 const WEXITED: u64 = 4;
 const P_PID: u64 = 1;
 const P_PIDFD: u64 = 3;
 
 impl Tracer {
-    /// Decides what happens to the call at whose entry a thread is stopped.
-    #[expect(clippy::too_many_lines, reason = "a table of all calls")]
+    /// Decides how to handle the system call that a thread is about to enter.
+    #[expect(clippy::too_many_lines, reason = "one dispatch table for all system calls")]
     pub(super) fn decide(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         Ok(match call.number {
@@ -71,7 +67,8 @@ impl Tracer {
                 Decision::Return(-i64::from(libc::ENOSYS))
             }
             libc::SYS_ptrace => {
-                self.deviations.refused(&self.names[node], "wanted to trace a process (ptrace), which only one can");
+                self.nondeterminism
+                    .refused(&self.names[node], "tried to use ptrace, which is unavailable in virtual time");
                 Decision::Return(-i64::from(libc::EPERM))
             }
             libc::SYS_getcpu => {
@@ -83,8 +80,8 @@ impl Tracer {
                 Decision::Return(0)
             }
             libc::SYS_sched_getaffinity if call.arguments[1] >= 8 => {
-                let processors = u64::MAX >> (64 - self.switches.processors);
-                self.processes[process].memory.write(call.arguments[2], &processors.to_ne_bytes())?;
+                let cpus = u64::MAX >> (64 - self.switches.cpus);
+                self.processes[process].memory.write(call.arguments[2], &cpus.to_ne_bytes())?;
                 Decision::Return(8)
             }
             libc::SYS_sched_setaffinity => Decision::Return(0),
@@ -122,19 +119,19 @@ impl Tracer {
                 self.nodes[node].reads_signals = true;
                 Decision::Pass
             }
-            // The C library calls this when all libraries are loaded, before their code runs.
+            // The C library makes this call after all libraries are loaded and before their code runs.
             libc::SYS_set_tid_address => {
                 self.replace_loaded_device(process);
-                self.number_call(thread, call)
+                self.pid_call(thread, call)
             }
-            _ => self.number_call(thread, call),
+            _ => self.pid_call(thread, call),
         })
     }
 
-    /// A call that a signal has interrupted goes on.
+    /// Handles `restart_syscall`, which resumes a call that a signal interrupted.
     fn restart(&mut self, thread: ThreadId) -> Decision {
         match self.threads[thread].interrupted.take() {
-            Some(Parked { waiting: Waiting::Futex(waiter), .. }) if !self.is_in_time(&waiter, thread) => {
+            Some(Parked { waiting: Waiting::Futex(waiter), .. }) if !self.can_restart(&waiter, thread) => {
                 Decision::Return(-i64::from(libc::EAGAIN))
             }
             Some(Parked { waiting, due, on_timeout, mask, .. }) => {
@@ -144,10 +141,10 @@ impl Tracer {
         }
     }
 
-    /// The decision for a poll that finds nothing: after `free_polls` of them in a row, it is delayed.
+    /// Handles an empty poll. Returns `decision` at first, and delays it after `free_polls` consecutive empty polls.
     pub(super) fn back_off(&mut self, thread: ThreadId, free_polls: u32, decision: Decision) -> Decision {
         let node = self.threads[thread].node;
-        let Some(backoff) = self.threads[thread].polling.on_nothing(free_polls) else { return decision };
+        let Some(backoff) = self.threads[thread].polling.on_empty_poll(free_polls) else { return decision };
         let on_timeout = match decision {
             Decision::Return(value) => OnTimeout::Return(value),
             Decision::Yield => OnTimeout::Return(0),
@@ -156,12 +153,12 @@ impl Tracer {
         Decision::Park(Waiting::Time, Some(self.node_time(node) + backoff), on_timeout, None)
     }
 
-    /// A thread does something other than poll.
+    /// Resets the backoff of a thread that has done something other than poll.
     pub(super) fn reset_backoff(&mut self, thread: ThreadId) {
         self.threads[thread].polling = Polling::default();
     }
 
-    /// `wait4` and `waitid`.
+    /// Handles `wait4` and `waitid`.
     fn wait_call(&mut self, thread: ThreadId, call: &Call) -> Decision {
         let process = self.threads[thread].process;
         let is_wait4 = call.number == libc::SYS_wait4;
@@ -180,7 +177,7 @@ impl Tracer {
         }
     }
 
-    /// The real number of the child for which a call waits, or any; the error is that there is none of that number.
+    /// Returns the real PID of the child that a call waits for, or `None` if it waits for any child.
     fn awaited(&self, thread: ThreadId, call: &Call) -> Result<Option<i32>, NoSuchChild> {
         let node = self.threads[thread].node;
         let [kind, second, ..] = call.arguments;
@@ -188,13 +185,13 @@ impl Tracer {
             (libc::SYS_wait4, number) if number as i32 > 0 => self.process_by_virtual_pid(node, number as i32),
             (libc::SYS_waitid, P_PID) => self.process_by_virtual_pid(node, second as i32),
             (libc::SYS_waitid, P_PIDFD) => self.process_of_descriptor(thread, second as i32),
-            // Any, or any of a group.
+            // The call waits for any child, or for any child in a process group.
             _ => return Ok(None),
         };
         found.map(|found| Some(self.processes[found].pid)).ok_or(NoSuchChild)
     }
 
-    /// The state of the children of a process: of all, or of the one with this real number.
+    /// Returns the combined state of a process's children, or only of the child with the real PID `wanted`.
     fn children(&mut self, process: usize, wanted: Option<i32>) -> Children {
         let node = self.processes[process].node;
         let mut found = Children::None;
@@ -204,7 +201,7 @@ impl Tracer {
                 continue;
             }
             match other.state {
-                // If the parent ignores SIGCHLD, the kernel reaps at once.
+                // If the parent ignores `SIGCHLD`, the kernel reaps the child immediately.
                 ProcessState::Zombie(status) if !std::fs::exists(format!("/proc/{}", other.pid)).unwrap_or(true) => {
                     self.forget_process(child, status);
                 }
@@ -216,21 +213,22 @@ impl Tracer {
         found
     }
 
-    /// Rechecks the waiting threads of every node in which anything has happened; returns whether any is ready.
+    /// Rechecks the blocked threads of every node with new activity, and returns whether any became ready.
     pub(super) fn recheck(&mut self) -> io::Result<bool> {
         let mut any = false;
         for node in 0..self.nodes.len() {
-            if self.nodes[node].paused || self.nodes[node].news == News::Nothing {
+            if self.nodes[node].paused || self.nodes[node].wake_reason == WakeReason::Nothing {
                 continue;
             }
-            let news = std::mem::take(&mut self.nodes[node].news);
-            if std::mem::take(&mut self.nodes[node].signalled) || self.nodes[node].owns_descriptors {
+            let wake_reason = std::mem::take(&mut self.nodes[node].wake_reason);
+            if std::mem::take(&mut self.nodes[node].signaled) || self.nodes[node].owns_descriptors {
                 any |= self.deliver_signals(node)?;
             }
-            any |= self.recheck_descriptors(node, news)?;
+            any |= self.recheck_descriptors(node, wake_reason)?;
             for thread in self.threads_of(node) {
-                let Thread { process, state: State::Parked(Parked { waiting: Waiting::Child(wanted), .. }), .. } =
-                    self.threads[thread]
+                let Thread {
+                    process, state: ThreadState::Parked(Parked { waiting: Waiting::Child(wanted), .. }), ..
+                } = self.threads[thread]
                 else {
                     continue;
                 };
@@ -243,15 +241,15 @@ impl Tracer {
         Ok(any)
     }
 
-    /// Decides a parked call anew.
+    /// Dispatches a parked thread's system call again.
     pub(super) fn run_again(&mut self, thread: ThreadId) -> io::Result<()> {
-        let State::Parked(Parked { call, .. }) = &self.threads[thread].state else { return Ok(()) };
+        let ThreadState::Parked(Parked { call, .. }) = &self.threads[thread].state else { return Ok(()) };
         let call = *call;
-        self.forget_due(thread);
+        self.cancel_deadline(thread);
         match self.decide(thread, &call)? {
             Decision::PassUntilExit(at_exit, change) => {
                 self.pass_until_exit(thread, &call, at_exit, change)?;
-                self.make_ready(thread, Resume::On);
+                self.make_ready(thread, Resume::Continue);
             }
             Decision::Return(value) => drop(self.make_ready(thread, Resume::Return(value))),
             Decision::Pass | Decision::Yield | Decision::Park(..) => drop(self.let_run(thread)?),
@@ -261,10 +259,12 @@ impl Tracer {
 
     /// Times out the call of a parked thread.
     pub(super) fn expire(&mut self, thread: ThreadId) -> io::Result<()> {
-        if let State::Parked(Parked { waiting: Waiting::Connection(connection), .. }) = self.threads[thread].state {
+        if let ThreadState::Parked(Parked { waiting: Waiting::Connection(connection), .. }) = self.threads[thread].state
+        {
             self.stop_waiting_for(connection);
         }
-        let Thread { process, node, state: State::Parked(Parked { call, on_timeout, .. }), .. } = self.threads[thread]
+        let Thread { process, node, state: ThreadState::Parked(Parked { call, on_timeout, .. }), .. } =
+            self.threads[thread]
         else {
             return Ok(());
         };
@@ -272,7 +272,7 @@ impl Tracer {
         let resume = match on_timeout {
             OnTimeout::Run => return self.let_run(thread).map(drop),
             OnTimeout::Return(value) => Resume::Return(value),
-            OnTimeout::TellTime => Resume::Return(self.tell_time(thread, &call).ok().flatten().unwrap_or_default()),
+            OnTimeout::ReturnTime => Resume::Return(self.write_time(thread, &call).ok().flatten().unwrap_or_default()),
             OnTimeout::NoEvents { entries, count } => {
                 for entry in 0..count {
                     memory.write(entries + entry * 8 + 6, &[0; 2])?;
@@ -283,7 +283,7 @@ impl Tracer {
                 for set in sets.into_iter().filter(|set| *set != 0) {
                     memory.write(set, &vec![0; bytes])?;
                 }
-                self.show_left(thread, &call, self.node_time(node))?;
+                self.write_remaining(thread, &call, self.node_time(node))?;
                 Resume::Return(0)
             }
         };
@@ -291,8 +291,9 @@ impl Tracer {
         Ok(())
     }
 
-    /// The time at which a relative time-out ends, if there is one at this address.
-    pub(super) fn relative(&self, thread: ThreadId, address: u64) -> io::Result<Option<Time>> {
+    /// Reads a relative `timespec` from the tracee, and returns the local time at which it ends. Returns `None` for a
+    /// null pointer.
+    pub(super) fn read_relative_time(&self, thread: ThreadId, address: u64) -> io::Result<Option<Time>> {
         if address == 0 {
             return Ok(None);
         }
@@ -302,19 +303,20 @@ impl Tracer {
             return Err(io::Error::from_raw_os_error(libc::EFAULT));
         }
         Ok(Some(
-            self.node_time(node) + Duration::new(seconds.cast_unsigned(), u32::try_from(nanos).unwrap_or_default()),
+            self.node_time(node)
+                + Duration::new(seconds.cast_unsigned(), u32::try_from(nanos).expect("the range was checked above")),
         ))
     }
 }
 
-/// A call waits for a process that does not exist.
+/// The error for a wait on a process that does not exist.
 struct NoSuchChild;
 
-/// The state of the children of a process.
+/// The combined state of a process's children.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Children {
     None,
     Alive,
-    /// One has ended and has not been waited for.
+    /// At least one child has exited and has not been reaped.
     Ended,
 }

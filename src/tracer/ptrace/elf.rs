@@ -1,31 +1,32 @@
-//! The functions of a program or library, by the table of symbols in its file (ELF, 64 bits), and its code.
+//! Reads function symbols and code from 64-bit ELF files, loading only the parts of a file that are needed.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::rc::Rc;
 
-/// The table of all symbols, or else that of those for other files.
-const TABLES: [u32; 2] = [2, 11];
-const FUNCTION: u8 = 2;
-/// The type of a segment that is loaded into memory.
-const LOADED: u64 = 1;
-/// Of a longer table, only the beginning is read.
-const LONGEST_TABLE: u64 = 64 << 20;
+use object::LittleEndian;
+use object::elf::{FileHeader64, PT_LOAD, SHT_DYNSYM, SHT_SYMTAB, STT_FUNC, SectionHeader64, Sym64};
+use object::read::elf::{FileHeader as _, ProgramHeader as _, SectionHeader as _, Sym as _};
+use object::read::{ReadCache, ReadRef};
 
-/// The symbols of a file; none if it was stripped.
+/// The maximum number of bytes read from a symbol table or string table. The rest of a larger table is ignored.
+const MAX_TABLE_BYTES: u64 = 64 << 20;
+
+/// The symbols of an ELF file: its full symbol table, or its dynamic one if the file is stripped.
 #[derive(Debug, Default)]
 pub(super) struct Symbols {
-    /// Where a program begins.
+    /// The address of the entry point.
     pub(super) entry: u64,
-    table: Vec<u8>,
+    /// The symbols of the functions that the file defines, in table order.
+    functions: Vec<Sym64<LittleEndian>>,
+    /// The string table.
     names: Vec<u8>,
 }
 
-/// A function that a file defines.
+/// A function defined in an ELF file.
 pub(super) struct Symbol<'a> {
-    /// Its name, and all names that follow.
+    /// The string table from the function's NUL-terminated name onward.
     name: &'a [u8],
     pub(super) offset: u64,
     pub(super) length: u64,
@@ -38,26 +39,34 @@ impl Symbol<'_> {
 }
 
 impl Symbols {
-    /// Reads those of the image that begins at this place of a file.
-    pub(super) fn read(file: &File, start: u64) -> io::Result<Self> {
-        let number = |at: u64, bytes: usize| read_number(file, start.saturating_add(at), bytes);
-        let (entry, headers, count) = (number(24, 8)?, number(40, 8)?, number(60, 2)?);
-        let field = |section: u64, at: u64, bytes| number(headers.saturating_add(section * 64 + at), bytes);
-        let contents = |section| {
-            let mut bytes = vec![0; field(section, 32, 8)?.min(LONGEST_TABLE) as usize];
-            file.read_exact_at(&mut bytes, start.saturating_add(field(section, 24, 8)?)).map(|()| bytes)
-        };
-        let of_kind = |kind| (0..count).find(|section| field(*section, 4, 4).is_ok_and(|is| is == u64::from(kind)));
-        let Some(section) = TABLES.into_iter().find_map(of_kind) else { return Ok(Self::default()) };
-        Ok(Self { entry, table: contents(section)?, names: contents(field(section, 40, 4)?)? })
+    /// Reads the symbols of a file. Returns `None` if the file is malformed or has no symbol table.
+    pub(super) fn read(file: &File) -> Option<Self> {
+        Self::parse(&ReadCache::new(file))
+    }
+
+    /// Like [`Symbols::read`], for any ELF image.
+    pub(super) fn parse<'a>(image: impl ReadRef<'a>) -> Option<Self> {
+        let header = FileHeader64::<LittleEndian>::parse(image).ok()?;
+        let sections = header.section_headers(LittleEndian, image).ok()?;
+        let of_type = |wanted| sections.iter().find(|section| section.sh_type(LittleEndian) == wanted);
+        let table = of_type(SHT_SYMTAB).or_else(|| of_type(SHT_DYNSYM))?;
+        let names = sections.get(table.sh_link(LittleEndian) as usize)?;
+        let size = |section: &SectionHeader64<LittleEndian>| section.sh_size(LittleEndian).min(MAX_TABLE_BYTES);
+        let count = size(table) as usize / size_of::<Sym64<LittleEndian>>();
+        let symbols: &[Sym64<LittleEndian>] = image.read_slice_at(table.sh_offset(LittleEndian), count).ok()?;
+        let defined =
+            symbols.iter().filter(|symbol| symbol.st_type() == STT_FUNC && !symbol.is_undefined(LittleEndian));
+        Some(Self {
+            entry: header.e_entry(LittleEndian),
+            functions: defined.copied().collect(),
+            names: image.read_bytes_at(names.sh_offset(LittleEndian), size(names)).ok()?.to_vec(),
+        })
     }
 
     pub(super) fn functions(&self) -> impl Iterator<Item = Symbol<'_>> {
-        let defined = self.table.chunks_exact(24).filter(|entry| entry[4] & 15 == FUNCTION && entry[6..8] != [0, 0]);
-        defined.filter_map(|entry| {
-            let number = |at: usize| entry[at..].first_chunk().copied().map(u64::from_le_bytes);
-            let name = self.names.get(number(0)? as u32 as usize..)?;
-            Some(Symbol { name, offset: number(8)?, length: number(16)? })
+        self.functions.iter().filter_map(|symbol| {
+            let name = self.names.get(symbol.st_name(LittleEndian) as usize..)?;
+            Some(Symbol { name, offset: symbol.st_value(LittleEndian), length: symbol.st_size(LittleEndian) })
         })
     }
 
@@ -66,45 +75,41 @@ impl Symbols {
     }
 }
 
-fn read_number(file: &File, at: u64, bytes: usize) -> io::Result<u64> {
-    let mut number = [0; 8];
-    file.read_exact_at(&mut number[..bytes], at).map(|()| u64::from_le_bytes(number))
-}
-
-/// The instructions of a program.
+/// The code segment of an executable.
 #[derive(Debug, Default)]
 pub(super) struct Code {
-    /// Where they begin, from the instruction with which the program does; negative numbers wrap.
+    /// The segment's address minus the entry point's, with wrapping.
     pub(super) from_entry: u64,
     pub(super) bytes: Vec<u8>,
 }
 
 impl Code {
-    /// Reads the segment in which a program begins, unless it is longer than this.
-    pub(super) fn read(file: &File, longest: u64) -> io::Result<Self> {
-        let (entry, headers, count) = (read_number(file, 24, 8)?, read_number(file, 32, 8)?, read_number(file, 56, 2)?);
-        for segment in 0..count {
-            let field = |at: u64, bytes| read_number(file, headers.saturating_add(segment * 56 + at), bytes);
-            let (address, length) = (field(16, 8)?, field(32, 8)?);
-            if field(0, 4)? == LOADED && entry.wrapping_sub(address) < length && length <= longest {
-                let mut bytes = vec![0; length as usize];
-                file.read_exact_at(&mut bytes, field(8, 8)?)?;
-                return Ok(Self { from_entry: address.wrapping_sub(entry), bytes });
-            }
-        }
-        Ok(Self::default())
+    /// Reads the segment that contains the entry point. Returns `None` if the file is malformed or the segment is
+    /// larger than `max_bytes`.
+    pub(super) fn read(file: &File, max_bytes: u64) -> Option<Self> {
+        let image = &ReadCache::new(file);
+        let header = FileHeader64::<LittleEndian>::parse(image).ok()?;
+        let entry = header.e_entry(LittleEndian);
+        let segment = header.program_headers(LittleEndian, image).ok()?.iter().find(|segment| {
+            let (address, length) = (segment.p_vaddr(LittleEndian), segment.p_filesz(LittleEndian));
+            segment.p_type(LittleEndian) == PT_LOAD && entry.wrapping_sub(address) < length && length <= max_bytes
+        })?;
+        // Reading through the cache would keep a second copy of the segment.
+        let mut bytes = vec![0; segment.p_filesz(LittleEndian) as usize];
+        file.read_exact_at(&mut bytes, segment.p_offset(LittleEndian)).ok()?;
+        Some(Self { from_entry: segment.p_vaddr(LittleEndian).wrapping_sub(entry), bytes })
     }
 }
 
-/// What was derived from files, by their device and number: all nodes execute the same ones.
-pub(super) struct Derived<T>(BTreeMap<(u64, u64), Rc<T>>);
+/// Caches a value computed from each file, keyed by device and inode, because all nodes usually run the same files.
+pub(super) struct FileCache<T>(BTreeMap<(u64, u64), Rc<T>>);
 
-impl<T> Derived<T> {
+impl<T> FileCache<T> {
     pub(super) const fn new() -> Self {
         Self(BTreeMap::new())
     }
 
-    /// `None` if the file cannot be opened.
+    /// Returns the value for a file, computing it on first use. Returns `None` if the file cannot be opened.
     pub(super) fn of(&mut self, path: &str, derive: fn(&File) -> T) -> Option<Rc<T>> {
         let file = File::open(path).ok()?;
         let which = file.metadata().ok()?;
@@ -118,9 +123,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_function_is_found_by_its_whole_name() {
-        let file = File::open(std::env::current_exe().expect("a path")).expect("it is there");
-        let symbols = Symbols::read(&file, 0).expect("a program");
+    fn a_function_is_found_only_by_its_full_name() {
+        let file = File::open(std::env::current_exe().expect("the test executable has a path"))
+            .expect("the test executable exists");
+        let symbols = Symbols::read(&file).expect("the test executable has symbols");
         assert!(symbols.find("main").is_some_and(|main| main.length > 0) && symbols.find("mai").is_none());
+    }
+
+    #[test]
+    fn a_file_that_is_not_elf_has_no_symbols_or_code() {
+        let file = File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")).expect("the manifest exists");
+        assert!(Symbols::read(&file).is_none() && Code::read(&file, u64::MAX).is_none());
     }
 }

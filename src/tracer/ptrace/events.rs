@@ -1,4 +1,4 @@
-//! Handles stops: threads and processes that start, execute programs and end; system calls; signals.
+//! Handles ptrace stops: system calls, signals, and the creation, `execve` and exit of threads and processes.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -6,28 +6,29 @@ use std::os::unix::fs::MetadataExt as _;
 
 use libc::{c_int, pid_t};
 
+use super::memory::Memory;
 use super::process::{
-    AtExit, Decision, Memory, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting,
+    AtExit, Decision, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
 };
+use super::program::Functions;
 use super::registers::{CLONE_CHILD_TID, Call};
-use super::switches::Functions;
 use super::system::{self, Until, Waited};
 use super::work::Work;
 use super::{Tracer, ignore_no_such_thread};
-use crate::kernel::descriptors::News;
+use crate::kernel::descriptors::WakeReason;
 use crate::kernel::polling::Polling;
 
 /// Flags of `clone`.
 const CLONE_PARENT_SETTID: u64 = libc::CLONE_PARENT_SETTID as u64;
 const CLONE_CHILD_SETTID: u64 = libc::CLONE_CHILD_SETTID as u64;
 const CLONE_THREAD: u64 = libc::CLONE_THREAD as u64;
-/// The set-user-id bit of a file's mode.
+/// The set-user-ID bit of a file's mode.
 const SET_USER_ID: u32 = 0o4000;
-/// A stop at the end of a system call, as the options ask for.
-const AT_EXIT: c_int = libc::SIGTRAP | 0x80;
+/// The stop signal of a syscall-exit-stop under `PTRACE_O_TRACESYSGOOD`.
+const SYSCALL_EXIT_STOP: c_int = libc::SIGTRAP | 0x80;
 
 impl Tracer {
-    /// Handles a stop of a thread; returns how to resume it, or `None` if it stays stopped.
+    /// Handles a thread's wait status. Returns how to resume the thread, or `None` if it must not be resumed now.
     pub(super) fn on_stop(&mut self, thread: ThreadId, status: c_int) -> io::Result<Option<Resume>> {
         if !libc::WIFSTOPPED(status) {
             self.on_gone(thread, status)?;
@@ -35,19 +36,19 @@ impl Tracer {
         }
         let handled = match (libc::WSTOPSIG(status), status >> 16) {
             (libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP) => self.on_call(thread),
-            (AT_EXIT, 0) => self.on_call_end(thread).map(|resume| self.hold_for_delay(thread, resume?)),
+            (SYSCALL_EXIT_STOP, 0) => self.on_call_end(thread).map(|resume| self.hold_for_delay(thread, resume?)),
             (
                 libc::SIGTRAP,
                 event @ (libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK),
             ) => self.on_start(thread, event),
             (libc::SIGTRAP, libc::PTRACE_EVENT_EXEC) => self.on_exec(thread),
             (libc::SIGTRAP, libc::PTRACE_EVENT_EXIT) => self.on_exit(thread).map(|()| None),
-            (libc::SIGTRAP, libc::PTRACE_EVENT_VFORK_DONE) => Ok(Some(Resume::On)),
+            (libc::SIGTRAP, libc::PTRACE_EVENT_VFORK_DONE) => Ok(Some(Resume::Continue)),
             (signal, 0) => self.on_signal(thread, signal),
-            (_, _) => Ok(Some(Resume::On)),
+            (_, _) => Ok(Some(Resume::Continue)),
         };
-        // One that has been killed at its stop can be asked nothing; its end will tell.
-        handled.or_else(|error| ignore_no_such_thread(error).map(|()| Some(Resume::On)))
+        // ptrace requests fail for a thread that was killed while stopped. A later wait reports its exit.
+        handled.or_else(|error| ignore_no_such_thread(error).map(|()| Some(Resume::Continue)))
     }
 
     fn on_call(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
@@ -55,29 +56,29 @@ impl Tracer {
         let call = Call::of(tid)?;
         self.count_work(Work::Call(call.number));
         if self.map_page(thread, &call)? {
-            return Ok(Some(Resume::On));
+            return Ok(Some(Resume::Continue));
         }
         self.threads[thread].last_call = call.number;
         self.threads[thread].entered = Some(call);
-        self.draw_call_delay(thread, call.number);
+        self.sample_call_delay(thread, call.number);
         let (waiting, due, on_timeout, mask) = match self.decide(thread, &call) {
-            // What it names cannot be read: the kernel will tell it so.
+            // An argument points to invalid memory. Let the call run so that the kernel reports the error.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EIO | libc::EFAULT)) => {
-                return Ok(Some(Resume::On));
+                return Ok(Some(Resume::Continue));
             }
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(Some(Resume::On)),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(Some(Resume::Continue)),
             Err(error) => return Err(error),
             Ok(Decision::Pass) => {
                 self.enter(thread, &call, None)?;
-                return Ok(Some(Resume::On));
+                return Ok(Some(Resume::Continue));
             }
             Ok(Decision::Return(value)) => {
                 call.skip(tid, value)?;
-                return Ok(Some(Resume::On));
+                return Ok(Some(Resume::Continue));
             }
             Ok(Decision::PassUntilExit(at_exit, change)) => {
                 self.pass_until_exit(thread, &call, at_exit, change)?;
-                return Ok(Some(Resume::On));
+                return Ok(Some(Resume::Continue));
             }
             Ok(Decision::Yield) => {
                 self.nodes[self.threads[thread].node].yields += 1;
@@ -87,7 +88,7 @@ impl Tracer {
             Ok(Decision::Park(waiting, due, on_timeout, mask)) => (waiting, due, on_timeout, mask),
         };
         if matches!(waiting, Waiting::Time) {
-            // A sleep ends late already.
+            // A sleep already includes wake-up latency.
             self.threads[thread].delay = None;
         }
         let due = due.map(|node_time| self.clocks.due_from(self.threads[thread].node, self.now, node_time));
@@ -122,7 +123,7 @@ impl Tracer {
             virtual_tid: number,
             process,
             node: self.processes[process].node,
-            state: State::Running,
+            state: ThreadState::Running,
             interrupted: None,
             at_exit: None,
             entered: None,
@@ -139,7 +140,7 @@ impl Tracer {
 
     fn on_start(&mut self, thread: ThreadId, event: c_int) -> io::Result<Option<Resume>> {
         let Thread { tid, process, node, .. } = self.threads[thread];
-        let new = pid_t::try_from(system::event_message(tid)?).unwrap_or_default();
+        let new = pid_t::try_from(system::event_message(tid)?).expect("the kernel reports the new thread's TID");
         if !self.early.remove(&new) {
             while system::wait(new, true)? == Waited::Nothing {}
         }
@@ -156,38 +157,38 @@ impl Tracer {
         if event == libc::PTRACE_EVENT_VFORK {
             self.take_breakpoints(process);
         }
-        let begun = if flags & CLONE_THREAD == 0 {
+        let spawned = if flags & CLONE_THREAD == 0 {
             self.add_process(node, new, Some(process))?
         } else {
             let number = self.nodes[node].next_pid;
             self.nodes[node].next_pid += 1;
             self.add_thread(process, new, number)
         };
-        let number = self.threads[begun].virtual_tid;
+        let number = self.threads[spawned].virtual_tid;
         if flags & CLONE_PARENT_SETTID != 0 {
             self.processes[process].memory.write(for_parent, &number.to_ne_bytes())?;
         }
         if flags & CLONE_CHILD_SETTID != 0 {
-            let child = self.threads[begun].process;
+            let child = self.threads[spawned].process;
             self.processes[child].memory.write(for_child, &number.to_ne_bytes())?;
         }
-        self.make_ready(begun, Resume::On);
+        self.make_ready(spawned, Resume::Continue);
         self.threads[thread].at_exit = Some((AtExit::Started(number), None));
         if event == libc::PTRACE_EVENT_VFORK {
-            let child = self.threads[begun].process;
+            let child = self.threads[spawned].process;
             self.processes[child].vfork_caller = Some(thread);
             self.processes[child].functions = Functions::default();
-            self.threads[thread].state = State::InVfork;
-            self.resume(thread, Resume::On)?;
+            self.threads[thread].state = ThreadState::InVfork;
+            self.resume(thread, Resume::Continue)?;
             return Ok(None);
         }
-        Ok(Some(Resume::On))
+        Ok(Some(Resume::Continue))
     }
 
-    /// Resumes the thread whose `vfork` started a process, once that no longer shares its memory.
+    /// Resumes the thread that created `process` with `vfork`. Call this once the two no longer share memory.
     fn resume_vfork_caller(&mut self, process: ProcessId) -> io::Result<()> {
         let Some(vfork_caller) = self.processes[process].vfork_caller.take() else { return Ok(()) };
-        if !matches!(self.threads[vfork_caller].state, State::InVfork) {
+        if !matches!(self.threads[vfork_caller].state, ThreadState::InVfork) {
             return Ok(());
         }
         loop {
@@ -206,13 +207,13 @@ impl Tracer {
 
     fn on_exec(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let former = pid_t::try_from(system::event_message(tid)?).unwrap_or(tid);
-        // The thread that executes a program takes the number of the first one.
+        let former = pid_t::try_from(system::event_message(tid)?).expect("the kernel reports the former TID");
+        // A thread that calls `execve` takes over the TID of the thread group leader.
         let thread = match self.by_tid.get(&former) {
             Some(&former) if former != thread => {
                 self.remove_thread(thread);
                 self.threads[former].tid = tid;
-                self.threads[former].state = State::Running;
+                self.threads[former].state = ThreadState::Running;
                 former
             }
             Some(_) | None => thread,
@@ -220,7 +221,7 @@ impl Tracer {
         if former != tid {
             self.by_tid.remove(&former);
             self.by_tid.insert(tid, thread);
-            self.make_ready(thread, Resume::On);
+            self.make_ready(thread, Resume::Continue);
         }
         for other in std::mem::take(&mut self.processes[process].threads) {
             if other != thread {
@@ -229,14 +230,14 @@ impl Tracer {
         }
         self.processes[process].threads.push(thread);
         self.threads[thread].virtual_tid = self.processes[process].virtual_pid;
-        self.timers.forget_made(process);
+        self.timers.forget_posix(process);
         self.on_program(process)?;
         self.resume_vfork_caller(process)?;
-        // If the caller waits for another number, the thread is scheduled instead.
-        Ok((former == tid).then_some(Resume::On))
+        // If the TID changed, the caller is waiting on the wrong thread, so this one was made ready above instead.
+        Ok((former == tid).then_some(Resume::Continue))
     }
 
-    /// A process has executed a program and is stopped before its first instruction.
+    /// Sets up a process that has called `execve` and is stopped before its first instruction.
     pub(super) fn on_program(&mut self, process: ProcessId) -> io::Result<()> {
         let Process { pid, node, .. } = self.processes[process];
         self.count_work(Work::Exec);
@@ -244,52 +245,53 @@ impl Tracer {
         let mut header = [0; 5];
         let program = format!("/proc/{pid}/exe");
         let is_read = File::open(&program).and_then(|mut file| file.read_exact(&mut header));
-        let of_32_bits = is_read.is_ok() && header == *b"\x7fELF\x01";
+        let is_32_bit = is_read.is_ok() && header == *b"\x7fELF\x01";
         let name = &self.names[node];
-        if of_32_bits {
+        if is_32_bit {
             let path = std::fs::read_link(&program).unwrap_or_default();
             return Err(io::Error::other(format!(
-                "{name}: {} is a program of 32 bits, whose system calls are others; run it in real time, without \
+                "{name}: {} is a 32-bit program, and virtual time supports only 64-bit system calls; run it without \
                  --virtual-time",
                 path.display()
             )));
         }
         let owner = std::fs::metadata(&program).ok().filter(|file| file.mode() & SET_USER_ID != 0);
         if owner.is_some_and(|file| file.uid() != rustix::process::geteuid().as_raw()) {
-            self.deviations.refused(name, "has executed a program without the rights of its owner (set-user-id)");
+            self.nondeterminism
+                .refused(name, "executed a set-user-ID program, which ran without its owner's privileges");
         }
         self.replace_clock(process)
     }
 
-    /// A thread is about to end, alone or with its process.
+    /// Handles a thread that is about to exit, alone or with its whole process.
     fn on_exit(&mut self, thread: ThreadId) -> io::Result<()> {
         let Thread { tid, process, .. } = self.threads[thread];
         let status = system::event_message(tid)?;
         let alone = libc::WIFEXITED(status as i32) && Call::of(tid)?.number == libc::SYS_exit;
         let Process { pid, .. } = self.processes[process];
         if alone {
-            self.abandon_locks(thread);
+            self.release_robust_futexes(thread);
         } else {
-            self.abandon_all_locks(process);
+            self.release_all_robust_futexes(process);
         }
         system::resume(tid, Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
         let others = self.processes[process].threads.iter().any(|other| *other != thread);
         if alone && others {
-            // The first thread of a process remains until its others have ended.
+            // The thread group leader cannot be reaped until all other threads have exited.
             if tid != pid {
                 reap(tid)?;
                 self.by_tid.remove(&tid);
             }
             self.processes[process].threads.retain(|other| *other != thread);
             self.remove_thread(thread);
-            // The kernel has cleared a futex and woken its waiters, but those are parked here.
+            // The kernel has cleared the thread's TID futex, but cannot wake the waiters that the tracer has parked.
             self.wake_after_exit(process);
             return Ok(());
         }
         self.reap_process(process)
     }
 
-    /// Waits until all threads of an ending process have ended.
+    /// Waits for all threads of an exiting process to terminate.
     pub(super) fn reap_process(&mut self, process: ProcessId) -> io::Result<()> {
         let pid = self.processes[process].pid;
         for thread in std::mem::take(&mut self.processes[process].threads) {
@@ -307,10 +309,10 @@ impl Tracer {
 
     fn remove_thread(&mut self, thread: ThreadId) {
         self.stop_waiting(thread);
-        self.threads[thread].state = State::Gone;
+        self.threads[thread].state = ThreadState::Gone;
     }
 
-    /// Handles a thread that has ended without an exit event.
+    /// Handles a thread that terminated without a `PTRACE_EVENT_EXIT` stop.
     fn on_gone(&mut self, thread: ThreadId, status: c_int) -> io::Result<()> {
         let Thread { tid, process, .. } = self.threads[thread];
         if tid != self.processes[process].pid {
@@ -335,8 +337,8 @@ impl Tracer {
         self.processes[process].state = ProcessState::Zombie(status);
         self.timers.forget_process(process);
         let state = &mut self.nodes[node];
-        state.news.add(News::Activity);
-        state.signalled = true;
+        state.wake_reason.add(WakeReason::Activity);
+        state.signaled = true;
         if state.root == Some(process) {
             self.ended.push(node);
         }
@@ -347,25 +349,25 @@ impl Tracer {
         self.resume_vfork_caller(process)
     }
 
-    /// Forgets a process for which no parent can wait any more.
+    /// Marks a process as reaped once no parent can wait for it.
     pub(super) fn forget_process(&mut self, process: ProcessId, status: c_int) {
         self.processes[process].state = ProcessState::Reaped(status);
         let node = self.processes[process].node;
         self.nodes[node].processes.retain(|other| *other != process);
     }
 
-    /// The process of a node with this real number.
+    /// Finds a node's process by its real PID.
     pub(super) fn process_by_pid(&self, node: usize, pid: pid_t) -> Option<ProcessId> {
         self.nodes[node].processes.iter().copied().find(|process| self.processes[*process].pid == pid)
     }
 
-    /// The process of a node with this virtual number.
+    /// Finds a node's process by its virtual PID.
     pub(super) fn process_by_virtual_pid(&self, node: usize, number: pid_t) -> Option<ProcessId> {
         self.nodes[node].processes.iter().copied().find(|process| self.processes[*process].virtual_pid == number)
     }
 }
 
-/// Waits for the end of a thread that is ending; returns its status.
+/// Waits for an exiting thread to terminate, and returns its wait status.
 pub(super) fn reap(tid: pid_t) -> io::Result<c_int> {
     loop {
         match system::wait(tid, true)? {

@@ -1,64 +1,66 @@
-//! Which system calls stop, which fail at once, and which run untouched: a seccomp filter, made from their classes.
+//! Builds the seccomp filters that decide whether each system call is trapped, fails immediately, or runs untraced.
 
 use std::sync::LazyLock;
 
 use libc::sock_filter;
 
 use super::classes::{self, Class};
-use super::{numbers, registers};
+use super::{pids, registers};
 
 /// Offsets in `seccomp_data`.
 const NUMBER: u32 = 0;
 const ARCHITECTURE: u32 = 4;
-/// That of the first argument; each has two words, the low one first.
+/// The offset of the first argument. Each argument takes two 32-bit words, the low one first.
 const ARGUMENTS: u32 = 16;
 
-/// What a call fails with that does not exist here.
+/// The filter action for unsupported system calls.
 const MISSING: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
 
-/// The filter for a process that is started, and for one whose writes to files are remembered.
+/// The default filter.
 pub(super) static FILTER: LazyLock<Vec<sock_filter>> = LazyLock::new(|| filter(&[], action));
+/// The filter for a process whose file writes are recorded for power failures.
 pub(super) static WITH_DISK: LazyLock<Vec<sock_filter>> = LazyLock::new(|| filter(&[], action_with_disk));
-/// The filter for a process whose writes take time. Writes to stdout are too frequent to stop at.
+/// The filter for a process whose writes take virtual time. Writes to stdout are too frequent to trap.
 pub(super) static WITH_PACE: LazyLock<Vec<sock_filter>> =
     LazyLock::new(|| filter(&by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 1, 0)]), action_with_disk));
 
-/// A filter that tries `exceptions` first, and decides other calls by their class.
+/// Builds a filter that checks `exceptions` first and handles all other calls by class.
 fn filter(exceptions: &[sock_filter], action: fn(Class) -> u32) -> Vec<sock_filter> {
     let mut filter = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, 1, 0), end(MISSING), load(NUMBER)];
     filter.extend(exceptions);
-    filter.extend(sends_to_an_address());
-    filter.extend(controls_an_owner());
-    filter.extend(asks_by_descriptor(libc::SYS_newfstatat, 3));
-    filter.extend(asks_by_descriptor(libc::SYS_statx, 2));
+    filter.extend(sendto_rule());
+    filter.extend(fcntl_rule());
+    filter.extend(stat_rule(libc::SYS_newfstatat, 3));
+    filter.extend(stat_rule(libc::SYS_statx, 2));
     filter.extend(choose(&ranges(action)));
     filter
 }
 
-/// Decides one call by its arguments: it stops if `tests` jump to their end, and runs if they jump one further.
+/// Builds a rule for one system call. The call is trapped if `tests` fall through, and allowed if they skip one more
+/// instruction.
 fn by_arguments(call: libc::c_long, tests: &[sock_filter]) -> Vec<sock_filter> {
-    let length = u8::try_from(tests.len() + 2).expect("they are few");
-    let head = [is(u32::try_from(call).unwrap_or(u32::MAX), 0, length)];
+    let length = u8::try_from(tests.len() + 2).expect("a rule has few instructions");
+    let head = [is(u32::try_from(call).expect("system call numbers are small"), 0, length)];
     [&head, tests, &[end(libc::SECCOMP_RET_TRACE), end(libc::SECCOMP_RET_ALLOW)]].concat()
 }
 
-/// Stops at `sendto` if it has an address. C libraries make it of `send`, which is frequent and has none.
-fn sends_to_an_address() -> Vec<sock_filter> {
+/// Traps `sendto` only if it has an address. C libraries implement the frequent `send` as `sendto` without one.
+fn sendto_rule() -> Vec<sock_filter> {
     by_arguments(libc::SYS_sendto, &[load(argument(4)), is(0, 0, 2), load(argument(4) + 4), is(0, 1, 0)])
 }
 
-/// Stops at `fcntl` if its command is about the number of a process.
-fn controls_an_owner() -> Vec<sock_filter> {
+/// Traps `fcntl` only for the commands that involve a PID.
+fn fcntl_rule() -> Vec<sock_filter> {
     let commands =
-        (0..).zip(numbers::COMMANDS).map(|(left, command)| is(command.cast_unsigned(), left, u8::from(left == 0)));
+        (0..).zip(pids::COMMANDS).map(|(left, command)| is(command.cast_unsigned(), left, u8::from(left == 0)));
     let mut tests: Vec<_> = commands.chain([load(argument(1))]).collect();
     tests.reverse();
     by_arguments(libc::SYS_fcntl, &tests)
 }
 
-/// Stops at a call that asks about a file, unless it names a descriptor and has `AT_EMPTY_PATH` in this argument: C
-/// libraries make that of `fstat`, without a path.
-fn asks_by_descriptor(call: libc::c_long, flags: u32) -> Vec<sock_filter> {
+/// Traps a `stat` call unless it has a file descriptor and `AT_EMPTY_PATH` in the argument with index `flags`. C
+/// libraries implement `fstat` that way, and it has no path to translate.
+fn stat_rule(call: libc::c_long, flags: u32) -> Vec<sock_filter> {
     let has_flag = instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 1, 0, libc::AT_EMPTY_PATH.cast_unsigned());
     by_arguments(call, &[load(argument(0)), is(libc::AT_FDCWD.cast_unsigned(), 2, 0), load(argument(flags)), has_flag])
 }
@@ -71,26 +73,26 @@ fn is(value: u32, if_true: u8, if_false: u8) -> sock_filter {
     instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, if_true, if_false, value)
 }
 
-/// What happens to a call of this class.
+/// Returns the filter action for a class.
 fn action(class: Class) -> u32 {
     match class {
-        Class::Waits | Class::Time | Class::Random | Class::Numbers | Class::Machine => libc::SECCOMP_RET_TRACE,
-        Class::Unseen | Class::Disk | Class::Harmless => libc::SECCOMP_RET_ALLOW,
+        Class::Waits | Class::Time | Class::Random | Class::Pids | Class::Machine => libc::SECCOMP_RET_TRACE,
+        Class::Untrapped | Class::Disk | Class::Harmless => libc::SECCOMP_RET_ALLOW,
         Class::Missing => MISSING,
     }
 }
 
-/// As [`action`], but writes and syncs stop too.
+/// Like [`action`], but also traps writes and syncs.
 fn action_with_disk(class: Class) -> u32 {
     if class == Class::Disk { libc::SECCOMP_RET_TRACE } else { action(class) }
 }
 
-/// What happens to the calls from each of these numbers on.
+/// Returns the ranges of system call numbers that share an action, as pairs of the first number and the action.
 fn ranges(action: fn(Class) -> u32) -> Vec<(u32, u32)> {
     let mut ranges = vec![(0, MISSING)];
     let mut expected = 0;
     for (number, class) in classes::all() {
-        let Ok(number) = u32::try_from(number) else { continue };
+        let number = u32::try_from(number).expect("system call numbers are small");
         if number > expected {
             ranges.push((expected, MISSING));
         }
@@ -99,7 +101,7 @@ fn ranges(action: fn(Class) -> u32) -> Vec<(u32, u32)> {
     }
     ranges.push((expected, MISSING));
     ranges.dedup_by(|next, last| {
-        // The later one of two that begin at the same number counts.
+        // If two ranges start at the same number, the later one wins.
         let is_same = next.0 == last.0;
         if is_same {
             *last = *next;
@@ -109,14 +111,16 @@ fn ranges(action: fn(Class) -> u32) -> Vec<(u32, u32)> {
     ranges
 }
 
-/// A binary search for the range of a number.
+/// Builds a binary search over `ranges` that returns the action for the loaded system call number.
 fn choose(ranges: &[(u32, u32)]) -> Vec<sock_filter> {
-    let [first, _, ..] = ranges else { return ranges.iter().map(|(_, action)| end(*action)).collect() };
+    if let [(_, action)] = ranges {
+        return vec![end(*action)];
+    }
     let (low, high) = ranges.split_at(ranges.len() / 2);
-    let above = high.first().unwrap_or(first).0;
+    let above = high[0].0;
     let (low, high) = (choose(low), choose(high));
-    // A conditional jump is too short for the distance.
-    let far = u32::try_from(low.len()).unwrap_or(u32::MAX);
+    // Conditional jumps have only 8-bit offsets, so an unconditional jump covers the distance.
+    let far = u32::try_from(low.len()).expect("a filter has few instructions");
     let jumps = [
         instruction(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, 0, 1, above),
         instruction(libc::BPF_JMP | libc::BPF_JA, 0, 0, far),
@@ -133,19 +137,19 @@ fn end(action: u32) -> sock_filter {
 }
 
 fn instruction(code: u32, if_true: u8, if_false: u8, operand: u32) -> sock_filter {
-    sock_filter { code: u16::try_from(code).unwrap_or(u16::MAX), jt: if_true, jf: if_false, k: operand }
+    sock_filter { code: u16::try_from(code).expect("BPF opcodes have 16 bits"), jt: if_true, jf: if_false, k: operand }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// What the filter says about a call, as the kernel runs it.
+    /// Interprets the default filter as the kernel would, and returns its action.
     fn run(architecture: u32, number: u32, arguments: [i64; 6]) -> u32 {
         run_filter(&FILTER, architecture, number, arguments)
     }
 
-    #[expect(clippy::cast_sign_loss, reason = "it reads the halves of arguments")]
+    #[expect(clippy::cast_sign_loss, reason = "BPF loads arguments as unsigned 32-bit halves")]
     fn run_filter(filter: &[sock_filter], architecture: u32, number: u32, arguments: [i64; 6]) -> u32 {
         let (mut at, mut value) = (0, 0);
         loop {
@@ -163,7 +167,7 @@ mod tests {
                 code if code == libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K => at += jump(value == k),
                 code if code == libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K => at += jump(value >= k),
                 code if code == libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K => at += jump(value & k != 0),
-                code if code == libc::BPF_JMP | libc::BPF_JA => at += usize::try_from(k).expect("it fits"),
+                code if code == libc::BPF_JMP | libc::BPF_JA => at += usize::try_from(k).expect("the value is small"),
                 code if code == libc::BPF_RET | libc::BPF_K => return k,
                 code => panic!("instruction {code}"),
             }
@@ -171,9 +175,9 @@ mod tests {
     }
 
     #[test]
-    fn each_call_is_treated_as_its_class_says_and_unknown_ones_are_missing() {
+    fn each_call_gets_the_action_of_its_class_and_unknown_calls_fail() {
         let classes = classes::all();
-        // Those of the x32 ABI have a bit of their own.
+        // System call numbers in the x32 ABI have bit 30 set.
         for number in (0..1_000).chain([0x4000_0000, 0x4000_0001, u32::MAX]) {
             let expected = classes.get(&i64::from(number)).map_or(MISSING, |class| action(*class));
             assert_eq!(
@@ -186,8 +190,8 @@ mod tests {
     }
 
     #[test]
-    fn writes_stop_with_a_disk_and_with_a_pace_unless_they_go_to_stdout() {
-        let write = u32::try_from(libc::SYS_write).expect("it fits");
+    fn the_disk_filter_traps_all_writes_and_the_pace_filter_all_but_stdout() {
+        let write = u32::try_from(libc::SYS_write).expect("the value is small");
         for (filter, expected) in [(&FILTER, [false; 3]), (&WITH_DISK, [true; 3]), (&WITH_PACE, [false, true, true])] {
             let action = |descriptor| run_filter(filter, registers::ARCHITECTURE, write, [descriptor, 0, 0, 0, 0, 0]);
             assert_eq!([1, 2, 3].map(|descriptor| action(descriptor) == libc::SECCOMP_RET_TRACE), expected);
@@ -195,12 +199,13 @@ mod tests {
     }
 
     #[test]
-    fn frequent_calls_stop_only_with_arguments_that_matter() {
+    fn frequent_calls_are_trapped_only_with_relevant_arguments() {
         let stops = |call: i64, arguments| {
-            run(registers::ARCHITECTURE, u32::try_from(call).expect("it fits"), arguments) == libc::SECCOMP_RET_TRACE
+            run(registers::ARCHITECTURE, u32::try_from(call).expect("the value is small"), arguments)
+                == libc::SECCOMP_RET_TRACE
         };
         for command in 0..20 {
-            let expected = numbers::COMMANDS.contains(&command);
+            let expected = pids::COMMANDS.contains(&command);
             assert_eq!(stops(libc::SYS_fcntl, [3, command.into(), 0, 0, 0, 0]), expected, "command {command}");
         }
         for (address, expected) in [(0, false), (8, true), (1 << 32, true)] {

@@ -1,19 +1,19 @@
-//! Locks of programs: their words are in the memory of processes, and who waits for one is parked.
+//! Connects the futex model to the tracees: gives it access to their memory, and parks and wakes their threads.
 
 use std::io;
 
 use super::Tracer;
-use super::decide::FREE_POLLS;
 use super::process::{Decision, OnTimeout, Process, ProcessId, Resume, Thread, ThreadId, Waiting};
 use super::registers::Call;
 use super::system;
 use crate::kernel::Memory;
-use crate::kernel::futexes::{Caller, Outcome, Timeout, Waiter, Word};
+use crate::kernel::futexes::{Caller, FutexKey, FutexOutcome, FutexTimeout, Waiter};
+use crate::kernel::polling::FREE_POLLS;
 
-/// A process, whose memory has the words of locks.
-struct Owned<'a>(ProcessId, &'a Process);
+/// The futex model's view of a process's memory.
+struct ProcessMemory<'a>(ProcessId, &'a Process);
 
-impl Memory for Owned<'_> {
+impl Memory for ProcessMemory<'_> {
     fn read_u32(&self, address: u64) -> io::Result<u32> {
         self.1.memory.read_u32(address)
     }
@@ -26,42 +26,42 @@ impl Memory for Owned<'_> {
         self.1.memory.write(address, &value.to_ne_bytes())
     }
 
-    fn word(&self, address: u64) -> Word {
+    fn word(&self, address: u64) -> FutexKey {
         let Process { node, pid, .. } = *self.1;
         let maps = std::fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
         let shared = maps.lines().find_map(|line| {
             let mut words = line.split_ascii_whitespace();
-            let number = |text: &str| u64::from_str_radix(text, 16).ok();
+            let hex = |text: &str| u64::from_str_radix(text, 16).ok();
             let (start, end) = words.next()?.split_once('-')?;
-            let start = number(start)?;
-            if !(start..number(end)?).contains(&address) || !words.next()?.ends_with('s') {
+            let start = hex(start)?;
+            if !(start..hex(end)?).contains(&address) || !words.next()?.ends_with('s') {
                 return None;
             }
-            let place = number(words.next()?)? + (address - start);
+            let offset = hex(words.next()?)? + (address - start);
             let (major, minor) = words.next()?.split_once(':')?;
-            let device = number(major)? << 32 | number(minor)?;
-            Some(Word::Shared { node, device, file: words.next()?.parse().ok()?, place })
+            let device = hex(major)? << 32 | hex(minor)?;
+            Some(FutexKey::Shared { node, device, file: words.next()?.parse().ok()?, offset })
         });
-        shared.unwrap_or(Word::Own(self.0, address))
+        shared.unwrap_or(FutexKey::Private(self.0, address))
     }
 }
 
 impl Tracer {
     pub(super) fn futex(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, virtual_tid, .. } = self.threads[thread];
-        let caller = Caller { process, thread, number: virtual_tid.cast_unsigned() };
-        let memory = Owned(process, &self.processes[process]);
+        let caller = Caller { process, thread, tid: virtual_tid.cast_unsigned() };
+        let memory = ProcessMemory(process, &self.processes[process]);
         let (waiter, timeout) = match self.futexes.call(caller, call.arguments, &memory)? {
-            Outcome::Return(result, woken) => {
-                self.let_go_on(woken);
+            FutexOutcome::Return(result, woken) => {
+                self.wake_waiters(woken);
                 return Ok(Decision::Return(result));
             }
-            Outcome::Wait(waiter, timeout) => (waiter, timeout),
+            FutexOutcome::Wait(waiter, timeout) => (waiter, timeout),
         };
         let due = match timeout {
-            Timeout::Never => None,
-            Timeout::After(address) => self.relative(thread, address)?,
-            Timeout::Until(address, clock) => self.absolute(thread, address, clock)?,
+            FutexTimeout::Never => None,
+            FutexTimeout::After(address) => self.read_relative_time(thread, address)?,
+            FutexTimeout::Until(address, clock) => self.read_absolute_time(thread, address, clock)?,
         };
         let timed_out = -i64::from(libc::ETIMEDOUT);
         if due.is_some_and(|due| due <= self.node_time(self.threads[thread].node)) {
@@ -71,44 +71,44 @@ impl Tracer {
         Ok(Decision::Park(Waiting::Futex(waiter), due, OnTimeout::Return(timed_out), None))
     }
 
-    /// Whether a wait that a signal has interrupted has missed nothing since.
-    pub(super) fn is_in_time(&self, waiter: &Waiter, thread: ThreadId) -> bool {
+    /// Returns whether an interrupted futex wait can restart, because its futex word has not changed.
+    pub(super) fn can_restart(&self, waiter: &Waiter, thread: ThreadId) -> bool {
         let process = self.threads[thread].process;
-        waiter.is_in_time(&Owned(process, &self.processes[process]))
+        waiter.can_restart(&ProcessMemory(process, &self.processes[process]))
     }
 
-    /// What a process has mapped at an address.
-    pub(super) fn word_at(&self, process: ProcessId, address: u64) -> Word {
-        Owned(process, &self.processes[process]).word(address)
+    /// Identifies the memory that a process has mapped at `address`.
+    pub(super) fn key_at(&self, process: ProcessId, address: u64) -> FutexKey {
+        ProcessMemory(process, &self.processes[process]).word(address)
     }
 
-    /// The waits of these threads have succeeded.
-    fn let_go_on(&mut self, woken: Vec<ThreadId>) {
+    /// Completes the futex waits of these threads successfully.
+    fn wake_waiters(&mut self, woken: Vec<ThreadId>) {
         for thread in woken {
             self.make_ready(thread, Resume::Return(0));
         }
     }
 
-    /// Wakes the threads of a process whose word the kernel has cleared, as it does when a thread ends.
+    /// Wakes the waiters whose futex word the kernel cleared when a thread of `process` exited.
     pub(super) fn wake_after_exit(&mut self, process: ProcessId) {
-        let woken = self.futexes.after_exit(process, &Owned(process, &self.processes[process]));
-        self.let_go_on(woken);
+        let woken = self.futexes.after_exit(process, &ProcessMemory(process, &self.processes[process]));
+        self.wake_waiters(woken);
     }
 
-    /// A process is about to end: gives up the locks of all its threads.
-    pub(super) fn abandon_all_locks(&mut self, process: ProcessId) {
+    /// Releases the robust futexes of all threads in an exiting process.
+    pub(super) fn release_all_robust_futexes(&mut self, process: ProcessId) {
         for thread in self.processes[process].threads.clone() {
-            self.abandon_locks(thread);
+            self.release_robust_futexes(thread);
         }
     }
 
-    /// A thread is about to end: gives up its robust locks.
-    pub(super) fn abandon_locks(&mut self, thread: ThreadId) {
+    /// Releases the robust futexes of an exiting thread.
+    pub(super) fn release_robust_futexes(&mut self, thread: ThreadId) {
         let Thread { tid, process, virtual_tid, .. } = self.threads[thread];
         if let Ok(list @ 1..) = system::robust_list(tid) {
-            let memory = Owned(process, &self.processes[process]);
-            let woken = self.futexes.abandon(virtual_tid.cast_unsigned(), list, &memory);
-            self.let_go_on(woken);
+            let memory = ProcessMemory(process, &self.processes[process]);
+            let woken = self.futexes.release_robust(virtual_tid.cast_unsigned(), list, &memory);
+            self.wake_waiters(woken);
         }
     }
 }

@@ -1,5 +1,4 @@
-//! What a host does with its nodes: it starts programs, tells when they have input, injects faults, and asks what has
-//! become of them.
+//! The public interface for managing nodes: starting programs, signaling input, injecting faults and querying status.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -9,52 +8,55 @@ use std::process::{Child, Command, ExitStatus};
 use super::process::{ProcessState, Resume};
 use super::system::{self, Waited};
 use super::{Tracer, filter, signals};
-use crate::kernel::descriptors::News;
+use crate::kernel::descriptors::WakeReason;
 use crate::network::{Links, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// What has become of a node's program.
+/// The status of a node's program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     /// The node was never started.
     NeverStarted,
-    /// It runs, or is paused.
+    /// The program is running or paused.
     Alive,
-    /// It has ended.
+    /// The program has exited or was killed.
     Ended(ExitStatus),
 }
 
-/// What .NET does without, unless the environment says otherwise: it would wait for debuggers in real time, compile
-/// anew for longer than a thread may compute, and yield 70 times before each wait.
-const SWITCHED_OFF: [&str; 3] =
+/// The .NET features that are disabled unless the environment sets them. With them, .NET would wait for debuggers in
+/// real time, recompile code for longer than a thread may compute, and yield 70 times before each wait.
+const DISABLED_DOTNET_FEATURES: [&str; 3] =
     ["DOTNET_EnableDiagnostics", "DOTNET_TC_CallCounting", "DOTNET_ThreadPool_UnfairSemaphoreSpinLimit"];
 
-/// Makes the process that a command starts stop before its first instruction, for [`Tracer::start`].
+/// Sets up a command so that its process stops before its first instruction, ready for [`Tracer::start`].
 pub fn prepare(command: &mut Command) {
     prepare_with(command, &filter::FILTER);
 }
 
-/// As [`prepare`], for a node that may lose power: see [`Tracer::power_on`]. Each of its writes stops.
+/// Like [`prepare`], but traps every write so that the node can lose power. See [`Tracer::power_on`].
 pub fn prepare_with_disk(command: &mut Command) {
     prepare_with(command, &filter::WITH_DISK);
 }
 
-/// As [`prepare`], for a node whose writes take time: see [`Tracer::set_pace`].
+/// Like [`prepare`], but lets the node's writes take virtual time. See [`Tracer::set_pace`].
 pub fn prepare_with_pace(command: &mut Command) {
     prepare_with(command, &filter::WITH_PACE);
 }
 
 fn prepare_with(command: &mut Command, filter: &'static [libc::sock_filter]) {
-    command.envs(SWITCHED_OFF.into_iter().filter(|name| std::env::var_os(name).is_none()).map(|name| (name, "0")));
-    system::traced_from_the_start(command, filter);
+    command.envs(
+        DISABLED_DOTNET_FEATURES.into_iter().filter(|name| std::env::var_os(name).is_none()).map(|name| (name, "0")),
+    );
+    system::trace_on_spawn(command, filter);
 }
 
 impl Tracer {
-    /// Takes over a node's program, whose command was [prepared](prepare) and has just been started by this thread.
+    /// Starts tracing a node's program. The current thread must have just spawned it from a [prepared](prepare)
+    /// command.
     ///
     /// # Errors
     ///
-    /// The system does not let one process control another, or this is no program that can run in virtual time.
+    /// Fails if the system forbids tracing, or if the program cannot run in virtual time.
     pub fn start(&mut self, node: usize, program: &Child) -> io::Result<()> {
         let file = |pipe: BorrowedFd<'_>| rustix::fs::fstat(pipe).ok().map(|file| (file.st_dev, file.st_ino));
         let outputs = [program.stdout.as_ref().map(AsFd::as_fd), program.stderr.as_ref().map(AsFd::as_fd)];
@@ -68,23 +70,23 @@ impl Tracer {
         self.nodes[node].root = Some(process);
         self.nodes[node].is_starting = true;
         self.processes[process].descriptor(0).map_err(explain_refusal)?;
-        self.deviations.addresses_vary |= !system::has_fixed_addresses(pid);
+        self.nondeterminism.addresses_vary |= !system::has_fixed_addresses(pid);
         self.on_program(process)?;
-        self.make_ready(thread, Resume::On);
+        self.make_ready(thread, Resume::Continue);
         Ok(())
     }
 
-    /// A node's stdin has new input. Who waits for it is not looked at otherwise.
+    /// Notifies the tracer of new data on a node's stdin. Threads blocked on stdin are rechecked only after this call.
     pub fn has_input(&mut self, node: usize) {
-        self.nodes[node].news.add(News::Input);
+        self.nodes[node].wake_reason.add(WakeReason::Input);
     }
 
-    /// Whether a node has run, and may have written something, since this was last asked.
+    /// Returns whether a node has run, and so may have produced output, since the previous call.
     pub fn has_run(&mut self, node: usize) -> bool {
         std::mem::take(&mut self.nodes[node].wrote)
     }
 
-    /// Ends all processes of a node.
+    /// Kills all of a node's processes.
     pub fn kill(&mut self, node: usize) {
         let all = self.nodes[node].processes.clone();
         let living: Vec<_> = all.into_iter().filter(|p| self.processes[*p].state == ProcessState::Alive).collect();
@@ -92,7 +94,7 @@ impl Tracer {
             signals::kill_if_alive(self.processes[*process].pid);
         }
         for process in living {
-            // An error means that it has ended already.
+            // An error means that the process has already exited.
             self.reap_process(process).ok();
         }
         self.nodes[node].processes.clear();
@@ -101,50 +103,51 @@ impl Tracer {
         self.ended.retain(|ended| *ended != node);
     }
 
-    /// Stops all threads of a node, or lets them go on.
+    /// Pauses or resumes all of a node's threads.
     pub fn set_paused(&mut self, node: usize, paused: bool) {
         let state = &mut self.nodes[node];
         state.paused = paused;
-        state.news.add(News::Activity);
+        state.wake_reason.add(WakeReason::Activity);
         if !paused {
             self.schedule.add(std::mem::take(&mut state.held));
         }
     }
 
-    /// Makes all waits of a node end late by this much, from now on.
+    /// Delays all of a node's timeouts and timers by `lag`, including those that are already pending.
     pub fn slow(&mut self, node: usize, lag: Duration) {
         self.clocks.slow(node, lag);
         self.reschedule(node);
     }
 
-    /// The same for waits that begin from now on, beside what [`Tracer::slow`] does.
-    pub fn set_waking(&mut self, node: usize, waking: Duration) {
-        self.clocks.set_waking(node, waking);
+    /// Sets the wake-up latency of a node's future waits. It adds to the lag set by [`Tracer::slow`].
+    pub fn set_waking(&mut self, node: usize, wake_latency: Duration) {
+        self.clocks.set_waking(node, wake_latency);
     }
 
-    /// Changes the rate of a node's clocks by this many millionths, and sets its time of day forward.
+    /// Sets a node's clock drift in parts per million, and moves its wall clock forward by `ahead`.
     pub fn skew(&mut self, node: usize, faster_ppm: i32, ahead: Duration) {
         self.clocks.skew(node, self.now, faster_ppm, ahead);
         self.set_forward(node, ahead);
         self.reschedule(node);
     }
 
-    /// Makes what a node would do at some time happen at another, not earlier: its machine stalls.
+    /// Simulates machine stalls. `stalled` maps a node and a wake-up time to the actual time, which must not be
+    /// earlier.
     pub fn set_stalls(&mut self, stalled: impl Fn(usize, Time) -> Time + 'static) {
         self.clocks.set_stalls(stalled);
     }
 
-    /// What programs send each other crosses these links from now on; without any, it arrives at once.
+    /// Routes all further socket traffic between nodes over `links`. By default, traffic arrives instantly.
     pub fn set_links(&mut self, links: impl Links + 'static) {
-        self.network.connect_by(Box::new(links));
+        self.network.set_links(Box::new(links));
     }
 
-    /// The data that nodes have sent each other over sockets since this was last asked, in that order.
+    /// Returns the socket transfers between nodes since the previous call, in the order they were sent.
     pub fn take_transfers(&mut self) -> Vec<Transfer> {
         self.network.take_transfers()
     }
 
-    /// What has become of a node's program.
+    /// Returns the status of a node's program.
     #[must_use]
     pub fn status(&self, node: usize) -> Status {
         match self.nodes[node].root.map(|root| self.processes[root].state) {
@@ -156,54 +159,54 @@ impl Tracer {
         }
     }
 
-    /// The nodes whose programs have ended by themselves since this was last asked, in that order.
+    /// Returns the nodes whose programs have exited on their own since the previous call, in order of exit.
     pub fn take_ended(&mut self) -> Vec<usize> {
         std::mem::take(&mut self.ended)
     }
 
-    /// Whether neither the real clock nor the processor has decided anything so far, so that the same seed gives the
-    /// same run.
+    /// Returns whether the run has been deterministic so far, meaning that neither real time nor hardware randomness
+    /// has affected it.
     #[must_use]
     pub fn is_exact(&self) -> bool {
-        self.deviations.is_none()
+        self.nondeterminism.is_none()
     }
 
-    /// What depended on real time or on something outside of the run, and what programs were refused, as sentences.
+    /// Returns warnings for the user about sources of nondeterminism and about operations that were denied to programs.
     #[must_use]
     pub fn remarks(&self) -> Vec<String> {
-        self.deviations.in_words()
+        self.nondeterminism.warnings()
     }
 }
 
-/// The first Linux that can duplicate a descriptor of another process (`pidfd_getfd`).
-const OLDEST_LINUX: (u32, u32) = (5, 6);
+/// The first Linux version with `pidfd_getfd`, which the tracer needs to duplicate a tracee's file descriptors.
+const MIN_LINUX_VERSION: (u32, u32) = (5, 6);
 
-/// The version of a release of Linux: `5.4.0-91-generic` is 5.4.
+/// Parses the major and minor version from a kernel release such as `5.4.0-91-generic`.
 fn version(release: &str) -> Option<(u32, u32)> {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
-/// Says why a program cannot be run in virtual time, where starting it or taking it over has failed with this error.
+/// Turns an error from spawning or tracing a program into an explanation of why virtual time is unavailable.
 #[must_use]
 pub fn explain_refusal(error: io::Error) -> io::Error {
     explain_refusal_of(&rustix::system::uname().release().to_string_lossy(), error)
 }
 
-/// The same on this release of Linux.
+/// Implements [`explain_refusal`] for a given kernel release.
 fn explain_refusal_of(release: &str, error: io::Error) -> io::Error {
     match error.raw_os_error() {
-        Some(libc::ENOSYS) if version(release).is_some_and(|version| version < OLDEST_LINUX) => {
-            let (major, minor) = OLDEST_LINUX;
+        Some(libc::ENOSYS) if version(release).is_some_and(|version| version < MIN_LINUX_VERSION) => {
+            let (major, minor) = MIN_LINUX_VERSION;
             io::Error::other(format!(
-                "programs need Linux {major}.{minor} or later for virtual time, and this is {release}; leave out \
-                 --virtual-time"
+                "running programs in virtual time requires Linux {major}.{minor} or later, but this system has \
+                 {release}; run without --virtual-time"
             ))
         }
         Some(libc::EPERM | libc::EACCES | libc::EINVAL | libc::ENOSYS) => io::Error::other(format!(
-            "this system does not let one process control another (ptrace, seccomp or pidfd_getfd: {error}), as some \
-             containers do not, and nobody can who is traced already (strace -f, a debugger); leave out \
-             --virtual-time, or allow it (docker run --security-opt seccomp=unconfined)"
+            "this system does not allow tracing processes (ptrace, seccomp or pidfd_getfd failed: {error}). This \
+             happens in some containers, and under a debugger or strace -f. Run without --virtual-time, or allow \
+             tracing (docker run --security-opt seccomp=unconfined)"
         )),
         _ => error,
     }
@@ -214,15 +217,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_old_kernel_is_told_apart_from_a_container_that_forbids_a_call() {
-        let told = |release, error| explain_refusal_of(release, io::Error::from_raw_os_error(error)).to_string();
-        let old = told("5.4.0-91-generic", libc::ENOSYS);
+    fn an_old_kernel_is_distinguished_from_a_container_that_forbids_tracing() {
+        let message = |release, error| explain_refusal_of(release, io::Error::from_raw_os_error(error)).to_string();
+        let old = message("5.4.0-91-generic", libc::ENOSYS);
         assert!(
             old.contains("Linux 5.6 or later") && old.contains("5.4.0-91-generic") && !old.contains("docker"),
             "{old}"
         );
         for (release, error) in [("5.4.0", libc::EPERM), ("5.6.0-rc1", libc::ENOSYS), ("6.10", libc::ENOSYS)] {
-            let forbidden = told(release, error);
+            let forbidden = message(release, error);
             assert!(forbidden.contains("docker run"), "{release}: {forbidden}");
         }
     }

@@ -1,24 +1,24 @@
 //! Makes system calls take time, so that the operations of a program's threads overlap as on a real machine.
 //!
-//! Without this, a thread runs until it blocks and no time passes meanwhile, so another thread never gets between two
-//! of its calls. A delayed call runs at once, and its thread is then held at the call's exit. The call has had its
+//! Without delays, a thread runs until it blocks and no time passes meanwhile, so no other thread runs between two of
+//! its calls. A delayed call executes immediately, and its thread is then held at the call's exit. The call has taken
 //! effect by then, so nothing that other threads do during the delay can make it block.
 
 use std::os::fd::OwnedFd;
 
 use super::Tracer;
-use super::process::{Resume, State, Thread, ThreadId};
+use super::process::{Resume, Thread, ThreadId, ThreadState};
 use super::registers::calls;
 use crate::network::DrawDelay;
 use gossip_gloomers_runtime::time::Duration;
 
-/// How long the simulated machine takes for a program's I/O.
+/// The I/O delays of the simulated machine.
 pub struct Pace {
     /// The time that a packet spends in the network stacks: on the loopback, and in addition to a link's latency.
     pub packet: DrawDelay,
-    /// The time that `fsync` and its relatives take.
+    /// The duration of `fsync` and related calls.
     pub sync: DrawDelay,
-    /// The time that a thread loses after a call that does I/O, waits or wakes another thread. Often zero.
+    /// The delay after a system call that does I/O, blocks or wakes another thread. It is often zero.
     pub call: DrawDelay,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct CallPace {
     call: DrawDelay,
 }
 
-/// Whether another thread often gets a turn during this call on a real machine.
+/// Returns whether other threads often get to run during this system call on a real machine.
 fn lets_others_run(call: i64) -> bool {
     matches!(
         call,
@@ -79,21 +79,21 @@ impl Tracer {
         self.pace = None;
     }
 
-    /// Whether a pace has been set.
+    /// Returns whether a pace is set.
     #[must_use]
     pub fn has_pace(&self) -> bool {
         self.pace.is_some()
     }
 
-    /// Marks the end of a node's start-up; [`Pace::call`] applies from now until the node is started again.
+    /// Marks the end of a node's startup. [`Pace::call`] applies from now until the node is restarted.
     ///
-    /// The calls of a start-up depend on search paths and caches, such as Python's `__pycache__`. If they drew delays,
-    /// the first run of a seed would differ from the second.
+    /// The system calls made during startup depend on search paths and caches, such as Python's `__pycache__`. If they
+    /// consumed random delays, the first run of a seed would differ from the second.
     pub fn end_start_up(&mut self, node: usize) {
         self.nodes[node].is_starting = false;
     }
 
-    /// Whether the calls of a thread may be delayed. A node with a single thread has no other to overlap with.
+    /// Returns whether a thread's calls may be delayed. A single-threaded node has no operations that could overlap.
     fn is_paced(&self, thread: ThreadId) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
         let state = &self.nodes[node];
@@ -101,30 +101,30 @@ impl Tracer {
         self.pace.is_some() && !state.is_starting && is_concurrent
     }
 
-    /// Draws the delay of the call that a thread has entered.
-    pub(super) fn draw_call_delay(&mut self, thread: ThreadId, call: i64) {
+    /// Samples the delay of the system call that a thread has entered.
+    pub(super) fn sample_call_delay(&mut self, thread: ThreadId, call: i64) {
         let applies = self.is_paced(thread) && lets_others_run(call);
         let pace = self.pace.as_mut().filter(|_| applies);
         self.threads[thread].delay = pace.map(|pace| (pace.call)()).filter(|delay| !delay.is_zero());
     }
 
-    /// Gives a read that will return data from a socket the delay of a packet, if the socket is a Unix socket of the
-    /// program's own. Its data does not cross the run's network, which delays all other packets.
-    pub(super) fn draw_receive_delay(&mut self, thread: ThreadId, socket: &OwnedFd) {
+    /// Adds a packet delay to a read from a Unix socket that the program created itself. Such data bypasses the
+    /// simulated network, which delays all other packets.
+    pub(super) fn sample_receive_delay(&mut self, thread: ThreadId, socket: &OwnedFd) {
         if self.is_paced(thread) && self.simulated(socket).is_none() {
-            self.threads[thread].delay = Some(self.network.draw_packet_delay());
+            self.threads[thread].delay = Some(self.network.sample_packet_delay());
         }
     }
 
-    /// Makes the call that a thread has entered wait for the disk.
-    pub(super) fn draw_sync_delay(&mut self, thread: ThreadId) {
+    /// Samples the disk delay of the system call that a thread has entered.
+    pub(super) fn sample_sync_delay(&mut self, thread: ThreadId) {
         self.threads[thread].delay = self.pace.as_mut().map(|pace| (pace.sync)());
     }
 
-    /// Holds a thread at the exit of its call if the call has a delay. Returns how to resume the thread otherwise.
+    /// Holds a thread at the exit of its system call if the call has a delay. Otherwise returns `resume`.
     pub(super) fn hold_for_delay(&mut self, thread: ThreadId, resume: Resume) -> Option<Resume> {
         let Some(delay) = self.threads[thread].delay.take() else { return Some(resume) };
-        self.threads[thread].state = State::Ready(resume);
+        self.threads[thread].state = ThreadState::Ready(resume);
         self.schedule.add_at(thread, self.now + delay);
         None
     }

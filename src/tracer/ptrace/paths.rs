@@ -1,5 +1,5 @@
-//! Files that are others than their paths say: those below `/proc` that belong to a process or a thread, which programs
-//! know by a virtual number, and the names of hosts, which are those of the nodes.
+//! Redirects paths: translates virtual PIDs and TIDs under `/proc`, and replaces `/etc/hosts` with a file that lists
+//! the nodes.
 
 use std::io;
 
@@ -9,29 +9,29 @@ use super::Tracer;
 use super::process::{AtExit, Decision, Thread, ThreadId};
 use super::registers::{Call, calls};
 
-/// The longest path in which numbers are replaced.
-const LONGEST: usize = 512;
+/// The size of the buffer for a path, in bytes. Longer paths are not translated.
+const MAX_PATH_BYTES: usize = 512;
 
 impl Tracer {
-    /// A call whose argument at this index is a path: the kernel gets the real one.
+    /// Handles a system call whose argument at `index` is a path, by passing the translated path to the kernel.
     pub(super) fn path_call(&self, thread: ThreadId, call: &Call, index: usize) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let process = &self.processes[process];
         let opens = matches!(call.number, calls::SYS_open | libc::SYS_openat | libc::SYS_openat2);
-        let mut bytes = [0; LONGEST];
+        let mut bytes = [0; MAX_PATH_BYTES];
         let path = process.memory.read_string(call.arguments[index], &mut bytes)?;
         let real = match path {
             Some("/etc/hosts") if opens => Some(self.network.hosts_file()),
             Some("/proc/self") if matches!(call.number, calls::SYS_readlink | libc::SYS_readlinkat) => {
-                let mut number = process.virtual_pid.to_string();
-                number.truncate(call.arguments[index + 2] as usize);
-                process.memory.write(call.arguments[index + 1], number.as_bytes())?;
-                return Ok(Decision::Return(number.len().cast_signed() as i64));
+                let mut pid = process.virtual_pid.to_string();
+                pid.truncate(call.arguments[index + 2] as usize);
+                process.memory.write(call.arguments[index + 1], pid.as_bytes())?;
+                return Ok(Decision::Return(pid.len().cast_signed() as i64));
             }
-            // A listing of a folder has real numbers, and the parent of a node is process 1.
-            Some(path) if path.starts_with("/proc/") => renumbered(path, |number| {
-                let is_own = self.by_tid.get(&number).is_some_and(|thread| self.threads[*thread].node == node);
-                self.real_number(node, number).or((is_own || number == 1).then_some(number))
+            // Real IDs are accepted too, because directory listings contain them. PID 1 is the parent of every node.
+            Some(path) if path.starts_with("/proc/") => translate_ids(path, |pid| {
+                let is_own = self.by_tid.get(&pid).is_some_and(|thread| self.threads[*thread].node == node);
+                self.real_id(node, pid).or((is_own || pid == 1).then_some(pid))
             }),
             _ => return Ok(Decision::Pass),
         };
@@ -45,12 +45,12 @@ impl Tracer {
     }
 }
 
-/// A path such as `/proc/1/task/2/stat` with real numbers; `None` if one has none.
-fn renumbered(path: &str, real: impl Fn(pid_t) -> Option<pid_t>) -> Option<String> {
+/// Translates the IDs in a path such as `/proc/1/task/2/stat`. Returns `None` if an ID is unknown.
+fn translate_ids(path: &str, real: impl Fn(pid_t) -> Option<pid_t>) -> Option<String> {
     let mut parts: Vec<_> = path.split('/').map(str::to_owned).collect();
     for (at, folder) in [(2, "proc"), (4, "task")] {
-        if let Some(number) = parts.get(at).and_then(|part| part.parse().ok()).filter(|_| parts[at - 1] == folder) {
-            parts[at] = real(number)?.to_string();
+        if let Some(pid) = parts.get(at).and_then(|part| part.parse().ok()).filter(|_| parts[at - 1] == folder) {
+            parts[at] = real(pid)?.to_string();
         }
     }
     Some(parts.join("/"))

@@ -1,68 +1,65 @@
-//! What the tracer records about processes and threads.
+//! The tracer's records of processes and threads.
 
-use std::ffi::CStr;
-use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::FileExt as _;
 
 use libc::pid_t;
 use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
-use super::budget::ClockTable;
-use super::random_instructions::Places;
-use super::registers::Call;
+use super::memory::Memory;
+use super::program::{Breakpoint, Functions, RandomSites};
+use super::registers::{ArgumentChange, Call};
 use super::siginfo::Layout;
-use super::switches::{Breakpoint, Functions};
-pub(super) use crate::kernel::clocks::Due;
-use crate::kernel::descriptors::Kind;
+use super::vdso::ClockTable;
+pub(super) use crate::kernel::clocks::Deadline;
+use crate::kernel::descriptors::DescriptorKind;
 use crate::kernel::futexes::Waiter;
 use crate::kernel::polling::Polling;
 pub(super) use crate::kernel::{ProcessId, ThreadId};
 use crate::network::{ConnectionId, Cookie, Family};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// A process.
+/// A traced process.
 pub(super) struct Process {
     pub(super) node: usize,
-    /// Its real number, which differs from run to run.
+    /// The real PID, which differs from run to run.
     pub(super) pid: pid_t,
-    /// The number that the programs of its node see: they are assigned in order.
+    /// The PID that the node's programs see. Virtual PIDs are assigned sequentially.
     pub(super) virtual_pid: pid_t,
-    /// `None` for the node's own program.
+    /// The parent process, or `None` for the node's root process.
     pub(super) parent: Option<ProcessId>,
     pub(super) memory: Memory,
-    /// A pidfd, by which its descriptors are duplicated.
+    /// A pidfd, used to duplicate the process's file descriptors.
     handle: OwnedFd,
-    /// The table from which its patched vDSO reads the time, and the table's contents.
+    /// The location of the table from which the patched vDSO reads the time.
     pub(super) clock_table: ClockTable,
+    /// The values last written to that table.
     pub(super) table: [u64; 4],
-    /// How often it has read the clock beyond its budget.
-    pub(super) slow_readings: u32,
-    /// The pending signals that an edge-triggered `epoll` has reported since it last read any.
+    /// The number of clock reads that exceeded the budget.
+    pub(super) reads_over_budget: u32,
+    /// The pending signals that an edge-triggered `epoll` has reported since the process last read its `signalfd`.
     pub(super) reported: u64,
     pub(super) threads: Vec<ThreadId>,
-    /// The functions of its program, and where its threads stop to be switched.
+    /// The functions of the executable, which are the candidates for `breakpoints`.
     pub(super) functions: Functions,
     pub(super) breakpoints: Vec<Breakpoint>,
-    /// Where its program may ask the processor for a random number.
-    pub(super) random_instructions: Places,
-    /// When it started; its processor time is reported as the time since then.
+    /// The addresses at which the executable may contain `RDRAND` or `RDSEED`.
+    pub(super) random_instructions: RandomSites,
+    /// The start time. The time since then is reported as the process's CPU time.
     pub(super) started_at: Time,
     pub(super) state: ProcessState,
-    /// The thread whose `vfork` started it, until it executes a program or ends.
+    /// The thread that created this process with `vfork` and is suspended until the process calls `execve` or exits.
     pub(super) vfork_caller: Option<ThreadId>,
 }
 
-/// The state of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProcessState {
     Alive,
-    /// It has ended, with this wait status, and its parent may still wait for it.
+    /// The process has exited with this wait status, and its parent may still wait for it.
     Zombie(i32),
-    /// It has ended, and nobody can wait for it any more.
+    /// The process has exited with this wait status, and no parent can wait for it anymore.
     Reaped(i32),
 }
 
@@ -78,24 +75,25 @@ impl Process {
             handle: pidfd_open(number, PidfdFlags::empty())?,
             clock_table: ClockTable::None,
             table: [u64::MAX; 4],
-            slow_readings: 0,
+            reads_over_budget: 0,
             reported: 0,
             threads: Vec::new(),
             functions: Functions::default(),
             breakpoints: Vec::new(),
-            random_instructions: Places::default(),
+            random_instructions: RandomSites::default(),
             started_at,
             state: ProcessState::Alive,
             vfork_caller: None,
         })
     }
 
-    /// A duplicate of one of its descriptors; `None` if that is not open.
+    /// Duplicates one of the process's file descriptors. Returns `None` if it is not open.
     ///
     /// # Errors
-    /// The system does not permit it.
-    pub(super) fn descriptor(&self, number: i32) -> io::Result<Option<OwnedFd>> {
-        match pidfd_getfd(&self.handle, number, PidfdGetfdFlags::empty()) {
+    ///
+    /// Fails if the system does not permit `pidfd_getfd`.
+    pub(super) fn descriptor(&self, fd: i32) -> io::Result<Option<OwnedFd>> {
+        match pidfd_getfd(&self.handle, fd, PidfdGetfdFlags::empty()) {
             Ok(descriptor) => Ok(Some(descriptor)),
             Err(Errno::BADF | Errno::SRCH) => Ok(None),
             Err(error) => Err(error.into()),
@@ -103,20 +101,22 @@ impl Process {
     }
 }
 
-/// An open descriptor that a node may have passed on since it was last seen at this place: the one that `is_it`, and
-/// where it is.
+/// Finds the open file for which `is_match` returns true, and returns its process, its file descriptor and a duplicate.
+///
+/// The last known location is tried first. All of the node's processes are searched next, because the file may have
+/// been duplicated or inherited since.
 pub(super) fn find_descriptor(
     processes: &[Process],
-    of_node: &[ProcessId],
+    node_processes: &[ProcessId],
     (process, number): (ProcessId, i32),
-    is_it: impl Fn(&OwnedFd) -> bool,
+    is_match: impl Fn(&OwnedFd) -> bool,
 ) -> Option<(ProcessId, i32, OwnedFd)> {
     let open = |process: ProcessId, number: i32| {
         let descriptor = processes[process].descriptor(number).ok().flatten()?;
-        is_it(&descriptor).then_some((process, number, descriptor))
+        is_match(&descriptor).then_some((process, number, descriptor))
     };
     open(process, number).or_else(|| {
-        of_node.iter().find_map(|process| {
+        node_processes.iter().find_map(|process| {
             let files = std::fs::read_dir(format!("/proc/{}/fd", processes[*process].pid)).ok()?;
             let mut numbers = files.filter_map(|file| file.ok()?.file_name().to_str()?.parse().ok());
             numbers.find_map(|number| open(*process, number))
@@ -124,91 +124,38 @@ pub(super) fn find_descriptor(
     })
 }
 
-/// The memory of a process, also where the process may only read it.
-pub(super) struct Memory(File);
-
-impl Memory {
-    /// Opens the present memory: `exec` replaces it.
-    pub(super) fn of(pid: pid_t) -> io::Result<Self> {
-        File::options().read(true).write(true).open(format!("/proc/{pid}/mem")).map(Self)
-    }
-
-    pub(super) fn read<const N: usize>(&self, address: u64) -> io::Result<[u8; N]> {
-        let mut bytes = [0; N];
-        self.0.read_exact_at(&mut bytes, address)?;
-        Ok(bytes)
-    }
-
-    pub(super) fn read_into(&self, address: u64, bytes: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(bytes, address)
-    }
-
-    /// The C string at an address, if it fits into `bytes` and is UTF-8.
-    pub(super) fn read_string<'b>(&self, address: u64, bytes: &'b mut [u8]) -> io::Result<Option<&'b str>> {
-        let length = self.0.read_at(bytes, address)?;
-        Ok(CStr::from_bytes_until_nul(&bytes[..length]).ok().and_then(|string| string.to_str().ok()))
-    }
-
-    pub(super) fn write(&self, address: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, address)
-    }
-
-    pub(super) fn read_u32(&self, address: u64) -> io::Result<u32> {
-        self.read(address).map(u32::from_ne_bytes)
-    }
-
-    pub(super) fn read_u64(&self, address: u64) -> io::Result<u64> {
-        self.read(address).map(u64::from_ne_bytes)
-    }
-
-    /// Two consecutive numbers: a `timespec` or a `timeval`.
-    pub(super) fn read_pair(&self, address: u64) -> io::Result<(i64, i64)> {
-        let bytes: [u8; 16] = self.read(address)?;
-        let half = |at: usize| i64::from_ne_bytes(bytes[at..at + 8].try_into().unwrap_or_default());
-        Ok((half(0), half(8)))
-    }
-
-    pub(super) fn write_pair(&self, address: u64, (first, second): (i64, i64)) -> io::Result<()> {
-        let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&first.to_ne_bytes());
-        bytes[8..].copy_from_slice(&second.to_ne_bytes());
-        self.write(address, &bytes)
-    }
-}
-
-/// A thread.
+/// A traced thread.
 pub(super) struct Thread {
     pub(super) tid: pid_t,
     pub(super) virtual_tid: pid_t,
     pub(super) process: ProcessId,
     pub(super) node: usize,
-    pub(super) state: State,
+    pub(super) state: ThreadState,
     /// The call that a signal interrupted, which may be restarted.
     pub(super) interrupted: Option<Parked>,
-    /// What to do when its current system call returns.
+    /// The action to take and the argument to restore when the current system call returns.
     pub(super) at_exit: Option<(AtExit, ArgumentChange)>,
-    /// How long it is held when its current system call returns.
+    /// How long to hold the thread when the current system call returns.
     pub(super) delay: Option<Duration>,
-    /// The call that it last stopped at the entry of.
+    /// The system call at whose entry the thread last stopped.
     pub(super) entered: Option<Call>,
-    /// The call in whose place it makes another one.
+    /// The original system call, while the thread executes a substitute.
     pub(super) replaced: Option<Call>,
     pub(super) polling: Polling,
-    /// The call at which it last stopped, for the report of a run that makes no progress.
+    /// The number of the last system call, for the error message if the run makes no progress.
     pub(super) last_call: i64,
 }
 
-/// The state of a thread.
 #[expect(clippy::large_enum_variant, reason = "threads are few, and most are parked")]
-pub(super) enum State {
-    /// It is stopped, and can go on.
+pub(super) enum ThreadState {
+    /// The thread is stopped and can be resumed.
     Ready(Resume),
     Running,
-    /// It is stopped at the entry of a call that would block.
+    /// The thread is held at the entry of a system call that would block.
     Parked(Parked),
-    /// The kernel suspends it until its child executes a program or ends.
+    /// The kernel has suspended the thread until its child calls `execve` or exits.
     InVfork,
-    /// It sleeps in a system call that is not trapped.
+    /// The thread is blocked in a system call that is not trapped.
     Untracked,
     Gone,
 }
@@ -216,107 +163,106 @@ pub(super) enum State {
 /// How a stopped thread is resumed.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Resume {
-    /// As it is.
-    On,
-    /// With the delivery of a signal.
+    /// Continue without changes.
+    Continue,
+    /// Continue and deliver this signal.
     Signal(i32),
-    /// Its system call is skipped and returns this.
+    /// Skip the system call and return this value from it.
     Return(i64),
 }
 
 /// What the tracer does when a system call returns.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum AtExit {
-    /// A process or thread was started: the call returns this virtual number.
+    /// Return this virtual PID or TID instead of the real one.
     Started(pid_t),
-    /// A child was waited for: its number is made virtual, also in `info`.
+    /// Translate the PID of the child that was waited for, in the result or in the `siginfo_t` at `info`.
     Awaited { info: Option<u64> },
-    /// It has returned or written the real number of a process or thread.
-    Numbered(Place),
-    /// A signal has ended a wait that the kernel knows nothing of.
+    /// Translate the real PID or TID that the call returned or wrote.
+    TranslatePid(PidLocation),
+    /// Report that a signal interrupted a wait that only the tracer knows about.
     Interrupted { restarts: bool },
-    /// It was `mmap`, in place of another call.
+    /// Finish the `mmap` that the tracer injected in place of another call.
     Mapped,
-    /// Only the changed argument is restored.
+    /// Only restore the changed argument.
     Nothing,
-    /// It has written at this address what signals tell.
-    Told { address: u64, at: Layout },
-    /// It may have written what remained of its time-out, by the kernel's clock.
-    Left { due: Time },
-    /// A socket was connected, or that failed.
+    /// Correct the signal information that the call wrote to `address`.
+    CorrectSiginfo { address: u64, at: Layout },
+    /// Overwrite the remaining timeout, which the kernel computed from the real clock.
+    WriteRemaining { due: Time },
+    /// Check whether a socket that is not simulated has connected to something outside the node.
     Connected { socket: i32 },
-    /// A Unix socket was opened in place of one of this family.
+    /// Register the Unix socket that was opened in place of an IP socket of this family.
     Opened(Family),
-    /// A connection was accepted at this socket: tells from where, at an address and with its length at another.
+    /// Register an accepted connection. `place` holds the pointers for the peer's address and its length.
     Accepted { listener: Cookie, place: [u64; 2] },
-    /// A datagram was read: tells from where, at an address with this room and with its length at another.
-    Received { family: Family, address: u64, length: u64, room: u32 },
-    /// A socket listens, or does not.
+    /// Translate a datagram's source address in the buffer of `capacity` bytes at `address`. `length` points to the
+    /// address length.
+    Received { family: Family, address: u64, length: u64, capacity: u32 },
+    /// Record that a socket that is not simulated is listening.
     Listening { socket: i32 },
 }
 
-/// Where a system call leaves a number.
+/// Where a system call returns a PID.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Place {
+pub(super) enum PidLocation {
     Result,
     Memory(u64),
 }
 
-/// The index of an argument of a system call, and its new value.
-pub(super) type ArgumentChange = Option<(usize, u64)>;
-
-/// A call that is held at its entry until what it waits for happens.
+/// A system call that is held at its entry until the event it waits for occurs.
 pub(super) struct Parked {
     pub(super) call: Call,
     pub(super) waiting: Waiting,
-    /// When it times out.
-    pub(super) due: Option<Due>,
+    /// The call's deadline, if it has a timeout.
+    pub(super) due: Option<Deadline>,
     pub(super) on_timeout: OnTimeout,
-    /// The signals that the call blocks meanwhile, if it has a mask.
+    /// The signal mask in effect during the call, if the call sets one.
     pub(super) mask: Option<u64>,
 }
 
-/// What a call waits for.
+/// The event that a parked call waits for.
 pub(super) enum Waiting {
-    /// A time-out or a signal.
+    /// Only a timeout or a signal.
     Time,
-    /// A wake-up of a futex.
+    /// A futex wake-up.
     Futex(Waiter),
-    /// Any of these events; the kind is that of the descriptor if it is read.
-    Descriptors(Vec<(OwnedFd, PollFlags)>, Kind),
-    /// The answer to its request for a connection.
+    /// Any of these poll events. For reads, the second field is the kind of the file descriptor.
+    Descriptors(Vec<(OwnedFd, PollFlags)>, DescriptorKind),
+    /// The completion of a TCP handshake.
     Connection(ConnectionId),
-    /// The end of any child, or of the one with this real number.
+    /// The exit of the child with this real PID, or of any child.
     Child(Option<pid_t>),
-    /// One of these signals, although they are blocked.
+    /// Any signal in this set, even if it is blocked.
     Signals(u64),
 }
 
-/// What a call does when it times out.
+/// How a parked call completes when it times out.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum OnTimeout {
-    /// It returns this.
+    /// Return this value.
     Return(i64),
-    /// It returns the time.
-    TellTime,
-    /// It runs: it was only delayed.
+    /// Return the current time.
+    ReturnTime,
+    /// Run the call, which was only delayed.
     Run,
-    /// It returns 0, and `poll`'s entries, this many, report no event.
+    /// Return 0 and clear `revents` in the `count` entries passed to `poll`.
     NoEvents { entries: u64, count: u64 },
-    /// It returns 0, and clears `select`'s three sets, of this many bytes each.
+    /// Return 0 and clear the three sets passed to `select`, which are `bytes` long each.
     NoneSelected { sets: [u64; 3], bytes: usize },
 }
 
-/// What happens to a trapped system call.
+/// How the tracer handles a trapped system call.
 pub(super) enum Decision {
-    /// It is skipped and returns this.
+    /// Skip the call and return this value.
     Return(i64),
-    /// It runs.
+    /// Let the kernel run the call.
     Pass,
-    /// It runs, with this argument changed, and the tracer acts when it returns.
+    /// Let the kernel run the call, optionally with a changed argument, and act when it returns.
     PassUntilExit(AtExit, ArgumentChange),
-    /// It is held at its entry: what it waits for, its time-out, what that does, and its signal mask.
+    /// Hold the call at its entry. The fields are the awaited event, the deadline, the timeout action and the signal
+    /// mask.
     Park(Waiting, Option<Time>, OnTimeout, Option<u64>),
-    /// It is skipped, and the thread is scheduled anew.
+    /// Skip the call and reschedule the thread.
     Yield,
 }

@@ -1,77 +1,75 @@
-//! The registers of a stopped thread: its system call, and an instruction that reads the cycle counter.
+//! Reads and modifies the registers of a stopped thread, to rewrite system calls and to emulate instructions.
 //!
-//! What differs between processors is in one file for each, with the same items.
+//! Each architecture has its own submodule, and all of them define the same items.
 
 use std::io;
 
 use libc::pid_t;
 
-use super::process::{ArgumentChange, Memory};
-use super::system;
+use super::memory::Memory;
+use super::system::{self, Registers};
 
 #[cfg(target_arch = "aarch64")]
 mod aarch64;
 #[cfg(target_arch = "x86_64")]
 mod x86_64;
 #[cfg(target_arch = "aarch64")]
-use aarch64 as processor;
+use aarch64 as arch;
 #[cfg(target_arch = "x86_64")]
-use x86_64 as processor;
+use x86_64 as arch;
 
-pub(super) use processor::{
-    AFTER_BREAKPOINT, ARCHITECTURE, BEGINNING, BREAKPOINT, CALLS, CLONE_CHILD_TID, CycleCounter, FUNCTIONS, GET_CPU,
-    OWN_REQUESTS, RANDOM_NUMBER, RandomInstruction, WATCHES, begin_at, budgeted, calls, read_clock,
+pub(super) use arch::{
+    AFTER_BREAKPOINT, ARCHITECTURE, BREAKPOINT, CALLS, CLONE_CHILD_TID, CycleCounter, FUNCTIONS, GET_CPU,
+    GETRANDOM_STUB, PROLOGUE, RandomInstruction, budgeted, calls, read_clock, start_at_prologue,
 };
 
-/// The general registers, in the order of the kernel.
-pub(super) type Registers = [u64; processor::REGISTERS];
-pub(super) const NO_REGISTERS: Registers = [0; processor::REGISTERS];
+/// The index of a system call argument and its new value.
+pub(super) type ArgumentChange = Option<(usize, u64)>;
 
-/// In place of the number of a call: the kernel makes none.
+/// The system call number that makes the kernel skip a call.
 const NO_CALL: i64 = -1;
 
-/// A system call at which a thread is stopped before or after it runs.
+/// The registers of a thread that is stopped at the entry or exit of a system call.
 #[derive(Clone, Copy)]
 pub(super) struct Call {
-    /// Its number.
     pub(super) number: i64,
-    /// Its arguments.
     pub(super) arguments: [u64; 6],
     registers: Registers,
 }
 
 impl Call {
-    /// The call at which a thread is stopped.
+    /// Reads the system call at which a thread is stopped.
     pub(super) fn of(tid: pid_t) -> io::Result<Self> {
         let registers = system::registers(tid)?;
-        let arguments = processor::ARGUMENTS.map(|argument| registers[argument]);
-        Ok(Self { number: registers[processor::NUMBER].cast_signed(), arguments, registers })
+        let arguments = arch::ARGUMENTS.map(|argument| registers[argument]);
+        Ok(Self { number: registers[arch::NUMBER].cast_signed(), arguments, registers })
     }
 
-    /// Skips the call, which returns this.
+    /// Skips the call and makes it return `result`.
     pub(super) fn skip(&self, tid: pid_t, result: i64) -> io::Result<()> {
         let mut registers = self.registers;
-        registers[processor::RESULT] = result.cast_unsigned();
-        processor::set_number(tid, &mut registers, NO_CALL)?;
+        registers[arch::RESULT] = result.cast_unsigned();
+        arch::set_number(tid, &mut registers, NO_CALL)?;
         system::set_registers(tid, &registers)
     }
 
-    /// Makes another call in place of this one, at whose entry the thread is stopped.
+    /// Replaces this call with another one. The thread must be stopped at the call's entry.
     pub(super) fn replace(&self, tid: pid_t, number: i64, arguments: [u64; 6]) -> io::Result<()> {
         let mut registers = self.registers;
-        processor::set_number(tid, &mut registers, number)?;
-        for (place, argument) in processor::ARGUMENTS.into_iter().zip(arguments) {
-            registers[place] = argument;
+        arch::set_number(tid, &mut registers, number)?;
+        for (index, argument) in arch::ARGUMENTS.into_iter().zip(arguments) {
+            registers[index] = argument;
         }
         system::set_registers(tid, &registers)
     }
 
-    /// At the end of another call: makes this one.
-    pub(super) fn repeat(&self, tid: pid_t) -> io::Result<()> {
+    /// Rewinds the thread so that it makes this call again. The thread must be stopped at the exit of the substitute
+    /// call.
+    pub(super) fn restart(&self, tid: pid_t) -> io::Result<()> {
         let mut registers = self.registers;
-        registers[processor::POSITION] -= processor::CALL_LENGTH;
-        registers[processor::WANTED_NUMBER] = self.number.cast_unsigned();
-        processor::set_number(tid, &mut registers, NO_CALL)?;
+        registers[arch::INSTRUCTION_POINTER] -= arch::CALL_LENGTH;
+        registers[arch::REQUESTED_NUMBER] = self.number.cast_unsigned();
+        arch::set_number(tid, &mut registers, NO_CALL)?;
         system::set_registers(tid, &registers)
     }
 
@@ -82,49 +80,49 @@ impl Call {
         system::set_registers(tid, &registers)
     }
 
-    /// At the end of this call: its result.
+    /// Returns the call's result. Valid only at the call's exit.
     pub(super) fn result(&self) -> i64 {
-        self.registers[processor::RESULT].cast_signed()
+        self.registers[arch::RESULT].cast_signed()
     }
 
-    /// At the end of this call: restores an argument and sets the result, which may be in the same register.
+    /// At the call's exit, restores an argument and then sets the result, which may share its register.
     pub(super) fn finish(&self, tid: pid_t, result: i64, former: ArgumentChange) -> io::Result<()> {
         let mut registers = self.registers;
         set(&mut registers, former);
-        registers[processor::RESULT] = result.cast_unsigned();
+        registers[arch::RESULT] = result.cast_unsigned();
         system::set_registers(tid, &registers)
     }
 
-    /// What a thread would return to that has stopped elsewhere than at a call.
+    /// Reads the registers of a thread that is stopped outside of a system call.
     pub(super) fn none(tid: pid_t) -> io::Result<Self> {
         Ok(Self { number: NO_CALL, ..Self::of(tid)? })
     }
 
-    /// Lets a thread go on from this address.
+    /// Sets the instruction pointer.
     pub(super) fn jump(&self, tid: pid_t, address: u64) -> io::Result<()> {
         let mut registers = self.registers;
-        registers[processor::POSITION] = address;
+        registers[arch::INSTRUCTION_POINTER] = address;
         system::set_registers(tid, &registers)
     }
 
-    /// Whether the next instruction can be stepped.
+    /// Returns whether the next instruction can safely be single-stepped.
     pub(super) fn can_step(&self, memory: &Memory) -> bool {
-        processor::can_step(&self.registers, memory)
+        arch::can_step(&self.registers, memory)
     }
 
-    /// The instruction pointer.
+    /// Returns the instruction pointer.
     pub(super) fn position(&self) -> u64 {
-        self.registers[processor::POSITION]
+        self.registers[arch::INSTRUCTION_POINTER]
     }
 
-    /// Emulates an instruction that returns a random number, with this one.
-    pub(super) fn draw(&self, tid: pid_t, instruction: RandomInstruction, number: u64) -> io::Result<()> {
+    /// Emulates a random number instruction, with `number` as its result.
+    pub(super) fn emulate_random(&self, tid: pid_t, instruction: RandomInstruction, number: u64) -> io::Result<()> {
         let mut registers = self.registers;
         instruction.emulate(&mut registers, number);
         system::set_registers(tid, &registers)
     }
 
-    /// Emulates an instruction that reads the cycle counter, with this count.
+    /// Emulates a read of the cycle counter, with `cycles` as its result.
     pub(super) fn count_cycles(&self, tid: pid_t, instruction: CycleCounter, cycles: u64) -> io::Result<()> {
         let mut registers = self.registers;
         instruction.emulate(&mut registers, cycles);
@@ -132,29 +130,27 @@ impl Call {
     }
 }
 
-/// A thread was stepped from the first of these states to the second; returns where the function returns to that this
-/// instruction has called, if it has.
+/// Cleans up after a single step from `before` to `after`. If the instruction was a function call, returns its return
+/// address.
 pub(super) fn on_step(before: &Call, after: &Call, memory: &Memory) -> io::Result<Option<u64>> {
-    processor::hide_step(&before.registers, &after.registers, memory)?;
-    Ok(processor::return_address(&before.registers, &after.registers, memory))
+    arch::hide_step(&before.registers, &after.registers, memory)?;
+    Ok(arch::return_address(&before.registers, &after.registers, memory))
 }
 
 /// Sets an argument of a system call.
 fn set(registers: &mut Registers, change: ArgumentChange) {
-    if let Some((index, value)) = change
-        && let Some(argument) = processor::ARGUMENTS.get(index)
-    {
-        registers[*argument] = value;
+    if let Some((index, value)) = change {
+        registers[arch::ARGUMENTS[index]] = value;
     }
 }
 
-/// The replacement of a function of the vDSO.
+/// The replacement for a vDSO function.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Function {
-    /// [`read_clock`].
+    /// Jump to [`read_clock`].
     ReadClock,
-    /// The system call of this number, which does the same.
+    /// Make the equivalent system call, which has this number.
     System(u16),
-    /// None: the C library then makes the system call by itself.
+    /// Return `ENOSYS`, so that the C library falls back to the system call.
     Missing,
 }

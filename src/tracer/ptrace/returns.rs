@@ -1,33 +1,34 @@
-//! Lets system calls run, and corrects what they return: numbers of processes, what remained of a time-out, what a
-//! signal tells.
+//! Lets system calls run in the kernel, and corrects their results: PIDs, remaining timeouts and signal information.
 
 use std::io;
 
 use libc::pid_t;
 
 use super::Tracer;
-use super::process::{ArgumentChange, AtExit, Parked, Place, ProcessState, Resume, State, Thread, ThreadId, Waiting};
-use super::registers::{Call, calls};
-use super::siginfo::{self, RECORD, SIGINFO};
+use super::process::{AtExit, Parked, PidLocation, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
+use super::registers::{ArgumentChange, Call, calls};
+use super::siginfo::{self, SIGINFO, SIGNALFD_SIGINFO};
 use gossip_gloomers_runtime::time::Time;
 
-/// `P_PIDFD`: `waitid` takes a descriptor of a process.
-const BY_DESCRIPTOR: u64 = 3;
-/// The result by which the kernel makes a call again after a handler with `SA_RESTART`, and else returns `EINTR`.
+/// The `waitid` ID type that selects a child by pidfd.
+const P_PIDFD: u64 = 3;
+/// The kernel's internal error code that restarts a call if the signal handler has `SA_RESTART`, and otherwise becomes
+/// `EINTR`.
 const ERESTARTSYS: i32 = 512;
 
 impl Tracer {
-    /// Lets a call run; `due` is when it would time out if it waited until now.
+    /// Lets a call run in the kernel, and arranges any correction of its result. `due` is the call's deadline if it was
+    /// parked.
     pub(super) fn enter(&mut self, thread: ThreadId, call: &Call, due: Option<Time>) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         let [first, second, third, ..] = call.arguments;
         let (at_exit, change) = match call.number {
-            libc::SYS_wait4 => (AtExit::Awaited { info: None }, self.outside_number(thread, call)),
-            libc::SYS_waitid => (AtExit::Awaited { info: Some(third) }, self.outside_number(thread, call)),
-            libc::SYS_rt_sigtimedwait if second != 0 => (AtExit::Told { address: second, at: SIGINFO }, None),
+            libc::SYS_wait4 => (AtExit::Awaited { info: None }, self.translate_awaited_pid(thread, call)),
+            libc::SYS_waitid => (AtExit::Awaited { info: Some(third) }, self.translate_awaited_pid(thread, call)),
+            libc::SYS_rt_sigtimedwait if second != 0 => (AtExit::CorrectSiginfo { address: second, at: SIGINFO }, None),
             libc::SYS_read if self.nodes[node].reads_signals && self.is_signalfd(process, first as i32) => {
                 self.processes[process].reported = 0;
-                (AtExit::Told { address: second, at: RECORD }, None)
+                (AtExit::CorrectSiginfo { address: second, at: SIGNALFD_SIGINFO }, None)
             }
             calls::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2
                 if self.nodes[node].reads_signals =>
@@ -35,16 +36,16 @@ impl Tracer {
                 self.on_epoll(thread, first as i32)?;
                 return Ok(());
             }
-            // The C libraries hide what `ppoll` leaves of its time-out.
+            // `ppoll` needs no correction, because C libraries hide its remaining timeout.
             calls::SYS_select | libc::SYS_pselect6 => match self.timeout_of(thread, call)? {
-                Some(whole) => (AtExit::Left { due: due.unwrap_or(whole) }, None),
+                Some(whole) => (AtExit::WriteRemaining { due: due.unwrap_or(whole) }, None),
                 None => return Ok(()),
             },
-            libc::SYS_recvfrom | libc::SYS_recvmsg => match self.tells_sender(thread, call) {
+            libc::SYS_recvfrom | libc::SYS_recvmsg => match self.source_address_fixup(thread, call) {
                 Some(both) => both,
                 None => return Ok(()),
             },
-            libc::SYS_accept | libc::SYS_accept4 => match self.accepts_at(thread, call) {
+            libc::SYS_accept | libc::SYS_accept4 => match self.simulated_listener(thread, call) {
                 Some(listener) => (AtExit::Accepted { listener, place: [second, third] }, Some((1, 0))),
                 None => return Ok(()),
             },
@@ -53,28 +54,28 @@ impl Tracer {
         self.pass_until_exit(thread, call, at_exit, change)
     }
 
-    /// Lets a parked call run; returns what it waited for.
+    /// Lets a parked call run in the kernel, and returns its parked state.
     pub(super) fn let_run(&mut self, thread: ThreadId) -> io::Result<Option<Parked>> {
-        if let State::Parked(Parked { call, due, waiting: Waiting::Connection(connection), .. }) =
+        if let ThreadState::Parked(Parked { call, due, waiting: Waiting::Connection(connection), .. }) =
             self.threads[thread].state
         {
-            // The kernel knows nothing of it, and only a signal ends it before its time.
+            // The kernel does not know about the simulated handshake. Only a signal ends this wait early.
             self.stop_waiting_for(connection);
-            // Without an address it does nothing.
+            // With an address length of zero, the real `connect` has no effect.
             self.pass_until_exit(thread, &call, AtExit::Interrupted { restarts: due.is_none() }, Some((2, 0)))?;
-            return Ok(self.make_ready(thread, Resume::On));
+            return Ok(self.make_ready(thread, Resume::Continue));
         }
-        if let State::Parked(Parked { call, due, .. }) = &self.threads[thread].state {
+        if let ThreadState::Parked(Parked { call, due, .. }) = &self.threads[thread].state {
             let (call, due) = (*call, due.map(|due| due.node_time));
             self.enter(thread, &call, due)?;
         }
-        Ok(self.make_ready(thread, Resume::On))
+        Ok(self.make_ready(thread, Resume::Continue))
     }
 
-    /// The real number of the process or group for which a call waits, in place of the virtual one.
-    fn outside_number(&self, thread: ThreadId, call: &Call) -> ArgumentChange {
+    /// Returns the argument change that replaces the virtual PID or process group ID in a wait call with the real one.
+    fn translate_awaited_pid(&self, thread: ThreadId, call: &Call) -> ArgumentChange {
         let index = usize::from(call.number == libc::SYS_waitid);
-        if index == 1 && call.arguments[0] == BY_DESCRIPTOR {
+        if index == 1 && call.arguments[0] == P_PIDFD {
             return None;
         }
         let number = call.arguments[index].cast_signed() as pid_t;
@@ -91,7 +92,7 @@ impl Tracer {
         at_exit: AtExit,
         change: ArgumentChange,
     ) -> io::Result<()> {
-        let former = change.and_then(|(index, _)| Some((index, *call.arguments.get(index)?)));
+        let former = change.map(|(index, _)| (index, call.arguments[index]));
         if change.is_some() {
             call.change(self.threads[thread].tid, change)?;
         }
@@ -99,49 +100,49 @@ impl Tracer {
         Ok(())
     }
 
-    /// A call has returned.
+    /// Handles the exit of a system call.
     pub(super) fn on_call_end(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let Thread { tid, process, .. } = self.threads[thread];
         let call = Call::of(tid)?;
-        let Some((at_exit, former)) = self.threads[thread].at_exit.take() else { return Ok(Some(Resume::On)) };
+        let Some((at_exit, former)) = self.threads[thread].at_exit.take() else { return Ok(Some(Resume::Continue)) };
         let mut result = call.result();
         match at_exit {
             AtExit::Started(number) if result > 0 => result = number.into(),
-            AtExit::Numbered(place) if result >= 0 || matches!(place, Place::Memory(_)) => {
+            AtExit::TranslatePid(place) if result >= 0 || matches!(place, PidLocation::Memory(_)) => {
                 result = self.make_virtual(thread, place, result)?;
             }
             AtExit::Interrupted { restarts } => {
-                // Another thread may have taken the signal.
+                // Another thread may have accepted the signal.
                 let restarts = restarts && self.signals(thread).is_some_and(|signals| signals.wake(0, &mut 0));
                 result = -i64::from(if restarts { ERESTARTSYS } else { libc::EINTR });
             }
             AtExit::Mapped => {
                 self.on_mapped(thread, result)?;
-                return Ok(Some(Resume::On));
+                return Ok(Some(Resume::Continue));
             }
             AtExit::Opened(family) => {
                 self.on_opened(thread, family, result)?;
-                return Ok(Some(Resume::On));
+                return Ok(Some(Resume::Continue));
             }
             AtExit::Accepted { listener, place } if result >= 0 => self.on_accepted(thread, listener, place, result)?,
-            AtExit::Received { family, address, length, room } if result >= 0 => {
-                self.on_received(thread, family, [address, length], room)?;
+            AtExit::Received { family, address, length, capacity } if result >= 0 => {
+                self.on_received(thread, family, [address, length], capacity)?;
             }
             AtExit::Awaited { info } => result = self.on_awaited(thread, info, result)?,
-            AtExit::Told { address, at } => {
-                let length = if at.is_record() { usize::try_from(result).unwrap_or(0) } else { siginfo::SIZE };
+            AtExit::CorrectSiginfo { address, at } => {
+                let length = if at.is_signalfd() { usize::try_from(result).unwrap_or(0) } else { siginfo::SIZE };
                 if result > 0 {
                     self.correct_in_memory(process, address, length, at)?;
                 }
             }
-            AtExit::Left { due } => self.show_left(thread, &call, due)?,
-            // A failed attempt to reach a service, as the C library makes, is no deviation.
+            AtExit::WriteRemaining { due } => self.write_remaining(thread, &call, due)?,
+            // Failed connection attempts, which the C library routinely makes, do not affect determinism.
             AtExit::Connected { socket } if result == 0 || result == -i64::from(libc::EINPROGRESS) => {
                 self.on_connected(thread, socket);
             }
             AtExit::Listening { socket } if result == 0 => self.on_listening(thread, socket),
             AtExit::Started(_)
-            | AtExit::Numbered(_)
+            | AtExit::TranslatePid(_)
             | AtExit::Accepted { .. }
             | AtExit::Received { .. }
             | AtExit::Connected { .. }
@@ -151,18 +152,18 @@ impl Tracer {
         if former.is_some() || result != call.result() {
             call.finish(tid, result, former)?;
         }
-        Ok(Some(Resume::On))
+        Ok(Some(Resume::Continue))
     }
 
-    /// A child has been waited for, unless that failed: its number is made virtual. Returns the result.
+    /// Translates the child's PID after a successful `wait4` or `waitid`. Returns the call's new result.
     fn on_awaited(&mut self, thread: ThreadId, info: Option<u64>, result: i64) -> io::Result<i64> {
         let Thread { process, node, .. } = self.threads[thread];
-        // wait4 returns the number, waitid writes it.
+        // `wait4` returns the PID, whereas `waitid` writes it to a `siginfo_t`.
         let pid = match info {
             _ if result < 0 => 0,
             Some(info) if info != 0 => self.processes[process].memory.read_u32(info + 16)?.cast_signed(),
             Some(_) => 0,
-            None => pid_t::try_from(result).unwrap_or_default(),
+            None => pid_t::try_from(result).expect("wait4 returns a PID"),
         };
         let Some(child) = self.process_by_pid(node, pid) else { return Ok(result) };
         let number = self.processes[child].virtual_pid;

@@ -1,5 +1,5 @@
-//! Signals are delivered by the kernel: a parked thread for which one is pending enters its call, which the kernel then
-//! interrupts.
+//! Handles signals. The real kernel delivers them: when a signal is pending for a parked thread, the tracer lets the
+//! thread enter its system call, and the kernel interrupts that call.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -9,38 +9,39 @@ use libc::{c_int, pid_t};
 use rustix::event::PollFlags;
 
 use super::process::{
-    Decision, OnTimeout, Parked, Process, ProcessId, ProcessState, Resume, State, Thread, ThreadId, Waiting,
+    Decision, OnTimeout, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
 };
 use super::registers::{Call, CycleCounter, calls};
-use super::siginfo::SignalInfo;
+use super::siginfo::{self, CODE_DISGUISE, Layout, SIGINFO, SIZE, SignalInfo};
 use super::system;
 use super::waits;
 use super::{Tracer, ignore_no_such_thread};
-use crate::kernel::descriptors::News;
+use crate::kernel::descriptors::WakeReason;
 use crate::kernel::signals::{Signals, bit};
 
 impl Tracer {
-    /// A signal is about to be delivered.
+    /// Handles a signal-delivery-stop.
     pub(super) fn on_signal(&mut self, thread: ThreadId, signal: c_int) -> io::Result<Option<Resume>> {
         let Thread { process, .. } = self.threads[thread];
         match signal {
-            libc::SIGSEGV if self.read_cycles(thread)? => return Ok(Some(Resume::On)),
-            // A thread in a group-stop could not be traced further. This is also how a thread is interrupted.
+            libc::SIGSEGV if self.read_cycles(thread)? => return Ok(Some(Resume::Continue)),
+            // The tracer uses `SIGSTOP` to preempt threads. It is never delivered, because a thread in a group-stop
+            // could not be traced further.
             libc::SIGSTOP => {
                 self.preempt(thread)?;
                 return Ok(None);
             }
-            libc::SIGTRAP if self.draw_for_instruction(thread)? => return Ok(Some(Resume::On)),
+            libc::SIGTRAP if self.emulate_random_instruction(thread)? => return Ok(Some(Resume::Continue)),
             libc::SIGTRAP => {
                 if let Some(steps) = self.on_trap(thread)? {
                     return self.step(thread, steps);
                 }
             }
-            libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU => return Ok(Some(Resume::On)),
+            libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU => return Ok(Some(Resume::Continue)),
             _ => {}
         }
         self.correct_delivery(thread)?;
-        // The kernel has written the remaining time of a sleep by its own clock.
+        // The kernel computed the remaining time of an interrupted sleep from the real clock, so overwrite it.
         if let Some(Parked { call, due: Some(due), .. }) = self.threads[thread].interrupted.take()
             && let Some(left_at) = match call.number {
                 libc::SYS_nanosleep => Some(call.arguments[1]),
@@ -56,8 +57,7 @@ impl Tracer {
         Ok(Some(Resume::Signal(signal)))
     }
 
-    /// Emulates the instruction at which a thread has stopped, if that reads the cycle counter; returns whether it
-    /// does.
+    /// Emulates the instruction at which a thread has stopped if it reads the cycle counter. Returns whether it did.
     fn read_cycles(&mut self, thread: ThreadId) -> io::Result<bool> {
         let Thread { tid, process, node, .. } = self.threads[thread];
         let call = Call::of(tid)?;
@@ -68,12 +68,11 @@ impl Tracer {
         Ok(true)
     }
 
-    /// Lets the parked threads of a node for which a signal is pending enter their calls; returns whether there were
-    /// any.
+    /// Lets a node's parked threads enter their calls if they have a pending signal. Returns whether there were any.
     pub(super) fn deliver_signals(&mut self, node: usize) -> io::Result<bool> {
         let (mut any, mut taken) = (false, (usize::MAX, 0));
         for thread in self.threads_of(node) {
-            let Thread { process, state: State::Parked(parked), .. } = &self.threads[thread] else { continue };
+            let Thread { process, state: ThreadState::Parked(parked), .. } = &self.threads[thread] else { continue };
             if taken.0 != *process {
                 taken = (*process, 0);
             }
@@ -81,7 +80,8 @@ impl Tracer {
             signals.blocked = parked.mask.unwrap_or(signals.blocked);
             let awaited = if let Waiting::Signals(set) = parked.waiting { set } else { 0 };
             if signals.wake(awaited, &mut taken.1) {
-                // The kernel will interrupt the call. During a delay, another thread could take the signal.
+                // The kernel will interrupt the call. Skip the delay, during which another thread could accept the
+                // signal.
                 self.threads[thread].delay = None;
                 self.threads[thread].interrupted = self.let_run(thread)?;
                 any = true;
@@ -90,18 +90,18 @@ impl Tracer {
         Ok(any)
     }
 
-    /// `kill` and its relatives, which reach only the processes of the node.
+    /// Handles `kill` and related calls. Signals can reach only processes on the same node.
     pub(super) fn kill_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { node, process, .. } = self.threads[thread];
-        let number = |index: usize| call.arguments[index].cast_signed() as c_int;
+        let argument = |index: usize| call.arguments[index].cast_signed() as c_int;
         let own = self.processes[process].virtual_pid;
         let (target, signal, info) = match call.number {
-            libc::SYS_kill | libc::SYS_tkill => (number(0), number(1), None),
-            libc::SYS_tgkill => (number(1), number(2), None),
-            libc::SYS_rt_tgsigqueueinfo => (number(1), number(2), Some(call.arguments[3])),
-            libc::SYS_rt_sigqueueinfo => (number(0), number(1), Some(call.arguments[2])),
-            _ => match self.process_of_descriptor(thread, number(0)) {
-                Some(target) => (self.processes[target].virtual_pid, number(1), Some(call.arguments[2])),
+            libc::SYS_kill | libc::SYS_tkill => (argument(0), argument(1), None),
+            libc::SYS_tgkill => (argument(1), argument(2), None),
+            libc::SYS_rt_tgsigqueueinfo => (argument(1), argument(2), Some(call.arguments[3])),
+            libc::SYS_rt_sigqueueinfo => (argument(0), argument(1), Some(call.arguments[2])),
+            _ => match self.process_of_descriptor(thread, argument(0)) {
+                Some(target) => (self.processes[target].virtual_pid, argument(1), Some(call.arguments[2])),
                 None => return Ok(Decision::Pass),
             },
         };
@@ -115,30 +115,23 @@ impl Tracer {
         } else {
             self.kill_process(node, process, target, signal, info)
         };
-        self.nodes[node].signalled = true;
-        self.nodes[node].news.add(News::Activity);
+        self.nodes[node].signaled = true;
+        self.nodes[node].wake_reason.add(WakeReason::Activity);
         let error = result.err().map(|error| -i64::from(error.raw_os_error().unwrap_or(libc::ESRCH)));
         Ok(Decision::Return(error.unwrap_or(0)))
     }
 
-    fn kill_process(
-        &mut self,
-        node: usize,
-        from: usize,
-        number: pid_t,
-        signal: c_int,
-        info: SignalInfo,
-    ) -> io::Result<()> {
-        let targets: Vec<_> = if number > 0 {
-            self.process_by_virtual_pid(node, number).into_iter().collect()
+    fn kill_process(&mut self, node: usize, from: usize, id: pid_t, signal: c_int, info: SignalInfo) -> io::Result<()> {
+        let targets: Vec<_> = if id > 0 {
+            self.process_by_virtual_pid(node, id).into_iter().collect()
         } else {
-            let group = match number {
+            let group = match id {
                 0 => group_of(self.processes[from].pid),
                 -1 => None,
-                _ => self.process_by_virtual_pid(node, -number).map(|leader| self.processes[leader].pid),
+                _ => self.process_by_virtual_pid(node, id.wrapping_neg()).map(|leader| self.processes[leader].pid),
             };
             let all = self.nodes[node].processes.iter().copied();
-            all.filter(|process| number == -1 || group_of(self.processes[*process].pid) == group).collect()
+            all.filter(|process| id == -1 || group_of(self.processes[*process].pid) == group).collect()
         };
         if targets.is_empty() {
             return Err(io::Error::from_raw_os_error(libc::ESRCH));
@@ -147,7 +140,7 @@ impl Tracer {
             // A signal to a zombie has no effect.
             if self.processes[target].state == ProcessState::Alive && signal != libc::SIGSTOP {
                 if signal == libc::SIGKILL {
-                    self.abandon_all_locks(target);
+                    self.release_all_robust_futexes(target);
                 }
                 system::send_signal(self.processes[target].pid, None, signal, &info.to_send(signal).0)?;
                 if signal == libc::SIGKILL && target != from {
@@ -158,8 +151,8 @@ impl Tracer {
         Ok(())
     }
 
-    fn kill_thread(&self, node: usize, number: pid_t, signal: c_int, info: SignalInfo) -> io::Result<()> {
-        let target = self.threads_of(node).into_iter().find(|thread| self.threads[*thread].virtual_tid == number);
+    fn kill_thread(&self, node: usize, id: pid_t, signal: c_int, info: SignalInfo) -> io::Result<()> {
+        let target = self.threads_of(node).into_iter().find(|thread| self.threads[*thread].virtual_tid == id);
         let target = target.ok_or_else(|| io::Error::from_raw_os_error(libc::ESRCH))?;
         let Thread { tid, process, .. } = self.threads[target];
         if signal == libc::SIGSTOP {
@@ -168,11 +161,11 @@ impl Tracer {
         system::send_signal(self.processes[process].pid, Some(tid), signal, &info.to_send(signal).0)
     }
 
-    /// A call that waits for signals only.
+    /// Handles `pause`, `rt_sigsuspend` and `rt_sigtimedwait`.
     pub(super) fn await_signal(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let memory = &self.processes[process].memory;
-        self.nodes[node].signalled = true;
+        self.nodes[node].signaled = true;
         Ok(match call.number {
             calls::SYS_pause => Decision::Park(Waiting::Time, None, OnTimeout::Run, None),
             libc::SYS_rt_sigsuspend => {
@@ -181,7 +174,7 @@ impl Tracer {
             }
             _ => {
                 let set = memory.read_u64(call.arguments[0])?;
-                let timeout = self.relative(thread, call.arguments[2])?;
+                let timeout = self.read_relative_time(thread, call.arguments[2])?;
                 if timeout == Some(self.node_time(node)) {
                     return Ok(Decision::Pass);
                 }
@@ -191,7 +184,8 @@ impl Tracer {
     }
 }
 
-/// The signals that can be read from these descriptors of a process, and from those that they watch.
+/// Returns the set of signals that can be read from the signalfds among `descriptors`, or from signalfds that they
+/// watch through epoll.
 fn read_as_signals(process: &Process, descriptors: &[(OwnedFd, PollFlags)]) -> u64 {
     let Process { pid, reported, .. } = *process;
     let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
@@ -201,25 +195,25 @@ fn read_as_signals(process: &Process, descriptors: &[(OwnedFd, PollFlags)]) -> u
     };
     let own = descriptors.iter().map(|(descriptor, _)| read(format!("/proc/self/fdinfo/{}", descriptor.as_raw_fd())));
     own.fold(0, |set, text| {
-        // Each line of an epoll is `tfd: 5 events: 80000019 ...`.
+        // An epoll's fdinfo has one line per watched file descriptor: `tfd: 5 events: 80000019 ...`.
         let watched = text.lines().filter_map(|line| {
             let mut words = line.strip_prefix("tfd:")?.split_ascii_whitespace();
-            let (number, events) = (words.next()?, u32::from_str_radix(words.nth(1)?, 16).ok()?.cast_signed());
+            let (fd, events) = (words.next()?, u32::from_str_radix(words.nth(1)?, 16).ok()?.cast_signed());
             let old = if events & libc::EPOLLET == 0 { 0 } else { reported };
-            (events & libc::EPOLLIN != 0).then(|| signals(&read(format!("/proc/{pid}/fdinfo/{number}"))) & !old)
+            (events & libc::EPOLLIN != 0).then(|| signals(&read(format!("/proc/{pid}/fdinfo/{fd}"))) & !old)
         });
         watched.fold(set | signals(&text), |set, more| set | more)
     })
 }
 
 impl Tracer {
-    /// Whether a signal waits to be taken by a process or by one of its threads.
+    /// Returns whether a signal is pending for a process or any of its threads.
     pub(super) fn is_pending(&self, process: ProcessId, signal: c_int) -> bool {
         let mut signals = self.processes[process].threads.iter().filter_map(|thread| self.signals(*thread));
         signals.any(|signals| signals.pending() & bit(signal) != 0)
     }
 
-    /// The signals of a thread, unless it has ended.
+    /// Returns a thread's signal sets, or `None` if the thread has exited.
     pub(super) fn signals(&self, thread: ThreadId) -> Option<Signals> {
         let Thread { tid, process, .. } = self.threads[thread];
         let text = std::fs::read_to_string(format!("/proc/{}/task/{tid}/status", self.processes[process].pid)).ok()?;
@@ -231,8 +225,11 @@ impl Tracer {
         Some(Signals { own, shared, blocked: set("SigBlk")?, ignored: set("SigIgn")?, caught: set("SigCgt")? })
     }
 
-    /// Whether any of these events is ready for a thread. A `signalfd` shows the signals of whoever polls it, so those
-    /// of the thread are looked up, and the `SIGCHLD` that each stop leaves for the tracer must not count.
+    /// Returns whether any of these poll events is ready for a thread.
+    ///
+    /// A `signalfd` reports the signals of the thread that polls it, which here is the tracer. The tracee's pending
+    /// signals are therefore looked up separately, and the `SIGCHLD` that each ptrace stop sends to the tracer is
+    /// discarded.
     pub(super) fn is_ready(&self, thread: ThreadId, wanted: &[(OwnedFd, PollFlags)]) -> io::Result<bool> {
         static TAKING: Mutex<()> = Mutex::new(());
         let Thread { process, node, .. } = self.threads[thread];
@@ -243,7 +240,7 @@ impl Tracer {
         if pending != 0 && pending & read_as_signals(&self.processes[process], wanted) != 0 {
             return Ok(true);
         }
-        // Tracers on other threads share that signal.
+        // Tracers on other threads share the process's pending `SIGCHLD`.
         let _alone = TAKING.lock();
         while waits::is_ready(wanted)? {
             if !system::take_signal(libc::SIGCHLD) {
@@ -253,32 +250,81 @@ impl Tracer {
         Ok(false)
     }
 
-    /// A thread is about to get the events of an `epoll`.
-    pub(super) fn on_epoll(&mut self, thread: ThreadId, number: i32) -> io::Result<()> {
+    /// Records the pending signals that an `epoll` wait is about to report, so that edge-triggered watches report them
+    /// only once.
+    pub(super) fn on_epoll(&mut self, thread: ThreadId, fd: i32) -> io::Result<()> {
         let pending = self.signals(thread).map_or(0, |signals| signals.pending());
         let process = &mut self.processes[self.threads[thread].process];
         if pending != 0
-            && let Some(queue) = process.descriptor(number)?
+            && let Some(queue) = process.descriptor(fd)?
         {
             process.reported |= pending & read_as_signals(process, &[(queue, PollFlags::IN)]);
         }
         Ok(())
     }
 
-    /// Whether a descriptor is read for signals.
-    pub(super) fn is_signalfd(&self, process: ProcessId, number: i32) -> bool {
-        let text = std::fs::read_to_string(format!("/proc/{}/fdinfo/{number}", self.processes[process].pid));
+    /// Returns whether a file descriptor is a `signalfd`.
+    pub(super) fn is_signalfd(&self, process: ProcessId, fd: i32) -> bool {
+        let text = std::fs::read_to_string(format!("/proc/{}/fdinfo/{fd}", self.processes[process].pid));
         text.is_ok_and(|text| text.contains("sigmask:"))
     }
 }
 
-/// The real number of the group of a process.
+impl Tracer {
+    /// Corrects the information for a signal that a process is accepting: its code, overrun count, or child PID and CPU
+    /// times.
+    pub(super) fn correct_siginfo(&mut self, process: ProcessId, info: &mut [u8; SIZE], at: Layout) {
+        match siginfo::read(info, at.code) {
+            disguised if disguised < CODE_DISGUISE / 2 => siginfo::write(info, at.code, disguised - CODE_DISGUISE),
+            libc::SI_TIMER => {
+                let overrun = self.accept_timer(process, siginfo::read(info, at.timer));
+                siginfo::write(info, at.overrun, overrun);
+            }
+            1.. if siginfo::read(info, 0) == libc::SIGCHLD => {
+                if let Some(child) =
+                    self.processes.iter().rev().find(|child| child.pid == siginfo::read(info, at.sender))
+                {
+                    siginfo::write(info, at.sender, child.virtual_pid);
+                }
+                info[at.times..at.times + 16].fill(0);
+            }
+            _ => {}
+        }
+    }
+
+    /// Corrects the `siginfo_t` of the signal that is about to be delivered to a stopped thread.
+    pub(super) fn correct_delivery(&mut self, thread: ThreadId) -> io::Result<()> {
+        let tid = self.threads[thread].tid;
+        let mut info = system::signal_info(tid)?;
+        let before = info;
+        self.correct_siginfo(self.threads[thread].process, &mut info, SIGINFO);
+        if info == before { Ok(()) } else { system::set_signal_info(tid, &info) }
+    }
+
+    /// Corrects the signal information that a system call wrote to the `length` bytes at `address`.
+    pub(super) fn correct_in_memory(
+        &mut self,
+        process: ProcessId,
+        address: u64,
+        length: usize,
+        at: Layout,
+    ) -> io::Result<()> {
+        for start in (0..length / SIZE).map(|index| address + (index * SIZE) as u64) {
+            let mut info = self.processes[process].memory.read(start)?;
+            self.correct_siginfo(process, &mut info, at);
+            self.processes[process].memory.write(start, &info)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the real process group ID of a process.
 fn group_of(pid: pid_t) -> Option<pid_t> {
     let pid = rustix::process::Pid::from_raw(pid)?;
     rustix::process::getpgid(Some(pid)).ok().map(rustix::process::Pid::as_raw_pid)
 }
 
-/// Kills a process that may have ended already.
+/// Kills a process, which may already have exited.
 pub(super) fn kill_if_alive(pid: pid_t) {
     system::signal_process(pid, libc::SIGKILL).or_else(ignore_no_such_thread).ok();
 }

@@ -1,5 +1,5 @@
-//! Threads that do not stop by themselves, because they compute or sleep in an untrapped system call, and what the
-//! results say about them. None of them can hang a run.
+//! Handles threads that do not stop on their own because they are computing or blocked in an untrapped system call, so
+//! that they cannot hang a run. Also collects the resulting warnings about nondeterminism.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,115 +9,126 @@ use libc::pid_t;
 use rustix::net::SocketAddrAny;
 
 use super::classes;
-use super::process::{Resume, State, Thread, ThreadId};
+use super::process::{Resume, Thread, ThreadId, ThreadState};
 use super::system::{self, Waited};
 use super::{Tracer, ignore_no_such_thread};
-use crate::kernel::descriptors::News;
+use crate::kernel::descriptors::WakeReason;
 use gossip_gloomers_runtime::time::Duration;
 
-/// A thread that computes this long without a trapped call is interrupted.
+/// The CPU time after which a thread that makes no trapped system call is preempted.
 const SPIN_CPU: Duration = Duration::from_millis(100);
-/// How much time passes then, since the thread may be waiting for that.
+/// The virtual time that passes on each preemption, because the thread may be waiting for the clock.
 const SPIN_STEP: Duration = Duration::from_millis(10);
-/// The same happens after this many stops of a node's threads at one instant, which take about 200 ms; it counts for
-/// this many interruptions.
+/// The number of ptrace stops at one instant after which a node is also preempted. They take about 200 ms of real time.
 const BUSY_STOPS: u32 = 20_000;
+/// How many preemptions `BUSY_STOPS` stops count as.
 const BUSY_STEPS: u32 = 3;
-/// After this many interruptions of a node without a wait, the run is ended.
+/// The number of preemptions without blocking after which the run is aborted.
 const MAX_BUSY_STEPS: u32 = 100;
-/// A thread that is asleep in the kernel at this many checks in a row is left there.
-const ASLEEP_LOOKS: u32 = 2;
-/// How long a thread may wait for a device (uninterruptible sleep).
+/// The number of consecutive checks that must find a thread asleep in the kernel before the tracer moves on without it.
+const ASLEEP_CHECKS: u32 = 2;
+/// The maximum real time that a thread may spend in uninterruptible sleep, waiting for a device.
 const MAX_DEVICE_WAIT: Duration = Duration::from_secs(10);
 
-/// What follows where the system refuses fixed addresses.
-const ADDRESSES_VARY: &str = "this system does not let addresses be fixed (personality), as Docker does not unless it \
-                              is told --security-opt seccomp=unconfined: a node whose messages depend on addresses, \
-                              for instance on the order of a table of pointers, may differ between runs of one seed";
+/// The warning for a system that does not allow disabling address space layout randomization.
+const ADDRESSES_VARY: &str = "this system does not allow disabling address randomization (personality); Docker allows \
+                              it only with --security-opt seccomp=unconfined. A node whose messages depend on memory \
+                              addresses, such as the order of a table keyed by pointers, may behave differently in \
+                              runs with the same seed";
 
-/// What follows where the instructions of a program that return random numbers cannot all be watched.
-const DRAWS_UNSEEN: &str = "a program may ask the processor for random numbers (RDRAND, RDSEED), in more than four \
-                            places or on a system without hardware breakpoints: these do not come from the seed, so \
-                            the same seed may not give the same test";
+/// The warning for a program whose random number instructions cannot all be intercepted.
+const HARDWARE_RANDOMNESS: &str = "a program may get random numbers from the CPU (RDRAND, RDSEED) that cannot be \
+                                   intercepted, because it does so in more than four places or the system has no \
+                                   hardware breakpoints. The same seed may not reproduce this test";
 
-/// No thread has this number.
+/// A value that is never a valid TID.
 const NO_THREAD: pid_t = 0;
 
-/// What depended on real time or on something outside of the run.
+/// The ways in which a run depended on real time or on the outside world.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Deviations {
-    /// How often a thread that computed was interrupted.
+pub(super) struct Nondeterminism {
+    /// The number of times that a busy thread was preempted.
     interrupted: u64,
-    /// How often a thread slept in an untrapped call, and the last such call.
-    unseen: u64,
+    /// The number of times that a thread blocked in an untrapped system call.
+    untrapped: u64,
+    /// The most recent such system call.
     call: Option<i64>,
-    /// Whether the system has refused fixed addresses.
+    /// Whether address space layout randomization could not be disabled.
     pub(super) addresses_vary: bool,
-    /// Whether a program may get random numbers from the processor.
-    pub(super) draws_unseen: bool,
-    /// What nodes did that involves something outside of the run, each a sentence.
-    beyond: BTreeSet<String>,
-    /// Where nodes listen, and whether each has connected to itself there.
+    /// Whether a program may have received random numbers from the CPU.
+    pub(super) has_hardware_randomness: bool,
+    /// Descriptions of the nodes' interactions with the outside world.
+    external: BTreeSet<String>,
+    /// The real sockets on which nodes listen, and whether the node has connected to each one itself.
     listening: BTreeMap<(String, SocketAddrAny), bool>,
-    /// What programs were refused, each a sentence.
+    /// Descriptions of the operations that were denied to programs.
     refused: BTreeSet<String>,
 }
 
-impl Deviations {
-    /// Whether there are none; addresses alone decide nothing in most programs.
+impl Nondeterminism {
+    /// Returns whether the run is deterministic. Address randomization is ignored because it affects few programs.
     pub(super) fn is_none(&self) -> bool {
         let is_alone = self.listening.values().all(|is_own| *is_own);
-        self.interrupted == 0 && self.unseen == 0 && self.beyond.is_empty() && is_alone && !self.draws_unseen
+        self.interrupted == 0
+            && self.untrapped == 0
+            && self.external.is_empty()
+            && is_alone
+            && !self.has_hardware_randomness
     }
 
-    /// A node has done this, whose outcome may depend on what is outside of the run.
-    pub(super) fn reaches_beyond(&mut self, node: &str, what: &str) {
-        self.beyond.insert(format!("{node} {what}"));
+    /// Records that a node did something whose outcome may depend on the outside world.
+    pub(super) fn record_external(&mut self, node: &str, what: &str) {
+        self.external.insert(format!("{node} {what}"));
     }
 
-    /// A node listens, perhaps for others.
+    /// Records that a node listens on a real socket, which outside processes could connect to.
     pub(super) fn listens(&mut self, node: &str, at: SocketAddrAny) {
         self.listening.entry((node.to_owned(), at)).or_default();
     }
 
-    /// Whether a node that has connected to this address listens there itself.
-    pub(super) fn meets_itself(&mut self, node: &str, at: &SocketAddrAny) -> bool {
+    /// Records that a node connected to `at`, and returns whether the node itself listens there.
+    pub(super) fn connects_to_itself(&mut self, node: &str, at: &SocketAddrAny) -> bool {
         self.listening.get_mut(&(node.to_owned(), at.clone())).map(|is_own| *is_own = true).is_some()
     }
 
-    /// A node has been refused something.
+    /// Records that an operation was denied to a node.
     pub(super) fn refused(&mut self, node: &str, what: &str) {
-        self.refused.insert(format!("{node} {what}; run it in real time if it matters, without --virtual-time"));
+        self.refused.insert(format!("{node} {what}; if this matters, run it without --virtual-time"));
     }
 
-    /// Sentences for the report.
-    pub(super) fn in_words(&self) -> Vec<String> {
+    /// Returns the warnings to show to the user.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let times = |count: u64| if count == 1 { "once".to_owned() } else { format!("{count} times") };
         let mut sentences = Vec::new();
         if self.interrupted > 0 {
-            sentences.push(format!("{} times a thread that computed for 100 ms was interrupted", self.interrupted));
+            sentences.push(format!("a thread was interrupted {} after computing for 100 ms", times(self.interrupted)));
         }
-        if self.unseen > 0 {
-            let call = self.call.map_or_else(|| "a system call".into(), classes::name);
-            sentences.push(format!("{} times a thread waited where it is not seen ({call})", self.unseen));
+        if self.untrapped > 0 {
+            let call = self.call.map_or_else(|| "unknown".into(), classes::name);
+            sentences.push(format!(
+                "a thread blocked {} in a system call that is not simulated ({call})",
+                times(self.untrapped)
+            ));
         }
-        sentences.extend(self.beyond.iter().cloned());
-        let strangers: BTreeSet<_> =
+        sentences.extend(self.external.iter().cloned());
+        let exposed: BTreeSet<_> =
             self.listening.iter().filter(|(_, is_own)| !**is_own).map(|((node, _), _)| node).collect();
-        sentences.extend(strangers.into_iter().map(|node| {
-            format!("{node} listens at an address (listen), where nobody lives in virtual time; run it in real time")
+        sentences.extend(exposed.into_iter().map(|node| {
+            format!("{node} listens for connections from outside virtual time (listen); run it in real time")
         }));
         let inexact = (!sentences.is_empty()).then(|| {
             let sentences = sentences.join(", ");
-            format!("the real clock decided something, so the same seed may not give the same test: {sentences}")
+            format!("this test depended on real time, so the same seed may not reproduce it: {sentences}")
         });
         let addresses = self.addresses_vary.then(|| ADDRESSES_VARY.to_owned());
-        let draws = self.draws_unseen.then(|| DRAWS_UNSEEN.to_owned());
-        inexact.into_iter().chain(addresses).chain(draws).chain(self.refused.iter().cloned()).collect()
+        let randomness = self.has_hardware_randomness.then(|| HARDWARE_RANDOMNESS.to_owned());
+        inexact.into_iter().chain(addresses).chain(randomness).chain(self.refused.iter().cloned()).collect()
     }
 }
 
 impl Tracer {
-    /// Waits until a running thread stops; `None` if it does not run any more.
+    /// Waits for a running thread to stop, and returns its wait status. Returns `None` if the thread is no longer
+    /// running, for example because it blocked in an untrapped call.
     pub(super) fn wait_for(&mut self, thread: ThreadId) -> io::Result<Option<i32>> {
         let Thread { tid, process, .. } = self.threads[thread];
         let (mut since, mut asleep, mut device) = (None, 0, None);
@@ -131,32 +142,33 @@ impl Tracer {
                     }
                 }
             }
-            // It may have stopped since: the timing of a tick must not decide whether it is resumed at once.
+            // The thread may have stopped just after the tick. Tick timing must not affect whether it is resumed
+            // immediately.
             if let Some(status) = self.collect(false, tid)? {
                 return Ok(Some(status));
             }
-            if !matches!(self.threads[thread].state, State::Running) {
+            if !matches!(self.threads[thread].state, ThreadState::Running) {
                 return Ok(None);
             }
             let pid = self.processes[process].pid;
             let Some((state, used)) = state_and_cpu_time(pid, tid) else { continue };
             asleep = if state == 'S' { asleep + 1 } else { 0 };
-            if asleep >= ASLEEP_LOOKS {
-                self.threads[thread].state = State::Untracked;
+            if asleep >= ASLEEP_CHECKS {
+                self.threads[thread].state = ThreadState::Untracked;
                 self.untracked.insert(thread);
                 let call = call_of(pid, tid);
                 self.threads[thread].last_call = call.map_or(-1, |(number, _)| number);
                 if !call.is_some_and(|call| self.is_writing(thread, call)) {
-                    self.deviations.unseen += 1;
-                    self.deviations.call = call.map(|(number, _)| number);
+                    self.nondeterminism.untrapped += 1;
+                    self.nondeterminism.call = call.map(|(number, _)| number);
                 }
                 return Ok(None);
             }
             if state == 'D' {
-                #[expect(clippy::disallowed_methods, reason = "a host: a device works in real time")]
+                #[expect(clippy::disallowed_methods, reason = "real devices work in real time")]
                 let now = Instant::now();
                 if now - *device.get_or_insert(now) > MAX_DEVICE_WAIT {
-                    return Err(self.stuck(thread, "it has waited for a device for", MAX_DEVICE_WAIT.as_secs()));
+                    return Err(self.stuck(thread, "has been waiting for a device", MAX_DEVICE_WAIT.as_secs()));
                 }
             }
             let since = *since.get_or_insert(used);
@@ -166,8 +178,8 @@ impl Tracer {
         }
     }
 
-    /// Whether a sleeping thread writes into a full pipe that is the output of its node, or into a socket of the run's
-    /// network. These are drained before time passes, so the real clock decides nothing.
+    /// Returns whether a sleeping thread is blocked on its node's full output pipe or on a simulated socket. Both are
+    /// drained before time advances, so the run stays deterministic.
     fn is_writing(&self, thread: ThreadId, (number, descriptor): (i64, u64)) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
         let descriptor = self.processes[process].descriptor(descriptor as i32).ok().flatten();
@@ -179,16 +191,16 @@ impl Tracer {
         file.is_some_and(|file| self.nodes[node].outputs.contains(&(file.st_dev, file.st_ino)))
     }
 
-    /// A computing thread has been interrupted: time passes, and it is scheduled anew.
+    /// Advances time after a busy thread has been interrupted, and reschedules the thread.
     pub(super) fn preempt(&mut self, thread: ThreadId) -> io::Result<()> {
-        self.deviations.interrupted += 1;
+        self.nondeterminism.interrupted += 1;
         self.pass_time(thread, 1)?;
-        self.make_ready(thread, Resume::On);
+        self.make_ready(thread, Resume::Continue);
         Ok(())
     }
 
-    /// Counts a stop of a thread. If those of its node have stopped very often at one instant, they may be waiting for
-    /// time to pass, and it does; returns whether it has.
+    /// Counts a ptrace stop. A node that stops very often at one instant may be waiting for the clock, so time is then
+    /// advanced. Returns whether it was.
     pub(super) fn count_stop(&mut self, thread: ThreadId) -> io::Result<bool> {
         let state = &mut self.nodes[self.threads[thread].node];
         state.stops += 1;
@@ -200,14 +212,14 @@ impl Tracer {
         Ok(true)
     }
 
-    /// Lets time pass although a thread does not wait; `steps` counts towards the limit that ends a run.
+    /// Advances time although a thread is still runnable. `steps` counts toward [`MAX_BUSY_STEPS`].
     fn pass_time(&mut self, thread: ThreadId, steps: u32) -> io::Result<()> {
         let state = &mut self.nodes[self.threads[thread].node];
         state.busy_steps += steps;
         if state.busy_steps >= MAX_BUSY_STEPS {
             return Err(self.stuck(
                 thread,
-                "it has computed without a pause for",
+                "has been computing without blocking",
                 (SPIN_CPU * MAX_BUSY_STEPS).as_secs(),
             ));
         }
@@ -216,7 +228,7 @@ impl Tracer {
         Ok(())
     }
 
-    /// The error of a run that makes no progress.
+    /// Builds the error for a run that makes no progress.
     fn stuck(&self, thread: ThreadId, what: &str, seconds: u64) -> io::Error {
         let Thread { node, process, tid, virtual_tid, last_call, .. } = self.threads[thread];
         let process = &self.processes[process];
@@ -224,14 +236,14 @@ impl Tracer {
         let (node, number, name) = (&self.names[node], process.virtual_pid, name.trim());
         let call = classes::name(last_call);
         io::Error::other(format!(
-            "{node}, thread {virtual_tid} of process {number} ({name}): {what} {seconds} s, in which no time passes \
-             here; the last that it asked of the system was {call}. If it waits for the clock in a loop, run it in \
-             real time, without --virtual-time",
+            "{node}: thread {virtual_tid} of process {number} ({name}) {what} for {seconds} s, which keeps virtual \
+             time from advancing. Its last system call was {call}. If it busy-waits for the clock, run it without \
+             --virtual-time",
         ))
     }
 
-    /// Handles events of threads other than `running`, and waits for one if `block`; returns the status of `running` if
-    /// it has stopped.
+    /// Handles the pending events of threads other than `running`, first waiting for an event if `block` is set.
+    /// Returns the wait status of `running` if it has stopped.
     fn collect(&mut self, block: bool, running: pid_t) -> io::Result<Option<i32>> {
         let mut block = block;
         while let Waited::Changed(tid, status) = system::wait(-1, block)? {
@@ -240,7 +252,7 @@ impl Tracer {
                 return Ok(Some(status));
             }
             let Some(&thread) = self.by_tid.get(&tid) else {
-                // Not known yet: the event of its parent will follow, and look for it here.
+                // This is a new thread. Its parent's clone event will follow and look it up here.
                 self.early.insert(tid);
                 continue;
             };
@@ -253,23 +265,25 @@ impl Tracer {
         Ok(None)
     }
 
-    /// Waits for threads that have left an untrapped call to stop; returns whether any is ready.
+    /// Waits for the threads that have returned from an untrapped call to stop. Returns whether any thread is ready.
     pub(super) fn await_untracked(&mut self) -> io::Result<bool> {
         if self.untracked.is_empty() {
             return Ok(false);
         }
         self.collect(false, NO_THREAD)?;
         for thread in std::mem::take(&mut self.untracked) {
-            let Thread { tid, process, node, state: State::Untracked, .. } = self.threads[thread] else { continue };
-            // It may have run and gone to sleep again since its node's output was last read.
+            let Thread { tid, process, node, state: ThreadState::Untracked, .. } = self.threads[thread] else {
+                continue;
+            };
+            // The thread may have run and blocked again since the node's output was last read.
             let state = &mut self.nodes[node];
-            state.news.add(News::Activity);
+            state.wake_reason.add(WakeReason::Activity);
             state.wrote = true;
             if state_and_cpu_time(self.processes[process].pid, tid).is_some_and(|(state, _)| state == 'S') {
                 self.untracked.insert(thread);
                 continue;
             }
-            self.threads[thread].state = State::Running;
+            self.threads[thread].state = ThreadState::Running;
             if let Some(status) = self.wait_for(thread)?
                 && let Some(resume) = self.on_stop(thread, status)?
             {
@@ -279,7 +293,7 @@ impl Tracer {
         Ok(self.is_anyone_ready())
     }
 
-    /// Which untrapped call delays a node, if one does.
+    /// Describes the untrapped system call in which one of a node's threads is blocked, if any.
     #[must_use]
     pub fn held_up(&self, node: usize) -> Option<String> {
         let Thread { process, virtual_tid, last_call, .. } =
@@ -287,35 +301,35 @@ impl Tracer {
         let number = self.processes[*process].virtual_pid;
         let call = classes::name(*last_call);
         Some(format!(
-            "thread {virtual_tid} of its process {number} waits in {call}, which takes real time: leave out \
+            "thread {virtual_tid} of process {number} is blocked in {call}, which takes real time; run without \
              --virtual-time"
         ))
     }
 
-    /// What a node asked for in vain, as the end of a sentence about its failure.
+    /// Describes an unsupported feature that a node tried to use, as a clause to append to its failure message.
     #[must_use]
     pub fn missed(&self, node: usize) -> Option<String> {
         let missed = self.nodes[node].missed?;
-        Some(format!("it had asked for {missed}, which does not exist in virtual time: leave out --virtual-time"))
+        Some(format!("it tried to use {missed}, which is unavailable in virtual time; run without --virtual-time"))
     }
 
-    /// Whether a thread sleeps in an untrapped call, such as a write into a full pipe.
+    /// Returns whether any thread is blocked in an untrapped call, such as a write to a full pipe.
     #[must_use]
     pub fn is_anyone_untracked(&self) -> bool {
         !self.untracked.is_empty()
     }
 
-    /// Detects processes that were killed from outside.
+    /// Checks, at most once per tick, for processes that were killed from outside. Returns whether there is new work.
     pub(super) fn detect_outside_kills(&mut self) -> io::Result<bool> {
         if !system::take_tick() {
             return Ok(false);
         }
         self.collect(false, NO_THREAD)?;
-        Ok(self.is_anyone_ready() || self.nodes.iter().any(|state| state.signalled))
+        Ok(self.is_anyone_ready() || self.nodes.iter().any(|state| state.signaled))
     }
 }
 
-/// The state of a thread, as a letter of `/proc`, and its processor time.
+/// Returns a thread's state letter from `/proc` and its CPU time.
 fn state_and_cpu_time(pid: pid_t, tid: pid_t) -> Option<(char, Duration)> {
     let folder = format!("/proc/{pid}/task/{tid}");
     let stat = std::fs::read_to_string(format!("{folder}/stat")).ok()?;
@@ -325,7 +339,7 @@ fn state_and_cpu_time(pid: pid_t, tid: pid_t) -> Option<(char, Duration)> {
     Some((state, Duration::from_nanos(used)))
 }
 
-/// The number and the first argument of the system call in which a thread is.
+/// Returns the number and first argument of the system call in which a thread is blocked.
 fn call_of(pid: pid_t, tid: pid_t) -> Option<(i64, u64)> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/syscall")).ok()?;
     let mut words = text.split(' ');

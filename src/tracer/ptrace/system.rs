@@ -1,10 +1,10 @@
-//! The system calls of a tracer that no safe library offers: ptrace, waiting for any thread, a filter of system calls.
+//! Wrappers for the system calls that no safe library provides, such as ptrace, seccomp and waiting for any thread.
 //!
-//! This is the only file of the crate with unsafe code. Every function is safe to call: pointers that reach the kernel
-//! belong to references which live until the call returns, and processes that are not traced by this thread make the
-//! kernel answer ESRCH.
+//! This is the only file in the crate with unsafe code. Every function is safe to call: pointers passed to the kernel
+//! come from references that outlive the call, and ptrace requests fail with `ESRCH` for threads that the caller does
+//! not trace.
 
-#![expect(unsafe_code, reason = "ptrace, seccomp and what has to happen between fork and exec")]
+#![expect(unsafe_code, reason = "ptrace, seccomp and the setup between fork and exec have no safe API")]
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -13,14 +13,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use libc::{c_int, c_long, c_ulong, iovec, pid_t, sock_filter, sock_fprog};
 
-use super::registers::{NO_REGISTERS, OWN_REQUESTS, Registers, WATCHES};
+/// The number of registers in `user_regs_struct`. On ARM64 they are x0 to x30, sp, pc and pstate.
+const REGISTERS: usize = if cfg!(target_arch = "x86_64") { 27 } else { 34 };
 
-/// How a wait ended.
+/// The general-purpose registers, in the order of `user_regs_struct`.
+pub(super) type Registers = [u64; REGISTERS];
+
+/// The dedicated requests that get and set the general-purpose registers. They are 10% faster than the regset requests.
+#[cfg(target_arch = "x86_64")]
+const REGISTER_REQUESTS: Option<(Request, Request)> = Some((libc::PTRACE_GETREGS, libc::PTRACE_SETREGS));
+#[cfg(target_arch = "aarch64")]
+const REGISTER_REQUESTS: Option<(Request, Request)> = None;
+
+/// The number of hardware breakpoints that the tracer can use. It uses none on ARM64.
+pub(super) const HARDWARE_BREAKPOINTS: usize = if cfg!(target_arch = "x86_64") { 4 } else { 0 };
+/// The offset of the debug registers for `PTRACE_POKEUSER` on x86-64.
+const DEBUG_REGISTERS: usize = 848;
+
+/// The result of [`wait`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waited {
-    /// This thread has stopped or ended, with this wait status.
+    /// This thread has stopped or terminated, with this wait status.
     Changed(pid_t, c_int),
-    /// Nothing has changed: the call did not block, or a tick interrupted it.
+    /// No thread changed state: the call was nonblocking, or a tick interrupted it.
     Nothing,
     /// There is no such child to wait for.
     NoChild,
@@ -31,13 +46,13 @@ pub(super) enum Waited {
 pub(super) enum Until {
     /// At the next event.
     NextEvent,
-    /// At the end of its system call, or at an event before it.
+    /// At the exit of the current system call, or at an earlier event.
     CallEnd,
     /// After one instruction.
     NextInstruction,
 }
 
-/// Events for every start and end of a thread or process; all are killed when the tracer ends.
+/// The ptrace options: report every clone, exec, exit and seccomp trap, and kill all tracees when the tracer exits.
 const OPTIONS: c_int = libc::PTRACE_O_TRACESYSGOOD
     | libc::PTRACE_O_TRACECLONE
     | libc::PTRACE_O_TRACEFORK
@@ -48,30 +63,30 @@ const OPTIONS: c_int = libc::PTRACE_O_TRACESYSGOOD
     | libc::PTRACE_O_TRACESECCOMP
     | libc::PTRACE_O_EXITKILL;
 
-/// `prctl`: a process that reads the cycle counter gets a signal.
+/// The `prctl` arguments that make reading the cycle counter raise `SIGSEGV`.
 const PR_SET_TSC: c_int = 26;
 const PR_TSC_SIGSEGV: c_int = 2;
 
-/// Makes this thread trace the process that a command starts, with a filter of system calls, fixed addresses and no
-/// cycle counter. Its first stop is that of a successful exec.
-pub(super) fn traced_from_the_start(command: &mut Command, filter: &'static [sock_filter]) {
+/// Sets up a command so that the spawning thread traces its process, with a seccomp filter, without address
+/// randomization and with the cycle counter trapped. The process first stops after a successful exec.
+pub(super) fn trace_on_spawn(command: &mut Command, filter: &'static [sock_filter]) {
     // SAFETY: between fork and exec the closure makes system calls only; it neither allocates nor locks.
-    unsafe { command.pre_exec(move || begin(filter)) };
+    unsafe { command.pre_exec(move || set_up_tracee(filter)) };
 }
 
-/// What a new process does before it becomes the program.
-fn begin(filter: &'static [sock_filter]) -> io::Result<()> {
+/// Runs in the child between fork and exec.
+fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
     let length = u16::try_from(filter.len()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
     let program = sock_fprog { len: length, filter: filter.as_ptr().cast_mut() };
-    // The tracer blocks it, and a new process has the mask of who starts it.
+    // The child inherits the tracer's signal mask, in which `SIGCHLD` is blocked.
     block_signal(libc::SIGCHLD, false);
-    // SAFETY: no call has a pointer but the last, to a program that lives until then and that the kernel only reads.
+    // SAFETY: only the last call takes a pointer. It points to `program`, which outlives the call and is only read.
     unsafe {
         check(libc::ptrace(libc::PTRACE_TRACEME))?;
-        // Some containers refuse this, which the tracer will see.
+        // Some containers forbid this. The tracer detects that later with `has_fixed_addresses`.
         libc::personality(libc::ADDR_NO_RANDOMIZE as c_ulong);
         match check(c_long::from(libc::prctl(PR_SET_TSC, PR_TSC_SIGSEGV))) {
-            // Linux before 6.12 does not know this on ARM processors.
+            // Linux supports this on ARM64 only from version 6.12.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
             set => drop(set?),
         }
@@ -82,7 +97,7 @@ fn begin(filter: &'static [sock_filter]) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether the addresses of a process are the same in every run.
+/// Returns whether address randomization is disabled for a process.
 pub(super) fn has_fixed_addresses(pid: pid_t) -> bool {
     let text = std::fs::read_to_string(format!("/proc/{pid}/personality")).unwrap_or_default();
     let personality = u32::from_str_radix(text.trim(), 16).unwrap_or_default();
@@ -95,22 +110,22 @@ fn check(result: c_long) -> io::Result<c_long> {
 
 /// The type of a ptrace request, about which C libraries disagree.
 #[cfg(target_env = "musl")]
-pub(super) type Request = c_int;
+type Request = c_int;
 #[cfg(not(target_env = "musl"))]
-pub(super) type Request = libc::c_uint;
+type Request = libc::c_uint;
 
-/// A ptrace request whose data is a number.
+/// Makes a ptrace request whose data is an integer.
 fn request(request: Request, tid: pid_t, data: c_long) -> io::Result<()> {
-    // SAFETY: neither address nor data of the requests used in this file are pointers.
+    // SAFETY: the requests passed to this function treat neither the address nor the data as a pointer.
     check(unsafe { libc::ptrace(request, tid, 0_usize, data) }).map(drop)
 }
 
-/// Sets the options of a tracer on its first thread; others inherit them.
+/// Sets the ptrace options on a program's first thread. Its descendants inherit them.
 pub(super) fn set_options(tid: pid_t) -> io::Result<()> {
     request(libc::PTRACE_SETOPTIONS, tid, OPTIONS.into())
 }
 
-/// Resumes a stopped thread, with a signal unless that is zero.
+/// Resumes a stopped thread, and delivers `signal` unless it is zero.
 pub(super) fn resume(tid: pid_t, until: Until, signal: c_int) -> io::Result<()> {
     let how = match until {
         Until::NextEvent => libc::PTRACE_CONT,
@@ -120,46 +135,45 @@ pub(super) fn resume(tid: pid_t, until: Until, signal: c_int) -> io::Result<()> 
     request(how, tid, signal.into())
 }
 
-/// The set of the general registers (`NT_PRSTATUS`).
-const GENERAL: usize = 1;
+/// The register set of the general-purpose registers.
+const NT_PRSTATUS: usize = 1;
 
-/// The general registers of a stopped thread.
+/// Reads the general-purpose registers of a stopped thread.
 pub(super) fn registers(tid: pid_t) -> io::Result<Registers> {
-    let mut registers = NO_REGISTERS;
-    let mut place = iovec { iov_base: registers.as_mut_ptr().cast(), iov_len: size_of_val(&registers) };
-    // SAFETY: the array has room for all general registers of this processor.
+    let mut registers = [0; REGISTERS];
+    let mut vector = iovec { iov_base: registers.as_mut_ptr().cast(), iov_len: size_of_val(&registers) };
+    // SAFETY: the array is large enough for all general-purpose registers of this architecture.
     check(unsafe {
-        match OWN_REQUESTS {
+        match REGISTER_REQUESTS {
             Some((get, _)) => libc::ptrace(get, tid, 0_usize, registers.as_mut_ptr()),
-            None => libc::ptrace(libc::PTRACE_GETREGSET, tid, GENERAL, &raw mut place),
+            None => libc::ptrace(libc::PTRACE_GETREGSET, tid, NT_PRSTATUS, &raw mut vector),
         }
     })?;
     Ok(registers)
 }
 
-/// Sets the general registers of a stopped thread.
+/// Writes the general-purpose registers of a stopped thread.
 pub(super) fn set_registers(tid: pid_t, registers: &Registers) -> io::Result<()> {
-    match OWN_REQUESTS {
-        // SAFETY: the kernel only reads the array, which has all general registers of this processor.
+    match REGISTER_REQUESTS {
+        // SAFETY: the kernel only reads the array, which holds all general-purpose registers of this architecture.
         Some((_, set)) => check(unsafe { libc::ptrace(set, tid, 0_usize, registers.as_ptr()) }).map(drop),
-        None => set_registers_of(GENERAL, tid, registers),
+        None => set_registers_of(NT_PRSTATUS, tid, registers),
     }
 }
 
-/// Sets the registers of one set of a stopped thread.
+/// Writes one register set of a stopped thread.
 pub(super) fn set_registers_of(set: usize, tid: pid_t, registers: &[u64]) -> io::Result<()> {
-    let mut place = iovec { iov_base: registers.as_ptr().cast_mut().cast(), iov_len: size_of_val(registers) };
-    // SAFETY: the kernel only reads the slice, which lives.
-    check(unsafe { libc::ptrace(libc::PTRACE_SETREGSET, tid, set, &raw mut place) }).map(drop)
+    let mut vector = iovec { iov_base: registers.as_ptr().cast_mut().cast(), iov_len: size_of_val(registers) };
+    // SAFETY: the kernel only reads the slice, which outlives the call.
+    check(unsafe { libc::ptrace(libc::PTRACE_SETREGSET, tid, set, &raw mut vector) }).map(drop)
 }
 
-/// Makes a stopped thread stop before the instructions at these addresses, the first as many as the processor can
-/// watch.
-pub(super) fn stop_at(tid: pid_t, addresses: &[u64]) -> io::Result<()> {
-    /// The debug register that enables the others, with every second bit.
+/// Sets hardware breakpoints in a stopped thread at the first [`HARDWARE_BREAKPOINTS`] of `addresses`.
+pub(super) fn set_hardware_breakpoints(tid: pid_t, addresses: &[u64]) -> io::Result<()> {
+    /// DR7, in which every second bit enables one breakpoint.
     const CONTROL: usize = 7;
-    let (first, count) = WATCHES;
-    // SAFETY: the address is an offset in the kernel's record of the thread, and the data is a number.
+    let (first, count) = (DEBUG_REGISTERS, HARDWARE_BREAKPOINTS);
+    // SAFETY: the address is an offset into the thread's user area, and the data is an integer.
     let set =
         |register: usize, value: u64| unsafe { libc::ptrace(libc::PTRACE_POKEUSER, tid, first + 8 * register, value) };
     let mut enabled = 0;
@@ -170,7 +184,7 @@ pub(super) fn stop_at(tid: pid_t, addresses: &[u64]) -> io::Result<()> {
     check(set(CONTROL, enabled)).map(drop)
 }
 
-/// What the event is about at which a thread is stopped: the new thread, or the status of its end.
+/// Returns the message of the current ptrace event: a TID or an exit status.
 pub(super) fn event_message(tid: pid_t) -> io::Result<c_ulong> {
     let mut message: c_ulong = 0;
     // SAFETY: the kernel writes one long.
@@ -178,7 +192,7 @@ pub(super) fn event_message(tid: pid_t) -> io::Result<c_ulong> {
     Ok(message)
 }
 
-/// Waits for a thread that this thread traces, or with -1 for any of them. A tick ends it.
+/// Waits for one of this thread's tracees, or for any of them if `tid` is -1. A tick interrupts the wait.
 pub(super) fn wait(tid: pid_t, block: bool) -> io::Result<Waited> {
     let mut status = 0;
     let flags = libc::__WALL | libc::__WNOTHREAD | if block { 0 } else { libc::WNOHANG };
@@ -200,38 +214,38 @@ pub(super) fn signal_thread(pid: pid_t, tid: pid_t, signal: c_int) -> io::Result
     check(unsafe { libc::syscall(libc::SYS_tgkill, pid, tid, signal) }).map(drop)
 }
 
-/// Sends a signal to a process, or to a group if the number is below zero.
+/// Sends a signal to a process, or to a process group if `pid` is negative.
 pub(super) fn signal_process(pid: pid_t, signal: c_int) -> io::Result<()> {
     // SAFETY: no pointers.
     check(unsafe { libc::kill(pid, signal) }.into()).map(drop)
 }
 
-/// A signal to this thread at regular intervals, which ends a wait. It has no other effect.
+/// A timer that signals the current thread periodically, only to interrupt its blocking waits.
 pub(super) struct Ticks(libc::timer_t);
 
-/// The signal of [`Ticks`], which nothing else in this process uses.
+/// Returns the signal used by [`Ticks`]. Nothing else in this process uses it.
 fn tick_signal() -> c_int {
     libc::SIGRTMIN() + 9
 }
 
-/// Whether there has been a tick since [`take_tick`] last asked. Concurrent runs share it: one then checks
-/// more often, another less.
+/// Whether a tick has occurred since the last [`take_tick`]. Concurrent runs share the flag, which only makes some of
+/// them check more often than others.
 static TICKED: AtomicBool = AtomicBool::new(false);
 
 extern "C" fn on_tick(_: c_int) {
     TICKED.store(true, Ordering::Relaxed);
 }
 
-/// Whether there has been a tick since this was last asked.
+/// Returns whether a tick has occurred since the previous call.
 pub(super) fn take_tick() -> bool {
     TICKED.load(Ordering::Relaxed) && TICKED.swap(false, Ordering::Relaxed)
 }
 
 impl Ticks {
-    /// Ticks for this thread, at this interval.
+    /// Starts sending ticks to the current thread.
     pub(super) fn every_ms(interval_ms: i64) -> io::Result<Self> {
-        // SAFETY: all-zero structs of this kind are valid; the handler only stores to an atomic, as handlers may;
-        // pointers are to locals. The event names a thread by its number, as SIGEV_THREAD_ID wants it.
+        // SAFETY: these structs are valid when zeroed, and all pointers refer to locals. The handler only stores to an
+        // atomic, which is async-signal-safe. The event specifies a TID, as `SIGEV_THREAD_ID` requires.
         unsafe {
             let mut action: libc::sigaction = std::mem::zeroed();
             action.sa_sigaction = on_tick as extern "C" fn(c_int) as usize;
@@ -253,12 +267,12 @@ impl Ticks {
 
 impl Drop for Ticks {
     fn drop(&mut self) {
-        // SAFETY: the timer exists, as it is deleted here only.
+        // SAFETY: the timer still exists, because it is deleted only here.
         unsafe { libc::timer_delete(self.0) };
     }
 }
 
-/// Blocks a signal for this thread, or no longer; returns whether it was blocked before.
+/// Blocks or unblocks a signal for the current thread, and returns whether it was blocked before.
 pub(super) fn block_signal(signal: c_int, block: bool) -> bool {
     let how = if block { libc::SIG_BLOCK } else { libc::SIG_UNBLOCK };
     // SAFETY: both sets are locals that the calls fill before they are read.
@@ -272,7 +286,7 @@ pub(super) fn block_signal(signal: c_int, block: bool) -> bool {
     }
 }
 
-/// Takes a blocked signal; returns whether it was pending.
+/// Consumes a blocked signal if it is pending, and returns whether it was.
 pub(super) fn take_signal(signal: c_int) -> bool {
     let at_once = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the set is a local that is filled before it is read, and the kernel writes nothing.
@@ -283,29 +297,29 @@ pub(super) fn take_signal(signal: c_int) -> bool {
     }
 }
 
-/// Blocks the signal that every stop of a program raises, for this thread and those that it starts from now on.
+/// Blocks `SIGCHLD`, which every ptrace stop raises, for the current thread and the threads that it spawns later.
 pub fn block_stops() {
     block_signal(libc::SIGCHLD, true);
 }
 
-/// What the signal at whose delivery a thread is stopped tells: a `siginfo_t`.
+/// Returns the `siginfo_t` of the signal that is about to be delivered to a stopped thread.
 pub(super) fn signal_info(tid: pid_t) -> io::Result<[u8; 128]> {
     let mut info = [0_u8; 128];
-    // SAFETY: the kernel writes a `siginfo_t`, which has this size, to any address.
+    // SAFETY: the buffer has the size of a `siginfo_t`, and the kernel does not require it to be aligned.
     check(unsafe { libc::ptrace(libc::PTRACE_GETSIGINFO, tid, 0_usize, info.as_mut_ptr()) })?;
     Ok(info)
 }
 
-/// Changes what the signal at whose delivery a thread is stopped tells.
+/// Replaces the `siginfo_t` of the signal that is about to be delivered to a stopped thread.
 pub(super) fn set_signal_info(tid: pid_t, info: &[u8; 128]) -> io::Result<()> {
-    // SAFETY: the kernel copies a `siginfo_t`, which has this size, from any address.
+    // SAFETY: the buffer has the size of a `siginfo_t`, and the kernel does not require it to be aligned.
     check(unsafe { libc::ptrace(libc::PTRACE_SETSIGINFO, tid, 0_usize, info.as_ptr()) }).map(drop)
 }
 
-/// Sends a signal that tells this to a process, or to one thread of it.
+/// Sends a signal with the given `siginfo_t` to a process or to one of its threads.
 pub(super) fn send_signal(pid: pid_t, thread: Option<pid_t>, signal: c_int, info: &[u8; 128]) -> io::Result<()> {
     let info = info.as_ptr();
-    // SAFETY: the kernel copies a `siginfo_t`, which has this size, from any address.
+    // SAFETY: the buffer has the size of a `siginfo_t`, and the kernel does not require it to be aligned.
     let sent = match thread {
         Some(tid) => unsafe { libc::syscall(libc::SYS_rt_tgsigqueueinfo, pid, tid, signal, info) },
         None => unsafe { libc::syscall(libc::SYS_rt_sigqueueinfo, pid, signal, info) },
@@ -313,7 +327,7 @@ pub(super) fn send_signal(pid: pid_t, thread: Option<pid_t>, signal: c_int, info
     check(sent).map(drop)
 }
 
-/// The address of the list of robust locks that a thread holds, or 0.
+/// Returns the address of a thread's robust futex list, or 0 if it has none.
 pub(super) fn robust_list(tid: pid_t) -> io::Result<u64> {
     let (mut list, mut size) = (0_u64, 0_usize);
     // SAFETY: the kernel writes a pointer and a size.

@@ -1,5 +1,4 @@
-//! Timers of programs: `alarm`, `setitimer`, and those of `timer_create`, which send signals. Timer descriptors are in
-//! `timerfds.rs`.
+//! Emulates the timers that send signals: `alarm`, `setitimer` and POSIX timers. See `timerfds.rs` for timerfds.
 
 use std::io;
 
@@ -9,8 +8,8 @@ use super::siginfo::SignalInfo;
 use super::system;
 use super::waits::microseconds;
 use super::{Tracer, ignore_no_such_thread};
-use crate::kernel::descriptors::News;
-use crate::kernel::timers::{Effect, Expired, Timer, TimerId};
+use crate::kernel::descriptors::WakeReason;
+use crate::kernel::timers::{Expired, Notification, Timer, TimerId};
 use gossip_gloomers_runtime::time::Duration;
 
 /// `TFD_TIMER_ABSTIME` and `TIMER_ABSTIME`.
@@ -22,28 +21,28 @@ impl Tracer {
         let nodes = &self.nodes;
         for expired in self.timers.expire(self.now, &self.clocks, |node| !nodes[node].paused) {
             let state = &mut self.nodes[expired.timer.node];
-            state.news.add(News::Activity);
-            state.signalled = true;
-            self.take_effect(expired)?;
+            state.wake_reason.add(WakeReason::Activity);
+            state.signaled = true;
+            self.notify(expired)?;
         }
         Ok(())
     }
 
-    /// What follows when a timer has expired.
-    fn take_effect(&mut self, Expired { which, timer, before }: Expired) -> io::Result<()> {
-        let (process, thread, signal, value) = match timer.effect {
-            Effect::Nothing => return Ok(()),
-            Effect::Readable { .. } => {
-                self.make_readable(which);
+    /// Notifies a program that its timer has expired.
+    fn notify(&mut self, Expired { id, timer, before }: Expired) -> io::Result<()> {
+        let (process, thread, signal, value) = match timer.notification {
+            Notification::Nothing => return Ok(()),
+            Notification::Readable { .. } => {
+                self.make_readable(id);
                 return Ok(());
             }
-            Effect::Signal { process, thread, signal, value } => (process, thread, signal, value),
+            Notification::Signal { process, thread, signal, value } => (process, thread, signal, value),
         };
-        let info = if let TimerId::Made(_, number) = which {
+        let info = if let TimerId::Posix(_, number) = id {
             if before > 0 && self.is_pending(process, signal) {
                 return Ok(());
             }
-            self.timers.on_signal(which, before);
+            self.timers.on_signal(id, before);
             SignalInfo::by_timer(number, value)
         } else {
             SignalInfo::by_kernel()
@@ -54,36 +53,36 @@ impl Tracer {
         sent.or_else(ignore_no_such_thread)
     }
 
-    /// A process takes the signal of a timer; returns how often that had expired beyond once.
+    /// Records that a process has accepted a POSIX timer's signal, and returns the overrun count.
     pub(super) fn accept_timer(&mut self, process: ProcessId, number: i32) -> i32 {
         let node_time = self.node_time(self.processes[process].node);
         self.timers.accept(process, number, node_time)
     }
 
     /// Stores the new state of a timer and schedules it.
-    pub(super) fn arm(&mut self, which: TimerId, timer: Timer) {
-        self.timers.arm(which, timer, &self.clocks);
+    pub(super) fn arm(&mut self, id: TimerId, timer: Timer) {
+        self.timers.arm(id, timer, &self.clocks);
     }
 
-    /// `alarm`, `setitimer` and `getitimer`.
+    /// Handles `alarm`, `setitimer` and `getitimer`.
     pub(super) fn alarm_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let [first, second, third, ..] = call.arguments;
         let node_time = self.node_time(node);
-        let which = TimerId::Alarm(process);
-        let effect = Effect::Signal { process, thread: None, signal: libc::SIGALRM, value: 0 };
-        let new = Timer::new(node, effect, libc::CLOCK_MONOTONIC);
-        let timer = self.timers.get(which).unwrap_or(new);
+        let id = TimerId::Alarm(process);
+        let notification = Notification::Signal { process, thread: None, signal: libc::SIGALRM, value: 0 };
+        let new = Timer::new(node, notification, libc::CLOCK_MONOTONIC);
+        let timer = self.timers.get(id).unwrap_or(new);
         let result = match call.number {
             calls::SYS_alarm => {
                 let left = timer.left(node_time);
                 let due = (first as u32 != 0).then(|| node_time + Duration::from_secs(first & 0xffff_ffff));
-                self.arm(which, new.set(due, Duration::ZERO, false));
-                // Rounded, but never to zero, which would mean that there was none.
+                self.arm(id, new.set(due, Duration::ZERO, false));
+                // Round to the nearest second, but never to zero, which would mean that no alarm was set.
                 let more = left.subsec_millis() >= 500 || left.as_secs() == 0 && !left.is_zero();
                 left.as_secs() + u64::from(more)
             }
-            // Timers of processor time would measure what takes no time here.
+            // CPU-time timers are never armed, because computation takes no virtual time.
             libc::SYS_setitimer | libc::SYS_getitimer if first != 0 => {
                 let address = if call.number == libc::SYS_setitimer { third } else { second };
                 if address != 0 {
@@ -100,7 +99,7 @@ impl Tracer {
                     let duration = |at| memory.read_pair(at).map(|(seconds, micros)| microseconds(seconds, micros));
                     let (interval, value) = (duration(second)?, duration(second + 16)?);
                     let due = (!value.is_zero()).then(|| node_time + value);
-                    self.arm(which, new.set(due, interval, false));
+                    self.arm(id, new.set(due, interval, false));
                 }
                 0
             }
@@ -112,15 +111,15 @@ impl Tracer {
         Ok(Decision::Return(result.cast_signed()))
     }
 
-    /// The timers of `timer_create`.
+    /// Handles the system calls for POSIX timers.
     pub(super) fn timer_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let process = self.threads[thread].process;
         let [first, second, third, fourth, ..] = call.arguments;
         if call.number == libc::SYS_timer_create {
             return self.make_timer(thread, call);
         }
-        let which = TimerId::Made(process, first as i32);
-        let Some(timer) = self.timers.get(which) else {
+        let id = TimerId::Posix(process, first as i32);
+        let Some(timer) = self.timers.get(id) else {
             return Ok(Decision::Return(-i64::from(libc::EINVAL)));
         };
         match call.number {
@@ -129,20 +128,20 @@ impl Tracer {
                 if fourth != 0 {
                     self.write_times(process, fourth, &timer, 1)?;
                 }
-                self.arm(which, set);
+                self.arm(id, set);
             }
             libc::SYS_timer_gettime => self.write_times(process, second, &timer, 1)?,
             libc::SYS_timer_getoverrun => return Ok(Decision::Return(timer.overrun.into())),
-            _ => self.timers.forget(which),
+            _ => self.timers.forget(id),
         }
         Ok(Decision::Return(0))
     }
 
-    /// `timer_create`.
+    /// Handles `timer_create`.
     fn make_timer(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let [clock, event, place, ..] = call.arguments;
-        let Some(number) = self.timers.free_number(process) else {
+        let Some(number) = self.timers.free_posix_id(process) else {
             return Ok(Decision::Return(-i64::from(libc::EAGAIN)));
         };
         let memory = &self.processes[process].memory;
@@ -153,16 +152,16 @@ impl Tracer {
             (memory.read_u64(event)?, field(8)?, field(12)?, field(16)?)
         };
         let thread = (kind == libc::SIGEV_THREAD_ID).then_some(target);
-        let effect = match kind {
-            libc::SIGEV_NONE => Effect::Nothing,
-            _ => Effect::Signal { process, thread, signal, value },
+        let notification = match kind {
+            libc::SIGEV_NONE => Notification::Nothing,
+            _ => Notification::Signal { process, thread, signal, value },
         };
         memory.write(place, &number.to_ne_bytes())?;
-        self.arm(TimerId::Made(process, number), Timer::new(node, effect, clock as i32));
+        self.arm(TimerId::Posix(process, number), Timer::new(node, notification, clock as i32));
         Ok(Decision::Return(0))
     }
 
-    /// Reads what a timer is set to: an interval and a first expiration at an address.
+    /// Reads an `itimerspec` from the tracee, and returns `timer` with that setting.
     pub(super) fn read_times(&self, thread: ThreadId, at: u64, flags: u64, timer: Timer) -> io::Result<Timer> {
         let process = self.threads[thread].process;
         let (seconds, nanos) = self.processes[process].memory.read_pair(at)?;
@@ -171,14 +170,14 @@ impl Tracer {
         let due = if is_off {
             None
         } else if flags & ABSOLUTE == 0 {
-            self.relative(thread, at + 16)?
+            self.read_relative_time(thread, at + 16)?
         } else {
-            self.absolute(thread, at + 16, timer.clock)?
+            self.read_absolute_time(thread, at + 16, timer.clock)?
         };
         Ok(timer.set(due, interval, flags & ABSOLUTE != 0))
     }
 
-    /// Writes the interval of a timer and its remaining time; the fraction of a second is in units of `unit`
+    /// Writes a timer's interval and remaining time to the tracee. Fractions of a second are in units of `unit`
     /// nanoseconds.
     pub(super) fn write_times(&self, process: ProcessId, at: u64, timer: &Timer, unit: u32) -> io::Result<()> {
         let memory = &self.processes[process].memory;

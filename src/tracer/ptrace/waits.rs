@@ -1,4 +1,4 @@
-//! Calls that wait for descriptors or for time. Readiness is checked without consuming anything.
+//! Handles the system calls that sleep or wait for file descriptors. Readiness is checked without consuming any data.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -6,10 +6,10 @@ use std::os::fd::OwnedFd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::Tracer;
-use super::decide::FREE_POLLS;
-use super::process::{Decision, OnTimeout, Parked, State, Thread, ThreadId, Waiting};
+use super::process::{Decision, OnTimeout, Parked, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls};
-use crate::kernel::descriptors::{self, Kind, News, Outcome, Patience};
+use crate::kernel::descriptors::{self, Blocking, DescriptorKind, WaitOutcome, WakeReason};
+use crate::kernel::polling::FREE_POLLS;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// `FD_SETSIZE`, the limit of `select`.
@@ -19,18 +19,18 @@ const ABSOLUTE: u64 = 1;
 
 impl Tracer {
     pub(super) fn epoll_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let [descriptor, _, most, timeout, mask, _] = call.arguments;
+        let [descriptor, _, max_events, timeout, mask, _] = call.arguments;
         let process = self.threads[thread].process;
         let due = if call.number == libc::SYS_epoll_pwait2 {
-            self.relative(thread, timeout)?
+            self.read_relative_time(thread, timeout)?
         } else {
             self.after_ms(thread, timeout)
         };
         let mask = if call.number == calls::SYS_epoll_wait { 0 } else { mask };
         match self.processes[process].descriptor(descriptor as i32)? {
-            // The kernel knows what is wrong.
+            // The arguments are invalid, so let the kernel report the error.
             None => Ok(Decision::Pass),
-            Some(_) if most as i32 <= 0 => Ok(Decision::Pass),
+            Some(_) if max_events as i32 <= 0 => Ok(Decision::Pass),
             Some(descriptor) => {
                 let wanted = vec![(descriptor, PollFlags::IN)];
                 self.wait_for_descriptors(thread, wanted, due, OnTimeout::Return(0), mask)
@@ -43,18 +43,18 @@ impl Tracer {
         let (due, mask) = if call.number == calls::SYS_poll {
             (self.after_ms(thread, timeout), 0)
         } else {
-            (self.relative(thread, timeout)?, mask)
+            (self.read_relative_time(thread, timeout)?, mask)
         };
         let process = &self.processes[self.threads[thread].process];
-        let mut bytes = vec![0; usize::try_from(count.min(1 << 20)).unwrap_or_default() * 8];
+        let mut bytes = vec![0; count.min(1 << 20) as usize * 8];
         process.memory.read_into(entries, &mut bytes)?;
         let mut wanted = Vec::new();
         for entry in bytes.chunks_exact(8) {
-            let number = i32::from_ne_bytes([entry[0], entry[1], entry[2], entry[3]]);
+            let fd = i32::from_ne_bytes([entry[0], entry[1], entry[2], entry[3]]);
             let events = u16::from_ne_bytes([entry[4], entry[5]]);
-            if number >= 0 {
-                // A closed descriptor is an event, too (POLLNVAL).
-                let Some(descriptor) = process.descriptor(number)? else { return Ok(Decision::Pass) };
+            if fd >= 0 {
+                // A closed file descriptor also counts as an event (`POLLNVAL`).
+                let Some(descriptor) = process.descriptor(fd)? else { return Ok(Decision::Pass) };
                 wanted.push((descriptor, PollFlags::from_bits_retain(events)));
             }
         }
@@ -63,7 +63,7 @@ impl Tracer {
 
     pub(super) fn select_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let [count, reads, writes, errors, _, mask] = call.arguments;
-        let count = usize::try_from(count).unwrap_or_default().min(MAX_SELECTED);
+        let count = (count as usize).min(MAX_SELECTED);
         let process = &self.processes[self.threads[thread].process];
         let due = self.timeout_of(thread, call)?;
         let has_mask = call.number == libc::SYS_pselect6 && mask != 0;
@@ -73,9 +73,9 @@ impl Tracer {
         for (set, flags) in [(reads, PollFlags::IN), (writes, PollFlags::OUT), (errors, PollFlags::PRI)] {
             let mut bits = vec![0; if set == 0 { 0 } else { bytes }];
             process.memory.read_into(set, &mut bits)?;
-            for number in (0..count).filter(|number| bits.get(number / 8).is_some_and(|b| b >> (number % 8) & 1 == 1)) {
-                let number = i32::try_from(number).unwrap_or(-1);
-                let Some(descriptor) = process.descriptor(number)? else { return Ok(Decision::Pass) };
+            for fd in (0..count).filter(|fd| bits.get(fd / 8).is_some_and(|b| b >> (fd % 8) & 1 == 1)) {
+                let fd = i32::try_from(fd).expect("the count is at most `MAX_SELECTED`");
+                let Some(descriptor) = process.descriptor(fd)? else { return Ok(Decision::Pass) };
                 wanted.push((descriptor, flags));
             }
         }
@@ -83,7 +83,7 @@ impl Tracer {
         self.wait_for_descriptors(thread, wanted, due, OnTimeout::NoneSelected { sets, bytes }, mask)
     }
 
-    /// Parks a thread until a descriptor is ready, unless one is or the call does not block.
+    /// Parks a thread until a file descriptor is ready, unless one already is or the call is nonblocking.
     fn wait_for_descriptors(
         &mut self,
         thread: ThreadId,
@@ -94,34 +94,34 @@ impl Tracer {
     ) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         self.exchange_at_once()?;
-        let patience = due.map_or(Patience::Endless, Patience::Until);
-        let outcome = descriptors::call(self.is_ready(thread, &wanted)?, patience, self.node_time(node));
-        let has_mask = mask != 0 && outcome != Outcome::Runs;
+        let blocking = due.map_or(Blocking::Forever, Blocking::Until);
+        let outcome = descriptors::call(self.is_ready(thread, &wanted)?, blocking, self.node_time(node));
+        let has_mask = mask != 0 && outcome != WaitOutcome::Runs;
         let mask = if has_mask { Some(self.processes[process].memory.read_u64(mask)?) } else { None };
-        // A pending signal may no longer be blocked.
-        self.nodes[node].signalled |= has_mask;
-        Ok(self.carry_out(thread, outcome, Waiting::Descriptors(wanted, Kind::Other), on_timeout, mask))
+        // The call's mask may unblock a signal that is already pending.
+        self.nodes[node].signaled |= has_mask;
+        Ok(self.decide_wait(thread, outcome, Waiting::Descriptors(wanted, DescriptorKind::Other), on_timeout, mask))
     }
 
-    /// The decision for a call that may wait for descriptors.
-    pub(super) fn carry_out(
+    /// Converts the model's outcome for a call on file descriptors into a decision.
+    pub(super) fn decide_wait(
         &mut self,
         thread: ThreadId,
-        outcome: Outcome,
+        outcome: WaitOutcome,
         waiting: Waiting,
         on_timeout: OnTimeout,
         mask: Option<u64>,
     ) -> Decision {
         let decision = match outcome {
-            Outcome::Polls => return self.back_off(thread, FREE_POLLS, Decision::Pass),
-            Outcome::Runs => Decision::Pass,
-            Outcome::Waits(due) => Decision::Park(waiting, due, on_timeout, mask),
+            WaitOutcome::Polls => return self.back_off(thread, FREE_POLLS, Decision::Pass),
+            WaitOutcome::Runs => Decision::Pass,
+            WaitOutcome::Waits(due) => Decision::Park(waiting, due, on_timeout, mask),
         };
         self.reset_backoff(thread);
         decision
     }
 
-    /// When a call of `select` times out, if it does.
+    /// Returns the deadline of a `select` or `pselect6` call, if it has a timeout.
     pub(super) fn timeout_of(&self, thread: ThreadId, call: &Call) -> io::Result<Option<Time>> {
         let Thread { process, node, .. } = self.threads[thread];
         match call.arguments[4] {
@@ -130,12 +130,12 @@ impl Tracer {
                 let (seconds, micros) = self.processes[process].memory.read_pair(timeout)?;
                 Ok(Some(self.node_time(node) + microseconds(seconds, micros)))
             }
-            timeout => self.relative(thread, timeout),
+            timeout => self.read_relative_time(thread, timeout),
         }
     }
 
-    /// Writes into the time-out of a call of `select` what remains of it.
-    pub(super) fn show_left(&self, thread: ThreadId, call: &Call, due: Time) -> io::Result<()> {
+    /// Writes the remaining time back to the timeout argument of `select` or `pselect6`.
+    pub(super) fn write_remaining(&self, thread: ThreadId, call: &Call, due: Time) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         let (address, unit) = (call.arguments[4], if call.number == calls::SYS_select { 1_000 } else { 1 });
         if address == 0 {
@@ -146,19 +146,19 @@ impl Tracer {
         self.processes[process].memory.write_pair(address, (left.as_secs().cast_signed(), fraction))
     }
 
-    /// The deadline of a time-out in milliseconds; `None` if it is negative.
+    /// Returns the deadline for a timeout in milliseconds, or `None` if the timeout is negative and therefore infinite.
     fn after_ms(&self, thread: ThreadId, timeout: u64) -> Option<Time> {
         let milliseconds = u64::try_from(timeout as i32).ok()?;
         Some(self.node_time(self.threads[thread].node) + Duration::from_millis(milliseconds))
     }
 
-    /// Resumes the parked threads of a node for which a descriptor is ready; returns whether there were any.
-    pub(super) fn recheck_descriptors(&mut self, node: usize, news: News) -> io::Result<bool> {
+    /// Resumes a node's parked threads whose file descriptors are ready, and returns whether there were any.
+    pub(super) fn recheck_descriptors(&mut self, node: usize, wake_reason: WakeReason) -> io::Result<bool> {
         let mut ready = Vec::new();
         for thread in self.threads_of(node) {
-            if let State::Parked(Parked { waiting: Waiting::Descriptors(wanted, kind), .. }) =
+            if let ThreadState::Parked(Parked { waiting: Waiting::Descriptors(wanted, kind), .. }) =
                 &self.threads[thread].state
-                && news.concerns(*kind)
+                && wake_reason.affects(*kind)
                 && self.is_ready(thread, wanted)?
             {
                 ready.push(thread);
@@ -170,15 +170,15 @@ impl Tracer {
         Ok(!ready.is_empty())
     }
 
-    /// `nanosleep` and `clock_nanosleep`.
+    /// Handles `nanosleep` and `clock_nanosleep`.
     pub(super) fn sleep_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let node = self.threads[thread].node;
         let due = if call.number == libc::SYS_nanosleep {
-            self.relative(thread, call.arguments[0])?
+            self.read_relative_time(thread, call.arguments[0])?
         } else if call.arguments[1] & ABSOLUTE == 0 {
-            self.relative(thread, call.arguments[2])?
+            self.read_relative_time(thread, call.arguments[2])?
         } else {
-            self.absolute(thread, call.arguments[2], call.arguments[0] as i32)?
+            self.read_absolute_time(thread, call.arguments[2], call.arguments[0] as i32)?
         };
         if due.is_some_and(|due| due <= self.node_time(node)) {
             return Ok(self.back_off(thread, FREE_POLLS, Decision::Return(0)));
@@ -188,20 +188,20 @@ impl Tracer {
     }
 }
 
-/// Whether a call sleeps until a time of day.
-pub(super) fn is_until_time_of_day(call: &Call) -> bool {
+/// Returns whether a call sleeps until an absolute wall-clock time.
+pub(super) fn has_wall_clock_deadline(call: &Call) -> bool {
     let [clock, flags, ..] = call.arguments;
     call.number == libc::SYS_clock_nanosleep && clock as i32 == libc::CLOCK_REALTIME && flags & ABSOLUTE != 0
 }
 
-/// Whether any of these events is ready.
+/// Returns whether any of these poll events is ready.
 pub(super) fn is_ready(wanted: &[(OwnedFd, PollFlags)]) -> io::Result<bool> {
     let mut entries: Vec<_> = wanted.iter().map(|(descriptor, flags)| PollFd::new(descriptor, *flags)).collect();
     let ready = rustix::io::retry_on_intr(|| poll(&mut entries, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })))?;
     Ok(ready > 0)
 }
 
-/// A `timeval` as a duration.
+/// Converts a `timeval` to a duration. Negative fields count as zero.
 pub(super) fn microseconds(seconds: i64, micros: i64) -> Duration {
     let whole = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
     whole.saturating_add(Duration::from_micros(u64::try_from(micros).unwrap_or_default()))

@@ -1,18 +1,18 @@
-//! Counts the work of a run, as an estimate of its processor time that neither load nor the real clock affects.
+//! Estimates a run's CPU time by counting events, so that the estimate does not depend on machine load or real time.
 //!
-//! The weights are microseconds of user and system time, of the tracer and the programs together. They are fitted to
-//! nodes in Python and Go and to etcd. The tracer cannot see computing, so each event stands for the computing that
-//! usually comes with it.
+//! The weights are microseconds of user and system time for the tracer and the programs combined. They were fitted to
+//! Python and Go nodes and to etcd. The tracer cannot observe computation, so each weight includes the computation that
+//! typically accompanies the event.
 
 use super::Tracer;
 use super::registers::calls;
 
-/// An event that costs processor time.
+/// An event that costs CPU time.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Work {
     /// A thread stops at the system call with this number.
     Call(i64),
-    /// A thread gets its turn.
+    /// A thread is scheduled.
     Turn,
     /// A thread executes a single instruction and stops.
     Step,
@@ -23,8 +23,8 @@ pub(super) enum Work {
 }
 
 impl Tracer {
-    /// The work done so far, in roughly microseconds of processor time. Exact runs that make the same system calls
-    /// count the same work.
+    /// Returns the work done so far, in approximate microseconds of CPU time. Deterministic runs that make the same
+    /// system calls report the same work.
     #[must_use]
     pub fn work(&self) -> u64 {
         self.work

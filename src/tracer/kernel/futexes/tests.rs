@@ -1,4 +1,4 @@
-//! Locks as the C library builds them, in all orders, without a process.
+//! Tests the futex model by interleaving the steps of C library locks, without any real process.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,9 +9,9 @@ use super::*;
 
 /// The memory of one process.
 #[derive(Debug, Default)]
-struct Words(RefCell<BTreeMap<u64, u32>>);
+struct FakeMemory(RefCell<BTreeMap<u64, u32>>);
 
-impl Words {
+impl FakeMemory {
     fn get(&self, address: u64) -> u32 {
         self.0.borrow().get(&address).copied().unwrap_or(0)
     }
@@ -21,11 +21,11 @@ impl Words {
     }
 
     fn set_u64(&self, address: u64, value: u64) {
-        self.swap(address, u32::try_from(value).expect("it is small"));
+        self.swap(address, u32::try_from(value).expect("test values fit in 32 bits"));
     }
 }
 
-impl Memory for Words {
+impl Memory for FakeMemory {
     fn read_u32(&self, address: u64) -> io::Result<u32> {
         Ok(self.get(address))
     }
@@ -39,22 +39,27 @@ impl Memory for Words {
         Ok(())
     }
 
-    fn word(&self, address: u64) -> Word {
-        Word::Own(0, address)
+    fn word(&self, address: u64) -> FutexKey {
+        FutexKey::Private(0, address)
     }
 }
 
 const LOCK: u64 = 0x1000;
 
-fn who(thread: ThreadId) -> Caller {
-    Caller { process: 0, thread, number: 100 + u32::try_from(thread).expect("few") }
+fn caller(thread: ThreadId) -> Caller {
+    Caller { process: 0, thread, tid: 100 + u32::try_from(thread).expect("tests use few threads") }
 }
 
-/// A call; a thread that waits is added to the waiters.
-fn call(futexes: &mut Futexes, thread: ThreadId, arguments: [u64; 6], memory: &Words) -> Option<(i64, Vec<ThreadId>)> {
-    match futexes.call(who(thread), arguments, memory).expect("all memory can be read") {
-        Outcome::Return(result, woken) => Some((result, woken)),
-        Outcome::Wait(waiter, _) => {
+/// Calls `futex`. If the thread blocks, enqueues it and returns `None`.
+fn call(
+    futexes: &mut Futexes,
+    thread: ThreadId,
+    arguments: [u64; 6],
+    memory: &FakeMemory,
+) -> Option<(i64, Vec<ThreadId>)> {
+    match futexes.call(caller(thread), arguments, memory).expect("all memory can be read") {
+        FutexOutcome::Return(result, woken) => Some((result, woken)),
+        FutexOutcome::Wait(waiter, _) => {
             futexes.wait(waiter);
             None
         }
@@ -65,9 +70,9 @@ fn operation(operation: i32) -> u64 {
     u64::from(operation.cast_unsigned())
 }
 
-/// What a thread does next with a lock: 0 is free, 1 taken, 2 taken while others may wait.
+/// A thread's next step in a mutex whose word is 0 when free, 1 when locked, and 2 when locked with possible waiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum MutexStep {
     Try,
     Contend,
     Sleep,
@@ -79,69 +84,70 @@ enum Step {
 }
 
 proptest! {
-    /// In no order of steps do all threads sleep while the lock is free, nor are two inside.
+    /// No interleaving leaves all threads asleep while the mutex is free, or lets two threads hold it.
     #[test]
     fn no_wake_up_is_lost(threads in 2..6_usize, order in prop::collection::vec(0..6_usize, 0..200)) {
-        let (memory, mut futexes) = (Words::default(), Futexes::default());
-        let mut steps = vec![Step::Try; threads];
+        let (memory, mut futexes) = (FakeMemory::default(), Futexes::default());
+        let mut steps = vec![MutexStep::Try; threads];
         let rest = (0..threads).cycle().take(threads * 100);
         for thread in order.into_iter().map(|thread| thread % threads).chain(rest) {
             steps[thread] = match steps[thread] {
-                Step::Try if memory.get(LOCK) == 0 => {
+                MutexStep::Try if memory.get(LOCK) == 0 => {
                     memory.swap(LOCK, 1);
-                    Step::Inside
+                    MutexStep::Inside
                 }
-                Step::Try => Step::Contend,
-                Step::Contend if memory.swap(LOCK, 2) == 0 => Step::Inside,
-                Step::Contend => Step::Sleep,
-                Step::Sleep => match call(&mut futexes, thread, [LOCK, operation(WAIT), 2, 0, 0, 0], &memory) {
+                MutexStep::Try => MutexStep::Contend,
+                MutexStep::Contend if memory.swap(LOCK, 2) == 0 => MutexStep::Inside,
+                MutexStep::Contend => MutexStep::Sleep,
+                MutexStep::Sleep => match call(&mut futexes, thread, [LOCK, operation(WAIT), 2, 0, 0, 0], &memory) {
                     Some((result, _)) => {
                         prop_assert_eq!(result, -i64::from(libc::EAGAIN));
-                        Step::Contend
+                        MutexStep::Contend
                     }
-                    None => Step::Asleep,
+                    None => MutexStep::Asleep,
                 },
-                Step::Inside => {
-                    prop_assert_eq!(steps.iter().filter(|step| matches!(step, Step::Inside | Step::Unlock)).count(), 1);
-                    Step::Unlock
+                MutexStep::Inside => {
+                    let holders = steps.iter().filter(|step| matches!(step, MutexStep::Inside | MutexStep::Unlock));
+                    prop_assert_eq!(holders.count(), 1);
+                    MutexStep::Unlock
                 }
-                Step::Unlock if memory.swap(LOCK, 0) == 2 => Step::Wake,
-                Step::Wake => {
+                MutexStep::Unlock if memory.swap(LOCK, 0) == 2 => MutexStep::Wake,
+                MutexStep::Wake => {
                     let woken = call(&mut futexes, thread, [LOCK, operation(WAKE | PRIVATE), 1, 0, 0, 0], &memory);
-                    for woken in woken.expect("it does not wait").1 {
-                        steps[woken] = Step::Contend;
+                    for woken in woken.expect("the call does not block").1 {
+                        steps[woken] = MutexStep::Contend;
                     }
-                    Step::Done
+                    MutexStep::Done
                 }
-                Step::Unlock | Step::Done => Step::Done,
-                Step::Asleep => Step::Asleep,
+                MutexStep::Unlock | MutexStep::Done => MutexStep::Done,
+                MutexStep::Asleep => MutexStep::Asleep,
             };
         }
-        prop_assert!(steps.iter().all(|step| *step == Step::Done), "{steps:?}");
+        prop_assert!(steps.iter().all(|step| *step == MutexStep::Done), "{steps:?}");
     }
 
-    /// A lock that inherits priorities goes to its waiters in the order in which they came, and says who has it.
+    /// A priority-inheritance lock passes to its waiters in FIFO order, and its word names the owner.
     #[test]
-    fn a_lock_is_handed_on_in_the_order_of_arrival(order in Just((0..6_usize).collect::<Vec<_>>()).prop_shuffle()) {
-        let (memory, mut futexes) = (Words::default(), Futexes::default());
+    fn a_lock_passes_to_its_waiters_in_fifo_order(order in Just((0..6_usize).collect::<Vec<_>>()).prop_shuffle()) {
+        let (memory, mut futexes) = (FakeMemory::default(), Futexes::default());
         for thread in &order {
             let at_once = call(&mut futexes, *thread, [LOCK, operation(LOCK_PI), 0, 0, 0, 0], &memory).is_some();
             prop_assert_eq!(at_once, *thread == order[0]);
         }
-        for (place, thread) in order.iter().enumerate() {
-            let waiters = if place > 0 && place + 1 == order.len() || order.len() == 1 { 0 } else { WAITERS };
-            prop_assert_eq!(memory.get(LOCK), who(*thread).number | waiters);
-            let given_up = call(&mut futexes, *thread, [LOCK, operation(UNLOCK_PI), 0, 0, 0, 0], &memory);
-            let next: Vec<_> = order.get(place + 1).copied().into_iter().collect();
-            prop_assert_eq!(given_up.expect("it does not wait").1, next);
+        for (index, thread) in order.iter().enumerate() {
+            let waiters = if index > 0 && index + 1 == order.len() || order.len() == 1 { 0 } else { WAITERS };
+            prop_assert_eq!(memory.get(LOCK), caller(*thread).tid | waiters);
+            let unlocked = call(&mut futexes, *thread, [LOCK, operation(UNLOCK_PI), 0, 0, 0, 0], &memory);
+            let next: Vec<_> = order.get(index + 1).copied().into_iter().collect();
+            prop_assert_eq!(unlocked.expect("the call does not block").1, next);
         }
         prop_assert_eq!(memory.get(LOCK), 0);
     }
 }
 
 #[test]
-fn who_is_moved_to_another_word_waits_behind_those_who_are_there() {
-    let (memory, mut futexes, other) = (Words::default(), Futexes::default(), LOCK + 64);
+fn requeued_waiters_go_behind_existing_waiters() {
+    let (memory, mut futexes, other) = (FakeMemory::default(), Futexes::default(), LOCK + 64);
     for (thread, address) in [(0, LOCK), (1, LOCK), (2, other), (3, LOCK)] {
         assert_eq!(call(&mut futexes, thread, [address, operation(WAIT), 0, 0, 0, 0], &memory), None);
     }
@@ -152,8 +158,8 @@ fn who_is_moved_to_another_word_waits_behind_those_who_are_there() {
 }
 
 #[test]
-fn a_wake_up_reaches_those_who_want_it() {
-    let (memory, mut futexes) = (Words::default(), Futexes::default());
+fn a_bitset_wake_reaches_only_matching_waiters() {
+    let (memory, mut futexes) = (FakeMemory::default(), Futexes::default());
     for (thread, bits) in [(0, 0b01), (1, 0b10), (2, 0b11)] {
         assert_eq!(call(&mut futexes, thread, [LOCK, operation(WAIT_BITSET), 0, 0, 0, bits], &memory), None);
     }
@@ -162,22 +168,23 @@ fn a_wake_up_reaches_those_who_want_it() {
 }
 
 #[test]
-fn a_wait_that_a_signal_has_interrupted_does_not_go_on_if_the_word_has_changed() {
-    let (memory, mut futexes) = (Words::default(), Futexes::default());
-    let Ok(Outcome::Wait(waiter, _)) = futexes.call(who(0), [LOCK, operation(WAIT), 0, 0, 0, 0], &memory) else {
-        panic!("it waits")
+fn an_interrupted_wait_does_not_restart_if_the_word_has_changed() {
+    let (memory, mut futexes) = (FakeMemory::default(), Futexes::default());
+    let Ok(FutexOutcome::Wait(waiter, _)) = futexes.call(caller(0), [LOCK, operation(WAIT), 0, 0, 0, 0], &memory)
+    else {
+        panic!("the call should block")
     };
-    assert!(waiter.is_in_time(&memory));
+    assert!(waiter.can_restart(&memory));
     memory.swap(LOCK, 1);
-    assert!(!waiter.is_in_time(&memory));
+    assert!(!waiter.can_restart(&memory));
 }
 
 #[test]
-fn locks_of_a_thread_that_ends_are_given_up_and_one_waiter_of_each_is_told() {
+fn an_exiting_thread_releases_its_robust_locks_and_wakes_one_waiter_each() {
     const LIST: u64 = 0x2000;
-    // Entries at 0x3000, 0x3100 and 0x3200, whose words follow after 32 bytes. The last one is being released.
-    let (memory, mut futexes, entries) = (Words::default(), Futexes::default(), [0x3000, 0x3100, 0x3200]);
-    let owned = who(9).number;
+    // Each futex word lies 32 bytes after its entry. The thread is in the middle of releasing the last lock.
+    let (memory, mut futexes, entries) = (FakeMemory::default(), Futexes::default(), [0x3000, 0x3100, 0x3200]);
+    let owned = caller(9).tid;
     for (at, value) in [
         (LIST, entries[0]),
         (LIST + 8, 32),
@@ -195,8 +202,8 @@ fn locks_of_a_thread_that_ends_are_given_up_and_one_waiter_of_each_is_told() {
             call(&mut futexes, waiter, [entry + 32, operation(WAIT), word.into(), 0, 0, 0], &memory);
         }
     }
-    assert_eq!(futexes.abandon(owned, LIST, &memory), [0, 4]);
+    assert_eq!(futexes.release_robust(owned, LIST, &memory), [0, 4]);
     let words = entries.map(|entry| memory.get(entry + 32));
     assert_eq!(words, [OWNER_DIED | WAITERS, 77, OWNER_DIED | WAITERS], "another thread owns the second one");
-    assert_eq!(futexes.abandon(owned, LIST, &memory), [0; 0], "once");
+    assert_eq!(futexes.release_robust(owned, LIST, &memory), [0; 0], "the locks are released only once");
 }

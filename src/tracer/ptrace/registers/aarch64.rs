@@ -1,20 +1,20 @@
-//! 64-bit ARM: the places of registers, the cycle counter, and the code by which programs read the clock.
+//! ARM64 support: the register layout, instruction emulation, and the machine code patched into the vDSO.
 
 use std::io;
 
 use libc::pid_t;
 
 use super::{Function, Registers};
-use crate::ptrace::process::Memory;
-use crate::ptrace::system::{self, Request};
+use crate::ptrace::memory::Memory;
+use crate::ptrace::system;
 
-/// `AUDIT_ARCH_AARCH64`: a call of another architecture (32 bits) has other numbers.
+/// `AUDIT_ARCH_AARCH64`. The filter checks it because 32-bit system calls have different numbers.
 pub(in crate::ptrace) const ARCHITECTURE: u32 = 0xc000_00b7;
-/// The argument of `clone` that is the address for the number of the new thread, in its own memory.
+/// The index of the `child_tid` argument of `clone`.
 pub(in crate::ptrace) const CLONE_CHILD_TID: usize = 4;
 
-/// The numbers of system calls. Linux lacks some here, since newer ones do the same; they have numbers below zero.
-#[expect(non_upper_case_globals, reason = "the names of libc")]
+/// The legacy system calls that ARM64 lacks. They get negative numbers, so that they never match a real call.
+#[expect(non_upper_case_globals, reason = "the names match libc's")]
 pub(in crate::ptrace) mod calls {
     use libc::c_long;
 
@@ -33,33 +33,28 @@ pub(in crate::ptrace) mod calls {
     pub(in crate::ptrace) const SYS_stat: c_long = -13;
 }
 
-/// How many registers `user_regs_struct` has: x0 to x30, sp, pc, pstate.
-pub(super) const REGISTERS: usize = 34;
-
-/// The places of what a system call consists of, and of the instruction pointer.
+/// The register indices of the system call number, arguments and result, and of the instruction pointer.
 pub(super) const NUMBER: usize = 8;
 pub(super) const ARGUMENTS: [usize; 6] = [0, 1, 2, 3, 4, 5];
 pub(super) const RESULT: usize = 0;
-pub(super) const POSITION: usize = 32;
+pub(super) const INSTRUCTION_POINTER: usize = 32;
 
-/// The set of registers that has only the number of the call (`NT_ARM_SYSTEM_CALL`), of which the kernel takes 32 bits.
+/// The register set that holds only the system call number (`NT_ARM_SYSTEM_CALL`). The kernel reads 32 bits of it.
 const CALL_NUMBER: usize = 0x404;
 
-/// There are no `ptrace` requests for the general registers alone.
-pub(in crate::ptrace) const OWN_REQUESTS: Option<(Request, Request)> = None;
-
-/// Where a program puts the number of the call that it makes, and the length of the instruction that makes it.
-pub(super) const WANTED_NUMBER: usize = NUMBER;
+/// The register in which a program passes the system call number.
+pub(super) const REQUESTED_NUMBER: usize = NUMBER;
+/// The length of the `svc` instruction in bytes.
 pub(super) const CALL_LENGTH: u64 = 4;
 
-/// Changes the call that the kernel is about to make. x8 is only what the program wanted.
+/// Changes the system call that the kernel is about to execute. Writing x8 would have no effect at this point.
 pub(super) fn set_number(tid: pid_t, _: &mut Registers, number: i64) -> io::Result<()> {
     system::set_registers_of(CALL_NUMBER, tid, &[number.cast_unsigned()])
 }
 
-/// What a program executes first: `prctl(PR_SET_TSC, PR_TSC_SIGSEGV)`, which each `exec` undoes here. Registers are
-/// zero at the start; x16, which any call may change, has the address where the program itself begins.
-pub(in crate::ptrace) const BEGINNING: [u8; 32] = [
+/// Code that runs before a program's entry point and calls `prctl(PR_SET_TSC, PR_TSC_SIGSEGV)`, which every `execve`
+/// resets on ARM64. It zeroes the registers it used and jumps to the entry point in the scratch register x16.
+pub(in crate::ptrace) const PROLOGUE: [u8; 32] = [
     0x40, 0x03, 0x80, 0xd2, // mov x0, #26
     0x41, 0x00, 0x80, 0xd2, // mov x1, #2
     0xe8, 0x14, 0x80, 0xd2, // mov x8, #167
@@ -70,21 +65,18 @@ pub(in crate::ptrace) const BEGINNING: [u8; 32] = [
     0x00, 0x02, 0x5f, 0xd6, // ret x16
 ];
 
-/// Makes a program that has not executed anything yet begin with [`BEGINNING`], which is at this address.
-pub(in crate::ptrace) fn begin_at(tid: pid_t, address: u64) -> io::Result<()> {
+/// Makes a newly executed program start with the [`PROLOGUE`] at `address`.
+pub(in crate::ptrace) fn start_at_prologue(tid: pid_t, address: u64) -> io::Result<()> {
     let mut registers: Registers = system::registers(tid)?;
-    registers[16] = registers[POSITION];
-    registers[POSITION] = address;
+    registers[16] = registers[INSTRUCTION_POINTER];
+    registers[INSTRUCTION_POINTER] = address;
     system::set_registers(tid, &registers)
 }
 
-/// Nothing has to replace `std::random_device`, which asks the kernel here.
-pub(in crate::ptrace) const RANDOM_NUMBER: &[u8] = &[];
+/// Empty, because `std::random_device` already gets its numbers from the kernel on ARM64.
+pub(in crate::ptrace) const GETRANDOM_STUB: &[u8] = &[];
 
-/// No instruction is watched here.
-pub(in crate::ptrace) const WATCHES: (usize, usize) = (0, 0);
-
-/// An instruction that returns a random number: few of these processors have one, and none is looked for.
+/// A random number instruction. Few ARM64 CPUs have one, so none is emulated.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::ptrace) enum RandomInstruction {}
 
@@ -102,29 +94,30 @@ impl RandomInstruction {
     }
 }
 
-/// The instruction `brk #0`, and how far the instruction pointer is behind its address afterwards.
+/// The `brk #0` instruction.
 pub(in crate::ptrace) const BREAKPOINT: [u8; 4] = [0x00, 0x00, 0x20, 0xd4];
+/// How far the instruction pointer is past a breakpoint when the thread stops.
 pub(in crate::ptrace) const AFTER_BREAKPOINT: u64 = 0;
 
-/// Whether the next instruction of a thread can be stepped.
+/// Returns whether the next instruction can safely be single-stepped, which is always the case on ARM64.
 pub(super) fn can_step(_: &Registers, _: &Memory) -> bool {
     true
 }
 
-/// A program cannot see that it was stepped.
-#[expect(clippy::unnecessary_wraps, reason = "on other processors its memory changes")]
+/// Does nothing, because single-stepping is invisible to programs on ARM64.
+#[expect(clippy::unnecessary_wraps, reason = "the x86-64 version can fail")]
 pub(super) fn hide_step(_: &Registers, _: &Registers, _: &Memory) -> io::Result<()> {
     Ok(())
 }
 
-/// Where a function returns to, if the instruction between these two has called one: its address is in x30.
+/// Returns the return address in x30 if the instruction between `before` and `after` was a function call.
 pub(super) fn return_address(before: &Registers, after: &Registers, _: &Memory) -> Option<u64> {
-    let next = before[POSITION].wrapping_add(4);
-    (after[30] == next && before[30] != next && after[POSITION] != next).then_some(next)
+    let next = before[INSTRUCTION_POINTER].wrapping_add(4);
+    (after[30] == next && before[30] != next && after[INSTRUCTION_POINTER] != next).then_some(next)
 }
 
-/// An instruction that reads the cycle counter or its frequency into a register; 31 is none. The kernel lets it fault
-/// from Linux 6.12 on.
+/// An instruction that reads the cycle counter or its frequency into a register, where 31 is the zero register. Linux
+/// can trap these instructions from version 6.12.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::ptrace) enum CycleCounter {
     /// `mrs xN, cntvct_el0`, or its variant that waits for earlier instructions.
@@ -133,11 +126,11 @@ pub(in crate::ptrace) enum CycleCounter {
     Frequency(usize),
 }
 
-/// Cycles in a second: the count is one of nanoseconds.
+/// The reported counter frequency in hertz, at which one cycle is one nanosecond.
 const FREQUENCY: u64 = 1_000_000_000;
 
 impl CycleCounter {
-    /// The instruction at an address, if it is one of these.
+    /// Decodes the instruction at `address`, if it reads the cycle counter or its frequency.
     pub(in crate::ptrace) fn at(memory: &Memory, address: u64) -> Option<Self> {
         let instruction = memory.read_u32(address).ok()?;
         let register = (instruction & 31) as usize;
@@ -148,7 +141,7 @@ impl CycleCounter {
         }
     }
 
-    /// What it does to the registers.
+    /// Applies the instruction's effect to `registers`.
     pub(super) fn emulate(self, registers: &mut Registers, cycles: u64) {
         let (register, value) = match self {
             Self::Count(register) => (register, cycles),
@@ -157,17 +150,17 @@ impl CycleCounter {
         if register < 31 {
             registers[register] = value;
         }
-        registers[POSITION] += 4;
+        registers[INSTRUCTION_POINTER] += 4;
     }
 }
 
-/// `bti c`: where a function may begin, if the processor checks that.
+/// `bti c`, which marks a valid call target for CPUs with branch target identification.
 const BEGIN: u32 = 0xd503_245f;
 const RETURN: u32 = 0xd65f_03c0;
 const NOP: u32 = 0xd503_201f;
 
-/// How [`read_clock`] and [`budgeted`] end: copies the time of the clock in w0 from the table at x3 to x1, and makes
-/// the system call.
+/// The common tail of [`read_clock`] and [`budgeted`]. It copies the time of clock w0 from the table at x3 to the
+/// address in x1, and is followed by the system call fallback.
 const COPY_TIME: &[u32] = &[
     0x3400_0080, // cbz w0, copy
     0x7100_141f, // cmp w0, #5
@@ -182,8 +175,9 @@ const COPY_TIME: &[u32] = &[
     RETURN,
 ];
 
-/// `clock_gettime` as a function: w0 is the clock, x1 the address for the time. Clocks 0 and 5 show the time of day,
-/// 1, 4, 6 and 7 the time since the start; other clocks are a system call. The four words of the table follow.
+/// Returns the code for `clock_gettime`, with the clock ID in w0 and the output pointer in x1. Clocks 0 and 5 read the
+/// wall-clock time, clocks 1, 4, 6 and 7 read the monotonic time, and all others make the system call. The four-word
+/// time table must follow the code.
 pub(in crate::ptrace) fn read_clock() -> Vec<u8> {
     let begin = [
         BEGIN,
@@ -197,11 +191,11 @@ pub(in crate::ptrace) fn read_clock() -> Vec<u8> {
     code(&[&begin, COPY_TIME].concat())
 }
 
-/// There is no function that tells the number of the processor.
+/// Unused, because the ARM64 vDSO has no `getcpu`.
 pub(in crate::ptrace) const GET_CPU: u64 = 0;
 
-/// `clock_gettime`, in place of [`read_clock`]. It counts down in a page at this address, and is a system call when
-/// nothing is left. The four words of the table follow the count.
+/// Returns the code that replaces [`read_clock`] once the counter page is mapped. It decrements the budget at `page`,
+/// and makes the system call when the budget is used up. The four-word time table follows the budget.
 pub(in crate::ptrace) fn budgeted(page: u64) -> Vec<u8> {
     let begin = [
         BEGIN,
@@ -227,7 +221,7 @@ fn code(instructions: &[u32]) -> Vec<u8> {
     instructions.iter().flat_map(|instruction| instruction.to_le_bytes()).collect()
 }
 
-/// The functions of the vDSO.
+/// The vDSO functions and their replacements.
 pub(in crate::ptrace) const FUNCTIONS: [(&str, Function); 4] = [
     ("__kernel_clock_gettime", Function::ReadClock),
     ("__kernel_gettimeofday", Function::System(169)),
@@ -236,10 +230,10 @@ pub(in crate::ptrace) const FUNCTIONS: [(&str, Function); 4] = [
 ];
 
 impl Function {
-    /// The code of a function at this offset, if [`read_clock`] is at the other one.
+    /// Returns the replacement code for a function at offset `at`, given the offset of [`read_clock`].
     pub(in crate::ptrace) fn code(self, at: i32, read_clock: i32) -> Vec<u8> {
         match self {
-            // b, whose distance is in instructions and has 26 bits.
+            // `b`, with a 26-bit offset counted in instructions.
             Self::ReadClock => {
                 let distance = ((read_clock - at - 4) >> 2).cast_unsigned();
                 code(&[BEGIN, 0x1400_0000 | distance & 0x03ff_ffff])
@@ -252,7 +246,7 @@ impl Function {
     }
 }
 
-/// The names of the system calls of this processor, in the order of their numbers from 0 on.
+/// The names of this architecture's system calls, in order of their numbers from 0. `-` marks an unused number.
 #[rustfmt::skip]
 pub(in crate::ptrace) const CALLS: &str = "\
     io_setup io_destroy io_submit io_cancel io_getevents setxattr lsetxattr fsetxattr getxattr lgetxattr fgetxattr \

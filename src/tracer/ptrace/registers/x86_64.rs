@@ -1,22 +1,20 @@
-//! x86-64: the places of registers, the cycle counter, and the code by which programs read the clock.
+//! x86-64 support: the register layout, instruction emulation, and the machine code patched into the vDSO.
 
 use std::io;
 
 use libc::pid_t;
 
 use super::{Function, Registers};
-use crate::ptrace::process::Memory;
-use crate::ptrace::system::Request;
+use crate::ptrace::memory::Memory;
 
 pub(in crate::ptrace) use libc as calls;
 
-/// `AUDIT_ARCH_X86_64`: a call of another architecture (32 bits) has other numbers.
+/// `AUDIT_ARCH_X86_64`. The filter checks it because 32-bit system calls have different numbers.
 pub(in crate::ptrace) const ARCHITECTURE: u32 = 0xc000_003e;
-/// The argument of `clone` that is the address for the number of the new thread, in its own memory.
+/// The index of the `child_tid` argument of `clone`.
 pub(in crate::ptrace) const CLONE_CHILD_TID: usize = 3;
 
-/// How many registers `user_regs_struct` has, and the places of some of them.
-pub(super) const REGISTERS: usize = 27;
+/// Register indices in `user_regs_struct`.
 const R10: usize = 7;
 const R8: usize = 9;
 const R9: usize = 8;
@@ -30,38 +28,35 @@ const RIP: usize = 16;
 const FLAGS: usize = 18;
 const RSP: usize = 19;
 
-/// The places of what a system call consists of, and of the instruction pointer.
+/// The register indices of the system call number, arguments and result, and of the instruction pointer.
 pub(super) const NUMBER: usize = ORIG_RAX;
 pub(super) const ARGUMENTS: [usize; 6] = [RDI, RSI, RDX, R10, R8, R9];
 pub(super) const RESULT: usize = RAX;
-pub(super) const POSITION: usize = RIP;
+pub(super) const INSTRUCTION_POINTER: usize = RIP;
 
-/// The `ptrace` requests that read and set the general registers alone, a tenth faster than those for any set.
-pub(in crate::ptrace) const OWN_REQUESTS: Option<(Request, Request)> =
-    Some((libc::PTRACE_GETREGS, libc::PTRACE_SETREGS));
-
-/// Where a program puts the number of the call that it makes, and the length of the instruction that makes it.
-pub(super) const WANTED_NUMBER: usize = RAX;
+/// The register in which a program passes the system call number.
+pub(super) const REQUESTED_NUMBER: usize = RAX;
+/// The length of the `syscall` instruction in bytes.
 pub(super) const CALL_LENGTH: u64 = 2;
 
-/// Changes the call that the kernel is about to make, once these registers are set.
-#[expect(clippy::unnecessary_wraps, reason = "on other processors the kernel has to be told")]
+/// Changes the system call that the kernel is about to execute. The caller must write `registers` back.
+#[expect(clippy::unnecessary_wraps, reason = "the ARM64 version can fail")]
 pub(super) fn set_number(_: pid_t, registers: &mut Registers, number: i64) -> io::Result<()> {
     registers[ORIG_RAX] = number.cast_unsigned();
     Ok(())
 }
 
-/// What a program executes first: nothing but its own instructions, since the cycle counter faults from its start.
-pub(in crate::ptrace) const BEGINNING: [u8; 0] = [];
+/// Code that runs before a program's entry point. None is needed, because the cycle counter trap survives `execve`.
+pub(in crate::ptrace) const PROLOGUE: [u8; 0] = [];
 
-/// Makes a program that has not executed anything yet begin with [`BEGINNING`], which is at this address.
-#[expect(clippy::unnecessary_wraps, reason = "on other processors its registers change")]
-pub(in crate::ptrace) fn begin_at(_: pid_t, _: u64) -> io::Result<()> {
+/// Does nothing, because [`PROLOGUE`] is empty on x86-64.
+#[expect(clippy::unnecessary_wraps, reason = "the ARM64 version can fail")]
+pub(in crate::ptrace) fn start_at_prologue(_: pid_t, _: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// A function that returns four bytes of `getrandom`.
-pub(in crate::ptrace) const RANDOM_NUMBER: &[u8] = &[
+/// The code of a function that returns four bytes from `getrandom`.
+pub(in crate::ptrace) const GETRANDOM_STUB: &[u8] = &[
     0x50, // push rax
     0x48, 0x89, 0xe7, // mov rdi, rsp
     0xbe, 0x04, 0x00, 0x00, 0x00, // mov esi, 4
@@ -72,25 +67,24 @@ pub(in crate::ptrace) const RANDOM_NUMBER: &[u8] = &[
     0xc3, // ret
 ];
 
-/// Where `PTRACE_POKEUSER` finds the debug registers, and how many of them hold addresses.
-pub(in crate::ptrace) const WATCHES: (usize, usize) = (848, 4);
-
-/// The flag by which the next instruction passes its hardware breakpoint, set whenever a thread stops before one.
-const RESUMED: u64 = 0x1_0000;
+/// The resume flag (RF), which suppresses the hardware breakpoint on the next instruction. It is set whenever a thread
+/// stops at such a breakpoint.
+const RESUME_FLAG: u64 = 0x1_0000;
 
 /// `RDRAND` or `RDSEED`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::ptrace) struct RandomInstruction {
-    /// The place of its register, and how many bits it draws.
+    /// The index of the destination register.
     register: usize,
     bits: u32,
     length: u64,
 }
 
 impl RandomInstruction {
-    /// Where code may have one; and where it begins if what looks like its prefix ends the instruction before.
+    /// Returns the offsets in `code` at which such an instruction may start. If a match has a prefix byte, the second
+    /// offset is the alternative start in case that byte belongs to the previous instruction.
     pub(in crate::ptrace) fn find(code: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
-        // These bytes are also the distance of many a call or jump.
+        // The same bytes often occur in the displacement of a call or jump.
         let leads_into_code = |at: usize| {
             let distance = code[at..].first_chunk().map(|bytes| i32::from_le_bytes(*bytes) as isize);
             distance.and_then(|distance| (at + 4).checked_add_signed(distance)).is_some_and(|to| to < code.len())
@@ -104,95 +98,99 @@ impl RandomInstruction {
         })
     }
 
-    /// The one with which these bytes begin.
+    /// Decodes the instruction at the start of `bytes`, if it is `RDRAND` or `RDSEED`.
     pub(in crate::ptrace) fn decode(bytes: [u8; 5]) -> Option<Self> {
-        /// The places of the registers, in the order in which instructions number them.
-        const PLACES: [usize; 16] = [RAX, RCX, RDX, 5, RSP, 4, RSI, RDI, R8, R9, R10, 6, 3, 2, 1, 0];
+        /// Maps the register numbers in an instruction's encoding to indices in `user_regs_struct`.
+        const INDICES: [usize; 16] = [RAX, RCX, RDX, 5, RSP, 4, RSI, RDI, R8, R9, R10, 6, 3, 2, 1, 0];
         let (bits, rest) = bytes.strip_prefix(&[0x66]).map_or((32, &bytes[..]), |rest| (16, rest));
         let (extension, rest) = if rest[0] >> 4 == 4 { (rest[0], &rest[1..]) } else { (0, rest) };
         let [0x0f, 0xc7, operand @ 0xf0..=0xff, ..] = *rest else { return None };
         Some(Self {
-            register: PLACES[usize::from((extension & 1) << 3 | operand & 7)],
+            register: INDICES[usize::from((extension & 1) << 3 | operand & 7)],
             bits: if extension & 8 == 0 { bits } else { 64 },
             length: (bytes.len() - rest.len() + 3) as u64,
         })
     }
 
-    /// What it does to the registers: it succeeds, which the carry flag says.
+    /// Writes `number` to the destination register, and sets the carry flag to indicate success.
     pub(super) fn emulate(self, registers: &mut Registers, number: u64) {
         const ARITHMETIC: u64 = 0x8d5;
         let kept = if self.bits == 16 { registers[self.register] & !0xffff } else { 0 };
         registers[self.register] = kept | number >> (64 - self.bits);
-        registers[FLAGS] = registers[FLAGS] & !(ARITHMETIC | RESUMED) | 1;
+        registers[FLAGS] = registers[FLAGS] & !(ARITHMETIC | RESUME_FLAG) | 1;
         registers[RIP] += self.length;
     }
 }
 
-/// The instruction `int3`, and how far the instruction pointer is behind its address afterwards.
+/// The `int3` instruction.
 pub(in crate::ptrace) const BREAKPOINT: [u8; 1] = [0xcc];
+/// How far the instruction pointer is past a breakpoint when the thread stops.
 pub(in crate::ptrace) const AFTER_BREAKPOINT: u64 = 1;
-/// The length of the longest instruction that calls a function.
-const LONGEST_CALL: u64 = 8;
+/// The maximum length of a call instruction in bytes.
+const MAX_CALL_LENGTH: u64 = 8;
 
-/// The bit of the flags by which a program is stepped, and the instruction `pushf`, which copies the flags.
-const STEPPED: u64 = 0x100;
+/// The trap flag (TF), which enables single-stepping.
+const TRAP_FLAG: u64 = 0x100;
+/// The `pushf` instruction, which copies the flags to the stack.
 const PUSH_FLAGS: [u8; 1] = [0x9c];
 
-/// The instruction `popf`. When it has been stepped, the kernel takes the next steps for the program's own wish, and
-/// goes on stepping for ever.
+/// The `popf` instruction. After stepping over it, the kernel assumes that the program set the trap flag itself and
+/// never clears it.
 const POP_FLAGS: [u8; 1] = [0x9d];
 
-/// Whether the next instruction of a thread can be stepped; one that draws a number must reach its breakpoint.
+/// Returns whether the next instruction can safely be single-stepped. `popf` cannot, and a random number instruction
+/// must hit its hardware breakpoint instead.
 pub(super) fn can_step(registers: &Registers, memory: &Memory) -> bool {
     let is_plain = |bytes: [u8; 5]| !bytes.starts_with(&POP_FLAGS) && RandomInstruction::decode(bytes).is_none();
     memory.read(registers[RIP]).is_ok_and(is_plain)
 }
 
-/// Hides from a program that it was stepped between these two: it would stop again when it restores its flags.
+/// Clears the trap flag from the flags that a stepped `pushf` saved. Otherwise the program would trap again when it
+/// restores them.
 pub(super) fn hide_step(before: &Registers, after: &Registers, memory: &Memory) -> io::Result<()> {
     if after[RSP] == before[RSP].wrapping_sub(8) && memory.read(before[RIP])? == PUSH_FLAGS {
-        let flags = memory.read_u64(after[RSP])? & !STEPPED;
+        let flags = memory.read_u64(after[RSP])? & !TRAP_FLAG;
         memory.write(after[RSP], &flags.to_ne_bytes())?;
     }
     Ok(())
 }
 
-/// Where a function returns to, if the instruction between these two has called one.
+/// Returns the return address if the instruction between `before` and `after` was a function call.
 pub(super) fn return_address(before: &Registers, after: &Registers, memory: &Memory) -> Option<u64> {
     if after[RSP] != before[RSP].wrapping_sub(8) {
         return None;
     }
     let pushed = memory.read_u64(after[RSP]).ok()?;
-    (1..=LONGEST_CALL).contains(&pushed.wrapping_sub(before[RIP])).then_some(pushed)
+    (1..=MAX_CALL_LENGTH).contains(&pushed.wrapping_sub(before[RIP])).then_some(pushed)
 }
 
 /// An instruction that reads the cycle counter.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::ptrace) enum CycleCounter {
-    /// RDTSC.
-    Alone,
-    /// RDTSCP, which also reads the number of the processor.
-    WithProcessor,
+    /// `RDTSC`.
+    Rdtsc,
+    /// `RDTSCP`, which also reads the CPU ID.
+    Rdtscp,
 }
 
 impl CycleCounter {
-    /// The instruction at an address, if it is one of these.
+    /// Decodes the instruction at `address`, if it reads the cycle counter.
     pub(in crate::ptrace) fn at(memory: &Memory, address: u64) -> Option<Self> {
         match memory.read::<2>(address).ok()? {
-            [0x0f, 0x31] => Some(Self::Alone),
-            [0x0f, 0x01] if memory.read::<3>(address).ok()?[2] == 0xf9 => Some(Self::WithProcessor),
+            [0x0f, 0x31] => Some(Self::Rdtsc),
+            [0x0f, 0x01] if memory.read::<3>(address).ok()?[2] == 0xf9 => Some(Self::Rdtscp),
             _ => None,
         }
     }
 
-    /// What it does to the registers.
+    /// Applies the instruction's effect to `registers`.
     pub(super) fn emulate(self, registers: &mut Registers, cycles: u64) {
-        registers[FLAGS] &= !RESUMED;
+        registers[FLAGS] &= !RESUME_FLAG;
         registers[RAX] = cycles & 0xffff_ffff;
         registers[RDX] = cycles >> 32;
         match self {
-            Self::Alone => registers[RIP] += 2,
-            Self::WithProcessor => {
+            Self::Rdtsc => registers[RIP] += 2,
+            Self::Rdtscp => {
                 registers[RIP] += 3;
                 registers[RCX] = 0;
             }
@@ -200,8 +198,8 @@ impl CycleCounter {
     }
 }
 
-/// How [`read_clock`] and [`budgeted`] end: copies the time of the clock in edi from the table at rax to rsi, and makes
-/// the system call.
+/// The common tail of [`read_clock`] and [`budgeted`]. It copies the time of clock edi from the table at rax to the
+/// address in rsi, and is followed by the system call fallback.
 const COPY_TIME: &[u8] = &[
     0x85, 0xff, // test edi, edi
     0x74, 0x09, // je copy
@@ -219,8 +217,9 @@ const COPY_TIME: &[u8] = &[
     0xc3, // ret
 ];
 
-/// `clock_gettime` as a function: rdi is the clock, rsi the address for the time. Clocks 0 and 5 show the time of day,
-/// 1, 4, 6 and 7 the time since the start; other clocks are a system call. The four words of the table follow.
+/// Returns the code for `clock_gettime`, with the clock ID in rdi and the output pointer in rsi. Clocks 0 and 5 read
+/// the wall-clock time, clocks 1, 4, 6 and 7 read the monotonic time, and all others make the system call. The
+/// four-word time table must follow the code.
 pub(in crate::ptrace) fn read_clock() -> Vec<u8> {
     let begin = [
         0x83, 0xff, 0x07, // cmp edi, 7
@@ -233,7 +232,7 @@ pub(in crate::ptrace) fn read_clock() -> Vec<u8> {
     [&begin, COPY_TIME, &[0x90; 12]].concat()
 }
 
-/// The functions of the vDSO.
+/// The vDSO functions and their replacements.
 pub(in crate::ptrace) const FUNCTIONS: [(&str, Function); 6] = [
     ("__vdso_clock_gettime", Function::ReadClock),
     ("__vdso_gettimeofday", Function::System(96)),
@@ -244,7 +243,7 @@ pub(in crate::ptrace) const FUNCTIONS: [(&str, Function); 6] = [
 ];
 
 impl Function {
-    /// The code of a function at this offset, if [`read_clock`] is at the other one.
+    /// Returns the replacement code for a function at offset `at`, given the offset of [`read_clock`].
     pub(in crate::ptrace) fn code(self, at: i32, read_clock: i32) -> Vec<u8> {
         match self {
             // jmp
@@ -257,11 +256,12 @@ impl Function {
     }
 }
 
-/// Where the second function of [`budgeted`] begins.
+/// The offset of `getcpu` in the code returned by [`budgeted`].
 pub(in crate::ptrace) const GET_CPU: u64 = 72;
 
-/// `clock_gettime`, in place of [`read_clock`], and `getcpu`, which says 0. Both count down in a page at this address,
-/// and the first is a system call when nothing is left. The four words of the table follow the count.
+/// Returns the code that replaces [`read_clock`] once the counter page is mapped, followed by a `getcpu` that always
+/// reports CPU 0. Both decrement the budget at `page`, and `clock_gettime` makes the system call when the budget is
+/// used up. The four-word time table follows the budget.
 pub(in crate::ptrace) fn budgeted(page: u64) -> Vec<u8> {
     let page = page.to_le_bytes();
     let parts: [&[u8]; 7] = [
@@ -300,7 +300,7 @@ pub(in crate::ptrace) fn budgeted(page: u64) -> Vec<u8> {
     parts.concat()
 }
 
-/// The names of the system calls of this processor, in the order of their numbers from 0 on.
+/// The names of this architecture's system calls, in order of their numbers from 0.
 #[rustfmt::skip]
 pub(in crate::ptrace) const CALLS: &str = "\
     read write open close stat fstat lstat poll lseek mmap mprotect munmap brk rt_sigaction rt_sigprocmask \

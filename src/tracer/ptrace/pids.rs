@@ -1,48 +1,48 @@
-//! Numbers of processes and threads in system calls. Programs know virtual ones, and none of these reaches the kernel,
-//! for which they are those of strangers.
+//! Translates PIDs and TIDs in system calls. Programs see virtual IDs, which must never reach the kernel because they
+//! could refer to unrelated processes.
 
 use std::io;
 
 use libc::pid_t;
 
 use super::Tracer;
-use super::process::{AtExit, Decision, Place, ProcessId, ProcessState, Thread, ThreadId};
+use super::process::{AtExit, Decision, PidLocation, ProcessId, ProcessState, Thread, ThreadId};
 use super::registers::{Call, calls};
 
-/// Commands of `fcntl` for who gets the signals of a descriptor, and for who holds a lock.
-const GET_LOCK: i32 = libc::F_GETLK;
-const SET_OWNER: i32 = 8;
-const GET_OWNER: i32 = 9;
-const SET_OWNER_EX: i32 = 15;
-const GET_OWNER_EX: i32 = 16;
-/// All of these: `fcntl` stops for no other.
-pub(super) const COMMANDS: [i32; 5] = [GET_LOCK, SET_OWNER, GET_OWNER, SET_OWNER_EX, GET_OWNER_EX];
-/// Where `struct flock` and `struct f_owner_ex` have the number.
-const OF_LOCK: u64 = 24;
-const OF_OWNER: u64 = 4;
-/// `F_OWNER_PGRP`: the number is that of a group.
-const GROUP: u32 = 2;
+/// The `fcntl` commands that involve a PID: that of a lock holder, or of the recipient of a file descriptor's signals.
+const F_GETLK: i32 = libc::F_GETLK;
+const F_SETOWN: i32 = 8;
+const F_GETOWN: i32 = 9;
+const F_SETOWN_EX: i32 = 15;
+const F_GETOWN_EX: i32 = 16;
+/// The only `fcntl` commands that are trapped.
+pub(super) const COMMANDS: [i32; 5] = [F_GETLK, F_SETOWN, F_GETOWN, F_SETOWN_EX, F_GETOWN_EX];
+/// The offsets of the PID in `struct flock` and `struct f_owner_ex`.
+const FLOCK_PID_OFFSET: u64 = 24;
+const OWNER_PID_OFFSET: u64 = 4;
+/// `F_OWNER_PGRP`: the owner is a process group.
+const F_OWNER_PGRP: u32 = 2;
 
-/// Whose number an argument is.
+/// The kind of ID in a system call argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Whose {
+enum IdKind {
     Thread,
     Group,
     User,
 }
 
-/// What `getpriority` and `setpriority` are about; C libraries disagree on the type.
+/// The `which` values of `getpriority` and `setpriority`, defined here because C libraries disagree on their type.
 const PRIO_PROCESS: u32 = 0;
 const PRIO_PGRP: u32 = 1;
 
 impl Tracer {
-    /// Calls that tell numbers or take them; all others run.
-    pub(super) fn number_call(&self, thread: ThreadId, call: &Call) -> Decision {
+    /// Handles the system calls that take or return PIDs or TIDs, and lets all others run.
+    pub(super) fn pid_call(&self, thread: ThreadId, call: &Call) -> Decision {
         let Thread { process, virtual_tid, .. } = self.threads[thread];
         match call.number {
             libc::SYS_getpid => Decision::Return(self.processes[process].virtual_pid.into()),
             libc::SYS_gettid => Decision::Return(virtual_tid.into()),
-            // The kernel has to know the address; only the result is changed.
+            // The kernel needs the address, so the call runs and only its result is replaced.
             libc::SYS_set_tid_address => Decision::PassUntilExit(AtExit::Started(virtual_tid), None),
             libc::SYS_getppid => Decision::Return(self.parent_of(thread).into()),
             calls::SYS_getpgrp | libc::SYS_getpgid | libc::SYS_getsid | libc::SYS_setpgid | libc::SYS_setsid => {
@@ -65,45 +65,45 @@ impl Tracer {
             | libc::SYS_process_vm_writev
             | libc::SYS_get_robust_list
             | libc::SYS_move_pages
-            | libc::SYS_migrate_pages => self.call_about(thread, call),
+            | libc::SYS_migrate_pages => self.call_with_id(thread, call),
             _ => Decision::Pass,
         }
     }
 
-    /// Calls about one thread, process or group, whose number is an argument.
-    fn call_about(&self, thread: ThreadId, call: &Call) -> Decision {
+    /// Handles the system calls that take the ID of one thread, process or process group.
+    fn call_with_id(&self, thread: ThreadId, call: &Call) -> Decision {
         let node = self.threads[thread].node;
         let [kind, second, ..] = call.arguments;
-        // The kinds of `ioprio_set` count from one, and those of `setpriority` from zero.
+        // The `which` values of `ioprio_set` start at one, and those of `setpriority` at zero.
         let kind_of = match call.number {
             libc::SYS_getpriority | libc::SYS_setpriority => Some(kind as u32),
             libc::SYS_ioprio_get | libc::SYS_ioprio_set => Some((kind as u32).wrapping_sub(1)),
             _ => None,
         };
-        let (index, whose) = match kind_of {
-            None => (0, Whose::Thread),
-            Some(PRIO_PROCESS) => (1, Whose::Thread),
-            Some(PRIO_PGRP) => (1, Whose::Group),
-            Some(_) => (1, Whose::User),
+        let (index, id_kind) = match kind_of {
+            None => (0, IdKind::Thread),
+            Some(PRIO_PROCESS) => (1, IdKind::Thread),
+            Some(PRIO_PGRP) => (1, IdKind::Group),
+            Some(_) => (1, IdKind::User),
         };
         let number = if index == 1 { second } else { kind }.cast_signed() as pid_t;
-        let real = match whose {
-            // A user has processes that are not of this node.
-            Whose::User if matches!(call.number, libc::SYS_setpriority | libc::SYS_ioprio_set) => {
+        let real = match id_kind {
+            // Changing the priority for a whole user would affect processes outside this node.
+            IdKind::User if matches!(call.number, libc::SYS_setpriority | libc::SYS_ioprio_set) => {
                 return Decision::Return(-i64::from(libc::EPERM));
             }
-            Whose::User => return Decision::Pass,
+            IdKind::User => return Decision::Pass,
             _ if number == 0 => return Decision::Pass,
-            Whose::Thread => self.real_number(node, number),
-            Whose::Group => self.process_by_virtual_pid(node, number).map(|leader| self.processes[leader].pid),
+            IdKind::Thread => self.real_id(node, number),
+            IdKind::Group => self.process_by_virtual_pid(node, number).map(|leader| self.processes[leader].pid),
         };
         real.map_or(Decision::Return(-i64::from(libc::ESRCH)), |real| {
             Decision::PassUntilExit(AtExit::Nothing, Some((index, real.cast_unsigned().into())))
         })
     }
 
-    /// The real number of the thread or process of a node with this virtual number.
-    pub(super) fn real_number(&self, node: usize, number: pid_t) -> Option<pid_t> {
+    /// Translates a virtual PID or TID on a node to the real one.
+    pub(super) fn real_id(&self, node: usize, number: pid_t) -> Option<pid_t> {
         let process = self.process_by_virtual_pid(node, number).map(|process| self.processes[process].pid);
         process.or_else(|| {
             let threads = self.threads_of(node).into_iter().map(|thread| &self.threads[thread]);
@@ -111,9 +111,9 @@ impl Tracer {
         })
     }
 
-    /// The virtual number of the thread or process of a node with this real number, which is below zero for a group;
-    /// any other number remains.
-    fn virtual_number(&self, node: usize, number: pid_t) -> pid_t {
+    /// Translates a real PID or TID on a node to the virtual one. A negative ID denotes a process group. Unknown IDs
+    /// are returned unchanged.
+    fn virtual_id(&self, node: usize, number: pid_t) -> pid_t {
         let real = number.saturating_abs();
         let process = self.process_by_pid(node, real).map(|process| self.processes[process].virtual_pid);
         let thread = || self.by_tid.get(&real).map(|thread| &self.threads[*thread]).filter(|found| found.node == node);
@@ -121,61 +121,61 @@ impl Tracer {
         if number < 0 { -found } else { found }
     }
 
-    /// A call has returned a real number, or written it: makes it virtual. Returns the result.
-    pub(super) fn make_virtual(&self, thread: ThreadId, place: Place, result: i64) -> io::Result<i64> {
+    /// Translates the real PID that a call has returned or written to memory. Returns the call's new result.
+    pub(super) fn make_virtual(&self, thread: ThreadId, place: PidLocation, result: i64) -> io::Result<i64> {
         let Thread { process, node, .. } = self.threads[thread];
         match place {
-            Place::Result => Ok(self.virtual_number(node, result as pid_t).into()),
-            Place::Memory(address) => {
+            PidLocation::Result => Ok(self.virtual_id(node, result as pid_t).into()),
+            PidLocation::Memory(address) => {
                 let number = self.processes[process].memory.read_u32(address)?.cast_signed();
-                let number = self.virtual_number(node, number);
+                let number = self.virtual_id(node, number);
                 self.processes[process].memory.write(address, &number.to_ne_bytes())?;
                 Ok(result)
             }
         }
     }
 
-    /// `fcntl`, some of whose commands have numbers.
+    /// Handles the `fcntl` commands that involve a PID.
     pub(super) fn fcntl_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let [_, command, argument, ..] = call.arguments;
         let no_such = Ok(Decision::Return(-i64::from(libc::ESRCH)));
         let at_exit = match command as i32 {
-            SET_OWNER if argument as i32 != 0 => {
+            F_SETOWN if argument as i32 != 0 => {
                 let number = argument.cast_signed() as pid_t;
-                let Some(real) = self.real_number(node, number.saturating_abs()) else { return no_such };
+                let Some(real) = self.real_id(node, number.saturating_abs()) else { return no_such };
                 self.nodes[node].owns_descriptors = true;
                 let real = i64::from(if number < 0 { -real } else { real }).cast_unsigned();
                 return Ok(Decision::PassUntilExit(AtExit::Nothing, Some((2, real))));
             }
-            SET_OWNER_EX => {
+            F_SETOWN_EX => {
                 let memory = &self.processes[process].memory;
-                let number = memory.read_u32(argument + OF_OWNER)?.cast_signed();
+                let number = memory.read_u32(argument.wrapping_add(OWNER_PID_OFFSET))?.cast_signed();
                 let found = match memory.read_u32(argument)? {
-                    GROUP => self.process_by_virtual_pid(node, number).map(|leader| self.processes[leader].pid),
-                    _ => self.real_number(node, number),
+                    F_OWNER_PGRP => self.process_by_virtual_pid(node, number).map(|leader| self.processes[leader].pid),
+                    _ => self.real_id(node, number),
                 };
                 let Some(real) = found else { return no_such };
-                memory.write(argument + OF_OWNER, &real.to_ne_bytes())?;
+                memory.write(argument + OWNER_PID_OFFSET, &real.to_ne_bytes())?;
                 self.nodes[node].owns_descriptors = true;
-                AtExit::Numbered(Place::Memory(argument + OF_OWNER))
+                AtExit::TranslatePid(PidLocation::Memory(argument + OWNER_PID_OFFSET))
             }
-            GET_OWNER => AtExit::Numbered(Place::Result),
-            GET_OWNER_EX => AtExit::Numbered(Place::Memory(argument + OF_OWNER)),
-            GET_LOCK => AtExit::Numbered(Place::Memory(argument + OF_LOCK)),
+            F_GETOWN => AtExit::TranslatePid(PidLocation::Result),
+            F_GETOWN_EX => AtExit::TranslatePid(PidLocation::Memory(argument.wrapping_add(OWNER_PID_OFFSET))),
+            F_GETLK => AtExit::TranslatePid(PidLocation::Memory(argument.wrapping_add(FLOCK_PID_OFFSET))),
             _ => return Ok(Decision::Pass),
         };
         Ok(Decision::PassUntilExit(at_exit, None))
     }
 
-    /// The number of a thread's parent, or 1 if that is not of this node.
+    /// Returns the virtual PID of a thread's parent process, or 1 if the parent has exited or is outside the node.
     pub(super) fn parent_of(&self, thread: ThreadId) -> i32 {
         let parent = self.processes[self.threads[thread].process].parent;
         let parent = parent.map(|parent| &self.processes[parent]).filter(|parent| parent.state == ProcessState::Alive);
         parent.map_or(1, |parent| parent.virtual_pid)
     }
 
-    /// Process groups and sessions: the virtual number of the leader, or 1 if that is not of this node.
+    /// Handles the system calls for process groups and sessions. A leader outside the node is reported as PID 1.
     pub(super) fn group_call(&self, thread: ThreadId, call: &Call) -> Decision {
         let Thread { node, process, .. } = self.threads[thread];
         let wanted = match (call.number, call.arguments[0].cast_signed() as i32) {
@@ -190,16 +190,16 @@ impl Tracer {
             libc::SYS_setsid => {
                 return Decision::PassUntilExit(AtExit::Started(self.processes[process].virtual_pid), None);
             }
-            // A shell puts its jobs into groups, which matters only on a terminal.
+            // Shells move their jobs into process groups, but that matters only on a terminal, so the call is skipped.
             _ if wanted != process || call.arguments[1] != 0 => return Decision::Return(0),
-            // Its own number, which the kernel would not know.
+            // The process may have passed its own virtual PID, which the kernel does not know. Zero means the same.
             _ => return Decision::PassUntilExit(AtExit::Nothing, Some((0, 0))),
         };
         let leader = leader.ok().and_then(|leader| self.process_by_pid(node, leader.as_raw_pid()));
         Decision::Return(leader.map_or(1, |leader| self.processes[leader].virtual_pid).into())
     }
 
-    /// The process of a node to which a pidfd of one of its threads refers.
+    /// Returns the process on the same node that a thread's pidfd refers to.
     pub(super) fn process_of_descriptor(&self, thread: ThreadId, number: i32) -> Option<ProcessId> {
         let Thread { process, node, .. } = self.threads[thread];
         let text = std::fs::read_to_string(format!("/proc/{}/fdinfo/{number}", self.processes[process].pid)).ok()?;

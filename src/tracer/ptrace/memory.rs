@@ -1,0 +1,60 @@
+//! Reads and writes the memory of a tracee.
+
+use std::ffi::CStr;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+
+use libc::pid_t;
+
+/// A tracee's memory, accessed through `/proc/PID/mem`, which can also write to read-only pages.
+pub(super) struct Memory(File);
+
+impl Memory {
+    /// Opens a process's memory. It must be reopened after `execve`.
+    pub(super) fn of(pid: pid_t) -> io::Result<Self> {
+        File::options().read(true).write(true).open(format!("/proc/{pid}/mem")).map(Self)
+    }
+
+    pub(super) fn read<const N: usize>(&self, address: u64) -> io::Result<[u8; N]> {
+        let mut bytes = [0; N];
+        self.0.read_exact_at(&mut bytes, address)?;
+        Ok(bytes)
+    }
+
+    pub(super) fn read_into(&self, address: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(bytes, address)
+    }
+
+    /// Reads the C string at `address`. Returns `None` if it does not fit into `bytes` or is not UTF-8.
+    pub(super) fn read_string<'b>(&self, address: u64, bytes: &'b mut [u8]) -> io::Result<Option<&'b str>> {
+        let length = self.0.read_at(bytes, address)?;
+        Ok(CStr::from_bytes_until_nul(&bytes[..length]).ok().and_then(|string| string.to_str().ok()))
+    }
+
+    pub(super) fn write(&self, address: u64, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_all_at(bytes, address)
+    }
+
+    pub(super) fn read_u32(&self, address: u64) -> io::Result<u32> {
+        self.read(address).map(u32::from_ne_bytes)
+    }
+
+    pub(super) fn read_u64(&self, address: u64) -> io::Result<u64> {
+        self.read(address).map(u64::from_ne_bytes)
+    }
+
+    /// Reads two consecutive 64-bit integers, such as a `timespec` or `timeval`.
+    pub(super) fn read_pair(&self, address: u64) -> io::Result<(i64, i64)> {
+        let bytes: [u8; 16] = self.read(address)?;
+        let half = |at: usize| i64::from_ne_bytes(bytes[at..at + 8].try_into().expect("the slice has 8 bytes"));
+        Ok((half(0), half(8)))
+    }
+
+    pub(super) fn write_pair(&self, address: u64, (first, second): (i64, i64)) -> io::Result<()> {
+        let mut bytes = [0; 16];
+        bytes[..8].copy_from_slice(&first.to_ne_bytes());
+        bytes[8..].copy_from_slice(&second.to_ne_bytes());
+        self.write(address, &bytes)
+    }
+}

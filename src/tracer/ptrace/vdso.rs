@@ -1,0 +1,97 @@
+//! Prepares the patches that make the vDSO report simulated time.
+//!
+//! Programs normally read the clock through the vDSO, without a system call. The tracer overwrites the vDSO's functions
+//! in each tracee. Some then copy the time from a table that the tracer updates, and the others make a system call.
+
+use std::os::unix::fs::FileExt as _;
+use std::sync::LazyLock;
+
+use super::elf::Symbols;
+use super::registers::{FUNCTIONS, PROLOGUE, read_clock};
+
+/// Keys of the auxiliary vector. See `getauxval(3)`.
+pub(super) const AT_RANDOM: u64 = 25;
+pub(super) const AT_SYSINFO_EHDR: u64 = 33;
+pub(super) const AT_ENTRY: u64 = 9;
+/// The size of the counter page in bytes.
+pub(super) const PAGE: u64 = 4096;
+
+/// The location of the table from which a process's patched vDSO reads the time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClockTable {
+    /// The process has no vDSO.
+    None,
+    /// The table is at this address in the vDSO, and clock reads are not counted yet.
+    Fixed(u64),
+    /// Like `Fixed`, while the process is mapping its counter page.
+    Mapping(u64),
+    /// The counter page is at this address. It holds the remaining budget of clock reads, followed by the table.
+    Counted(u64),
+}
+
+impl ClockTable {
+    /// Returns the address of the counter page's unused half, where the tracer can put a replacement argument.
+    pub(super) const fn scratch(self) -> Option<u64> {
+        if let Self::Counted(page) = self { Some(page + PAGE / 2) } else { None }
+    }
+}
+
+/// The changes to make to a tracee's vDSO. All offsets are relative to the start of the vDSO.
+pub(super) struct Patches {
+    /// The code to write at each offset.
+    pub(super) writes: Vec<(u64, Vec<u8>)>,
+    /// The offset of the code that reads the clock.
+    pub(super) read_clock: u64,
+    /// The offset of the time table, which follows that code.
+    pub(super) table: u64,
+    /// The offset of [`PROLOGUE`].
+    pub(super) prologue: u64,
+    /// The offset of `getcpu`, if the vDSO has it.
+    pub(super) get_cpu: Option<u64>,
+}
+
+/// The patches, or `None` if the vDSO has an unsupported layout. They are computed from the tracer's own vDSO, which
+/// differs from a tracee's only in its address.
+pub(super) static PATCHES: LazyLock<Option<Patches>> = LazyLock::new(patches);
+
+fn patches() -> Option<Patches> {
+    let auxiliary = std::fs::read("/proc/self/auxv").ok()?;
+    let start = auxiliary_entry(&auxiliary, AT_SYSINFO_EHDR)?;
+    let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
+    let range = maps.lines().find(|line| line.ends_with("[vdso]"))?.split(' ').next()?;
+    let end = u64::from_str_radix(range.split_once('-')?.1, 16).ok()?;
+    let mut image = vec![0; usize::try_from(end - start).ok()?];
+    let memory = std::fs::File::open("/proc/self/mem").ok()?;
+    memory.read_exact_at(&mut image, start).ok()?;
+    let symbols = Symbols::parse(image.as_slice())?;
+    let symbol = |name| symbols.find(name).map(|symbol| symbol.offset);
+    // The padding between the end of the ELF image and the end of its last page is free for new code.
+    let used = image.iter().rposition(|byte| *byte != 0)? + 1;
+    let place = used.next_multiple_of(64);
+    let code = read_clock();
+    let table = place + code.len();
+    let prologue = table + 32;
+    if prologue + PROLOGUE.len() > image.len() {
+        return None;
+    }
+    let [read_clock, table, prologue] = [place, table, prologue].map(|place| place as u64);
+    let mut writes = vec![(read_clock, code), (prologue, PROLOGUE.to_vec())];
+    for (name, function) in FUNCTIONS {
+        let Some(at) = symbol(name) else { continue };
+        let code = function.code(i32::try_from(at).ok()?, i32::try_from(place).ok()?);
+        writes.push((at, code));
+    }
+    Some(Patches { writes, read_clock, table, prologue, get_cpu: symbol("__vdso_getcpu") })
+}
+
+/// Returns the value for the key `wanted` in the contents of `/proc/PID/auxv`.
+pub(super) fn auxiliary_entry(vector: &[u8], wanted: u64) -> Option<u64> {
+    let mut numbers =
+        vector.chunks_exact(8).map(|bytes| u64::from_ne_bytes(bytes.try_into().expect("each chunk has 8 bytes")));
+    while let (Some(key), Some(value)) = (numbers.next(), numbers.next()) {
+        if key == wanted {
+            return Some(value);
+        }
+    }
+    None
+}
