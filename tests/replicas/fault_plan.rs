@@ -35,7 +35,7 @@ impl FaultPlan {
     pub(crate) fn random_subset(self, rng: &mut Rng) -> Self {
         let mut half = |may: bool| may && rng.percent(50);
         let (partitions, kills, pauses, noise) =
-            (half(self.blockeds), half(self.kills), half(self.pauses), half(self.noise));
+            (half(self.partitions), half(self.kills), half(self.pauses), half(self.noise));
         Self { partitions, kills, pauses, noise, ..self }
     }
 }
