@@ -174,7 +174,7 @@ fn incompatible_options_are_rejected_before_the_test_starts() {
         ("-w echo --latency-dist uniform", "require a --latency above 0"),
         ("-w echo --latency-dist exponential --latency 0", "require a --latency above 0"),
         ("-w echo --consistency-models read-comitted", "read-committed, read-uncommitted, read-your-writes"),
-        ("-w echo --consistency-models serializable,PL-9", "is called \"PL-9\""),
+        ("-w echo --consistency-models serializable,PL-9", "unknown consistency model \"PL-9\""),
     ] {
         let errors = errors(line);
         assert!(errors.len() == 1 && errors[0].contains(why), "{line}: {errors:?}");
