@@ -104,9 +104,9 @@ fn node_names_are_arbitrary_but_must_be_unique() {
     assert_eq!(Options::parse(words).expect("valid input").config.nodes, nodes);
     for (list, why) in [
         ("a,a", "two nodes named \"a\""),
-        ("a,,b", "empty name"),
-        ("c0", "clients are named c0"),
-        ("c7", "clients are named c0"),
+        ("a,,b", "name is empty"),
+        ("c0", "reserved for clients"),
+        ("c7", "reserved for clients"),
         ("seq-kv", "the name of a service"),
         ("lin-tso", "the name of a service"),
     ] {
@@ -282,7 +282,7 @@ fn jitter_requires_virtual_time_and_a_level() {
     assert_eq!(valid_config("-w echo --jitter none").jitter, Jitter::None);
     assert_eq!(
         errors("-w echo --jitter quiet"),
-        ["--jitter quiet needs --virtual-time: real processes have the jitter of the machine that they run on"]
+        ["--jitter quiet needs --virtual-time: real processes are subject to the machine's own jitter"]
     );
 }
 
