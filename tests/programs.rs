@@ -1,7 +1,7 @@
-//! Programs in other languages in virtual time: verdicts, exact times, the same bytes from the same seed.
+//! Runs nodes written in other languages in virtual time, and checks their verdicts, exact timing and determinism.
 //!
-//! A language that is not installed is skipped, and so is everything where the system forbids tracing, as some
-//! containers do; the tests say so on stderr.
+//! A test is skipped, with a notice on stderr, if its language is not installed or if the system forbids `ptrace`, as
+//! some containers do.
 #![cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 
 mod challenges;
@@ -27,20 +27,20 @@ use crate::skip::skip;
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/programs");
 
-/// What a run printed and left.
+/// The output and the stored files of one `gloomers test` run.
 struct Run {
     status: i32,
-    printed: String,
+    stdout: String,
     history: String,
-    /// The text of `results.json`.
+    /// The contents of `results.json`.
     results: String,
-    /// What the first node wrote to stderr.
+    /// The stderr log of n0.
     log: String,
 }
 
-/// Runs a test in a folder of its own. Its options follow `gloomers test`.
+/// Runs `gloomers test` with `options` in a temporary folder. `arguments` are passed to `program`.
 fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let output = Command::new(env!("CARGO_BIN_EXE_gloomers"))
         .current_dir(folder.path())
         .args(["test", "--quiet", "--virtual-time", "--bin"])
@@ -50,43 +50,45 @@ fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
         .arg("--")
         .args(arguments)
         .output()
-        .expect("gloomers runs");
-    let workload = options.split_whitespace().nth(1).expect("a workload comes first");
+        .expect("run gloomers");
+    let workload = options.split_whitespace().nth(1).expect("the options start with -w WORKLOAD");
     let files = folder.path().join("store").join(workload).join("latest");
     let read = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
     Run {
-        status: output.status.code().expect("it ends by itself"),
-        printed: String::from_utf8_lossy(&output.stdout).into_owned(),
+        status: output.status.code().expect("gloomers is not killed by a signal"),
+        stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
         history: read(files.join("history.edn")),
         results: read(files.join("results.json")),
         log: read(files.join("node-logs/n0.log")),
     }
 }
 
-/// Whether the system lets programs be traced.
-static IS_PERMITTED: LazyLock<bool> = LazyLock::new(|| {
+/// Whether the system allows tracing, probed once by running the built-in echo node as an external program.
+static CAN_TRACE: LazyLock<bool> = LazyLock::new(|| {
     let gloomers = Path::new(env!("CARGO_BIN_EXE_gloomers"));
     let first = run(gloomers, 1, "-w echo --node-count 1 --time-limit 1", &["node".as_ref(), "echo".as_ref()]);
-    first.status != 255 || !first.printed.contains("does not let one process control another")
+    first.status != 255 || !first.stdout.contains("does not let one process control another")
 });
 
-/// Whether the system lets programs be traced; a line says so if it does not.
-fn is_permitted() -> bool {
-    if !*IS_PERMITTED {
+/// Returns whether the system allows tracing, and prints a skip notice if it does not.
+fn can_trace() -> bool {
+    if !*CAN_TRACE {
         skip("programs in virtual time", "ptrace");
     }
-    *IS_PERMITTED
+    *CAN_TRACE
 }
 
-/// A program of the folder, built if it has to be; `None`, and a line that says so, where the language is missing.
+/// Builds the program `name` from `tests/programs` if necessary, and returns a temporary folder and the executable.
+///
+/// Returns `None` and prints a skip notice if the language is not installed or tracing is forbidden.
 fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
-    if !is_permitted() {
+    if !can_trace() {
         return None;
     }
     let source = Path::new(SOURCES).join(name);
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     if source.extension().is_some_and(|extension| extension == "rs") {
-        // An example of this crate, which cargo builds with all tests.
+        // The only Rust program is an example of this crate, which a full `cargo test` builds.
         let built = Path::new(env!("CARGO_BIN_EXE_gloomers")).with_file_name("examples").join("first_node");
         if !built.exists() {
             skip(&format!("{name} in virtual time"), "built-examples");
@@ -94,7 +96,7 @@ fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
         return built.exists().then_some((folder, built));
     }
     let mut built = folder.path().join("node");
-    let (language, builds): (&str, Option<Vec<&str>>) = match name.rsplit_once('.').expect("an extension").1 {
+    let (language, builds): (&str, Option<Vec<&str>>) = match name.rsplit_once('.').expect("has an extension").1 {
         "c" => ("cc", Some(vec!["-O1", "-pthread", "-o"])),
         "go" => ("go", Some(vec!["build", "-o"])),
         "java" => ("javac", Some(vec!["-d"])),
@@ -104,11 +106,11 @@ fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
         "ts" => (ESBUILD, Some(vec!["--format=esm", "--log-level=error"])),
         other => panic!("no language for .{other}"),
     };
-    let there = ["--version", "version"].iter().any(|argument| {
+    let is_installed = ["--version", "version"].iter().any(|argument| {
         let output = Command::new(language).arg(argument).output();
         output.is_ok_and(|output| output.status.success())
     });
-    if !there {
+    if !is_installed {
         skip(&format!("{name} in virtual time"), language.rsplit('/').next().unwrap_or(language));
         return None;
     }
@@ -116,143 +118,149 @@ fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
     let mut compiler = Command::new(language);
     compiler.args(arguments);
     if language == ESBUILD {
-        let output = compiler.arg(&source).output().expect("a compiler");
-        assert!(output.status.success(), "{language} builds {name}");
-        std::fs::write(folder.path().join("node.mjs"), output.stdout).expect("written");
-        let built = script(folder.path(), &format!("{IN_ITS_FOLDER} && exec node node.mjs"));
+        let output = compiler.arg(&source).output().expect("run the compiler");
+        assert!(output.status.success(), "{language} failed to build {name}");
+        std::fs::write(folder.path().join("node.mjs"), output.stdout).expect("write the file");
+        let built = script(folder.path(), &format!("{CD_TO_SCRIPT_FOLDER} && exec node node.mjs"));
         return Some((folder, built));
     }
-    let status = compiler.arg(&built).arg(&source).status().expect("a compiler");
-    assert!(status.success(), "{language} builds {name}");
+    let status = compiler.arg(&built).arg(&source).status().expect("run the compiler");
+    assert!(status.success(), "{language} failed to build {name}");
     if language == "javac" {
-        let class = source.file_stem().expect("a class").display();
-        built = script(&built, &format!("{IN_ITS_FOLDER} && exec java {class}"));
+        let class = source.file_stem().expect("the file is named after its class").display();
+        built = script(&built, &format!("{CD_TO_SCRIPT_FOLDER} && exec java {class}"));
     }
     Some((folder, built))
 }
 
-/// What docs/getting-started.md begins the script of a node with.
-const IN_ITS_FOLDER: &str = "cd \"$(dirname \"$0\")\"";
+/// The command with which docs/getting-started.md starts a node's launcher script.
+const CD_TO_SCRIPT_FOLDER: &str = "cd \"$(dirname \"$0\")\"";
 
-/// A shell script.
+/// Writes a shell script to `folder` and returns its path.
 fn script(folder: &Path, lines: &str) -> PathBuf {
     executable(folder, format!("#!/bin/sh\n{lines}\n").as_bytes())
 }
 
-/// An executable file.
+/// Writes an executable file to `folder` and returns its path.
 fn executable(folder: &Path, bytes: &[u8]) -> PathBuf {
     let file = folder.join("node.sh");
-    std::fs::write(&file, bytes).expect("written");
-    std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("it is ours");
+    std::fs::write(&file, bytes).expect("write the file");
+    std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("chmod");
     file
 }
 
-/// Compiles TypeScript; `.ci/run` installs it here.
+/// The TypeScript compiler, at the path where `.ci/run` installs it.
 const ESBUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/npm/node_modules/.bin/esbuild");
 
-const SAME: &str = "repeat with --seed ";
+/// Appears in the report only if the seed is enough to reproduce the run.
+const REPLAY_HINT: &str = "repeat with --seed ";
 
-fn is_repeatable(name: &str) {
+/// Asserts that the broadcast node `name` passes under partitions, and that the same seed gives the same history.
+fn assert_deterministic(name: &str) {
     let Some((_folder, program)) = program(name) else { return };
     let options = "-w broadcast --node-count 3 --rate 20 --time-limit 8 --latency 20 --nemesis partition \
                    --nemesis-interval 2";
     let first = run(&program, 7, options, &[]);
-    assert!(first.status == 0 && first.printed.contains(SAME), "{name}: {}", first.printed);
+    assert!(first.status == 0 && first.stdout.contains(REPLAY_HINT), "{name}: {}", first.stdout);
     assert_eq!(run(&program, 7, options, &[]).history, first.history, "{name}");
 }
 
 #[test]
-fn the_first_nodes_of_the_book_are_valid() {
+fn the_getting_started_nodes_are_valid() {
     let book = include_str!("../docs/getting-started.md");
     for name in ["echo.py", "echo.go", "echo.ts", "Echo.java", "echo.rs"] {
         let source = format!("../../examples/first_node/{name}");
-        let text = std::fs::read_to_string(Path::new(SOURCES).join(&source)).expect("a file");
+        let text = std::fs::read_to_string(Path::new(SOURCES).join(&source)).expect("read the example");
         assert!(book.contains(&format!("\n{text}```\n")), "docs/getting-started.md must show {name}");
         let Some((_folder, program)) = program(&source) else { continue };
         let run = run(&program, 1, "-w echo --node-count 2 --time-limit 10", &[]);
-        assert!(run.status == 0 && run.printed.contains(SAME), "{name}: {}", run.printed);
+        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{name}: {}", run.stdout);
     }
 }
 
 #[test]
-fn threads_of_python_give_the_same_history_from_the_same_seed() {
-    is_repeatable("node_threads.py");
+fn python_threads_give_the_same_history_from_the_same_seed() {
+    assert_deterministic("node_threads.py");
 }
 
 #[test]
 fn asyncio_gives_the_same_history_from_the_same_seed() {
-    is_repeatable("node_asyncio.py");
+    assert_deterministic("node_asyncio.py");
 }
 
 #[test]
 fn ruby_gives_the_same_history_from_the_same_seed() {
-    is_repeatable("node.rb");
+    assert_deterministic("node.rb");
 }
 
 #[test]
 fn node_js_gives_the_same_history_from_the_same_seed() {
-    is_repeatable("node.js");
+    assert_deterministic("node.js");
 }
 
 #[test]
 fn go_gives_the_same_history_from_the_same_seed() {
-    is_repeatable("node.go");
+    assert_deterministic("node.go");
 }
 
 #[test]
 fn java_gives_the_same_history_from_the_same_seed() {
-    is_repeatable("Node.java");
+    assert_deterministic("Node.java");
 }
 
 #[test]
 fn a_hub_in_go_sends_two_messages_per_operation() {
-    is_repeatable("hub.go");
+    assert_deterministic("hub.go");
 }
 
 #[test]
-fn our_own_binary_behaves_as_its_engine_does() {
-    if !is_permitted() {
+fn a_built_in_node_sends_as_many_messages_traced_as_in_process() {
+    if !can_trace() {
         return;
     }
     let options = "-w broadcast --node-count 5 --rate 50 --time-limit 10 --latency 100 --jitter none --json";
     let gloomers = Path::new(env!("CARGO_BIN_EXE_gloomers"));
     let program = run(gloomers, 3, options, &["node".as_ref(), "broadcast".as_ref()]);
-    let folder = tempfile::tempdir().expect("a folder");
-    let engines = Command::new(gloomers)
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let in_process = Command::new(gloomers)
         .current_dir(folder.path())
         .args(["test", "--quiet", "--virtual-time", "--seed", "3"])
         .args(options.split_whitespace())
         .output()
-        .expect("gloomers runs");
+        .expect("run gloomers");
     let messages = |json: &str| {
-        let results: serde_json::Value = serde_json::from_str(json).expect("JSON");
+        let results: serde_json::Value = serde_json::from_str(json).expect("valid JSON");
         let count = results.pointer("/net/servers/msgs-per-op").and_then(serde_json::Value::as_f64);
-        count.unwrap_or_else(|| panic!("no count of messages in {json}"))
+        count.unwrap_or_else(|| panic!("no msgs-per-op in {json}"))
     };
-    let (ours, theirs) = (messages(&program.printed), messages(&String::from_utf8_lossy(&engines.stdout)));
-    assert!((ours / theirs - 1.0).abs() < 0.02, "{ours} instead of {theirs} messages per operation");
+    let (traced, simulated) = (messages(&program.stdout), messages(&String::from_utf8_lossy(&in_process.stdout)));
+    assert!((traced / simulated - 1.0).abs() < 0.02, "{traced} messages per operation, expected {simulated}");
 }
 
 #[test]
-fn every_call_that_waits_takes_its_time_to_the_nanosecond() {
+fn blocking_calls_take_their_exact_duration_in_virtual_time() {
     let Some((_folder, calls)) = program("calls.c") else { return };
     let Some((_other, echo)) = program("node_echo.c") else { return };
     let options = "-w echo --node-count 1 --time-limit 2 --init-timeout 60 --jitter none";
     let first = run(&calls, 1, options, &[&echo]);
     let failed: Vec<_> = first.log.lines().filter(|line| line.starts_with("FAILED")).collect();
-    assert!(failed.is_empty() && first.log.contains("all claims made"), "{failed:#?}\n{}", first.printed);
-    assert_eq!(first.status, 0, "{}", first.printed);
-    // Only the write into a full pipe is not seen; how often it waits, the real clock decides.
-    assert!(first.printed.contains(" times a thread waited where it is not seen (write)"), "{}", first.printed);
-    assert_eq!(run(&calls, 1, options, &[&echo]).log, first.log, "also what was drawn by chance");
+    assert!(failed.is_empty() && first.log.contains("all claims made"), "{failed:#?}\n{}", first.stdout);
+    assert_eq!(first.status, 0, "{}", first.stdout);
+    // Only the write to a full pipe blocks outside the tracer's control. How often it blocks depends on real time.
+    assert!(first.stdout.contains(" times a thread waited where it is not seen (write)"), "{}", first.stdout);
+    assert_eq!(
+        run(&calls, 1, options, &[&echo]).log,
+        first.log,
+        "the log must be reproducible, including random values"
+    );
 }
 
 const ECHO: &str = "-w echo --node-count 1 --time-limit 2";
-/// The options of an echo test for programs that check exact times.
+/// Options of an echo test without jitter, for programs that check exact times.
 const EXACT_ECHO: &str = "-w echo --node-count 1 --time-limit 2 --jitter none";
 
-/// Builds a program in C from the folder with these options; `None` if there is no compiler, or not for these.
-fn compiled(folder: &Path, name: &str, options: &[&str]) -> Option<PathBuf> {
+/// Compiles the C program `name` into `folder`. Returns `None` and prints a skip notice if compilation fails.
+fn compile_c(folder: &Path, name: &str, options: &[&str]) -> Option<PathBuf> {
     let program = folder.join(name.trim_end_matches(".c"));
     let mut command = Command::new("cc");
     command.args(["-O1", "-pthread"]).arg("-o").arg(&program).arg(Path::new(SOURCES).join(name)).args(options);
@@ -267,30 +275,30 @@ fn compiled(folder: &Path, name: &str, options: &[&str]) -> Option<PathBuf> {
 }
 
 #[test]
-fn static_programs_and_those_that_scripts_start_run_too() {
-    if !is_permitted() {
+fn static_binaries_and_programs_started_by_scripts_are_supported() {
+    if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
-    let Some(fixed) = compiled(folder.path(), "node_echo.c", &["-static"]) else { return };
-    let Some(own) = compiled(folder.path(), "calls.c", &["-static"]) else { return };
-    let node = fixed.display();
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let Some(echo) = compile_c(folder.path(), "node_echo.c", &["-static"]) else { return };
+    let Some(calls) = compile_c(folder.path(), "calls.c", &["-static"]) else { return };
+    let node = echo.display();
     for lines in
         [format!("exec {node}"), node.to_string(), format!("cat | {node} | cat"), format!("(exec {node}); true")]
     {
         let run = run(&script(folder.path(), &lines), 1, ECHO, &[]);
-        assert!(run.status == 0 && run.printed.contains(SAME), "{lines}: {}", run.printed);
+        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{lines}: {}", run.stdout);
     }
-    let run = run(&own, 1, &format!("{EXACT_ECHO} --init-timeout 60"), &[&fixed]);
+    let run = run(&calls, 1, &format!("{EXACT_ECHO} --init-timeout 60"), &[&echo]);
     assert!(!run.log.contains("FAILED") && run.log.contains("all claims made"), "{}", run.log);
 }
 
 #[test]
 fn tokio_gives_the_same_history_from_the_same_seed() {
-    if !is_permitted() {
+    if !can_trace() {
         return;
     }
-    // A program of its own, whose libraries are there if its own tests have been built.
+    // This node belongs to a separate package, whose dependencies are available offline only after it was built once.
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let target = root.join("target/contenders");
     let mut build = Command::new(env!("CARGO"));
@@ -302,118 +310,118 @@ fn tokio_gives_the_same_history_from_the_same_seed() {
     }
     let options = "-w echo --node-count 3 --rate 50 --time-limit 5 --latency 20";
     let first = run(&target.join("debug/examples/maelstrom-node"), 7, options, &[]);
-    assert!(first.status == 0 && first.printed.contains(SAME), "{}", first.printed);
+    assert!(first.status == 0 && first.stdout.contains(REPLAY_HINT), "{}", first.stdout);
     assert_eq!(run(&target.join("debug/examples/maelstrom-node"), 7, options, &[]).history, first.history);
 }
 
-/// Runs the node that does something unusual before it echoes.
-fn trouble(what: &str, more: &[&Path]) -> Option<Run> {
-    trouble_in(ECHO, what, more)
+/// Runs `run_trouble.c`, which misbehaves as `mode` specifies and then executes the echo node.
+fn run_trouble(mode: &str, extra_arguments: &[&Path]) -> Option<Run> {
+    run_trouble_with(ECHO, mode, extra_arguments)
 }
 
-/// The same with other options of the test.
-fn trouble_in(options: &str, what: &str, more: &[&Path]) -> Option<Run> {
+/// Like [`run_trouble`], with custom test options.
+fn run_trouble_with(options: &str, mode: &str, extra_arguments: &[&Path]) -> Option<Run> {
     let (_folder, program) = program("trouble.c")?;
     let (_other, echo) = self::program("node_echo.c")?;
-    let arguments: Vec<_> = [Path::new(what), &echo].into_iter().chain(more.iter().copied()).collect();
+    let arguments: Vec<_> = [Path::new(mode), &echo].into_iter().chain(extra_arguments.iter().copied()).collect();
     Some(run(&program, 1, options, &arguments))
 }
 
 #[test]
-fn who_waits_for_a_time_of_day_wakes_when_it_is_set_forward() {
+fn a_wall_clock_sleep_ends_when_the_clock_jumps_forward() {
     let skewed = "-w echo --node-count 1 --time-limit 20 --nemesis skew --nemesis-interval 2";
     for (options, wakes) in [(skewed, true), ("-w echo --node-count 1 --time-limit 20", false)] {
-        let Some(run) = trouble_in(options, "waits for a time of day", &[]) else { return };
-        assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
+        let Some(run) = run_trouble_with(options, "waits for a time of day", &[]) else { return };
+        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
         assert_eq!(run.log, if wakes { "woken\n" } else { "" }, "{}", run.history);
     }
 }
 
 #[test]
-#[ignore = "takes long: .ci/thorough"]
-fn a_loop_of_questions_is_given_time_and_ended_if_it_never_ends() {
-    let Some(run) = trouble("asks until a time", &[]) else { return };
-    assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
-    for (what, last) in [("asks for ever", "getpid"), ("plays for ever", "futex")] {
-        let Some(run) = trouble(what, &[]) else { return };
-        assert_eq!(run.status, 255, "{}", run.printed);
-        assert!(run.printed.contains("(node): it has computed without a pause for 10 s"), "{}", run.printed);
-        assert!(run.printed.contains(&format!("the last that it asked of the system was {last}")), "{}", run.printed);
+#[ignore = "slow; run by .ci/thorough"]
+fn a_syscall_loop_advances_time_and_is_killed_if_it_never_ends() {
+    let Some(run) = run_trouble("asks until a time", &[]) else { return };
+    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    for (mode, syscall) in [("asks for ever", "getpid"), ("plays for ever", "futex")] {
+        let Some(run) = run_trouble(mode, &[]) else { return };
+        assert_eq!(run.status, 255, "{}", run.stdout);
+        assert!(run.stdout.contains("(node): it has computed without a pause for 10 s"), "{}", run.stdout);
+        assert!(run.stdout.contains(&format!("the last that it asked of the system was {syscall}")), "{}", run.stdout);
     }
 }
 
 #[test]
-fn a_thread_that_never_waits_does_not_starve_one_that_it_has_woken() {
-    for (what, most_ms) in [("yields to a reader", 1), ("spins for a reader", 30)] {
-        let Some(run) = trouble_in(EXACT_ECHO, what, &[]) else { return };
-        assert!(run.status == 0 && run.printed.contains(SAME), "{what}: {}", run.printed);
-        assert!(run.log.trim_end_matches(" ms\n").parse().is_ok_and(|ms: u32| ms <= most_ms), "{what}: {}", run.log);
+fn a_spinning_thread_does_not_starve_a_thread_that_it_woke() {
+    for (mode, max_ms) in [("yields to a reader", 1), ("spins for a reader", 30)] {
+        let Some(run) = run_trouble_with(EXACT_ECHO, mode, &[]) else { return };
+        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{mode}: {}", run.stdout);
+        assert!(run.log.trim_end_matches(" ms\n").parse().is_ok_and(|ms: u32| ms <= max_ms), "{mode}: {}", run.log);
     }
 }
 
 #[test]
-fn what_waits_unseen_holds_up_its_node_only_and_is_named() {
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    file.as_file().lock().expect("it is ours");
-    let Some(run) = trouble("locks", &[file.path()]) else { return };
+fn a_call_that_blocks_in_real_time_stalls_only_its_node_and_is_reported() {
+    let file = tempfile::NamedTempFile::new().expect("create a temporary file");
+    file.as_file().lock().expect("lock the file");
+    let Some(run) = run_trouble("locks", &[file.path()]) else { return };
     assert_eq!(run.status, 255);
-    let told = "waits in flock, which takes real time: leave out --virtual-time";
-    assert!(run.printed.contains(told), "{}", run.printed);
+    let expected = "waits in flock, which takes real time: leave out --virtual-time";
+    assert!(run.stdout.contains(expected), "{}", run.stdout);
 }
 
 #[test]
-fn a_tracer_is_named_with_the_advice_to_run_in_real_time() {
-    let Some(run) = trouble("traces", &[]) else { return };
-    let told = "n0 wanted to trace a process (ptrace), which only one can; run it in real time";
-    assert!(run.status == 0 && run.printed.contains(told) && run.printed.contains(SAME), "{}", run.printed);
+fn a_node_that_calls_ptrace_is_reported_with_advice_to_use_real_time() {
+    let Some(run) = run_trouble("traces", &[]) else { return };
+    let expected = "n0 wanted to trace a process (ptrace), which only one can; run it in real time";
+    assert!(run.status == 0 && run.stdout.contains(expected) && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
 }
 
 #[test]
 fn time_stands_still_while_a_node_writes_10_mib_at_once() {
-    for what in ["writes", "writes little"] {
-        let Some(run) = trouble(what, &[]) else { return };
-        assert!(run.status == 0 && run.printed.contains(SAME), "{what}: {}", run.printed);
-        assert_eq!(run.log.len(), 10 << 20, "{what}");
+    for mode in ["writes", "writes little"] {
+        let Some(run) = run_trouble(mode, &[]) else { return };
+        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{mode}: {}", run.stdout);
+        assert_eq!(run.log.len(), 10 << 20, "{mode}");
     }
 }
 
 #[test]
-fn nodes_that_do_not_read_hold_up_nobody() {
-    for what in ["never reads", "closes stdin"] {
-        let Some(run) = trouble(what, &[]) else { return };
-        assert!(run.status == 255 && run.printed.contains("n0 did not answer init within 10 s"), "{}", run.printed);
+fn a_node_that_does_not_read_stdin_does_not_block_the_workbench() {
+    for mode in ["never reads", "closes stdin"] {
+        let Some(run) = run_trouble(mode, &[]) else { return };
+        assert!(run.status == 255 && run.stdout.contains("n0 did not answer init within 10 s"), "{}", run.stdout);
     }
 }
 
 #[test]
-fn a_system_that_forbids_tracing_is_named() {
+fn a_system_that_forbids_tracing_is_reported() {
     let Some((_folder, forbidden)) = program("forbidden.c") else { return };
     let Some((_other, echo)) = program("node_echo.c") else { return };
-    let under = |call: libc::c_long| {
-        let folder = tempfile::tempdir().expect("a folder");
+    let run_without = |call: libc::c_long| {
+        let folder = tempfile::tempdir().expect("create a temporary folder");
         let mut command = Command::new(&forbidden);
         command.arg(call.to_string()).arg(env!("CARGO_BIN_EXE_gloomers")).args(["test", "--quiet", "--virtual-time"]);
         command.args(ECHO.split(' ')).arg("--bin").arg(&echo).current_dir(folder.path());
-        let output = command.output().expect("it runs");
+        let output = command.output().expect("run the program");
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
     for call in [libc::SYS_ptrace, libc::SYS_seccomp, libc::SYS_pidfd_getfd, libc::SYS_pidfd_open] {
-        let (status, printed) = under(call);
-        assert_eq!(status, Some(255), "{call}: {printed}");
-        assert!(printed.contains("does not let one process control another"), "{call}: {printed}");
-        assert!(printed.contains("leave out --virtual-time"), "{call}: {printed}");
+        let (status, stdout) = run_without(call);
+        assert_eq!(status, Some(255), "{call}: {stdout}");
+        assert!(stdout.contains("does not let one process control another"), "{call}: {stdout}");
+        assert!(stdout.contains("leave out --virtual-time"), "{call}: {stdout}");
     }
-    let (status, printed) = under(libc::SYS_personality);
-    assert_eq!(status, Some(0), "{printed}");
-    assert!(printed.contains("this system does not let addresses be fixed"), "{printed}");
+    let (status, stdout) = run_without(libc::SYS_personality);
+    assert_eq!(status, Some(0), "{stdout}");
+    assert!(stdout.contains("this system does not let addresses be fixed"), "{stdout}");
 }
 
 #[test]
-fn a_program_of_32_bits_is_named() {
-    if !is_permitted() {
+fn a_32_bit_program_is_rejected() {
+    if !can_trace() {
         return;
     }
-    // The header of a program for the i386 and of its one segment, and `exit(0)`.
+    // A minimal i386 executable: the ELF header, one program header, and the code for `exit(0)`.
     let mut file = b"\x7fELF\x01\x01\x01\0\0\0\0\0\0\0\0\0\x02\0\x03\0\x01\0\0\0".to_vec();
     for word in [0x0804_8054_u32, 52, 0, 0] {
         file.extend(word.to_le_bytes());
@@ -425,21 +433,21 @@ fn a_program_of_32_bits_is_named() {
         file.extend(word.to_le_bytes());
     }
     file.extend(b"\x31\xdb\x8d\x43\x01\xcd\x80\x90\x90\x90\x90\x90");
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let run = run(&executable(folder.path(), &file), 1, ECHO, &[]);
-    // Where the system cannot execute it either, it says so itself.
-    let told = ["is a program of 32 bits", "it is a program for another system or processor"];
-    assert!(run.status == 255 && told.iter().any(|told| run.printed.contains(told)), "{}", run.printed);
+    // The second message appears on systems that cannot execute i386 programs at all.
+    let expected = ["is a program of 32 bits", "it is a program for another system or processor"];
+    assert!(run.status == 255 && expected.iter().any(|expected| run.stdout.contains(expected)), "{}", run.stdout);
 }
 
 #[test]
-fn nodes_that_are_killed_paused_slowed_and_skewed_are_so_in_virtual_time() {
+fn kill_pause_slow_and_skew_faults_are_deterministic() {
     let Some((_folder, program)) = program("node.go") else { return };
     let options =
         "-w echo --node-count 3 --rate 20 --time-limit 30 --nemesis kill,pause,slow,skew --nemesis-interval 3";
     let first = run(&program, 5, options, &[]);
-    // Echoes that are lost with a node are not judged.
-    assert!(first.status == 0 && first.printed.contains(SAME), "{}", first.printed);
+    // The checker ignores echo requests that were in flight when their node was killed.
+    assert!(first.status == 0 && first.stdout.contains(REPLAY_HINT), "{}", first.stdout);
     for event in [":f :kill", ":f :pause", ":start-slow", ":start-skew", ":info"] {
         assert!(first.history.contains(event), "{event}");
     }
@@ -447,21 +455,21 @@ fn nodes_that_are_killed_paused_slowed_and_skewed_are_so_in_virtual_time() {
 }
 
 #[test]
-fn a_simulation_runs_programs_and_two_at_once_come_out_as_alone() {
+fn concurrent_simulations_of_a_program_do_not_affect_each_other() {
     let Some((_folder, node)) = program("node_asyncio.py") else { return };
     let simulation = Simulation::of_program(&node).nodes(3).rate(20.0).time_limit(Duration::from_secs(5));
     let simulation = simulation.faults(&[Fault::Partition, Fault::Pause], Duration::from_secs(2)).seed(4);
     let run = || {
-        let report = simulation.run(Workload::Broadcast).expect("it is permitted");
+        let report = simulation.run(Workload::Broadcast).expect("tracing is allowed");
         let mut history = Vec::new();
-        report.history().write_edn(&mut history).expect("memory takes it");
+        report.history().write_edn(&mut history).expect("writing to a Vec cannot fail");
         (report.is_valid(), history)
     };
     let alone = run();
     assert!(alone.0, "{simulation:?}");
     let together = std::thread::scope(|scope| {
         let runs = [scope.spawn(run), scope.spawn(run)];
-        runs.map(|run| run.join().expect("no panic"))
+        runs.map(|run| run.join().expect("the run does not panic"))
     });
     assert!(together.iter().all(|run| *run == alone), "{simulation:?}");
     let missing = Simulation::of_program("/nonexistent/node").run(Workload::Echo);
@@ -469,73 +477,73 @@ fn a_simulation_runs_programs_and_two_at_once_come_out_as_alone() {
 }
 
 #[test]
-#[ignore = "takes long: .ci/thorough"]
-fn a_node_that_computes_for_ever_is_ended_and_named() {
-    if !is_permitted() {
+#[ignore = "slow; run by .ci/thorough"]
+fn a_node_in_an_infinite_loop_is_killed_and_reported() {
+    if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let script = script(folder.path(), "while :; do :; done");
     let run = run(&script, 1, "-w echo --node-count 1 --time-limit 2 --init-timeout 3600", &[]);
     assert_eq!(run.status, 255);
-    assert!(run.printed.contains(" (node.sh): it has computed without a pause for 10 s"), "{}", run.printed);
+    assert!(run.stdout.contains(" (node.sh): it has computed without a pause for 10 s"), "{}", run.stdout);
 }
 
 #[test]
-fn a_program_for_another_system_or_processor_is_named() {
-    if !is_permitted() {
+fn a_program_for_another_os_or_architecture_is_rejected() {
+    if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let machine = if cfg!(target_arch = "aarch64") { 62 } else { 183 };
     let other = [b"\x7fELF\x02\x01\x01".as_slice(), &[0; 9], &[2, 0, machine, 0], &[0; 200]].concat();
     for foreign in [&other[..], b"MZ\x90\0\x03\0\0\0", b"\xcf\xfa\xed\xfe\x07\0\0\x01"] {
         let run = run(&executable(folder.path(), foreign), 1, ECHO, &[]);
-        assert_eq!(run.status, 255, "{}", run.printed);
-        assert!(run.printed.contains("it is a program for another system or processor; build it"), "{}", run.printed);
+        assert_eq!(run.status, 255, "{}", run.stdout);
+        assert!(run.stdout.contains("it is a program for another system or processor; build it"), "{}", run.stdout);
     }
 }
 
 #[test]
-fn a_script_without_a_first_line_is_run_by_the_shell_which_its_death_says() {
-    if !is_permitted() {
+fn the_crash_report_of_a_script_without_a_shebang_mentions_the_shell() {
+    if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let run = run(&executable(folder.path(), b"read line\nexit 3\n"), 1, ECHO, &[]);
-    assert!(run.printed.contains("it has no #! line, so /bin/sh ran it"), "{}", run.printed);
+    assert!(run.stdout.contains("it has no #! line, so /bin/sh ran it"), "{}", run.stdout);
 }
 
 #[test]
-fn a_node_that_dies_is_told_as_in_real_time() {
-    if !is_permitted() {
+fn a_crash_is_reported_as_in_real_time() {
+    if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
-    for (last, told) in [("exit 3", "exit status: 3"), ("kill -SEGV $$", "SIGSEGV")] {
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    for (last, expected) in [("exit 3", "exit status: 3"), ("kill -SEGV $$", "SIGSEGV")] {
         let script = script(folder.path(), &format!("read line\nsleep 1\necho so long >&2\n{last}"));
         let run = run(&script, 1, "-w echo --node-count 1 --time-limit 2", &[]);
-        assert!(run.status == 255 && run.printed.contains(told), "{}", run.printed);
-        assert!(run.printed.contains("so long"), "{}", run.printed);
+        assert!(run.status == 255 && run.stdout.contains(expected), "{}", run.stdout);
+        assert!(run.stdout.contains("so long"), "{}", run.stdout);
     }
 }
 
 #[test]
-fn a_second_run_is_the_same_to_the_byte_or_the_first_difference_is_told() {
+fn the_determinism_check_passes_or_shows_the_first_difference() {
     let Some((folder, same)) = program("broken_broadcast.py") else { return };
     let options = "-w broadcast --node-count 3 --time-limit 3 --check-determinism";
     let repeated = run(&same, 1, options, &[]);
-    assert_eq!(repeated.status, 0, "{}", repeated.printed);
-    assert!(repeated.printed.contains("a second run is the same, byte for byte"), "{}", repeated.printed);
+    assert_eq!(repeated.status, 0, "{}", repeated.stdout);
+    assert!(repeated.stdout.contains("a second run is the same, byte for byte"), "{}", repeated.stdout);
     let script = folder.path().join("node.sh");
     let reply = r#"{"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1,"x":"'$uuid'"}}"#;
     let node = format!("#!/bin/sh\nread line\nread uuid < /proc/sys/kernel/random/uuid\necho '{reply}'\nread line\n");
-    std::fs::write(&script, node).expect("written");
-    std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("it is ours");
+    std::fs::write(&script, node).expect("write the file");
+    std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("chmod");
     let other = run(&script, 1, "-w echo --node-count 1 --time-limit 1 --check-determinism", &[]);
-    assert_eq!(other.status, 3, "{}", other.printed);
-    assert!(other.printed.contains(", differs in messages.jsonl.zst, line 3\n    first   "), "{}", other.printed);
-    assert!(!other.printed.contains(SAME), "{}", other.printed);
-    let shown = other.printed.lines().filter(|line| line.contains(r#""body":{"type":"init_ok""#)).count();
-    assert!(shown >= 2 && other.printed.contains("\n    again   "), "{}", other.printed);
+    assert_eq!(other.status, 3, "{}", other.stdout);
+    assert!(other.stdout.contains(", differs in messages.jsonl.zst, line 3\n    first   "), "{}", other.stdout);
+    assert!(!other.stdout.contains(REPLAY_HINT), "{}", other.stdout);
+    let shown = other.stdout.lines().filter(|line| line.contains(r#""body":{"type":"init_ok""#)).count();
+    assert!(shown >= 2 && other.stdout.contains("\n    again   "), "{}", other.stdout);
 }

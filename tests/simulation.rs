@@ -1,6 +1,6 @@
-//! Whole tests in virtual time: the real engines, the workbench's network, faults and checkers, one seed each.
+//! End-to-end tests in virtual time, which run the built-in nodes on the workbench's network, nemesis and checkers.
 //!
-//! `SEEDS=40 cargo test --release --test workbench simulation` runs each claim over that many seeds instead of a few.
+//! Each test uses a few seeds by default. `SEEDS=40 cargo test --release --test workbench simulation` uses 40.
 
 mod budgets;
 mod client_history;

@@ -1,6 +1,7 @@
-//! Recorded input of nodes under the real Maelstrom, replayed to the nodes of this crate: each client request gets
-//! exactly one well-formed reply, despite the messages of another implementation in between. Calls of services are
-//! served.
+//! Replays node input recorded under the real Maelstrom to the built-in nodes.
+//!
+//! Each client request must get exactly one well-formed reply, even though the input also contains the internal
+//! messages of another implementation. Simulated services handle the nodes' service requests.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -16,7 +17,7 @@ use gossip_gloomers::time::Time;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// The program for a workload.
+/// Returns the path of the node binary for `workload`.
 fn program(workload: &str) -> &'static str {
     match workload {
         "echo" => env!("CARGO_BIN_EXE_echo"),
@@ -33,7 +34,7 @@ fn program(workload: &str) -> &'static str {
     }
 }
 
-/// Replays the input of node `me` of a run, and checks the replies.
+/// Replays the recorded input of the node `me` and checks the replies.
 fn replay(run: &Run, me: &str) {
     let text = run.file(&format!("{me}.in.jsonl"));
     let entry = |line| serde_json::from_str::<BTreeMap<&str, &RawValue>>(line).expect("a line of a transcript");
@@ -46,72 +47,76 @@ fn replay(run: &Run, me: &str) {
         let src = message["src"].as_str().expect("a sender");
         participants.add(src);
         for id in message["body"]["node_ids"].as_array().into_iter().flatten() {
-            participants.add(id.as_str().expect("an id"));
+            participants.add(id.as_str().expect("a node ID"));
         }
         if src.starts_with('c') {
-            let number = message["body"]["msg_id"].as_i64().expect("a request has a number");
-            let twice = requests.insert((src.to_owned(), number), message["body"].clone());
-            assert_eq!(twice, None);
+            let msg_id = message["body"]["msg_id"].as_i64().expect("a request has a msg_id");
+            let duplicate = requests.insert((src.to_owned(), msg_id), message["body"].clone());
+            assert_eq!(duplicate, None);
         }
     }
     assert!(!requests.is_empty());
 
-    converse(program(run.workload()), &lines, |sent| {
+    drive_node(program(run.workload()), &lines, |sent| {
         participants.assert_know(me, std::slice::from_ref(sent));
         if sent.dest.starts_with('c') {
             let id = sent.integer("in_reply_to").expect("a reply has in_reply_to");
             let request = requests.remove(&(sent.dest.clone(), id));
             let request = request.unwrap_or_else(|| panic!("there is no request for {sent:?}"));
-            assert!(answers(&request, sent), "{request} was answered with {sent:?}");
+            assert!(answers(&request, sent), "{sent:?} is not a valid reply to {request}");
         }
         !requests.is_empty()
     });
-    assert_eq!(requests.len(), 0, "unanswered: {requests:?}");
+    assert_eq!(requests.len(), 0, "requests without a reply: {requests:?}");
 }
 
-/// Writes all lines to a node, serves its calls of services, and passes its messages to `on_message`. Once that returns
-/// `false`, the input ends; the remaining messages are passed on nevertheless.
-#[expect(clippy::disallowed_methods, reason = "writing blocks until the node reads, so it has its own thread")]
-fn converse(program: &str, lines: &[&str], mut on_message: impl FnMut(&SentMessage) -> bool) {
+/// Writes `lines` to a node, handles its service requests, and passes every message that it sends to `on_message`.
+///
+/// The node's stdin is closed once `on_message` returns `false`. Any remaining messages are still passed to it.
+#[expect(clippy::disallowed_methods, reason = "writes block until the node reads, so they need their own thread")]
+fn drive_node(program: &str, lines: &[&str], mut on_message: impl FnMut(&SentMessage) -> bool) {
     let mut child = protocol::spawn(program);
-    let (mut stdin, stdout) = (child.stdin.take().expect("a pipe"), child.stdout.take().expect("a pipe"));
+    let (mut stdin, stdout) =
+        (child.stdin.take().expect("the stream is piped"), child.stdout.take().expect("the stream is piped"));
     let (input, texts) = mpsc::channel::<String>();
     let writer = thread::spawn(move || {
         for text in texts {
-            stdin.write_all(text.as_bytes()).expect("the node reads to the end");
+            stdin.write_all(text.as_bytes()).expect("the node reads all of its input");
         }
     });
-    input.send(lines.join("\n") + "\n").expect("it writes");
+    input.send(lines.join("\n") + "\n").expect("the writer thread is running");
     let mut input = Some(input);
     let mut services = Services::new(ChaCha8Rng::seed_from_u64(7));
     for line in BufReader::new(stdout).lines() {
-        let sent = message(&line.expect("UTF-8")).expect("Maelstrom accepts the message");
+        let sent = message(&line.expect("valid UTF-8")).expect("Maelstrom accepts the message");
         if let (Some(input), Some(service)) = (&input, Services::NAMES.iter().position(|name| **name == *sent.dest)) {
-            let body = serde_json::to_string(&sent.body).expect("JSON");
+            let body = serde_json::to_string(&sent.body).expect("valid JSON");
             let response =
-                services.handle(service, &sent.src, &body, Time::ZERO).expect("the service knows the request");
+                services.handle(service, &sent.src, &body, Time::ZERO).expect("the service supports the request");
             let (src, dest) = (sent.dest.as_str(), sent.src.as_str());
             let line = format!("{{\"id\":1,\"src\":\"{src}\",\"dest\":\"{dest}\",\"body\":{response}}}\n");
-            input.send(line).expect("it writes");
+            input.send(line).expect("the writer thread is running");
         }
         if !on_message(&sent) {
             input = None;
         }
     }
     drop(input);
-    writer.join().expect("it writes");
-    assert!(child.wait().expect("a child").success());
+    writer.join().expect("the writer thread does not panic");
+    assert!(child.wait().expect("wait for the child process").success());
 }
 
 #[test]
 fn each_recorded_request_gets_one_well_formed_reply() {
     // A node that needs a majority cannot reply alone.
-    let needs_others = |run: &Run| ["lin-kv", "txn-list-append"].contains(&run.workload());
+    let needs_majority = |run: &Run| ["lin-kv", "txn-list-append"].contains(&run.workload());
     // Nodes mostly wait, so all runs are replayed at once.
     thread::scope(|scope| {
-        for run in runs().into_iter().filter(|run| !needs_others(run)) {
-            let named = thread::Builder::new().name(run.name());
-            named.spawn_scoped(scope, move || run.nodes().iter().for_each(|me| replay(&run, me))).expect("a thread");
+        for run in runs().into_iter().filter(|run| !needs_majority(run)) {
+            let builder = thread::Builder::new().name(run.name());
+            builder
+                .spawn_scoped(scope, move || run.nodes().iter().for_each(|me| replay(&run, me)))
+                .expect("spawn a thread");
         }
     });
 }

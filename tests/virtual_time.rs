@@ -1,4 +1,4 @@
-//! Tests in virtual time: the same seed gives the same files, byte for byte, also under faults.
+//! Checks that a seed determines every stored file of a run in virtual time, byte for byte, even under faults.
 
 use std::process::Command;
 
@@ -8,12 +8,12 @@ use crate::main_phase::{WORKLOADS, begun_s};
 const FILES: [&str; 7] =
     ["history.edn", "history.txt", "results.edn", "results.json", "report.html", "index.json", "messages.jsonl.zst"];
 
-/// Runs a test in virtual time; returns its exit status and its files.
+/// Runs a test in virtual time, and returns its exit status and the contents of [`FILES`].
 fn run(options: &str, seed: u64) -> (Option<i32>, Vec<Vec<u8>>) {
-    let store = tempfile::tempdir().expect("a folder");
+    let store = tempfile::tempdir().expect("create a temporary folder");
     let line = format!("test --virtual-time --seed {seed} {options}");
     let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
-    let output = command.args(line.split_whitespace()).current_dir(store.path()).output().expect("it starts");
+    let output = command.args(line.split_whitespace()).current_dir(store.path()).output().expect("run gloomers");
     let file = |name: &str| {
         std::fs::read(store.path().join("store/latest").join(name))
             .unwrap_or_else(|error| panic!("{name}: {error}\n{}", String::from_utf8_lossy(&output.stdout)))
@@ -42,33 +42,37 @@ fn the_same_seed_gives_the_same_bytes_and_another_seed_different_ones() {
         let again = run(&options, 11);
         assert_eq!(first.0, again.0);
         for (name, (first, again)) in FILES.iter().zip(first.1.iter().zip(&again.1)) {
-            assert!(first == again, "{name} of gloomers test --virtual-time --seed 11 {options}");
+            assert!(first == again, "{name} differs: gloomers test --virtual-time --seed 11 {options}");
         }
         assert!(first.1[0] != run(&options, 12).1[0], "gloomers test --virtual-time --seed 12 {options}");
     }
 }
 
 #[test]
-#[expect(clippy::cast_precision_loss, reason = "hundreds of operations")]
+#[expect(clippy::cast_precision_loss, reason = "there are only hundreds of operations")]
 fn clients_continue_until_the_time_limit_under_any_nemesis() {
     let (limit_s, rate) = (12.0, 40.0);
-    let asked: f64 = limit_s * rate;
+    let expected: f64 = limit_s * rate;
     for workload in WORKLOADS {
         for seed in 1..=4 {
             let options = format!("{workload} --time-limit {limit_s} --rate {rate} --nemesis partition");
             let (_, files) = run(&options, seed);
-            let begun = begun_s(&String::from_utf8_lossy(&files[0]), limit_s + 1.0);
-            let last = begun.iter().copied().fold(0.0, f64::max);
+            let invoked = begun_s(&String::from_utf8_lossy(&files[0]), limit_s + 1.0);
+            let last = invoked.iter().copied().fold(0.0, f64::max);
             let replay = format!("gloomers test --virtual-time --seed {seed} {options}");
-            assert!(last > limit_s - 2.0 / rate - 0.1, "the last begins at {last} s: {replay}");
-            let apart = (begun.len() as f64 - asked).abs();
-            assert!(apart < 5.0 * 0.577 * asked.sqrt(), "{} of {asked} operations: {replay}", begun.len());
+            assert!(last > limit_s - 2.0 / rate - 0.1, "the last operation was invoked at {last} s: {replay}");
+            let deviation = (invoked.len() as f64 - expected).abs();
+            assert!(
+                deviation < 5.0 * 0.577 * expected.sqrt(),
+                "{} operations, expected {expected}: {replay}",
+                invoked.len()
+            );
         }
     }
 }
 
 #[test]
-fn a_step_that_a_full_disk_undoes_breaks_no_property_of_raft() {
+fn raft_stays_safe_when_a_full_disk_rolls_back_a_step() {
     let options = "-w lin-kv --node-count 3 --concurrency 2n --rate 80 --time-limit 25 --latency 200 --delivery free \
                    --duplication 0.16 --nemesis one-way,pause,kill,slow,skew --nemesis-interval 2.7 --jitter quiet \
                    --durable";

@@ -1,4 +1,4 @@
-//! A node with one deliberate fault.
+//! A node with one deliberate bug, selected by name.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, Read as _, Write as _};
@@ -8,102 +8,109 @@ use std::time::Duration;
 use rustix::fs::FlockOperation;
 use serde_json::{Value, json};
 
-/// The flag that makes this program a node; the fault follows.
+/// The flag that makes this binary act as a node. The next argument names the bug.
 pub(crate) const FLAG: &str = "--as-node";
 
-/// The number of requests answered correctly before a fault that appears only later.
-pub(crate) const GOOD: u64 = 5;
+/// Number of requests that are handled correctly before a delayed bug triggers.
+pub(crate) const GOOD_REQUESTS: u64 = 5;
 
 /// A line that is not a message.
 pub(crate) const GARBAGE: &str = "Segmentation fault (not really)";
 
-/// The last of the lines that a node prints from [`GARBAGE`] on.
-pub(crate) const REASON: &str = "no such page";
+/// The last line of the crash output that starts with [`GARBAGE`].
+pub(crate) const LAST_GARBAGE_LINE: &str = "no such page";
 
-/// The exit status of a node that exits.
-pub(crate) const STATUS: i32 = 3;
+/// The exit status of a node that exits early.
+pub(crate) const EXIT_STATUS: i32 = 3;
 
-/// The environment variable with the path of a file on which all processes of a node hold a lock.
-pub(crate) const LOCK: &str = "GLOOMERS_TEST_LOCK";
+/// The environment variable that names a file on which every process of a node holds a shared lock.
+pub(crate) const LOCK_VARIABLE: &str = "GLOOMERS_TEST_LOCK";
 
-/// Upper bound on the life of a process that does not end by itself, so that a failed test does not leave it for long.
-const LIFETIME: Duration = Duration::from_secs(90);
+/// Maximum lifetime of a process that deliberately does not exit, so that a failed test does not leak it for long.
+const MAX_LIFETIME: Duration = Duration::from_secs(90);
 
-/// Holds the lock until this process ends.
+/// Takes a shared lock on the [`LOCK_VARIABLE`] file and holds it until this process exits.
 fn lock() {
-    if let Some(path) = std::env::var_os(LOCK) {
-        let file = File::open(path).expect("the test made it");
+    if let Some(path) = std::env::var_os(LOCK_VARIABLE) {
+        let file = File::open(path).expect("the test created the lock file");
         rustix::fs::flock(&file, FlockOperation::LockShared).expect("no process holds an exclusive lock");
         std::mem::forget(file);
     }
 }
 
-/// Starts a child process that outlives this one, and waits until it runs.
+/// Starts a child process that outlives this process, and waits until the child is running.
 fn start_child() {
-    let ourselves = std::env::current_exe().expect("a program");
-    let child = Command::new(ourselves).args([FLAG, "lives-on"]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
+    let test_binary = std::env::current_exe().expect("locate the test binary");
+    let child = Command::new(test_binary).args([FLAG, "lives-on"]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
     let mut line = [0];
-    child.expect("it can be executed").stdout.expect("a pipe").read_exact(&mut line).expect("it prints a line");
+    child
+        .expect("start the child")
+        .stdout
+        .expect("the stream is piped")
+        .read_exact(&mut line)
+        .expect("the child prints a line");
 }
 
-#[expect(clippy::disallowed_methods, reason = "a fault of the node")]
+#[expect(clippy::disallowed_methods, reason = "sleeping is the node's deliberate bug")]
 fn sleep(duration: Duration) {
     std::thread::sleep(duration);
 }
 
-/// Runs a node with the given fault, until the end of input.
-pub(crate) fn serve(fault: &str) {
+/// Runs a node with the given bug until stdin is closed.
+pub(crate) fn serve(bug: &str) {
     lock();
-    match fault {
+    match bug {
         "lives-on" => {
             print_line("");
-            return sleep(LIFETIME);
+            return sleep(MAX_LIFETIME);
         }
         "leaves-a-child" | "ignores-the-end" => start_child(),
         _ => {}
     }
-    writeln!(io::stderr(), "{}", std::process::id()).expect("the workbench keeps a log");
+    writeln!(io::stderr(), "{}", std::process::id()).expect("write to stderr");
     let (mut requests, mut values) = (0, Vec::new());
     for line in io::stdin().lock().lines() {
-        let request: Value = serde_json::from_str(&line.expect("UTF-8")).expect("the workbench writes JSON");
+        let request: Value = serde_json::from_str(&line.expect("valid UTF-8")).expect("the workbench writes JSON");
         let body = &request["body"];
         let kind = body["type"].as_str().expect("a type");
         if kind == "init" {
-            match fault {
-                "exits-at-init" => std::process::exit(STATUS),
+            match bug {
+                "exits-at-init" => std::process::exit(EXIT_STATUS),
                 "ignores-init" => {}
-                _ => answer_init(fault, &request),
+                _ => reply_to_init(bug, &request),
             }
             continue;
         }
-        // A node that swaps addresses gets its own replies back.
+        // A node that swaps `src` and `dest` receives its own replies.
         if kind.ends_with("_ok") {
-            assert_ne!(fault, "dies-of-swapped-init");
+            assert_ne!(bug, "dies-of-swapped-init");
             continue;
         }
         requests += 1;
-        match fault {
-            "exits" | "leaves-a-child" if requests > GOOD => {
-                writeln!(io::stderr(), "oh no").expect("the workbench keeps a log");
-                std::process::exit(STATUS);
+        match bug {
+            "exits" | "leaves-a-child" if requests > GOOD_REQUESTS => {
+                writeln!(io::stderr(), "oh no").expect("write to stderr");
+                std::process::exit(EXIT_STATUS);
             }
-            "prints-garbage" if requests == GOOD + 1 => print_line(&format!("{GARBAGE}\n  at line 7\n{REASON}")),
+            "prints-garbage" if requests == GOOD_REQUESTS + 1 => {
+                print_line(&format!("{GARBAGE}\n  at line 7\n{LAST_GARBAGE_LINE}"))
+            }
             "never-answers" => continue,
             "slow" => sleep(Duration::from_millis(100)),
             _ => {}
         }
-        if fault == "ignores-topology" && kind == "topology" {
+        if bug == "ignores-topology" && kind == "topology" {
             continue;
         }
-        if fault == "refuses-topology" && kind == "topology" {
+        if bug == "refuses-topology" && kind == "topology" {
             reply(&request, json!({"type": "error", "code": 10, "text": "topology not supported"}));
             continue;
         }
-        if kind == "echo" && answer_echo(fault, &request) {
+        if kind == "echo" && send_bad_echo_reply(bug, &request) {
             continue;
         }
         match kind {
-            "broadcast" if fault == "keeps-the-message" => {
+            "broadcast" if bug == "keeps-the-message" => {
                 reply(&request, json!({"type": "broadcast_ok", "message": body["message"]}));
             }
             "echo" => reply(&request, json!({"type": "echo_ok", "echo": body["echo"]})),
@@ -117,11 +124,11 @@ pub(crate) fn serve(fault: &str) {
                 reply(&request, json!({"type": "read_ok", "messages": values}));
                 values.retain(|value| value % 2 == 0);
             }
-            _ => panic!("a {fault} node does not handle {kind}"),
+            _ => panic!("a {bug} node does not handle {kind}"),
         }
     }
-    if fault == "ignores-the-end" {
-        sleep(LIFETIME);
+    if bug == "ignores-the-end" {
+        sleep(MAX_LIFETIME);
     }
 }
 
@@ -130,15 +137,15 @@ fn reply(request: &Value, mut body: Value) {
     print_line(&message(request, &body));
 }
 
-/// A message with this body to the sender of the request.
+/// Formats a message with `body`, addressed to the sender of `request`.
 fn message(request: &Value, body: &Value) -> String {
     json!({"src": request["dest"], "dest": request["src"], "body": body}).to_string()
 }
 
-/// Answers `init`, with the given fault.
-fn answer_init(fault: &str, request: &Value) {
+/// Replies to `init`, incorrectly if `bug` affects that reply.
+fn reply_to_init(bug: &str, request: &Value) {
     let good = message(request, &json!({"type": "init_ok", "in_reply_to": 1}));
-    match fault {
+    match bug {
         "refuses-init" => reply(request, json!({"type": "error", "code": 13, "text": "cannot start: no disk"})),
         "init-without-in-reply-to" => print_line(&message(request, &json!({"type": "init_ok"}))),
         "init-in-reply-to-0" => print_line(&message(request, &json!({"type": "init_ok", "in_reply_to": 0}))),
@@ -151,18 +158,18 @@ fn answer_init(fault: &str, request: &Value) {
         "byte-order-mark" => print_line(&format!("\u{feff}{good}")),
         "endless-init" => {
             let mut stdout = io::stdout().lock();
-            write!(stdout, "{good}").and_then(|()| stdout.flush()).expect("the workbench reads");
+            write!(stdout, "{good}").and_then(|()| stdout.flush()).expect("write to stdout");
         }
         _ => print_line(&good),
     }
 }
 
-/// Answers `echo` with the given fault; returns `false` if the fault is another.
-fn answer_echo(fault: &str, request: &Value) -> bool {
+/// Sends a malformed reply to `echo` and returns `true` if `bug` affects that reply. Otherwise returns `false`.
+fn send_bad_echo_reply(bug: &str, request: &Value) -> bool {
     let (echo, id) = (&request["body"]["echo"], &request["body"]["msg_id"]);
     let with = |in_reply_to: Value| json!({"type": "echo_ok", "echo": echo, "in_reply_to": in_reply_to});
     let good = message(request, &with(id.clone()));
-    match fault {
+    match bug {
         "no-in-reply-to" => print_line(&message(request, &json!({"type": "echo_ok", "echo": echo}))),
         "in-reply-to-a-string" => print_line(&message(request, &with(json!(id.to_string())))),
         "in-reply-to-a-float" => print_line(&message(request, &with(json!(id.as_f64())))),
@@ -176,5 +183,5 @@ fn answer_echo(fault: &str, request: &Value) -> bool {
 
 fn print_line(line: &str) {
     let mut stdout = io::stdout().lock();
-    writeln!(stdout, "{line}").and_then(|()| stdout.flush()).expect("the workbench reads");
+    writeln!(stdout, "{line}").and_then(|()| stdout.flush()).expect("write to stdout");
 }

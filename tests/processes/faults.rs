@@ -1,8 +1,8 @@
-//! A node that is broken gets Maelstrom's verdict and exit code.
+//! Checks that a broken node gets the same verdict and exit code as under Maelstrom.
 
 use serde_json::{Value, json};
 
-use crate::broken::{GARBAGE, GOOD, REASON, STATUS};
+use crate::broken::{EXIT_STATUS, GARBAGE, GOOD_REQUESTS, LAST_GARBAGE_LINE};
 use crate::run::Run;
 
 pub(crate) fn a_node_that_forgets_values_is_invalid() {
@@ -12,7 +12,7 @@ pub(crate) fn a_node_that_forgets_values_is_invalid() {
     let (lost, stable) = (run.count("/workload/lost-count"), run.count("/workload/stable-count"));
     assert!(lost > 0 && stable > 0, "{lost} {stable}");
     let lost = run.result("/workload/lost");
-    assert!(lost.as_array().expect("a list").iter().all(|value| value.as_u64().is_some_and(|odd| odd % 2 == 1)));
+    assert!(lost.as_array().expect("an array").iter().all(|value| value.as_u64().is_some_and(|odd| odd % 2 == 1)));
 }
 
 pub(crate) fn a_node_that_repeats_ids_is_invalid() {
@@ -22,20 +22,21 @@ pub(crate) fn a_node_that_repeats_ids_is_invalid() {
     assert_eq!(run.count("/workload/duplicated-count"), 10);
 }
 
-/// Asserts that the run reports the line that muted the node. Maelstrom's verdict only reflects that it fell silent.
+/// Asserts that the run quotes the line for which the node was muted. Maelstrom's verdict reflects only that the node
+/// stopped replying.
 fn assert_muted(run: &Run) {
     let muted = run.result("/gloomers/muted");
-    let quoted: Vec<_> = muted.as_array().expect("a list").iter().map(|muted| &muted["line"]).collect();
+    let quoted: Vec<_> = muted.as_array().expect("an array").iter().map(|muted| &muted["line"]).collect();
     assert_eq!(quoted, [&Value::from(GARBAGE)]);
     assert_eq!(run.result("/gloomers/muted/0/node"), json!("n0"));
     assert!(run.stdout.contains(GARBAGE), "{}", run.stdout);
-    assert!(run.stdout.contains(&format!("ends with:   at line 7 / {REASON}\n")), "{}", run.stdout);
-    assert_eq!(run.count("/stats/ok-count"), GOOD);
-    assert!(run.count("/stats/count") > GOOD);
+    assert!(run.stdout.contains(&format!("ends with:   at line 7 / {LAST_GARBAGE_LINE}\n")), "{}", run.stdout);
+    assert_eq!(run.count("/stats/ok-count"), GOOD_REQUESTS);
+    assert!(run.count("/stats/count") > GOOD_REQUESTS);
 }
 
 const ECHO: &str = "-w echo --node-count 1 --time-limit 2 --rate 50";
-/// A workload in which unanswered requests are valid.
+/// A workload that stays valid even if some requests get no reply.
 const IDS: &str = "-w unique-ids --node-count 1 --time-limit 2 --rate 50";
 
 pub(crate) fn a_node_that_prints_garbage_is_muted_and_quoted() {
@@ -51,7 +52,7 @@ pub(crate) fn a_muted_node_fails_a_strict_test() {
     assert_muted(&run);
 }
 
-pub(crate) fn an_echo_that_never_comes_does_not_count_and_the_bad_line_is_quoted() {
+pub(crate) fn missing_echo_replies_are_ignored_and_the_bad_line_is_quoted() {
     let run = Run::of_broken("prints-garbage", ECHO);
     run.assert_verdict(true, 0);
     assert_muted(&run);
@@ -60,25 +61,29 @@ pub(crate) fn an_echo_that_never_comes_does_not_count_and_the_bad_line_is_quoted
 pub(crate) fn a_node_that_exits_leaves_a_history_without_a_verdict() {
     let run = Run::of_broken("exits", ECHO);
     run.assert_no_verdict();
-    assert!(run.stdout.contains(&format!("Node n0 crashed with exit status: {STATUS}")), "{}", run.stdout);
-    let why = run.stdout.lines().rev().nth(1).expect("a line before the path of the page");
+    assert!(run.stdout.contains(&format!("Node n0 crashed with exit status: {EXIT_STATUS}")), "{}", run.stdout);
+    let reason = run.stdout.lines().rev().nth(1).expect("a line precedes the report path");
     assert!(
-        why.starts_with("There is no verdict: n0 died after ") && why.ends_with("(exit status: 3): oh no"),
-        "{why}"
+        reason.starts_with("There is no verdict: n0 died after ") && reason.ends_with("(exit status: 3): oh no"),
+        "{reason}"
     );
-    let told: Vec<_> = run.stderr.match_indices("n0 died (exit status: 3): oh no\n").collect();
-    assert_eq!(told.len(), 1, "{}", run.stderr);
-    assert!(told[0].0 < run.stderr.find("ending the nodes").expect("the last phase"), "{}", run.stderr);
-    let history = run.file("history.edn").expect("a history");
-    let answered = history.lines().filter(|op| op.contains(":type :ok")).count();
-    assert_eq!(u64::try_from(answered), Ok(GOOD));
+    let notices: Vec<_> = run.stderr.match_indices("n0 died (exit status: 3): oh no\n").collect();
+    assert_eq!(notices.len(), 1, "{}", run.stderr);
+    assert!(
+        notices[0].0 < run.stderr.find("ending the nodes").expect("the shutdown phase is logged"),
+        "{}",
+        run.stderr
+    );
+    let history = run.file("history.edn").expect("read the history");
+    let ok_count = history.lines().filter(|op| op.contains(":type :ok")).count();
+    assert_eq!(u64::try_from(ok_count), Ok(GOOD_REQUESTS));
 }
 
 pub(crate) fn a_node_that_does_not_initialize_ends_the_test_before_it_starts() {
     std::thread::scope(|scope| {
-        for fault in ["exits-at-init", "refuses-init", "ignores-init"] {
+        for bug in ["exits-at-init", "refuses-init", "ignores-init"] {
             scope.spawn(move || {
-                let run = Run::of_broken(fault, ECHO);
+                let run = Run::of_broken(bug, ECHO);
                 run.assert_no_verdict();
                 assert_eq!(run.file("history.edn"), None);
                 assert!(run.stdout.contains("The test could not be run: n0 "), "{}", run.stdout);
@@ -87,13 +92,13 @@ pub(crate) fn a_node_that_does_not_initialize_ends_the_test_before_it_starts() {
     });
 }
 
-pub(crate) fn a_node_must_answer_init_within_the_given_timeout() {
+pub(crate) fn a_node_must_reply_to_init_within_the_given_timeout() {
     let run = Run::of_broken("ignores-init", &format!("{ECHO} --init-timeout 0.2"));
     run.assert_no_verdict();
     assert!(run.stdout.contains("n0 did not answer init within 0.2 s"), "{}", run.stdout);
 }
 
-pub(crate) fn a_node_that_never_answers_is_invalid() {
+pub(crate) fn a_node_that_never_replies_is_invalid() {
     let run = Run::of_broken("never-answers", IDS);
     run.assert_verdict(false, 1);
     assert_eq!((run.result("/stats/valid"), run.result("/workload/valid")), (json!(false), json!(true)));
@@ -102,14 +107,14 @@ pub(crate) fn a_node_that_never_answers_is_invalid() {
     assert_eq!(run.result("/gloomers/muted"), json!([]));
 }
 
-/// The last line of an aborted run, which states the reason.
-fn why_broken_off(fault: &str, options: &str) -> String {
-    let run = Run::of_broken(fault, options);
+/// Runs a test that must abort, and returns the reason from the end of its output.
+fn abort_reason(bug: &str, options: &str) -> String {
+    let run = Run::of_broken(bug, options);
     run.assert_no_verdict();
-    run.stdout.lines().last().expect("some words").to_owned()
+    run.stdout.lines().last().expect("the output is not empty").to_owned()
 }
 
-pub(crate) fn the_defect_of_an_init_reply_is_named() {
+pub(crate) fn a_bad_init_reply_is_diagnosed() {
     let cases = [
         ("refuses-init", "n0 answered init with error 13 (crash): cannot start: no disk"),
         ("init-of-another-type", "n0 answered init, but the reply has the type `init_okay`, not `init_ok`: {"),
@@ -123,51 +128,51 @@ pub(crate) fn the_defect_of_an_init_reply_is_named() {
         ("ignores-init", "n0 did not answer init within 10 s; it has printed nothing: is stdout flushed?"),
     ];
     std::thread::scope(|scope| {
-        for (fault, words) in cases {
+        for (bug, expected) in cases {
             scope.spawn(move || {
-                let last = why_broken_off(fault, ECHO);
-                assert!(last.starts_with("The test could not be run: n0 ") && last.contains(words), "{fault}: {last}");
+                let last = abort_reason(bug, ECHO);
+                assert!(last.starts_with("The test could not be run: n0 ") && last.contains(expected), "{bug}: {last}");
             });
         }
     });
 }
 
-pub(crate) fn the_defect_of_a_topology_reply_is_named() {
+pub(crate) fn a_bad_topology_reply_is_diagnosed() {
     let options = "-w broadcast --node-count 1 --time-limit 2";
-    let last = why_broken_off("refuses-topology", options);
+    let last = abort_reason("refuses-topology", options);
     assert!(last.ends_with("n0 answered topology with error 10 (not-supported): topology not supported"), "{last}");
-    let last = why_broken_off("ignores-topology", options);
+    let last = abort_reason("ignores-topology", options);
     assert!(last.ends_with("n0 did not answer topology within 5 s"), "{last}");
 }
 
 pub(crate) fn a_malformed_reply_is_reported_with_its_count_in_every_output() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let file = folder.path().join("junit.xml");
     let options = format!("-w broadcast --node-count 1 --time-limit 2 --rate 10 --junit {}", file.display());
     let run = Run::of_broken("keeps-the-message", &options);
     run.assert_verdict(false, 1);
     let count = run.count("/stats/by-f/broadcast/count");
-    let words = format!("{count} × broadcast: the reply has the key `message`, which does not belong there: {{");
-    assert!(run.stdout.contains(&words), "{}", run.stdout);
-    let report = run.file("report.html").expect("a page");
-    let junit = std::fs::read_to_string(file).expect("JUnit");
+    let expected = format!("{count} × broadcast: the reply has the key `message`, which does not belong there: {{");
+    assert!(run.stdout.contains(&expected), "{}", run.stdout);
+    let report = run.file("report.html").expect("read the report");
+    let junit = std::fs::read_to_string(file).expect("read the JUnit file");
     for text in [report, junit] {
-        assert!(text.contains(&words.replace(": {", "")), "{words}");
+        assert!(text.contains(&expected.replace(": {", "")), "{expected}");
     }
 }
 
-pub(crate) fn a_wrong_in_reply_to_is_named() {
+pub(crate) fn a_wrong_in_reply_to_is_diagnosed() {
     std::thread::scope(|scope| {
-        for (fault, words) in [
+        for (bug, expected) in [
             ("no-in-reply-to", "with in_reply_to missing: {"),
             ("in-reply-to-a-string", "with in_reply_to \"1\" (a string), not the integer 1: {"),
             ("in-reply-to-a-float", "with in_reply_to 1.0 (a float), not the integer 1: {"),
         ] {
             scope.spawn(move || {
-                let run = Run::of_broken(fault, ECHO);
+                let run = Run::of_broken(bug, ECHO);
                 run.assert_verdict(false, 1);
                 let silent = format!(
-                    "{} × echo: no reply within 5 s; n0 had sent echo_ok to c2 {words}",
+                    "{} × echo: no reply within 5 s; n0 had sent echo_ok to c2 {expected}",
                     run.count("/stats/info-count")
                 );
                 assert!(run.stdout.contains(&silent), "{silent}\n{}", run.stdout);
@@ -176,27 +181,27 @@ pub(crate) fn a_wrong_in_reply_to_is_named() {
     });
 }
 
-pub(crate) fn the_last_value_of_a_repeated_key_counts() {
+pub(crate) fn the_last_value_of_a_duplicate_key_wins() {
     let run = Run::of_broken("type-twice", ECHO);
     run.assert_verdict(true, 0);
-    assert!(run.count("/stats/ok-count") > GOOD);
+    assert!(run.count("/stats/ok-count") > GOOD_REQUESTS);
 }
 
 pub(crate) fn text_after_a_message_on_its_line_is_quoted_and_fails_a_strict_test() {
     std::thread::scope(|scope| {
-        for (fault, quoted, strict, status) in [
+        for (bug, quoted, strict, status) in [
             ("two-on-a-line", "The first: {", "", 0),
             ("two-on-a-line", "The first: {", "--strict", 1),
             ("trailing-text", "The first: and more", "--strict", 1),
         ] {
             scope.spawn(move || {
-                let run = Run::of_broken(fault, &format!("{ECHO} {strict}"));
+                let run = Run::of_broken(bug, &format!("{ECHO} {strict}"));
                 run.assert_verdict(status == 0, status);
                 let lines = run.count("/gloomers/unread/0/lines");
                 assert_eq!(lines, run.count("/stats/ok-count"));
-                let words =
+                let expected =
                     format!("Node n0 printed more after a message, on {lines} lines; nobody reads it. {quoted}");
-                assert!(run.stdout.contains(&words), "{}", run.stdout);
+                assert!(run.stdout.contains(&expected), "{}", run.stdout);
             });
         }
     });

@@ -1,4 +1,4 @@
-//! Interrupted tests: Ctrl-C and other signals.
+//! Tests runs that are interrupted by Ctrl-C or other signals.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -18,19 +18,19 @@ use crate::run::{Run, gloomers, gloomers_on_broken};
 const TIMEOUT_MS: u32 = 40_000;
 const NODES: usize = 3;
 
-/// Polls every ten milliseconds until there is a value.
-#[expect(clippy::disallowed_methods, reason = "it polls other processes")]
-fn await_some<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+/// Calls `poll` every 10 ms until it returns a value. Panics after [`TIMEOUT_MS`].
+#[expect(clippy::disallowed_methods, reason = "sleeps between polls of other processes")]
+fn poll_until<T>(event: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     for _ in 0..TIMEOUT_MS / 10 {
         if let Some(value) = poll() {
             return value;
         }
         thread::sleep(Duration::from_millis(10));
     }
-    panic!("{what} never happened");
+    panic!("timed out waiting for {event}");
 }
 
-/// The process ids of all nodes, from their logs, once all run.
+/// Reads the process IDs of all nodes from their logs. Returns `None` until all nodes are running.
 fn nodes(store: &Path) -> Option<Vec<Pid>> {
     let logs = store.join("current/node-logs");
     let pid = |node| {
@@ -40,42 +40,43 @@ fn nodes(store: &Path) -> Option<Vec<Pid>> {
     (0..NODES).map(pid).collect()
 }
 
-pub(crate) fn ctrl_c_ends_every_node() {
-    let folder = tempfile::tempdir().expect("a folder");
+pub(crate) fn ctrl_c_kills_every_node() {
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let mut gloomers = gloomers_on_broken(&folder, "none", "-w echo --node-count 3 --time-limit 60 --rate 20")
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
-        .expect("gloomers runs");
-    let nodes = await_some("the start", || nodes(&folder.path().join("store")));
-    assert!(nodes.iter().all(|node| test_kill_process(*node).is_ok()), "all nodes run");
-    kill_process(Pid::from_child(&gloomers), Signal::INT).expect("it runs");
-    let status: ExitStatus = await_some("the end", || gloomers.try_wait().expect("a child"));
-    let stdout = std::io::read_to_string(gloomers.stdout.take().expect("a pipe")).expect("text");
+        .expect("run gloomers");
+    let nodes = poll_until("the nodes to start", || nodes(&folder.path().join("store")));
+    assert!(nodes.iter().all(|node| test_kill_process(*node).is_ok()), "a node is not running");
+    kill_process(Pid::from_child(&gloomers), Signal::INT).expect("send SIGINT");
+    let status: ExitStatus =
+        poll_until("gloomers to exit", || gloomers.try_wait().expect("wait for the child process"));
+    let stdout = std::io::read_to_string(gloomers.stdout.take().expect("the stream is piped")).expect("read stdout");
     assert_eq!(status.code(), Some(130), "{stdout}");
     assert!(stdout.contains("Interrupted; all nodes have been ended."), "{stdout}");
     for node in nodes {
-        assert_eq!(test_kill_process(node), Err(Errno::SRCH), "a node is left");
+        assert_eq!(test_kill_process(node), Err(Errno::SRCH), "a node is still running");
     }
 }
 
-/// Sends a signal to `gloomers` once it has logged that many messages.
+/// Sends `signal` to `gloomers` after it has logged `messages` sent messages.
 fn signal_after(messages: usize, gloomers: &mut Child, signal: Signal) {
-    let mut stderr = BufReader::new(gloomers.stderr.take().expect("a pipe"));
+    let mut stderr = BufReader::new(gloomers.stderr.take().expect("the stream is piped"));
     let (mut sent, mut line) = (0, String::new());
     while sent < messages {
         line.clear();
-        assert!(stderr.read_line(&mut line).expect("text") > 0, "it sends on");
+        assert!(stderr.read_line(&mut line).expect("read stderr") > 0, "gloomers exited before the signal");
         sent += usize::from(line.contains(":send"));
     }
-    kill_process(Pid::from_child(gloomers), signal).expect("it runs");
+    kill_process(Pid::from_child(gloomers), signal).expect("send the signal");
     gloomers.stderr = Some(stderr.into_inner());
 }
 
 fn assert_cut_short(arguments: &str) {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let mut command = gloomers(&folder, arguments);
-    let mut gloomers = command.arg("--log-net-send").stderr(Stdio::piped()).spawn().expect("gloomers runs");
+    let mut gloomers = command.arg("--log-net-send").stderr(Stdio::piped()).spawn().expect("run gloomers");
     signal_after(100, &mut gloomers, Signal::INT);
     let run = Run::of_child(gloomers, folder);
     assert_eq!(run.status, Some(130), "{}", run.stdout);
@@ -83,7 +84,7 @@ fn assert_cut_short(arguments: &str) {
     assert_eq!(run.stdout.lines().rev().nth(1), Some("Interrupted; all nodes have been ended."));
     assert_eq!(run.result("/gloomers/cut-short"), "interrupted");
     assert!(run.count("/stats/ok-count") > 0);
-    assert!(run.file("report.html").expect("a page").contains("The test was cut short"));
+    assert!(run.file("report.html").expect("read the report").contains("The test was cut short"));
 }
 
 pub(crate) fn a_test_interrupted_by_ctrl_c_is_checked_and_marked() {
@@ -96,24 +97,24 @@ pub(crate) fn a_test_interrupted_in_virtual_time_is_checked_and_marked() {
 
 /// Waits until no process holds the lock.
 fn await_lock(lock: &File) {
-    await_some("the exit of every process of a node", || flock(lock, FlockOperation::NonBlockingLockExclusive).ok());
+    poll_until("all node processes to exit", || flock(lock, FlockOperation::NonBlockingLockExclusive).ok());
 }
 
 pub(crate) fn no_node_outlives_a_killed_workbench() {
     thread::scope(|scope| {
         for signal in [Signal::KILL, Signal::QUIT, Signal::USR1, Signal::ABORT] {
             scope.spawn(move || {
-                let folder = tempfile::tempdir().expect("a folder");
+                let folder = tempfile::tempdir().expect("create a temporary folder");
                 let path = folder.path().join("lock");
-                let lock = File::create(&path).expect("a file");
+                let lock = File::create(&path).expect("create the lock file");
                 let arguments = "-w echo --node-count 3 --time-limit 60 --rate 20";
                 let mut command = gloomers_on_broken(&folder, "ignores-the-end", arguments);
-                command.env(broken::LOCK, &path).stdout(Stdio::null()).stderr(Stdio::null());
-                let mut gloomers = command.spawn().expect("gloomers runs");
-                await_some("the start", || nodes(&folder.path().join("store")));
-                assert!(flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err(), "they run");
-                kill_process(Pid::from_child(&gloomers), signal).expect("it runs");
-                gloomers.wait().expect("a child");
+                command.env(broken::LOCK_VARIABLE, &path).stdout(Stdio::null()).stderr(Stdio::null());
+                let mut gloomers = command.spawn().expect("run gloomers");
+                poll_until("the nodes to start", || nodes(&folder.path().join("store")));
+                assert!(flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err(), "no node holds the lock");
+                kill_process(Pid::from_child(&gloomers), signal).expect("send the signal");
+                gloomers.wait().expect("wait for the child process");
                 await_lock(&lock);
             });
         }
@@ -121,11 +122,11 @@ pub(crate) fn no_node_outlives_a_killed_workbench() {
 }
 
 pub(crate) fn children_of_a_node_do_not_outlive_the_test() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let path = folder.path().join("lock");
-    let lock = File::create(&path).expect("a file");
+    let lock = File::create(&path).expect("create the lock file");
     let mut command = gloomers_on_broken(&folder, "leaves-a-child", "-w echo --node-count 1 --time-limit 2 --rate 50");
-    command.env(broken::LOCK, &path);
+    command.env(broken::LOCK_VARIABLE, &path);
     Run::finish(command, folder).assert_no_verdict();
     await_lock(&lock);
 }

@@ -1,8 +1,10 @@
-//! Whole tests of real processes, through the command line: verdicts, exit codes, files and message counts.
+//! End-to-end tests of real processes through the command line: verdicts, exit codes, files and message counts.
 //!
-//! Without the usual harness, for two reasons: a run takes seconds but hardly any CPU time, so all run in parallel on
-//! any number of cores; and this program is also the broken node ([`broken`]), which may print only its messages.
-//! Arguments select the tests whose names contain one of them.
+//! This file replaces the standard test harness for two reasons. First, a run takes seconds but uses almost no CPU
+//! time, so all tests run in parallel regardless of the number of cores. Second, this binary also acts as the
+//! [`broken`] node, which must print nothing but its messages.
+//!
+//! As with the standard harness, arguments select the tests whose names contain them.
 
 mod broken;
 mod disks;
@@ -29,8 +31,8 @@ macro_rules! tests {
 }
 
 const TESTS: [Test; 46] = tests![
-    scenario::a_scenario_is_carried_out_at_its_times,
-    healthy::every_echo_is_answered,
+    scenario::scenario_steps_run_at_their_scheduled_times,
+    healthy::every_echo_gets_a_reply,
     healthy::ids_are_unique,
     healthy::ids_are_unique_and_available_in_partitions,
     healthy::every_value_reaches_every_node,
@@ -40,7 +42,7 @@ const TESTS: [Test; 46] = tests![
     healthy::sets_are_equal_at_every_node,
     healthy::killed_nodes_rejoin_after_a_restart,
     healthy::paused_nodes_catch_up_after_resuming,
-    healthy::a_test_in_virtual_time_agrees,
+    healthy::the_same_checks_pass_in_virtual_time,
     healthy::a_counter_on_a_service_converges,
     healthy::a_log_loses_nothing,
     disks::disks_keep_broadcast_values,
@@ -52,18 +54,18 @@ const TESTS: [Test; 46] = tests![
     faults::a_node_that_repeats_ids_is_invalid,
     faults::a_node_that_prints_garbage_is_muted_and_quoted,
     faults::a_muted_node_fails_a_strict_test,
-    faults::an_echo_that_never_comes_does_not_count_and_the_bad_line_is_quoted,
+    faults::missing_echo_replies_are_ignored_and_the_bad_line_is_quoted,
     faults::a_node_that_exits_leaves_a_history_without_a_verdict,
     faults::a_node_that_does_not_initialize_ends_the_test_before_it_starts,
-    faults::a_node_that_never_answers_is_invalid,
-    faults::the_defect_of_an_init_reply_is_named,
-    faults::the_defect_of_a_topology_reply_is_named,
+    faults::a_node_that_never_replies_is_invalid,
+    faults::a_bad_init_reply_is_diagnosed,
+    faults::a_bad_topology_reply_is_diagnosed,
     faults::a_malformed_reply_is_reported_with_its_count_in_every_output,
-    faults::a_wrong_in_reply_to_is_named,
-    faults::the_last_value_of_a_repeated_key_counts,
+    faults::a_wrong_in_reply_to_is_diagnosed,
+    faults::the_last_value_of_a_duplicate_key_wins,
     faults::text_after_a_message_on_its_line_is_quoted_and_fails_a_strict_test,
-    interruption::ctrl_c_ends_every_node,
-    faults::a_node_must_answer_init_within_the_given_timeout,
+    interruption::ctrl_c_kills_every_node,
+    faults::a_node_must_reply_to_init_within_the_given_timeout,
     interruption::a_test_interrupted_by_ctrl_c_is_checked_and_marked,
     interruption::a_test_interrupted_in_virtual_time_is_checked_and_marked,
     interruption::no_node_outlives_a_killed_workbench,
@@ -79,18 +81,18 @@ const TESTS: [Test; 46] = tests![
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    if let [flag, fault] = &arguments[..]
+    if let [flag, bug] = &arguments[..]
         && flag == broken::FLAG
     {
-        broken::serve(fault);
+        broken::serve(bug);
         return ExitCode::SUCCESS;
     }
     let filters: Vec<_> = arguments.iter().filter(|argument| !argument.starts_with('-')).collect();
-    let chosen = |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
-    let tests = TESTS.into_iter().filter(|(name, _)| chosen(name));
+    let is_selected = |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
+    let tests = TESTS.into_iter().filter(|(name, _)| is_selected(name));
     let mut stdout = std::io::stdout();
     if arguments.iter().any(|argument| argument == "--list") {
-        tests.for_each(|(name, _)| writeln!(stdout, "{name}: test").expect("the other end reads"));
+        tests.for_each(|(name, _)| writeln!(stdout, "{name}: test").expect("write to stdout"));
         return ExitCode::SUCCESS;
     }
     let failures = thread::scope(|scope| {
@@ -104,7 +106,7 @@ fn main() -> ExitCode {
         for (name, test) in running {
             let passed = test.join().is_ok();
             failures += u32::from(!passed);
-            writeln!(stdout, "test {name} ... {}", if passed { "ok" } else { "FAILED" }).expect("the other end reads");
+            writeln!(stdout, "test {name} ... {}", if passed { "ok" } else { "FAILED" }).expect("write to stdout");
         }
         failures
     });

@@ -1,4 +1,4 @@
-//! One run of `gloomers test` in a folder of its own, and its output.
+//! Runs `gloomers test` in a temporary folder and collects its output.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -16,7 +16,7 @@ pub(crate) struct Run {
     folder: TempDir,
 }
 
-/// `gloomers test` with these arguments, below `folder`.
+/// Builds a `gloomers test` command that runs in `folder`.
 pub(crate) fn gloomers(folder: &TempDir, arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
     command.arg("test").args(arguments.split_whitespace()).current_dir(folder.path());
@@ -24,40 +24,40 @@ pub(crate) fn gloomers(folder: &TempDir, arguments: &str) -> Command {
     command
 }
 
-/// The same, on nodes with this fault.
-pub(crate) fn gloomers_on_broken(folder: &TempDir, fault: &str, arguments: &str) -> Command {
-    let ourselves = std::env::current_exe().expect("a program");
+/// Like [`gloomers`], but tests the [`broken`] node with the given bug.
+pub(crate) fn gloomers_on_broken(folder: &TempDir, bug: &str, arguments: &str) -> Command {
+    let test_binary = std::env::current_exe().expect("locate the test binary");
     let mut command = gloomers(folder, arguments);
-    command.arg("--bin").arg(ourselves).args(["--", broken::FLAG, fault]);
+    command.arg("--bin").arg(test_binary).args(["--", broken::FLAG, bug]);
     command
 }
 
 impl Run {
     /// Runs the built-in node.
     pub(crate) fn of(arguments: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("create a temporary folder");
         Self::finish(gloomers(&folder, arguments), folder)
     }
 
     /// Runs a broken node.
-    pub(crate) fn of_broken(fault: &str, arguments: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        Self::finish(gloomers_on_broken(&folder, fault, arguments), folder)
+    pub(crate) fn of_broken(bug: &str, arguments: &str) -> Self {
+        let folder = tempfile::tempdir().expect("create a temporary folder");
+        Self::finish(gloomers_on_broken(&folder, bug, arguments), folder)
     }
 
-    /// Runs a command that was made for this folder.
+    /// Runs `command`, which must have been built for `folder`, to completion.
     pub(crate) fn finish(mut command: Command, folder: TempDir) -> Self {
-        Self::of_child(command.stderr(Stdio::piped()).spawn().expect("gloomers runs"), folder)
+        Self::of_child(command.stderr(Stdio::piped()).spawn().expect("run gloomers"), folder)
     }
 
-    /// Waits for `gloomers`.
+    /// Waits for `gloomers` to exit and collects its output.
     pub(crate) fn of_child(gloomers: Child, folder: TempDir) -> Self {
-        let output = gloomers.wait_with_output().expect("a child");
-        let text = |bytes| String::from_utf8(bytes).expect("it writes text");
+        let output = gloomers.wait_with_output().expect("wait for the child process");
+        let text = |bytes| String::from_utf8(bytes).expect("the output is UTF-8");
         Self { status: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr), folder }
     }
 
-    /// A file of the run, if it was written.
+    /// Returns the contents of a stored file, if the run wrote it.
     pub(crate) fn file(&self, name: &str) -> Option<String> {
         std::fs::read_to_string(self.path(name)).ok()
     }
@@ -66,10 +66,10 @@ impl Run {
         self.folder.path().join("store/current").join(name)
     }
 
-    /// The value in `results.json` at a JSON pointer.
+    /// Returns the value at a JSON pointer in `results.json`.
     ///
     /// # Panics
-    /// There are no results, or no such value.
+    /// Panics if the file or the value is missing.
     pub(crate) fn result(&self, pointer: &str) -> Value {
         let text = self.file("results.json").unwrap_or_else(|| panic!("no results:\n{}", self.stdout));
         let results: Value = serde_json::from_str(&text).expect("results.json is JSON");
@@ -80,14 +80,12 @@ impl Run {
         self.result(pointer).as_u64().unwrap_or_else(|| panic!("{pointer} is not a count"))
     }
 
-    /// # Panics
-    /// The verdict or the exit code differs.
+    /// Asserts the verdict and the exit status.
     pub(crate) fn assert_verdict(&self, valid: bool, status: i32) {
         assert_eq!((self.result("/valid"), self.status), (Value::Bool(valid), Some(status)), "{}", self.stdout);
     }
 
-    /// # Panics
-    /// The run was not aborted, or has a verdict.
+    /// Asserts that the run was aborted and wrote no results.
     pub(crate) fn assert_no_verdict(&self) {
         assert_eq!(self.status, Some(255), "{}", self.stdout);
         assert_eq!(self.file("results.json"), None, "{}", self.stdout);

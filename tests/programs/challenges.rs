@@ -1,56 +1,61 @@
-//! A user's own programs in the table of the challenges.
+//! Tests `gloomers challenges` with user-supplied programs.
 
 use std::path::Path;
 use std::process::Command;
 
 use super::program;
 
-/// Runs `gloomers challenges` in a folder; returns its exit status and output.
+/// Runs `gloomers challenges` in `folder`, and returns its exit status and stdout.
 fn challenges(folder: &Path, options: &[&str]) -> (i32, String) {
     let mut gloomers = Command::new(env!("CARGO_BIN_EXE_gloomers"));
-    let output = gloomers.arg("challenges").args(options).current_dir(folder).output().expect("gloomers runs");
-    (output.status.code().expect("it ends by itself"), String::from_utf8_lossy(&output.stdout).into_owned())
+    let output = gloomers.arg("challenges").args(options).current_dir(folder).output().expect("run gloomers");
+    (
+        output.status.code().expect("gloomers is not killed by a signal"),
+        String::from_utf8_lossy(&output.stdout).into_owned(),
+    )
 }
 
+/// Returns the cells of the table row for the challenge `name`.
 fn row<'a>(table: &'a str, name: &str) -> Vec<&'a str> {
     let row = table.lines().find(|line| line.starts_with(&format!("{name} "))).unwrap_or_else(|| panic!("{table}"));
     row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect()
 }
 
 #[test]
-fn programs_of_a_folder_are_run_for_the_challenges_that_they_are_named_after() {
+fn programs_in_a_folder_are_matched_to_challenges_by_name() {
     let Some((folder, source)) = program("node_asyncio.py") else { return };
-    std::fs::create_dir(folder.path().join("bin")).expect("a folder");
-    std::fs::copy(source, folder.path().join("bin/maelstrom-echo-1.py")).expect("copied");
-    std::fs::write(folder.path().join("bin/broadcast-2"), "").expect("written");
+    std::fs::create_dir(folder.path().join("bin")).expect("create the folder");
+    std::fs::copy(source, folder.path().join("bin/maelstrom-echo-1.py")).expect("copy the program");
+    std::fs::write(folder.path().join("bin/broadcast-2"), "").expect("write the file");
     let (status, table) = challenges(folder.path(), &["--bin-dir", "bin"]);
     assert_eq!(status, 0, "{table}");
     assert_eq!(row(&table, "1"), ["1", "met", "every request answered", "52 of 52 ok"]);
     assert_eq!(row(&table, "3a")[1], "-");
     assert!(table.contains("\n1 of 19 met, 18 without a program\n"), "{table}");
     assert!(table.contains("\nNot used of bin: broadcast-2 (2 is unique-ids).\n"), "{table}");
-    assert!(folder.path().join("store/echo/latest/results.edn").exists(), "its files are kept");
+    assert!(folder.path().join("store/echo/latest/results.edn").exists(), "the run's files were not stored");
 }
 
 #[test]
-fn programs_of_a_list_are_run_with_their_arguments_and_one_that_ends_does_not_end_the_others() {
+fn a_manifest_passes_arguments_and_one_crash_does_not_stop_other_challenges() {
     let Some((folder, source)) = program("node_asyncio.py") else { return };
-    std::fs::copy(source, folder.path().join("node.py")).expect("copied");
-    std::fs::write(folder.path().join("mine"), "1 = python3 node.py\nunique-ids = sh -c 'exit 3'\n").expect("written");
+    std::fs::copy(source, folder.path().join("node.py")).expect("copy the program");
+    std::fs::write(folder.path().join("mine"), "1 = python3 node.py\nunique-ids = sh -c 'exit 3'\n")
+        .expect("write the file");
     let (status, table) = challenges(folder.path(), &["--manifest", "mine"]);
     assert_eq!(status, 255, "{table}");
     assert_eq!((row(&table, "1")[1], row(&table, "2")[1]), ("met", "not run"), "{table}");
     assert!(table.contains("(exit status: 3) before it answered init"), "{table}");
-    let (status, told) = challenges(folder.path(), &["--bin-dir", "."]);
-    assert!(status == 254 && told.contains("has no program for any challenge"), "{told}");
+    let (status, expected) = challenges(folder.path(), &["--bin-dir", "."]);
+    assert!(status == 254 && expected.contains("has no program for any challenge"), "{expected}");
 }
 
 #[test]
-#[ignore = "takes long: .ci/thorough"]
+#[ignore = "slow; run by .ci/thorough"]
 fn the_examples_meet_the_challenges_that_depend_on_timing() {
     let Some((folder, example)) = program("../../examples/challenges/ids.py") else { return };
     let manifest = example.with_file_name("challenges.txt");
-    let options = ["--manifest", manifest.to_str().expect("UTF-8"), "--only", "3d,3e,5a,5b"];
+    let options = ["--manifest", manifest.to_str().expect("valid UTF-8"), "--only", "3d,3e,5a,5b"];
     let (status, table) = challenges(folder.path(), &options);
     assert!(status == 0 && table.contains("\n4 of 4 met"), "{table}");
 }

@@ -1,70 +1,71 @@
-//! What the kernel tells programs is the same in virtual time.
+//! Checks that system calls, clocks and random sources behave correctly in virtual time.
 
 use std::path::Path;
 use std::process::Command;
 
 use gossip_gloomers::simulation::{Simulation, Workload};
 
-use super::{ECHO, EXACT_ECHO, SAME, compiled, program, run, trouble, trouble_in};
+use super::{ECHO, EXACT_ECHO, REPLAY_HINT, compile_c, program, run, run_trouble, run_trouble_with};
 use crate::skip::skip;
 
 #[test]
 fn the_test_kit_runs_sed_as_a_node() {
-    if !super::is_permitted() {
+    if !super::can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("create a temporary folder");
     let swap = r#"s/"src":"(.*)","dest":"(.*)","body"/"src":"\2","dest":"\1","body"/"#;
     let reply = r#"s/"type":"(init|echo)"/"type":"\1_ok"/; s/"msg_id"/"in_reply_to"/"#;
     let program = super::script(folder.path(), &format!("exec sed -u -E '{swap}; {reply}'"));
-    let report = Simulation::of_program(program).nodes(2).rate(20.0).seed(7).run(Workload::Echo).expect("it runs");
+    let report =
+        Simulation::of_program(program).nodes(2).rate(20.0).seed(7).run(Workload::Echo).expect("the simulation runs");
     assert!(report.is_valid(), "{report:?}");
 }
 
 #[test]
-fn a_program_is_told_the_same_as_in_real_time() {
+fn system_calls_return_the_same_results_as_in_real_time() {
     let Some((_folder, kernel)) = program("kernel.c") else { return };
     let Some((_other, echo)) = program("node_echo.c") else { return };
-    let real = Command::new(&kernel).output().expect("it runs");
+    let real = Command::new(&kernel).output().expect("run the program");
     let real = String::from_utf8_lossy(&real.stderr).into_owned();
     assert!(real.ends_with("all facts told\n"), "{real}");
     let first = run(&kernel, 1, ECHO, &[&echo]);
     assert_eq!(first.log, real);
-    assert!(first.status == 0 && first.printed.contains(SAME), "{}", first.printed);
+    assert!(first.status == 0 && first.stdout.contains(REPLAY_HINT), "{}", first.stdout);
     // The random bytes come from the seed.
-    let drawn = |seed| run(&kernel, seed, ECHO, &[&echo, Path::new("shows what is random")]).log;
-    let random = drawn(1);
-    assert!(random.len() > real.len() && drawn(1) == random && drawn(2) != random, "{random}");
+    let random_log = |seed| run(&kernel, seed, ECHO, &[&echo, Path::new("shows what is random")]).log;
+    let random = random_log(1);
+    assert!(random.len() > real.len() && random_log(1) == random && random_log(2) != random, "{random}");
 }
 
 #[test]
-fn a_node_that_needs_io_uring_is_told_that_it_is_missing() {
-    let Some(run) = trouble("asks for io_uring", &[]) else { return };
-    let told =
+fn a_crash_after_requesting_io_uring_says_that_it_is_unsupported() {
+    let Some(run) = run_trouble("asks for io_uring", &[]) else { return };
+    let expected =
         "exit status: 1; it had asked for io_uring, which does not exist in virtual time: leave out --virtual-time";
-    assert!(run.status == 255 && run.printed.contains(told), "{}", run.printed);
+    assert!(run.status == 255 && run.stdout.contains(expected), "{}", run.stdout);
 }
 
 #[test]
-fn a_flood_without_an_end_is_ended() {
-    let Some(run) = trouble("floods", &[]) else { return };
-    let told = "nodes wrote more than 100000 messages within one second of the test";
-    assert!(run.status == 255 && run.printed.contains(told), "{}", run.printed);
+fn an_endless_message_flood_aborts_the_test() {
+    let Some(run) = run_trouble("floods", &[]) else { return };
+    let expected = "nodes wrote more than 100000 messages within one second of the test";
+    assert!(run.status == 255 && run.stdout.contains(expected), "{}", run.stdout);
 }
 
 #[test]
-fn loops_over_the_clock_end_after_some_readings() {
-    let Some(run) = trouble_in(EXACT_ECHO, "reads the clock", &[]) else { return };
-    assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
-    // The time that passes depends on how often it was read.
+fn loops_that_poll_the_clock_terminate() {
+    let Some(run) = run_trouble_with(EXACT_ECHO, "reads the clock", &[]) else { return };
+    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    // Virtual time advances with the number of clock reads, so these durations are exact.
     assert_eq!(run.log, "waited 10, 1209 and 1000 us\n");
 }
 
 #[test]
-fn the_random_device_of_cpp_draws_from_the_seed() {
+fn cpp_random_device_is_seeded() {
     let Some((folder, echo)) = program("node_echo.c") else { return };
     for options in [&["-lstdc++"][..], &["-lstdc++", "-static"]] {
-        let Some(node) = compiled(folder.path(), "random_device.cc", options) else { continue };
+        let Some(node) = compile_c(folder.path(), "random_device.cc", options) else { continue };
         let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]).log);
         assert!(first == again && first != other, "{options:?}: {first}{again}{other}");
     }
@@ -72,15 +73,15 @@ fn the_random_device_of_cpp_draws_from_the_seed() {
 
 #[test]
 #[cfg(target_arch = "x86_64")]
-fn random_instructions_draw_from_the_seed_or_are_named() {
+fn rdrand_and_rdseed_are_seeded_or_reported() {
     let Some((folder, echo)) = program("node_echo.c") else { return };
-    let named = "may ask the processor for random numbers (RDRAND, RDSEED)";
-    let Some(node) = compiled(folder.path(), "random_instructions.c", &["-DMORE"]) else { return };
+    let warning = "may ask the processor for random numbers (RDRAND, RDSEED)";
+    let Some(node) = compile_c(folder.path(), "random_instructions.c", &["-DMORE"]) else { return };
     let many = run(&node, 1, ECHO, &[&echo]);
-    assert!(many.printed.contains(named) && !many.printed.contains(SAME), "{}", many.printed);
-    let Some(node) = compiled(folder.path(), "random_instructions.c", &[]) else { return };
+    assert!(many.stdout.contains(warning) && !many.stdout.contains(REPLAY_HINT), "{}", many.stdout);
+    let Some(node) = compile_c(folder.path(), "random_instructions.c", &[]) else { return };
     let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]));
-    if first.printed.contains(named) {
+    if first.stdout.contains(warning) {
         skip("RDRAND from the seed", "hardware breakpoints");
         return;
     }
@@ -91,6 +92,6 @@ fn random_instructions_draw_from_the_seed_or_are_named() {
 #[test]
 #[cfg(target_arch = "x86_64")]
 fn a_runtime_that_measures_its_own_speed_needs_no_real_clock() {
-    let Some(run) = trouble("calibrates", &[]) else { return };
-    assert!(run.status == 0 && run.printed.contains(SAME), "{}", run.printed);
+    let Some(run) = run_trouble("calibrates", &[]) else { return };
+    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
 }

@@ -1,4 +1,5 @@
-//! Operations overlap in virtual time: a race that shows in real time shows with the default options too.
+//! Checks that operations overlap in virtual time, so that a race that occurs in real time also occurs with the default
+//! options.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,16 +7,16 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{ECHO, SAME, SOURCES, is_permitted, program, run};
+use super::{ECHO, REPLAY_HINT, SOURCES, can_trace, program, run};
 use crate::skip::skip;
 
-/// A program of `tests/programs/racy` and a test that it fails. With the argument `fixed` it is correct.
+/// A program in `tests/programs/racy` and a test that exposes its race. The argument `fixed` removes the race.
 #[derive(Debug, Clone, Copy)]
 struct Race {
-    /// A Python file, or `go` for the nodes in Go, and its arguments.
+    /// A Python file, or `go` for the Go binary, followed by its arguments.
     command: &'static str,
     options: &'static str,
-    /// The time limit.
+    /// The time limit of the test.
     seconds: u32,
 }
 
@@ -46,11 +47,11 @@ const fn race(command: &'static str, options: &'static str, seconds: u32) -> Rac
     Race { command, options, seconds }
 }
 
-/// The exit statuses of a test.
+// Exit statuses of `gloomers test`.
 const VALID: i32 = 0;
 const INVALID: i32 = 1;
 
-/// Runs the racy programs. A program whose language is missing is skipped.
+/// Builds and runs the racy programs. A program is skipped if its language is not installed.
 struct Programs {
     folder: TempDir,
     go: Option<PathBuf>,
@@ -58,32 +59,32 @@ struct Programs {
 
 impl Programs {
     fn build() -> Option<Self> {
-        let folder = is_permitted().then(|| tempfile::tempdir().expect("a folder"))?;
+        let folder = can_trace().then(|| tempfile::tempdir().expect("create a temporary folder"))?;
         let go = folder.path().join("racy");
         let mut compiler = Command::new("go");
         compiler.args(["build", "-o"]).arg(&go).args(["node.go", "counter.go", "kafka.go", "registers.go"]);
         let built = compiler.current_dir(Path::new(SOURCES).join("racy")).status();
         match &built {
-            Ok(status) => assert!(status.success(), "go builds the racy nodes"),
+            Ok(status) => assert!(status.success(), "go failed to build the racy nodes"),
             Err(_) => skip("racy nodes in Go", "go"),
         }
         Some(Self { folder, go: built.is_ok().then_some(go) })
     }
 
-    /// The exit status of a test of a race with further options and arguments.
+    /// Tests `race` with additional options and node arguments, and returns the exit status.
     fn status(&self, race: Race, options: &str, arguments: &[&str]) -> Option<i32> {
         let mut words = race.command.split(' ');
-        let path = match words.next().expect("a program") {
+        let path = match words.next().expect("the command is not empty") {
             "go" => self.go.clone()?,
             file => program(&format!("racy/{file}"))?.1,
         };
         let mut test = Command::new(env!("CARGO_BIN_EXE_gloomers"));
         test.args(["test", "--quiet"]).args(race.options.split(' ')).args(options.split(' ')).arg("--bin").arg(path);
         test.arg("--").args(words).args(arguments).current_dir(self.folder.path());
-        test.output().expect("gloomers runs").status.code()
+        test.output().expect("run gloomers").status.code()
     }
 
-    /// The same in virtual time.
+    /// Like [`Self::status`], but in virtual time.
     fn virtual_status(&self, race: Race, seconds: u32, seed: u64, arguments: &[&str]) -> Option<i32> {
         let options = format!("--virtual-time --experiments 0 --time-limit {seconds} --seed {seed}");
         self.status(race, &options, arguments)
@@ -96,7 +97,7 @@ fn a_race_across_each_kind_of_call_fails_and_its_fixed_version_passes() {
     for (command, seconds) in
         [("counter_callbacks.py", 3), ("counter_manager.py", 4), ("go kafka log", 2), ("txn_tcp.py", 2)]
     {
-        let race = *RACES.iter().find(|race| race.command == command).expect("it is listed");
+        let race = *RACES.iter().find(|race| race.command == command).expect("the race is in RACES");
         let status = |arguments| programs.virtual_status(race, seconds, 1, arguments);
         let Some(broken) = status(&[]) else { continue };
         assert_eq!((broken, status(&["fixed"])), (INVALID, Some(VALID)), "{race:?}");
@@ -104,7 +105,7 @@ fn a_race_across_each_kind_of_call_fails_and_its_fixed_version_passes() {
 }
 
 #[test]
-#[ignore = "takes long: .ci/thorough"]
+#[ignore = "slow; run by .ci/thorough"]
 fn each_race_fails_in_nine_of_ten_seeds_and_its_fixed_version_in_none() {
     let Some(programs) = Programs::build() else { return };
     for race in RACES {
@@ -117,10 +118,10 @@ fn each_race_fails_in_nine_of_ten_seeds_and_its_fixed_version_in_none() {
     }
 }
 
-/// How often a race shows in real time depends on the machine, so only the fixed versions must agree one by one.
+/// How often a race occurs in real time depends on the machine, so only half of the races are required to occur.
 #[test]
-#[ignore = "takes long: .ci/thorough"]
-fn most_races_show_in_real_time_and_no_fixed_version_fails_there() {
+#[ignore = "slow; run by .ci/thorough"]
+fn most_races_occur_in_real_time_and_all_fixed_versions_pass() {
     let Some(programs) = Programs::build() else { return };
     let (mut shown, mut hidden) = (0, Vec::new());
     for race in RACES {
@@ -146,7 +147,7 @@ fn syncs_and_local_sockets_take_a_short_time_unless_there_is_no_jitter() {
             microseconds.parse().is_ok_and(|microseconds: u32| expected.contains(&microseconds))
         };
         assert_eq!(run.log.lines().filter(is_expected).count(), 7, "{jitter}: {}", run.log);
-        assert!(run.status == VALID && run.printed.contains(SAME), "{}", run.printed);
+        assert!(run.status == VALID && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
     }
 }
 
@@ -163,13 +164,15 @@ fn final_reads_take_no_time_however_often_they_call_a_service() {
 fn a_cache_that_the_first_run_fills_does_not_change_the_second() {
     let Some((folder, source)) = program("racy/registers_files.py") else { return };
     for file in [source.with_file_name("threaded.py"), source] {
-        fs::copy(&file, folder.path().join(file.file_name().expect("a name"))).expect("copied");
+        fs::copy(&file, folder.path().join(file.file_name().expect("a file name"))).expect("copy the program");
     }
-    // The shell stays, so that the node has two processes from its start.
-    let lines =
-        format!("{} && env -u PYTHONDONTWRITEBYTECODE python3 registers_files.py fixed; true", super::IN_ITS_FOLDER);
+    // The trailing `true` stops the shell from calling `exec`, so the node has two processes from the start.
+    let lines = format!(
+        "{} && env -u PYTHONDONTWRITEBYTECODE python3 registers_files.py fixed; true",
+        super::CD_TO_SCRIPT_FOLDER
+    );
     let options = "-w lin-kv --node-count 1 --concurrency 4 --rate 200 --time-limit 1 --check-determinism";
     let run = run(&super::script(folder.path(), &lines), 1, options, &[]);
     assert!(folder.path().join("__pycache__").exists());
-    assert_eq!(run.status, VALID, "{}", run.printed);
+    assert_eq!(run.status, VALID, "{}", run.stdout);
 }

@@ -1,18 +1,18 @@
-//! Data races in virtual time: those that detectors report, and those that a seed makes happen.
+//! Tests data races in virtual time, both those reported by race detectors and those triggered by a seed.
 
 use std::path::Path;
 use std::process::Command;
 
-use super::{SOURCES, compiled, is_permitted, program, run};
+use super::{SOURCES, can_trace, compile_c, program, run};
 use crate::skip::skip;
 
 #[test]
-fn a_data_race_is_named_with_both_places_and_fails_a_strict_test() {
-    if !is_permitted() {
+fn a_data_race_is_reported_with_both_locations_and_fails_a_strict_test() {
+    if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
-    let thread_sanitizer = compiled(folder.path(), "races.c", &["-g", "-fsanitize=thread"]);
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let thread_sanitizer = compile_c(folder.path(), "races.c", &["-g", "-fsanitize=thread"]);
     let go = folder.path().join("races-go");
     let mut build = Command::new("go");
     build.args(["build", "-race", "-o"]).arg(&go).arg(Path::new(SOURCES).join("races.go"));
@@ -26,19 +26,19 @@ fn a_data_race_is_named_with_both_places_and_fails_a_strict_test() {
         let place = Path::new(SOURCES).join(line);
         let race = format!("data race in n0, n1: read at {0}, write at {0}", place.display());
         let [lenient, strict] = ["", " --strict"].map(|strict| run(&program, 1, &format!("{options}{strict}"), &[]));
-        assert_eq!((lenient.status, strict.status), (0, 1), "{}", strict.printed);
-        assert!(lenient.printed.contains(&format!("{race}; Maelstrom does not count this")), "{}", lenient.printed);
-        assert!(strict.printed.contains(&format!("--strict: {race}\n")), "{}", strict.printed);
+        assert_eq!((lenient.status, strict.status), (0, 1), "{}", strict.stdout);
+        assert!(lenient.stdout.contains(&format!("{race}; Maelstrom does not count this")), "{}", lenient.stdout);
+        assert!(strict.stdout.contains(&format!("--strict: {race}\n")), "{}", strict.stdout);
     }
 }
 
 #[test]
-fn a_lock_that_is_missing_is_missed_where_programs_have_several_processors() {
+fn a_missing_lock_causes_a_failure_only_with_several_cpus() {
     let Some((_folder, node)) = program("unlocked_ids.c") else { return };
     let options = "-w unique-ids --node-count 1 --concurrency 8 --rate 1000 --time-limit 1 --experiments 0 \
                    --processors";
     let run = |seed, processors, arguments: &[&Path]| run(&node, seed, &format!("{options} {processors}"), arguments);
-    let found = (1..=20).find(|seed| run(*seed, 4, &[]).status == 1).expect("one of these seeds gives an id twice");
+    let found = (1..=20).find(|seed| run(*seed, 4, &[]).status == 1).expect("some seed produces a duplicate ID");
     assert_eq!((run(found, 1, &[]).status, run(found, 4, &[Path::new("lock")]).status), (0, 0));
     assert_eq!(run(found, 4, &[]).history, run(found, 4, &[]).history);
 }

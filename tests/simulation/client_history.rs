@@ -1,4 +1,4 @@
-//! Acknowledged writes and successful reads by node, from the history.
+//! Extracts acknowledged writes and successful reads from a history, along with the nodes that served them.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,7 @@ use gossip_gloomers::simulation::{Op, OpKind, Process};
 
 use crate::simulation::fixture::Outcome;
 
+/// Nanoseconds per millisecond.
 pub(crate) const MS: i64 = 1_000_000;
 
 /// A read that succeeded.
@@ -18,12 +19,12 @@ pub(crate) struct Read {
 
 fn node_of(op: &Op, nodes: usize) -> usize {
     match op.process {
-        Process::Client(process) => usize::try_from(process).expect("few processes") % nodes,
-        Process::Nemesis => unreachable!("clients only"),
+        Process::Client(process) => usize::try_from(process).expect("process IDs are small") % nodes,
+        Process::Nemesis => unreachable!("only client operations are passed in"),
     }
 }
 
-/// Each acknowledged value, the node that it was written to, and the time of the acknowledgement.
+/// Returns each acknowledged value with the node it was written to and the time of the acknowledgment.
 pub(crate) fn acknowledged(outcome: &Outcome) -> Vec<(i64, usize, i64)> {
     let ops = outcome.history().ops().iter();
     ops.filter(|op| op.f != "read" && op.is_client() && op.kind == OpKind::Ok)
@@ -32,14 +33,16 @@ pub(crate) fn acknowledged(outcome: &Outcome) -> Vec<(i64, usize, i64)> {
 }
 
 pub(crate) fn reads(outcome: &Outcome) -> Vec<Read> {
-    let pairs = outcome.history().pairs().filter(|(begun, _)| begun.f == "read");
+    let pairs = outcome.history().pairs().filter(|(invocation, _)| invocation.f == "read");
     pairs
-        .filter_map(|(begun, done)| Some((begun, done.filter(|done| done.kind == OpKind::Ok)?)))
-        .map(|(begun, done)| Read {
-            node: node_of(begun, outcome.nodes),
-            invoked: begun.time,
-            seen: done.value.items().into_iter().flatten().filter_map(|value| value.as_int()).collect(),
-            label: format!("{:?} at {} ms", begun.process, begun.time / MS),
+        .filter_map(|(invocation, completion)| {
+            Some((invocation, completion.filter(|completion| completion.kind == OpKind::Ok)?))
+        })
+        .map(|(invocation, completion)| Read {
+            node: node_of(invocation, outcome.nodes),
+            invoked: invocation.time,
+            seen: completion.value.items().into_iter().flatten().filter_map(|value| value.as_int()).collect(),
+            label: format!("{:?} at {} ms", invocation.process, invocation.time / MS),
         })
         .collect()
 }

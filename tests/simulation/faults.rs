@@ -1,4 +1,4 @@
-//! Nothing acknowledged is lost, and faults cost a bounded number of messages.
+//! Checks that faults lose no acknowledged value and cost a bounded number of extra messages.
 
 use gossip_gloomers::simulation::{Fault, Shape};
 
@@ -17,7 +17,7 @@ fn partitions_lose_nothing_with_3_or_5_nodes() {
 }
 
 #[test]
-fn partitions_lose_nothing_with_25_nodes_and_cost_a_message_more() {
+fn partitions_lose_nothing_with_25_nodes_and_cost_about_one_extra_message() {
     for (interval, limit) in [(3, 2.5), (10, 2.0)] {
         let fixture = Fixture::new(25).faults(&[Fault::Partition], interval, 60);
         let cost = mean(seeds(2).map(|seed| fixture.run(seed)).inspect(Outcome::assert_nothing_lost).map(|o| o.per_op));
@@ -28,7 +28,7 @@ fn partitions_lose_nothing_with_25_nodes_and_cost_a_message_more() {
 #[test]
 fn partitions_lose_nothing_in_direct_mode() {
     for nodes in [3, 5, 9] {
-        let fixture = Fixture::new(nodes).stale(0).faults(&[Fault::Partition], 3, 30);
+        let fixture = Fixture::new(nodes).max_staleness(0).faults(&[Fault::Partition], 3, 30);
         for seed in seeds(6) {
             fixture.run(seed).assert_nothing_lost();
         }

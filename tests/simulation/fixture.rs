@@ -1,4 +1,4 @@
-//! The fixture of these tests: a simulation, and its outcome.
+//! A configurable broadcast simulation shared by these tests, and its outcome.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use gossip_gloomers::simulation::{
 
 use crate::simulation::recording_cluster::RecordingCluster;
 
-/// The seeds of a claim: `few` of them, or `SEEDS`.
-pub(crate) fn seeds(few: u64) -> std::ops::Range<u64> {
-    0..std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(few)
+/// Returns the seeds for a test. The environment variable `SEEDS` overrides `default_seeds`, the number of seeds.
+pub(crate) fn seeds(default_seeds: u64) -> std::ops::Range<u64> {
+    0..std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(default_seeds)
 }
 
 /// A simulation to run.
@@ -25,19 +25,20 @@ pub(crate) struct Fixture {
 /// The outcome of a run.
 pub(crate) struct Outcome {
     pub(crate) report: Report,
-    /// Messages between nodes per client operation, and per broadcast.
+    /// Messages between nodes per client operation.
     pub(crate) per_op: f64,
+    /// Messages between nodes per broadcast.
     pub(crate) per_broadcast: f64,
     pub(crate) nodes: usize,
 }
 
 impl Fixture {
-    /// Challenge 3d with any number of nodes: four operations a second for each, 100 ms from node to node.
+    /// Creates challenge 3d for any number of nodes: four operations per second per node, and a latency of 100 ms.
     pub(crate) fn new(nodes: usize) -> Self {
         Self::of(Simulation::of::<Broadcast>(), Workload::Broadcast, nodes)
     }
 
-    /// The same with the g-set workload.
+    /// Like [`Self::new`], but with the g-set workload.
     pub(crate) fn g_set(nodes: usize) -> Self {
         Self::of(Simulation::of::<GSet>(), Workload::GSet, nodes)
     }
@@ -47,7 +48,7 @@ impl Fixture {
         Self { simulation: simulation.latency(Duration::from_millis(100)), workload, nodes }
     }
 
-    /// Changes the simulation.
+    /// Applies `change` to the simulation.
     pub(crate) fn with(self, change: impl FnOnce(Simulation) -> Simulation) -> Self {
         Self { simulation: change(self.simulation), ..self }
     }
@@ -56,11 +57,11 @@ impl Fixture {
         self.with(|simulation| simulation.latency(Duration::from_millis(mean_ms)).latency_shape(shape))
     }
 
-    pub(crate) fn free(self) -> Self {
+    pub(crate) fn free_delivery(self) -> Self {
         self.with(|simulation| simulation.delivery(Delivery::Free))
     }
 
-    pub(crate) fn stale(self, ms: u64) -> Self {
+    pub(crate) fn max_staleness(self, ms: u64) -> Self {
         self.with(|simulation| simulation.arguments(["--max-staleness".to_owned(), format!("{ms}ms")]))
     }
 
@@ -74,17 +75,17 @@ impl Fixture {
         self.outcome(simulation.run(self.workload).unwrap_or_else(|failure| panic!("{simulation:?}: {failure}")))
     }
 
-    /// Runs it for the sake of somebody who watches.
+    /// Runs the simulation with an observer and discards the report.
     pub(crate) fn watch(&self, seed: u64, watch: &mut impl Watch) {
         let simulation = self.simulation.clone().seed(seed);
-        let mut cluster = simulation.cluster().expect("the arguments are good");
-        simulation.run_on(&mut cluster, self.workload, watch).expect("it runs");
+        let mut cluster = simulation.cluster().expect("the arguments are valid");
+        simulation.run_on(&mut cluster, self.workload, watch).expect("the simulation runs");
     }
 
-    /// Runs it, and records which node holds which values.
+    /// Runs the simulation and records which node holds which values.
     pub(crate) fn run_recorded(&self, seed: u64) -> (Outcome, RecordingCluster) {
         let simulation = self.simulation.clone().seed(seed);
-        let mut recording = RecordingCluster::of(simulation.cluster().expect("the arguments are good"));
+        let mut recording = RecordingCluster::of(simulation.cluster().expect("the arguments are valid"));
         let report = simulation.run_on(&mut recording, self.workload, &mut Unwatched);
         (self.outcome(report.unwrap_or_else(|failure| panic!("{simulation:?}: {failure}"))), recording)
     }
@@ -103,12 +104,12 @@ impl Outcome {
         self.report.history()
     }
 
-    /// The calls that reproduce it.
+    /// Returns the builder calls that reproduce this run.
     pub(crate) fn replay(&self) -> &str {
         self.report.replay()
     }
 
-    /// A quantile of the stable latencies, ms.
+    /// Returns a quantile of the stable latencies, in milliseconds.
     pub(crate) fn stable(&self, quantile: f64) -> u128 {
         self.report.stable_latency(quantile).expect("this quantile is reported").as_millis()
     }
@@ -128,7 +129,7 @@ pub(crate) fn float(count: impl TryInto<u32>) -> f64 {
     f64::from(count.try_into().unwrap_or(u32::MAX))
 }
 
-pub(crate) fn mean(figures: impl IntoIterator<Item = f64>) -> f64 {
-    let figures: Vec<f64> = figures.into_iter().collect();
-    figures.iter().sum::<f64>() / float(figures.len())
+pub(crate) fn mean(samples: impl IntoIterator<Item = f64>) -> f64 {
+    let samples: Vec<f64> = samples.into_iter().collect();
+    samples.iter().sum::<f64>() / float(samples.len())
 }

@@ -1,4 +1,4 @@
-//! Which values a kill may lose, and how soon restarted and paused nodes have caught up.
+//! Checks which values a kill may lose, and how quickly restarted and paused nodes catch up.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::simulation::client_history::{Read, acknowledged, reads};
 use crate::simulation::fixture::{Fixture, Outcome, seeds};
 use crate::simulation::recording_cluster::RecordingCluster;
 
-/// A simulated node answers `init` at once, so the history starts at the zero of the cluster.
+/// Converts a history timestamp to cluster time. Both start at zero, because simulated nodes reply to `init` at once.
 fn time(ns: i64) -> Time {
     Time::from_nanos(u64::try_from(ns).expect("times are not negative"))
 }
@@ -26,21 +26,22 @@ fn values(outcome: &Outcome, key: &str) -> BTreeSet<i64> {
         .collect()
 }
 
-/// Asserts that the final reads return exactly the values held by a living process, and that the checker reports
-/// exactly the other known values as lost. Returns their number.
+/// Asserts that the final reads return exactly the values held by some live process, and that the checker reports all
+/// other acknowledged or observed values as lost. Returns the number of lost values.
 fn assert_only_orphaned_values_lost(outcome: &Outcome, recording: &RecordingCluster) -> usize {
     let reads = reads(outcome);
-    let last = (0..outcome.nodes).map(|node| reads.iter().rev().find(|read| read.node == node).expect("all read"));
+    let last = (0..outcome.nodes)
+        .map(|node| reads.iter().rev().find(|read| read.node == node).expect("every node has a final read"));
     let last: Vec<&Read> = last.collect();
     let end = last.iter().map(|read| time(read.invoked)).max().expect("there are nodes");
     let survivors = recording.survivors(end);
     for read in last {
         if let Some(value) = survivors.symmetric_difference(&read.seen).next() {
             panic!(
-                "n{} has it: {}, {}\n{}",
+                "seen by n{}: {}; {}\n{}",
                 read.node,
                 read.seen.contains(value),
-                recording.trail(*value),
+                recording.describe_holders(*value),
                 outcome.replay()
             );
         }
@@ -52,12 +53,12 @@ fn assert_only_orphaned_values_lost(outcome: &Outcome, recording: &RecordingClus
     gone.len()
 }
 
-/// The time from a restart, after which all nodes are running, to the next kill.
+/// The interval from a restart to the next kill, during which all nodes are running.
 struct AfterRestart {
     from: Time,
     to: Time,
     /// The nodes that restarted.
-    returned: BTreeSet<usize>,
+    restarted: BTreeSet<usize>,
     /// The values held by the processes that kept running.
     held: BTreeSet<i64>,
 }
@@ -69,7 +70,7 @@ fn after_restarts(recording: &RecordingCluster) -> Vec<AfterRestart> {
     let after = |from| AfterRestart {
         from,
         to: ends().filter(|end| *end > from).min().expect("all nodes are killed at the end"),
-        returned: recording
+        restarted: recording
             .incarnations
             .iter()
             .filter(|incarnation| incarnation.started == from)
@@ -81,19 +82,19 @@ fn after_restarts(recording: &RecordingCluster) -> Vec<AfterRestart> {
 }
 
 impl AfterRestart {
-    /// The reads within it that start at least `bound` after its start and after `since`.
+    /// Returns the reads in this interval that were invoked at least `bound` after both its start and `since`.
     fn reads<'a>(&self, reads: &'a [Read], since: Time, bound: Duration) -> impl Iterator<Item = &'a Read> + use<'a> {
         let (from, to) = (self.from.max(since) + bound, self.to);
         reads.iter().filter(move |read| from <= time(read.invoked) && time(read.invoked) <= to)
     }
 }
 
-/// The default period of a hub's rounds, for a latency of 0 or 100 ms.
+/// Returns the default interval between a hub's rounds, for a network latency of 0 or 100 ms.
 fn period_ms(latency_ms: u64) -> u64 {
     if latency_ms == 0 { 50 } else { 370 }
 }
 
-/// Clusters of each size, with and without latency, with faults that last longer or shorter.
+/// Returns fixtures that vary the cluster size, the latency and the fault interval, each paired with its latency.
 fn fixtures(fault: Fault) -> impl Iterator<Item = (Fixture, u64)> {
     [(3, 0, 5), (3, 100, 10), (5, 0, 10), (5, 100, 5), (25, 100, 10)].into_iter().map(
         move |(nodes, latency, interval)| {
@@ -103,7 +104,7 @@ fn fixtures(fault: Fault) -> impl Iterator<Item = (Fixture, u64)> {
     )
 }
 
-/// The runs of all fixtures, each with its latency.
+/// Runs all fixtures, and returns the latency, outcome and recording of each run.
 fn runs(fault: Fault) -> impl Iterator<Item = (u64, Outcome, RecordingCluster)> {
     fixtures(fault).flat_map(|(fixture, latency)| {
         seeds(1).map(move |seed| {
@@ -114,28 +115,37 @@ fn runs(fault: Fault) -> impl Iterator<Item = (u64, Outcome, RecordingCluster)> 
 }
 
 #[test]
-fn a_kill_loses_exactly_the_values_that_no_living_node_holds() {
+fn a_kill_loses_exactly_the_values_that_no_live_node_holds() {
     let mut lost = 0;
     for (_, outcome, recording) in runs(Fault::Kill) {
         lost += assert_only_orphaned_values_lost(&outcome, &recording);
     }
-    assert!(lost > 0, "some values are lost");
+    assert!(lost > 0, "no value was lost, so the test is vacuous");
 }
 
-/// By then a restarted node has caught up: it settles after 500 ms, a hub may have to probe one node after another, 700
-/// ms apart, and then there are a round trip and, with a relay in between, a period.
+/// Returns an upper bound on the time that a restarted node needs to catch up.
+///
+/// The node settles after 500 ms. A hub may then have to probe one node after another, 700 ms apart. Finally, the
+/// values need a round trip, plus one period if they pass through a relay.
 fn catch_up_time(latency_ms: u64) -> Duration {
     Duration::from_millis(500 + 2 * 700 + 3 * latency_ms + period_ms(latency_ms))
 }
 
-/// By then a value has reached all nodes, also before the rounds are regular again.
+/// Returns an upper bound on the time for a value to reach all nodes, even while the rounds are still irregular.
 fn propagation_time(latency_ms: u64) -> Duration {
     Duration::from_millis(1000 + 4 * latency_ms + 2 * period_ms(latency_ms))
 }
 
 fn assert_sees(read: &Read, value: i64, outcome: &Outcome, recording: &RecordingCluster) {
     let seen = read.seen.contains(&value);
-    assert!(seen, "n{} by {}: {}\n{}", read.node, read.label, recording.trail(value), outcome.replay());
+    assert!(
+        seen,
+        "value missing from n{} in read {}: {}\n{}",
+        read.node,
+        read.label,
+        recording.describe_holders(value),
+        outcome.replay()
+    );
 }
 
 #[test]
@@ -145,7 +155,7 @@ fn a_restarted_node_soon_holds_everything_that_the_others_hold() {
         let reads = reads(&outcome);
         for after in after_restarts(&recording) {
             let late = after.reads(&reads, after.from, catch_up_time(latency));
-            for read in late.filter(|read| after.returned.contains(&read.node)) {
+            for read in late.filter(|read| after.restarted.contains(&read.node)) {
                 for value in &after.held {
                     assert_sees(read, *value, &outcome, &recording);
                 }
@@ -153,7 +163,7 @@ fn a_restarted_node_soon_holds_everything_that_the_others_hold() {
             }
         }
     }
-    assert!(seen > 0, "some values were missed");
+    assert!(seen > 0, "no read was checked, so the test is vacuous");
 }
 
 #[test]
@@ -164,7 +174,7 @@ fn values_written_to_a_restarted_node_are_soon_read_everywhere() {
         for after in after_restarts(&recording) {
             let within = after.from..after.to;
             for (value, node, known) in acknowledged(&outcome) {
-                if !within.contains(&time(known)) || !after.returned.contains(&node) {
+                if !within.contains(&time(known)) || !after.restarted.contains(&node) {
                     continue;
                 }
                 let settled = time(known).max(after.from + catch_up_time(latency));
@@ -175,7 +185,7 @@ fn values_written_to_a_restarted_node_are_soon_read_everywhere() {
             }
         }
     }
-    assert!(seen > 0, "some values were written");
+    assert!(seen > 0, "no read was checked, so the test is vacuous");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Simulations of user-defined nodes, and rejected configurations.
+//! Tests the `Simulation` API with user-defined nodes and with invalid configurations.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -18,14 +18,14 @@ requests! {
     }
 }
 
-/// Echoes the previous value, or with `--correct` the current one.
+/// A buggy echo node that replies with the previous value, unless it is started with `--correct`.
 #[derive(Debug)]
 struct OffByOne {
     last: Vec<u8>,
     correct: bool,
 }
 
-/// `--correct`
+/// The command-line arguments of [`OffByOne`].
 #[derive(Debug, Clone)]
 struct Arguments {
     correct: bool,
@@ -53,21 +53,21 @@ impl Node for OffByOne {
 
     fn on_request(&mut self, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Self>) {
         let Request::Echo { echo } = request;
-        let mut now = Vec::new();
-        echo.write(&mut now);
-        let value = if self.correct { &now } else { &self.last };
+        let mut current = Vec::new();
+        echo.write(&mut current);
+        let value = if self.correct { &current } else { &self.last };
         out.reply(from, "echo_ok").field_with("echo", |line| line.extend_from_slice(value)).end();
-        self.last = now;
+        self.last = current;
     }
 }
 
-fn second(count: u64) -> Duration {
+fn secs(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
 #[test]
 fn a_user_defined_node_is_checked_and_its_report_reproduces_the_run() {
-    let simulation = Simulation::of::<OffByOne>().nodes(2).time_limit(second(5)).seed(7);
+    let simulation = Simulation::of::<OffByOne>().nodes(2).time_limit(secs(5)).seed(7);
     let report = simulation.run(Workload::Echo).expect("a valid configuration");
     assert_eq!(report.verdict(), Verdict::False);
     assert!(!report.is_valid() && report.history().invocation_count() > 10);
@@ -81,8 +81,8 @@ fn a_user_defined_node_is_checked_and_its_report_reproduces_the_run() {
 
 #[test]
 fn the_same_seed_gives_the_same_history() {
-    let simulation = Simulation::of::<Broadcast>().nodes(3).rate(50.0).time_limit(second(3));
-    let simulation = simulation.latency(second(1) / 20).latency_shape(Shape::Exponential).partition(second(1));
+    let simulation = Simulation::of::<Broadcast>().nodes(3).rate(50.0).time_limit(secs(3));
+    let simulation = simulation.latency(secs(1) / 20).latency_shape(Shape::Exponential).partition(secs(1));
     let run = |seed| simulation.clone().seed(seed).run(Workload::Broadcast).expect("a valid configuration");
     let (first, again, other) = (run(1), run(1), run(2));
     assert!(first.is_valid(), "{first:?}");
@@ -92,8 +92,8 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 #[test]
-fn a_machine_with_jitter_is_late_in_the_same_way_for_the_same_seed() {
-    let simulation = Simulation::of::<Broadcast>().nodes(3).time_limit(second(20)).seed(1);
+fn jitter_is_deterministic_for_a_given_seed() {
+    let simulation = Simulation::of::<Broadcast>().nodes(3).time_limit(secs(20)).seed(1);
     let run = |jitter| simulation.clone().jitter(jitter).run(Workload::Broadcast).expect("a valid configuration");
     let (quiet, again, busy) = (run(Jitter::Quiet), run(Jitter::Quiet), run(Jitter::Busy));
     assert!(format!("{quiet:?}").contains(".jitter(Jitter::Quiet).seed(1)"), "{quiet:?}");
@@ -108,7 +108,7 @@ fn a_machine_with_jitter_is_late_in_the_same_way_for_the_same_seed() {
 #[test]
 fn invalid_configurations_are_rejected_with_a_reason() {
     let base = Simulation::of::<OffByOne>();
-    for (simulation, why) in [
+    for (simulation, expected) in [
         (base.clone().nodes(0), "nodes: it must be a positive integer"),
         (base.clone().concurrency(0), "concurrency: "),
         (base.clone().rate(f64::NAN), "rate: it must be a number not below 0"),
@@ -126,15 +126,15 @@ fn invalid_configurations_are_rejected_with_a_reason() {
         (base.clone().arguments(["--rude"]), "unknown argument --rude"),
     ] {
         let failure = simulation.run(Workload::Echo).expect_err("an invalid configuration");
-        assert!(failure.to_string().contains(why), "{simulation:?}: {failure}");
+        assert!(failure.to_string().contains(expected), "{simulation:?}: {failure}");
     }
-    let failure = base.nodes(2).concurrency(3).run(Workload::LinKv).expect_err("3 is no multiple of 4");
+    let failure = base.nodes(2).concurrency(3).run(Workload::LinKv).expect_err("3 is not a multiple of 4");
     assert!(matches!(failure, TestError::InvalidConfig(_)), "{failure}");
 }
 
 requests! {
     #[derive(Debug)]
-    enum Steps<'a> {
+    enum TxnRequest<'a> {
         "txn" => Txn { txn: Json<'a> },
     }
 }
@@ -144,7 +144,7 @@ requests! {
 struct Unreplicated(BTreeMap<Vec<u8>, Vec<u8>>);
 
 impl Node for Unreplicated {
-    type Request<'a> = Steps<'a>;
+    type Request<'a> = TxnRequest<'a>;
     type Timer = Infallible;
     type Call = Infallible;
     type Options = ();
@@ -153,8 +153,8 @@ impl Node for Unreplicated {
         Self::default()
     }
 
-    fn on_request(&mut self, from: ReplyTo, request: Steps<'_>, out: &mut Outbox<Self>) {
-        let Steps::Txn { txn } = request;
+    fn on_request(&mut self, from: ReplyTo, request: TxnRequest<'_>, out: &mut Outbox<Self>) {
+        let TxnRequest::Txn { txn } = request;
         let mut done = Vec::new();
         for step in txn.items().into_iter().flatten() {
             let [mut verb, mut key, mut value] = [const { Vec::new() }; 3];
@@ -175,16 +175,16 @@ impl Node for Unreplicated {
 
 #[test]
 fn divergent_replicas_are_detected_by_the_extended_checks() {
-    let simulation = Simulation::of::<Unreplicated>().nodes(2).rate(100.0).time_limit(second(5));
+    let simulation = Simulation::of::<Unreplicated>().nodes(2).rate(100.0).time_limit(secs(5));
     let report = simulation
         .consistency_models(["read-uncommitted"])
         .run(Workload::TxnRwRegister)
         .expect("a valid configuration");
     assert_eq!(report.verdict(), Verdict::True, "{report:?}");
     assert!(!report.is_valid());
-    let extended = report.results().get("gloomers").expect("a part");
+    let extended = report.results().get("gloomers").expect("the results have a gloomers section");
     assert_eq!(extended.get("converged"), Some(&Value::Bool(false)));
-    let difference = extended.get("difference").expect("it is reported").to_string();
+    let difference = extended.get("difference").expect("a difference is reported").to_string();
     assert!(difference.contains("\"n0\" [") && difference.contains("\"n1\" ["), "{difference}");
 }
 
@@ -192,10 +192,10 @@ fn divergent_replicas_are_detected_by_the_extended_checks() {
 fn a_node_that_rejects_the_convergence_probe_is_reported() {
     let report = Simulation::of::<Unreplicated>()
         .nodes(2)
-        .time_limit(second(1))
+        .time_limit(secs(1))
         .run(Workload::GSet)
         .expect("a valid configuration");
-    let extended = report.results().get("gloomers").expect("a part");
-    let difference = extended.get("difference").expect("it is reported").to_string();
+    let extended = report.results().get("gloomers").expect("the results have a gloomers section");
+    let difference = extended.get("difference").expect("a difference is reported").to_string();
     assert!(difference.starts_with("{:key nil, :node \"n0\", :error [:not-supported "), "{difference}");
 }

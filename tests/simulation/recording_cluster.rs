@@ -1,8 +1,8 @@
-//! A cluster that records which node holds which value, by the lines delivered to running nodes.
+//! A cluster wrapper that records which node holds which value by inspecting the messages delivered to it.
 //!
-//! A node holds exactly the values that it received from clients and in gossip, so the recording shows which values
-//! still exist, independently of what nodes report. A line in transit, or in the pipe of a paused node, counts once the
-//! node handles it.
+//! A node holds exactly the values that it received from clients or through gossip, so the recording shows which values
+//! still exist without relying on what the nodes report. A message that is in transit, or in the pipe of a paused node,
+//! counts only once the node handles it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,20 +12,20 @@ use serde::Deserialize;
 use gossip_gloomers::simulation::{Cluster, Halt, OutputTail, SimulatedCluster, Status};
 use gossip_gloomers::time::Time;
 
-/// One process of a node.
+/// One process of a node, from its start until it is killed.
 #[derive(Debug)]
 pub(crate) struct Incarnation {
     pub(crate) node: usize,
     pub(crate) started: Time,
-    /// When it was killed.
+    /// The time at which the process was killed.
     pub(crate) ended: Option<Time>,
-    /// The values that it held, and since when.
+    /// Maps each value that the process holds to the time it first received it.
     pub(crate) holds: BTreeMap<i64, Time>,
-    /// While it is paused: since when, and the values received.
+    /// While the process is paused, the start of the pause and the values delivered since then.
     paused: Option<(Time, Vec<i64>)>,
 }
 
-/// The time for which a process was paused.
+/// An interval during which a process was paused.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pause {
     pub(crate) from: Time,
@@ -36,12 +36,12 @@ pub(crate) struct Pause {
 #[derive(Debug)]
 pub(crate) struct RecordingCluster {
     cluster: SimulatedCluster,
-    /// In order of start.
+    /// All processes, ordered by start time.
     pub(crate) incarnations: Vec<Incarnation>,
     pub(crate) pauses: Vec<Pause>,
 }
 
-/// The relevant part of a line.
+/// The part of a message that can contain values.
 #[derive(Deserialize)]
 struct Line {
     body: Body,
@@ -49,11 +49,12 @@ struct Line {
 
 #[derive(Deserialize)]
 struct Body {
-    /// `broadcast`
+    /// The value of a `broadcast` request.
     message: Option<i64>,
-    /// `add`
+    /// The value of an `add` request.
     element: Option<i64>,
-    /// `gossip`: a node, its incarnation and a first number, then values or forwarded orphans.
+    /// The batches of a `gossip` message. Each has the origin node, its incarnation and the first sequence number,
+    /// followed by values or forwarded orphans.
     ops: Option<Vec<Vec<Operation>>>,
 }
 
@@ -80,7 +81,7 @@ fn values(line: &[u8]) -> Vec<i64> {
 }
 
 impl Incarnation {
-    pub(crate) fn is_there(&self, at: Time) -> bool {
+    pub(crate) fn is_alive(&self, at: Time) -> bool {
         self.started <= at && self.ended.is_none_or(|ended| at <= ended)
     }
 
@@ -96,18 +97,18 @@ impl RecordingCluster {
         Self { cluster, incarnations: Vec::new(), pauses: Vec::new() }
     }
 
-    /// The values held by a living process.
+    /// Returns the values held by any process that is alive at time `at`.
     pub(crate) fn survivors(&self, at: Time) -> BTreeSet<i64> {
-        let living = self.incarnations.iter().filter(|incarnation| incarnation.is_there(at));
-        living
+        let alive = self.incarnations.iter().filter(|incarnation| incarnation.is_alive(at));
+        alive
             .flat_map(|incarnation| {
                 incarnation.holds.iter().filter(|(_, since)| **since <= at).map(|(value, _)| *value)
             })
             .collect()
     }
 
-    /// A description of which processes held a value, and when.
-    pub(crate) fn trail(&self, value: i64) -> String {
+    /// Describes which processes held `value` and when, for assertion messages.
+    pub(crate) fn describe_holders(&self, value: i64) -> String {
         let holders = self
             .incarnations
             .iter()
@@ -118,10 +119,10 @@ impl RecordingCluster {
                 .map_or("the end".to_owned(), |ended| format!("{} ms", ended.since(Time::ZERO).as_millis()));
             format!("n{} from {} ms to {end}", incarnation.node, since.since(Time::ZERO).as_millis())
         });
-        format!("value {value} was at {}", spans.collect::<Vec<_>>().join(", "))
+        format!("value {value} was held by {}", spans.collect::<Vec<_>>().join(", "))
     }
 
-    fn living(&mut self, node: usize) -> Option<&mut Incarnation> {
+    fn live_incarnation(&mut self, node: usize) -> Option<&mut Incarnation> {
         self.incarnations
             .iter_mut()
             .rev()
@@ -147,7 +148,7 @@ impl Cluster for RecordingCluster {
 
     fn deliver(&mut self, node: usize, line: &[u8]) {
         let now = self.now();
-        if let Some(incarnation) = self.living(node) {
+        if let Some(incarnation) = self.live_incarnation(node) {
             let values = values(line);
             match &mut incarnation.paused {
                 Some((_, waiting)) => waiting.extend(values),
@@ -163,7 +164,7 @@ impl Cluster for RecordingCluster {
 
     fn kill(&mut self, node: usize) {
         let now = self.now();
-        if let Some(incarnation) = self.living(node) {
+        if let Some(incarnation) = self.live_incarnation(node) {
             incarnation.ended = Some(now);
         }
         self.cluster.kill(node);
@@ -171,7 +172,7 @@ impl Cluster for RecordingCluster {
 
     fn pause(&mut self, node: usize) {
         let now = self.now();
-        if let Some(incarnation) = self.living(node) {
+        if let Some(incarnation) = self.live_incarnation(node) {
             incarnation.paused.get_or_insert_with(|| (now, Vec::new()));
         }
         self.cluster.pause(node);
@@ -179,7 +180,7 @@ impl Cluster for RecordingCluster {
 
     fn resume(&mut self, node: usize) {
         let to = self.now();
-        if let Some(incarnation) = self.living(node)
+        if let Some(incarnation) = self.live_incarnation(node)
             && let Some((from, waiting)) = incarnation.paused.take()
         {
             incarnation.insert(&waiting, to);
