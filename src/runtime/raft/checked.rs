@@ -1,29 +1,30 @@
-//! Nodes on Raft in virtual time, whose safety properties are checked after every step.
+//! Runs Raft nodes in virtual time, and checks the safety properties after every step.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use super::Replica;
 use super::invariants::Invariants;
+use super::replicated::Replica;
 use crate::engine::{Engine, StateMachine};
 use crate::node::Node;
 use crate::storage::Batch;
 use crate::time::Time;
 
-/// What all nodes of a cluster have shown.
+/// The invariant checker shared by all nodes of a cluster.
 pub type Shown = Rc<RefCell<Invariants>>;
 
-/// A node that is checked.
+/// An engine whose node is checked after every step.
 pub(crate) struct Checked<N: Node> {
     engine: Engine<N>,
-    shown: Shown,
-    /// Whether it ends because its last step could not be stored: nobody hears of that step, so it may be wrong.
+    invariants: Shown,
+    /// Whether the node is exiting because it could not persist its last step. No other node sees the effects of that
+    /// step, so it is not checked.
     has_failed: bool,
 }
 
 impl<N: Node> Checked<N> {
-    pub(crate) const fn new(engine: Engine<N>, shown: Shown) -> Self {
-        Self { engine, shown, has_failed: false }
+    pub(crate) const fn new(engine: Engine<N>, invariants: Shown) -> Self {
+        Self { engine, invariants, has_failed: false }
     }
 }
 
@@ -40,11 +41,12 @@ impl<N: Node + Replica> StateMachine for Checked<N> {
         self.engine.next_deadline()
     }
 
-    /// The output is taken once everything is stored; a step in which the node is killed never gets here.
+    /// The host collects output only after persisting the step, so a step interrupted by a kill is not checked.
     fn output(&mut self) -> &mut Vec<u8> {
-        if let Some(node) = self.engine.node().filter(|_| !self.has_failed) {
-            let safe = self.shown.borrow_mut().check(node.raft());
-            assert!(safe.is_ok(), "{safe:?}");
+        if let Some(node) = self.engine.node().filter(|_| !self.has_failed)
+            && let Err(violation) = self.invariants.borrow_mut().check(node.raft())
+        {
+            panic!("Raft safety violation: {violation}");
         }
         self.engine.output()
     }

@@ -1,217 +1,160 @@
-//! What a leader does: it orders the commands of all clients, and sees to it that a majority holds them.
+//! The leader: orders the commands of all clients and replicates them to a majority.
+//!
+//! The leader sends new entries in numbered *rounds*. A round commits entries in one of two ways.
+//!
+//! **Relayed commit** is the normal path for clients that wait at a follower. The leader sends one append along a chain
+//! of `quorum - 2` relays, and the last relay forwards it to every waiting follower. `Append::holders` starts at 1 for
+//! the leader, and each node increments it after storing the entries. A waiting follower therefore sees `quorum`
+//! holders. If the last entry is from the current term, this is Raft's usual commit condition, evaluated at the
+//! follower instead of the leader. The follower commits and replies at once, and the leader learns the new commit index
+//! from a later report.
+//!
+//! **Direct commit** is textbook Raft: followers send append responses (`Report`), and the leader commits the quorum's
+//! match index. The leader uses it for its own clients, by asking `quorum - 1` followers. It also falls back to it, by
+//! asking all followers, after an election or a retry, or when the nodes needed for a chain are not available. It then
+//! notifies the waiting followers with an append that already counts `quorum` holders.
+//!
+//! Reads use the same rounds. A node that accepts an append confirms that the leader's term was still current after the
+//! read reached the leader. Once a majority has done so, the read can be served from the committed state.
 
 use std::cmp::Reverse;
 
 use smallvec::SmallVec;
 
-use super::log::{Command, Entry, Position, Source};
+use super::limits::{CATCH_UP, ELECTION_TIMEOUT, HEARTBEAT, MAX_PAYLOAD};
+use super::log::{Command, Entry, Position, Session, Source};
 use super::message::{Append, Body, Hop, Progress, Report, Route};
-use super::{CATCH_UP, ELECTION_TIMEOUT, HEARTBEAT, MAX_PAYLOAD, Raft, Role, Session, Timer};
+use super::progress::{Follower, Leader, Pending, ReadIndex};
+use super::replica::{Raft, node_id};
+use super::role::Role;
+use super::timers::Timer;
 use crate::time::{Duration, Time};
 
-/// How many of the latest entries are sent again with newer ones while it is not known whether they have arrived, in
-/// case they were lost or overtaken.
-const OVERLAP: u64 = 64;
+/// An unacknowledged snapshot chunk is resent after this long.
+const CHUNK_TIMEOUT: Duration = HEARTBEAT;
 
-/// A piece of a snapshot that was not acknowledged after this time is sent again.
-const PIECE_TIMEOUT: Duration = HEARTBEAT;
-
-/// Maximum size of a piece of a snapshot, in bytes. In tests, whose snapshots are small, each has three.
-const fn piece_of(snapshot: &str) -> usize {
+/// Returns the maximum size of a snapshot chunk in bytes. Tests have small snapshots, and split each into three chunks.
+const fn chunk_size(snapshot: &str) -> usize {
     if cfg!(any(test, feature = "small-snapshots")) { snapshot.len() / 3 + 1 } else { MAX_PAYLOAD }
 }
 
-/// A leader's knowledge of the others.
-#[derive(Debug, Clone, Hash)]
-pub(super) struct Leader {
-    /// The number of the latest round of messages.
-    round: u64,
-    pub(super) followers: Vec<Follower>,
-    /// The latest commands of each node in the log.
-    pub(super) sessions: Vec<Session>,
-}
-
-/// Reads up to a number, which may be answered once a majority takes part in a round and the index is committed.
-#[derive(Debug, Clone, Copy, Hash)]
-struct Reading {
-    read: u64,
-    round: u64,
-    index: u64,
-}
-
-/// A leader's knowledge of one node; of itself, it uses only `read`, `pending` and `reading`.
-#[derive(Debug, Clone, Copy, Hash, Default)]
-pub(super) struct Follower {
-    /// Its log is the leader's up to here.
-    pub(super) matched: u64,
-    /// What was sent to it, which may be lost.
-    sent: u64,
-    /// The latest round that it has taken part in.
-    round: u64,
-    /// When it was last heard, and last spoken to.
-    heard: Time,
-    spoken_to: Time,
-    /// The bytes of the snapshot that it has.
-    received: u64,
-    /// The piece of the snapshot that was sent last: its offset, and when.
-    piece: Option<(u64, Time)>,
-    /// Whether more was to be sent than fits in a message.
-    has_more: bool,
-    /// The number of its latest read.
-    read: u64,
-    pending: Pending,
-    /// Reads that are being confirmed. There may be a new round before that, and then another, so they do not wait for
-    /// the latest.
-    reading: Option<Reading>,
-}
-
-/// What a message brings a follower, if everything fits.
+/// The contents of an append, provided that all entries fit in one message.
 #[derive(Debug, Clone, Copy)]
 struct Extent {
-    /// The last entry.
+    /// The index of the last entry.
     until: u64,
-    /// How many nodes hold it.
+    /// The number of nodes known to have stored the log up to `until`.
     holders: usize,
-    /// The latest of its reads that may be answered then.
+    /// The receiver's latest read that this append confirms.
     read: u64,
 }
 
-/// What a node's clients wait for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-enum Pending {
-    #[default]
-    Nothing,
-    /// The next round.
-    New,
-    /// The next round, which must ask all nodes, since an earlier one has failed.
-    Again,
-    /// A majority that takes part in this round and holds everything up to this index.
-    Majority { round: u64, index: u64 },
-}
-
-/// Some nodes.
+/// A list of member indices.
 type Nodes = SmallVec<[usize; 8]>;
 
-/// How the newest entries get to the clients that wait.
+/// Describes how a round reaches the nodes whose clients are waiting.
 #[derive(Debug)]
 struct Plan {
-    /// The nodes that are certainly there: first those that do not wait themselves, the latest heard before the others.
-    there: Nodes,
-    /// The other nodes whose clients wait, and whether the leader's own do.
+    /// Live followers that can be brought up to date with one message, in order of preference as relays: followers
+    /// without waiting clients come first, and within each group the most recently heard.
+    available: Nodes,
+    /// The followers whose clients are waiting.
     waiting: Nodes,
-    is_own: bool,
-    /// Whether to ask all nodes, and then to answer those that wait.
+    /// Whether the leader's own clients are waiting.
+    has_own_clients: bool,
+    /// Whether to fall back to a direct commit that asks all followers.
     asks_all: bool,
 }
 
-impl Leader {
-    pub(super) fn forget(&mut self, node: usize) {
-        let Follower { heard, spoken_to, .. } = self.followers[node];
-        self.followers[node] = Follower { heard, spoken_to, ..Follower::default() };
-    }
-}
-
-impl Follower {
-    /// Whether it has been heard lately.
-    fn is_living(&self, now: Time) -> bool {
-        now < self.heard + 2 * HEARTBEAT
-    }
-
-    /// The first entry to send.
-    fn first(&self, base: u64) -> u64 {
-        (self.matched + 1).max((self.sent + 1).saturating_sub(OVERLAP)).max(base + 1)
-    }
-}
-
 impl Raft {
-    /// Becomes the leader of its term.
-    pub(super) fn lead(&mut self, now: Time) {
+    /// Becomes the leader of the current term.
+    pub(super) fn become_leader(&mut self, now: Time) {
         let last = self.log.last().index;
-        log::info!("leads term {}, from entry {last} on", self.term);
-        let follower = Follower { sent: last, heard: now, ..Follower::default() };
+        log::info!("became the leader of term {} with last index {last}", self.term);
+        let follower = Follower { sent_index: last, last_heard: now, ..Follower::default() };
         let mut sessions = self.sessions.clone();
-        for Entry { source, .. } in (self.applied + 1..=last).filter_map(|index| self.log.get(index)) {
+        for Entry { source, .. } in (self.applied_index + 1..=last).filter_map(|index| self.log.get(index)) {
             if let Some(session) = sessions.get_mut(source.node as usize)
                 && session.precedes(source)
             {
                 *session = Session { process: source.process, number: source.number };
             }
         }
-        if self.is_learning() {
+        if self.is_recovering() {
             self.first_term = self.term;
         }
-        self.role = Role::Leader(Leader { round: 0, followers: vec![follower; self.nodes.len()], sessions });
-        self.nodes[self.me].is_learning = false;
+        self.role = Role::Leader(Leader { round: 0, followers: vec![follower; self.members.len()], sessions });
+        self.members[self.me].is_recovering = false;
         self.leader = Some(self.me);
-        // Entries of earlier terms are committed only with one of this term (§5.4.2 of the paper).
-        let source = Source { node: u32::try_from(self.me).unwrap_or_default(), ..Source::default() };
+        // Append a no-op: entries of earlier terms commit only together with an entry of this term (paper, §5.4.2).
+        let source = Source { node: self.id, ..Source::default() };
         self.log.push(Entry { term: self.term, source, command: Command::Text(b"null") });
         self.timers.set(Timer::Election, now + 2 * ELECTION_TIMEOUT);
         self.timers.set(Timer::Heartbeat, now + HEARTBEAT);
-        self.on_leader(now);
-        self.replicate_again(now);
+        self.on_new_leader(now);
+        self.replicate_to_all(now);
     }
 
-    /// Steps down if no majority has been heard for long.
+    /// Steps down if no majority has reported within two election timeouts.
     pub(super) fn check_quorum(&mut self, now: Time) {
-        let Role::Leader(leader) = &self.role else { return };
-        // Those without state cannot confirm anything.
-        let is_heard =
-            |node: &usize| !self.nodes[*node].is_learning && now < leader.followers[*node].heard + 2 * ELECTION_TIMEOUT;
+        let leader = self.role.leader();
+        // Recovering nodes do not count toward a quorum.
+        let is_heard = |node: &usize| {
+            !self.members[*node].is_recovering && now < leader.followers[*node].last_heard + 2 * ELECTION_TIMEOUT
+        };
         if self.others().filter(is_heard).count() + 1 < self.quorum() {
-            // Those that hear it although it does not hear them must look for another leader.
-            self.enter(self.term + 1, now);
+            // Followers that still receive this leader's messages would never campaign, so announce a new term.
+            self.enter_term(self.term + 1, now);
             for node in self.others() {
-                // It is no answer: this node may not know the epoch of one that has restarted.
-                self.say_hello(node, false);
+                // Sent as a request rather than a reply, because this node may not know the epoch of a restarted peer.
+                self.send_hello(node, false);
             }
         } else {
             self.timers.set(Timer::Election, now + ELECTION_TIMEOUT / 2);
         }
     }
 
-    /// The nodes that have been heard lately, and what is known of them.
-    fn living(&self, now: Time) -> impl Iterator<Item = &Follower> {
+    /// Returns the followers that have reported recently. Returns none unless this replica is the leader.
+    fn live_followers(&self, now: Time) -> impl Iterator<Item = &Follower> {
         let followers = if let Role::Leader(leader) = &self.role { &*leader.followers } else { &[] };
         let others = followers.iter().enumerate().filter(|(node, _)| *node != self.me);
-        others.map(|(_, follower)| follower).filter(move |follower| follower.is_living(now))
+        others.map(|(_, follower)| follower).filter(move |follower| follower.is_live(now))
     }
 
-    /// As the leader, the index after which a node that is there may need entries.
+    /// Returns the lowest match index among the live followers, which may still need the entries after it.
     pub(super) fn needed_after(&self, now: Time) -> Option<u64> {
-        self.living(now).map(|follower| follower.matched).min()
+        self.live_followers(now).map(|follower| follower.match_index).min()
     }
 
-    /// Whether a node that is there receives the snapshot.
+    /// Returns whether a live follower is receiving the snapshot.
     pub(super) fn sends_snapshot(&self, now: Time) -> bool {
-        self.living(now).any(|follower| follower.piece.is_some())
+        self.live_followers(now).any(|follower| follower.chunk.is_some())
     }
 
-    /// Shows idle followers that it is there, and asks them and those that have been silent for a report.
+    /// Sends a heartbeat to each follower that has recently not reported or not been sent anything. The heartbeat
+    /// requests a report.
     pub(super) fn heartbeat(&mut self, now: Time) {
         self.timers.set(Timer::Heartbeat, now + HEARTBEAT);
         for node in self.others() {
-            let Role::Leader(leader) = &self.role else { return };
-            let Follower { heard, spoken_to, .. } = leader.followers[node];
-            let is_silent = now >= heard + HEARTBEAT / 2;
-            if is_silent || now >= spoken_to + HEARTBEAT / 2 {
+            let Follower { last_heard, last_sent, .. } = self.role.leader().followers[node];
+            let is_silent = now >= last_heard + HEARTBEAT / 2;
+            if is_silent || now >= last_sent + HEARTBEAT / 2 {
                 self.append_to(node, true, Route::default(), now);
             }
         }
     }
 
-    /// Brings up the followers that lack something.
+    /// Sends each follower the entries that it has not been sent yet.
     pub(super) fn catch_up(&mut self, now: Time) {
         let last = self.log.last().index;
         for node in self.others() {
-            let Role::Leader(leader) = &self.role else { return };
-            if leader.followers[node].sent < last {
+            if self.role.leader().followers[node].sent_index < last {
                 self.append_to(node, false, Route::default(), now);
             }
         }
     }
 
-    /// Handles a follower's report, and the commands of its clients.
+    /// Handles a follower's report: its append response, and the commands and reads of its clients.
     pub(super) fn on_report<'a>(
         &mut self,
         from: usize,
@@ -220,23 +163,25 @@ impl Raft {
         now: Time,
     ) {
         let last = self.log.last().index;
+        // A report can arrive at a node that is not the leader, for example after the leader has restarted.
         let Role::Leader(leader) = &mut self.role else { return };
+        // Rounds and indices in the report are clamped, so that a faulty peer cannot break the leader's invariants.
         let follower = &mut leader.followers[from];
-        follower.heard = now;
+        follower.last_heard = now;
         follower.round = follower.round.max(report.round.min(leader.round));
         let is_behind = match report.progress {
             Progress::Matches(index) => {
                 let index = index.min(last);
-                if index > follower.matched {
-                    // Other reports come while it receives a snapshot, which goes on.
-                    (follower.received, follower.piece) = (0, None);
+                if index > follower.match_index {
+                    // Only progress ends a snapshot transfer, because the follower also sends other reports during one.
+                    (follower.received, follower.chunk) = (0, None);
                 }
-                follower.matched = follower.matched.max(index);
-                follower.sent = follower.sent.max(follower.matched);
+                follower.match_index = follower.match_index.max(index);
+                follower.sent_index = follower.sent_index.max(follower.match_index);
                 follower.has_more
             }
-            Progress::Lacks(index) if index > follower.matched => {
-                follower.sent = (index - 1).min(last);
+            Progress::Lacks(index) if index > follower.match_index => {
+                follower.sent_index = (index - 1).min(last);
                 true
             }
             Progress::Lacks(_) => false,
@@ -248,14 +193,16 @@ impl Raft {
         if is_behind {
             self.timers.by(Timer::CatchUp, now);
         }
-        // What the follower knows to be committed is, since it is in the same term.
-        self.commit = self.commit.max(report.commit.min(last));
-        self.accept(from, commands, report.read, report.again, now);
-        self.advance(now);
+        // Adopt the follower's commit index, which is ahead after a relayed commit. This is safe because the follower
+        // is in the same term, so the entries that it has committed are also in this log.
+        self.commit_index = self.commit_index.max(report.commit.min(last));
+        self.accept_forwarded(from, commands, report.read, report.again, now);
+        self.advance_commit(now);
     }
 
-    /// Appends the commands of a node's clients to the log, each once and in order.
-    fn accept<'a>(
+    /// Appends the commands forwarded by a follower, skipping duplicates and commands that follow a gap, and schedules
+    /// a round.
+    fn accept_forwarded<'a>(
         &mut self,
         from: usize,
         commands: impl Iterator<Item = Entry<'a>>,
@@ -263,7 +210,7 @@ impl Raft {
         again: bool,
         now: Time,
     ) {
-        let Role::Leader(leader) = &mut self.role else { return };
+        let leader = self.role.leader_mut();
         let mut is_new = false;
         for Entry { source, command, .. } in commands {
             let session = &mut leader.sessions[from];
@@ -288,14 +235,14 @@ impl Raft {
         }
     }
 
-    /// Appends the commands of this node's clients.
+    /// Appends the commands of the leader's own clients.
     fn accept_own(&mut self, again: bool, now: Time) {
-        if !again && !self.requests.has_news() {
+        if !again && !self.requests.has_unsent() {
             return;
         }
-        let ((first, end), read) = self.requests.send_here(now);
-        let (node, process) = (u32::try_from(self.me).unwrap_or_default(), self.requests.process);
-        let Role::Leader(leader) = &mut self.role else { return };
+        let ((first, end), read) = self.requests.send_to_self(now);
+        let (node, process) = (self.id, self.requests.process);
+        let leader = self.role.leader_mut();
         let session = &mut leader.sessions[self.me];
         for number in first..end {
             let source = Source { node, process, number };
@@ -312,27 +259,28 @@ impl Raft {
         }
     }
 
-    /// As [`Self::replicate`], but asks all nodes.
-    pub(super) fn replicate_again(&mut self, now: Time) {
+    /// Like [`Self::replicate`], but uses a direct commit that asks all followers.
+    pub(super) fn replicate_to_all(&mut self, now: Time) {
         self.accept_own(true, now);
         self.replicate(now);
     }
 
-    /// Begins a round: sends the newest entries to as many nodes as it takes to answer the clients that wait.
+    /// Starts a round: sends the new entries to just enough nodes to complete the waiting requests.
     pub(super) fn replicate(&mut self, now: Time) {
         self.accept_own(false, now);
         let last = self.log.last().index;
-        let Some(plan) = self.plan(now) else { return };
-        let Role::Leader(leader) = &mut self.role else { return };
+        let plan = self.plan(now);
+        let leader = self.role.leader_mut();
         leader.round += 1;
         let (round, pending) = (leader.round, Pending::Majority { round: leader.round, index: last });
         for (node, follower) in leader.followers.iter_mut().enumerate() {
             if matches!(follower.pending, Pending::New | Pending::Again) {
-                // What is sent to a node whose clients wait answers them, unless it fails.
+                // A relayed commit completes the follower's requests without further work by the leader. If a message
+                // is lost, the follower retries. Only a direct commit has to be tracked here.
                 follower.pending = Pending::Nothing;
                 if plan.asks_all || node == self.me {
                     follower.pending = pending;
-                    follower.reading.get_or_insert(Reading { read: follower.read, round, index: last });
+                    follower.read_index.get_or_insert(ReadIndex { read: follower.read, round, index: last });
                 }
             }
         }
@@ -341,43 +289,48 @@ impl Raft {
                 self.append_to(node, true, Route::default(), now);
             }
         } else {
-            self.carry_out(&plan, now);
+            self.send_round(&plan, now);
         }
-        self.advance(now);
-        let Role::Leader(leader) = &self.role else { return };
-        if self.others().any(|node| leader.followers[node].sent < last) {
+        self.advance_commit(now);
+        let leader = self.role.leader();
+        if self.others().any(|node| leader.followers[node].sent_index < last) {
             self.timers.by(Timer::CatchUp, now + CATCH_UP);
         }
     }
 
-    fn plan(&self, now: Time) -> Option<Plan> {
-        let Role::Leader(leader) = &self.role else { return None };
+    /// Decides which nodes the next round goes to.
+    fn plan(&self, now: Time) -> Plan {
+        let leader = self.role.leader();
         let base = self.log.base().index;
         let is_pending = |node: usize, pending: Pending| leader.followers[node].pending == pending;
-        let is_there = |node: &usize| {
+        let is_available = |node: &usize| {
             let follower = &leader.followers[*node];
-            let is_heard = !self.nodes[*node].is_learning && follower.is_living(now);
+            let is_heard = !self.members[*node].is_recovering && follower.is_live(now);
             let fits = || self.log.limit(follower.first(base), MAX_PAYLOAD) == self.log.last().index;
-            is_heard && follower.sent >= base && fits()
+            is_heard && follower.sent_index >= base && fits()
         };
-        let mut there: Nodes = self.others().filter(is_there).collect();
-        there.sort_by_key(|node| (is_pending(*node, Pending::New), Reverse(leader.followers[*node].heard)));
+        let mut available: Nodes = self.others().filter(is_available).collect();
+        available.sort_by_key(|node| (is_pending(*node, Pending::New), Reverse(leader.followers[*node].last_heard)));
         let waiting: Nodes = self.others().filter(|node| is_pending(*node, Pending::New)).collect();
-        let asks_all = (0..self.nodes.len()).any(|node| is_pending(node, Pending::Again))
-            || there.len() + 1 < self.quorum()
-            || waiting.iter().any(|node| !there.contains(node));
-        Some(Plan { there, waiting, is_own: is_pending(self.me, Pending::New), asks_all })
+        let asks_all = (0..self.members.len()).any(|node| is_pending(node, Pending::Again))
+            || available.len() + 1 < self.quorum()
+            || waiting.iter().any(|node| !available.contains(node));
+        Plan { available, waiting, has_own_clients: is_pending(self.me, Pending::New), asks_all }
     }
 
-    /// Sends the newest entries over other nodes to those whose clients wait, and to a majority if its own do.
-    fn carry_out(&mut self, Plan { there, waiting, is_own, .. }: &Plan, now: Time) {
+    /// Sends the new entries through relays to the waiting followers. If the leader's own clients are waiting, also
+    /// requests reports from enough followers for a direct commit.
+    fn send_round(&mut self, Plan { available, waiting, has_own_clients, .. }: &Plan, now: Time) {
+        assert!(available.len() + 1 >= self.quorum(), "without an available quorum, a round asks all followers");
         let others = self.quorum() - 1;
-        let asked = if *is_own { &there[..others] } else { &[] };
-        // The leader, the relays and the node where the clients wait are a majority.
-        let relays = if waiting.is_empty() { &[] } else { &there[..others.saturating_sub(1)] };
+        let asked = if *has_own_clients { &available[..others] } else { &[] };
+        // The leader, the relays and one waiting follower together form a majority.
+        let relays = if waiting.is_empty() { &[] } else { &available[..others.saturating_sub(1)] };
         let mut route = Route::default();
         if let [first, relays @ ..] = relays {
             let ends = waiting.iter().filter(|node| *node != first && !relays.contains(node));
+            // A relay sees the entries before a majority has stored them. If its own clients are waiting, the first end
+            // of the chain sends the append back to it with the full count.
             let returns = waiting.iter().filter(|node| *node == first || relays.contains(node));
             route.hops = relays.iter().chain(ends).chain(returns.clone()).map(|node| self.hop(*node)).collect();
             route.relays = relays.len();
@@ -398,47 +351,45 @@ impl Raft {
     }
 
     fn hop(&self, node: usize) -> Hop {
-        let Role::Leader(leader) = &self.role else { unreachable!("only a leader plans a route") };
-        let follower = &leader.followers[node];
+        let follower = &self.role.leader().followers[node];
         let first = follower.first(self.log.base().index);
-        Hop { node: u32::try_from(node).unwrap_or_default(), first, read: follower.read }
+        Hop { node: node_id(node), first, read: follower.read }
     }
 
+    /// Records that the whole log is on its way to `node` through a relay.
     fn on_sent(&mut self, node: usize, now: Time) {
-        let last = self.log.last().index;
-        if let Role::Leader(leader) = &mut self.role {
-            let follower = &mut leader.followers[node];
-            follower.sent = last;
-            follower.spoken_to = now;
-        }
+        let follower = &mut self.role.leader_mut().followers[node];
+        follower.sent_index = self.log.last().index;
+        follower.last_sent = now;
     }
 
-    /// Sends a node what it lacks, as far as it fits in a message.
+    /// Sends `node` as many of its missing entries as fit in one message.
     fn append_to(&mut self, node: usize, wants_report: bool, route: Route, now: Time) {
-        let Role::Leader(leader) = &self.role else { return };
-        let extent = Extent { until: self.log.last().index, holders: 1, read: leader.followers[node].read };
+        let extent = Extent { until: self.log.last().index, holders: 1, read: self.role.leader().followers[node].read };
         self.append_until(node, extent, wants_report, route, now);
     }
 
-    /// As [`Self::append_to`], so far. Returns whether all of it could be sent.
+    /// Like [`Self::append_to`], but stops at `extent.until`, and returns whether all entries fit. Sends a snapshot
+    /// chunk instead if the follower needs entries that have been compacted.
     fn append_until(&mut self, node: usize, extent: Extent, wants_report: bool, route: Route, now: Time) -> bool {
         let Extent { until, holders, read } = extent;
         let base = self.log.base();
-        let (commit, me) = (self.commit, u32::try_from(self.me).unwrap_or_default());
-        let epoch = self.nodes[self.me].epoch;
-        let Role::Leader(leader) = &mut self.role else { return false };
+        let (commit, me) = (self.commit_index, self.id);
+        let epoch = self.members[self.me].epoch;
+        let leader = self.role.leader_mut();
         let round = leader.round;
         let follower = &mut leader.followers[node];
-        if follower.sent < base.index {
-            let piece = follower.received;
-            if follower.piece.is_some_and(|(offset, at)| offset == piece && now < at + PIECE_TIMEOUT) {
+        assert!(follower.match_index <= follower.sent_index, "a follower matches only entries that count as sent");
+        if follower.sent_index < base.index {
+            let chunk = follower.received;
+            if follower.chunk.is_some_and(|(offset, at)| offset == chunk && now < at + CHUNK_TIMEOUT) {
                 return false;
             }
-            follower.spoken_to = now;
-            follower.piece = Some((piece, now));
+            follower.last_sent = now;
+            follower.chunk = Some((chunk, now));
             let text = &self.snapshot.text;
-            let offset = usize::try_from(follower.received).unwrap_or_default().min(text.len());
-            let mut end = text.len().min(offset + piece_of(text));
+            let offset = usize::try_from(follower.received).unwrap_or(usize::MAX).min(text.len());
+            let mut end = text.len().min(offset + chunk_size(text));
             while !text.is_char_boundary(end) {
                 end -= 1;
             }
@@ -446,18 +397,19 @@ impl Raft {
             self.send(node, Body::Snapshot { at, offset: offset as u64, end: end as u64, is_last });
             return false;
         }
-        follower.spoken_to = now;
+        follower.last_sent = now;
         let first = follower.first(base.index).min(until + 1);
-        // What may have arrived is sent again only where nothing new stays behind for it.
+        // Resend unacknowledged entries only if they do not push new entries out of the message.
         let fits = self.log.limit(first, MAX_PAYLOAD) >= until;
-        let first = if fits { first } else { first.max(follower.sent + 1).min(until + 1) };
+        let first = if fits { first } else { first.max(follower.sent_index + 1).min(until + 1) };
         let end = self.log.limit(first, MAX_PAYLOAD).min(until);
-        follower.sent = follower.sent.max(end);
-        let Some(term) = self.log.term_at(first - 1) else { return false };
+        follower.sent_index = follower.sent_index.max(end);
+        let term = self.log.term_at(first - 1).expect("the entry before the first one sent is in the log");
         let after = Position { term, index: first - 1 };
         let is_whole = end == until;
+        // A partial append must not confirm reads, because the receiver would serve them from an incomplete log.
         let read = if is_whole { read } else { 0 };
-        let holders = u32::try_from(holders).unwrap_or_default();
+        let holders = u32::try_from(holders).expect("a cluster has fewer than 2^32 nodes");
         follower.has_more = !is_whole;
         let wants_report = wants_report || !is_whole;
         let append =
@@ -466,47 +418,52 @@ impl Raft {
         is_whole
     }
 
-    /// Commits what a majority holds, and answers the reads that it has confirmed.
-    fn advance(&mut self, now: Time) {
+    /// Performs a direct commit: advances the commit index to the quorum's match index, and notifies the nodes whose
+    /// requests have completed.
+    fn advance_commit(&mut self, now: Time) {
         let (quorum, last) = (self.quorum(), self.log.last().index);
-        let Role::Leader(leader) = &self.role else { return };
-        // What the least of the best `quorum` has.
+        let leader = self.role.leader();
+        // Returns the highest value that a quorum has reached, or 0 if too many nodes are recovering to form one.
         let majority = |own: u64, of: fn(&Follower) -> u64| {
             let mut all: SmallVec<[u64; 8]> = SmallVec::new();
             all.push(own);
             all.extend(
-                self.others().filter(|node| !self.nodes[*node].is_learning).map(|node| of(&leader.followers[node])),
+                self.others().filter(|node| !self.members[*node].is_recovering).map(|node| of(&leader.followers[node])),
             );
             all.sort_unstable_by(|one, other| other.cmp(one));
             all.get(quorum - 1).copied().unwrap_or_default()
         };
-        let held = majority(last, |follower| follower.matched);
+        let quorum_index = majority(last, |follower| follower.match_index);
         let confirmed = majority(leader.round, |follower| follower.round);
-        if held > self.commit && self.log.term_at(held) == Some(self.term) {
-            self.commit = held;
+        assert!(quorum_index <= last, "match indices are within the leader's log");
+        assert!(confirmed <= leader.round, "followers acknowledge only rounds that have started");
+        // Only an entry of the current term may be committed by counting replicas (paper, §5.4.2).
+        if quorum_index > self.commit_index && self.log.term_at(quorum_index) == Some(self.term) {
+            self.commit_index = quorum_index;
         }
-        let commit = self.commit;
+        let commit = self.commit_index;
         let is_confirmed = |round: u64, index: u64| round <= confirmed && index <= commit;
-        for node in 0..self.nodes.len() {
-            let Role::Leader(leader) = &mut self.role else { return };
-            let follower = &mut leader.followers[node];
+        for node in 0..self.members.len() {
+            let follower = &mut self.role.leader_mut().followers[node];
             let before = *follower;
-            let reading = follower.reading.take_if(|reading| is_confirmed(reading.round, reading.index));
-            let are_all = matches!(follower.pending, Pending::Majority { round, index } if is_confirmed(round, index));
-            let read = if are_all { Some(follower.read) } else { reading.map(|reading| reading.read) };
+            let read_index = follower.read_index.take_if(|read_index| is_confirmed(read_index.round, read_index.index));
+            let is_round_complete =
+                matches!(follower.pending, Pending::Majority { round, index } if is_confirmed(round, index));
+            let read =
+                if is_round_complete { Some(follower.read) } else { read_index.map(|read_index| read_index.read) };
             let Some(read) = read else { continue };
-            if are_all {
+            if is_round_complete {
                 follower.pending = Pending::Nothing;
             }
             if node == self.me {
                 self.requests.confirm(read, now);
             } else {
+                // An append that counts a quorum of holders lets the follower commit and serve its reads.
                 let extent = Extent { until: commit, holders: quorum, read };
-                if !self.append_until(node, extent, false, Route::default(), now)
-                    && let Role::Leader(leader) = &mut self.role
-                {
-                    let follower = &mut leader.followers[node];
-                    (follower.pending, follower.reading) = (before.pending, before.reading);
+                if !self.append_until(node, extent, false, Route::default(), now) {
+                    // The follower is too far behind for one message. Notify it once it has caught up.
+                    let follower = &mut self.role.leader_mut().followers[node];
+                    (follower.pending, follower.read_index) = (before.pending, before.read_index);
                 }
             }
         }

@@ -1,34 +1,65 @@
-//! The log of a replica: the commands of all clients in the order in which they take effect.
+//! A replica's log: the commands of all clients, in the order in which they take effect.
 
 use crate::wire::Json;
 
-/// A place in the log: the term in which its entry was appended, and its index, from 1. Of two logs, that with the
-/// greater last position is more up to date (§5.4.1 of the paper).
+/// The term and index of a log entry. Positions are ordered so that the log with the greater last position is the more
+/// up-to-date one (paper, §5.4.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position {
-    /// The term.
+    /// The term in which the entry was appended.
     pub term: u64,
-    /// The index.
+    /// The index of the entry, starting at 1.
     pub index: u64,
 }
 
-/// Where a command comes from: commands of one process are numbered from 1, and are applied once and in order.
+/// Identifies a command. Each process numbers its commands from 1, and they are applied exactly once and in that order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Source {
-    /// The index of the node.
+    /// The index of the node that received the command from a client.
     pub node: u32,
-    /// The incarnation of its process.
+    /// The incarnation of that node's process.
     pub process: u64,
-    /// The number of the command; 0 for the entry without a command with which a term begins.
+    /// The command's sequence number, or 0 for the no-op entry that starts a term.
     pub number: u64,
 }
 
-/// A command, as text or as it was received.
+/// Identifies the latest command accepted from one node, so that retransmitted commands take effect only once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub(super) struct Session {
+    pub(super) process: u64,
+    pub(super) number: u64,
+}
+
+impl Session {
+    /// Returns whether `source` is the node's next command, rather than a duplicate or a command that follows a gap.
+    pub(super) const fn precedes(self, source: Source) -> bool {
+        let Source { process, number, .. } = source;
+        process == self.process && number == self.number + 1 || process > self.process && number == 1
+    }
+}
+
+/// The state after applying all entries up to and including `at`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(super) struct Snapshot {
+    pub(super) at: Position,
+    /// CRC-32 of `text`. Two replicas may serialize the same state differently, so `at` alone does not identify the
+    /// text.
+    pub(super) sum: u32,
+    pub(super) text: String,
+}
+
+impl Snapshot {
+    pub(super) fn new(at: Position, text: String) -> Self {
+        Self { at, sum: crc32fast::hash(text.as_bytes()), text }
+    }
+}
+
+/// A command, either as text or as a value inside a received message.
 #[derive(Debug, Clone, Copy)]
 pub enum Command<'a> {
     /// JSON text.
     Text(&'a [u8]),
-    /// A value of a message.
+    /// A value inside a received message.
     Value(Json<'a>),
 }
 
@@ -41,12 +72,12 @@ impl Command<'_> {
     }
 }
 
-/// An entry of the log.
+/// A log entry.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry<'a> {
-    /// The term of the leader that appended it.
+    /// The term of the leader that appended the entry.
     pub term: u64,
-    /// Where its command comes from.
+    /// The identity of the command.
     pub source: Source,
     /// The command.
     pub command: Command<'a>,
@@ -56,38 +87,38 @@ pub struct Entry<'a> {
 struct Record {
     term: u64,
     source: Source,
-    /// Where its text ends.
+    /// The offset in `Log::text` at which the command ends.
     end: usize,
 }
 
-/// The entries that no snapshot has replaced yet.
+/// The entries that have not been compacted into a snapshot yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Log {
-    /// The last position before the first entry.
+    /// The position of the last compacted entry.
     base: Position,
     records: Vec<Record>,
     text: Vec<u8>,
-    /// Up to where the log has been stored.
+    /// Highest index written to disk. At most the last index.
     pub(super) stored: u64,
-    /// How often entries have been removed from its end.
+    /// Counts truncations and resets, so that the invariant checker knows when to check the whole log again.
     pub(super) removals: u64,
 }
 
 impl Log {
-    /// The last position before the first entry: the end of what a snapshot has replaced.
+    /// Returns the position of the last compacted entry, which precedes the first entry in the log.
     #[must_use]
     pub const fn base(&self) -> Position {
         self.base
     }
 
-    /// The last position.
+    /// Returns the position of the last entry, or the base if the log is empty.
     #[must_use]
     pub fn last(&self) -> Position {
         let index = self.base.index + self.records.len() as u64;
         self.records.last().map_or(self.base, |last| Position { term: last.term, index })
     }
 
-    /// The number of bytes of all commands after an index.
+    /// Returns the total size in bytes of the commands after `index`.
     pub(super) fn bytes_after(&self, index: u64) -> usize {
         let before = index.saturating_sub(self.base.index);
         let before = usize::try_from(before).unwrap_or(usize::MAX).min(self.records.len());
@@ -102,7 +133,7 @@ impl Log {
         offset.checked_sub(1).map_or(0, |before| self.records[before].end)
     }
 
-    /// The entry at an index.
+    /// Returns the entry at `index`, unless it has been compacted or does not exist yet.
     #[must_use]
     pub fn get(&self, index: u64) -> Option<Entry<'_>> {
         let offset = self.offset(index)?;
@@ -111,7 +142,7 @@ impl Log {
         Some(Entry { term, source, command })
     }
 
-    /// The term of the entry at an index, or of the base.
+    /// Returns the term of the entry at `index`, which may be the base.
     #[must_use]
     pub fn term_at(&self, index: u64) -> Option<u64> {
         if index == self.base.index {
@@ -120,7 +151,7 @@ impl Log {
         self.records.get(self.offset(index)?).map(|record| record.term)
     }
 
-    /// The first index after the base whose entry has the same term as that at `index`.
+    /// Returns the first index in the log whose entry has the same term as the entry at `index`.
     pub(super) fn first_of_term(&self, index: u64) -> u64 {
         let Some(offset) = self.offset(index).filter(|offset| *offset < self.records.len()) else { return index };
         let term = self.records[offset].term;
@@ -128,25 +159,25 @@ impl Log {
         self.base.index + 1 + first as u64
     }
 
-    /// The last index up to which the entries from `first` on have at most this many bytes; at least `first`.
+    /// Returns the highest index such that the entries from `first` up to it fit in `bytes`. At least one entry always
+    /// fits.
     pub(super) fn limit(&self, first: u64, bytes: usize) -> u64 {
         let last = self.last().index;
         let Some(offset) = self.offset(first) else { return last };
-        let most = self.start_of(offset) + bytes;
-        if self.text.len() <= most {
+        let limit = self.start_of(offset) + bytes;
+        if self.text.len() <= limit {
             return last;
         }
-        let fitting = self.records[offset..].partition_point(|record| record.end <= most);
+        let fitting = self.records[offset..].partition_point(|record| record.end <= limit);
         first + (fitting as u64).saturating_sub(1)
     }
 
-    /// Appends an entry.
     pub(super) fn push(&mut self, Entry { term, source, command }: Entry<'_>) {
         command.write(&mut self.text);
         self.records.push(Record { term, source, end: self.text.len() });
     }
 
-    /// Removes the entries from an index on.
+    /// Removes the entries at and after the index `from`.
     pub(super) fn truncate(&mut self, from: u64) {
         if let Some(offset) = self.offset(from).filter(|offset| *offset < self.records.len()) {
             let start = self.start_of(offset);
@@ -157,10 +188,11 @@ impl Log {
         }
     }
 
-    /// Removes the entries up to an index, which a snapshot has replaced.
+    /// Removes the entries up to and including the index `to`, which a snapshot covers.
     pub(super) fn compact(&mut self, to: u64) {
-        let Some(term) = self.term_at(to) else { return };
+        // The entries may have been compacted already.
         let Some(offset) = self.offset(to) else { return };
+        let term = self.term_at(to).expect("only entries in the log are compacted");
         let end = self.records[offset].end;
         self.text.drain(..end);
         self.records.drain(..=offset);
@@ -170,7 +202,7 @@ impl Log {
         self.base = Position { term, index: to };
     }
 
-    /// Replaces everything by a snapshot that ends here.
+    /// Discards all entries, and continues after a snapshot that ends at `base`.
     pub(super) fn reset(&mut self, base: Position) {
         *self = Self { base, stored: base.index, removals: self.removals + 1, ..Self::default() };
     }
@@ -183,7 +215,7 @@ mod tests {
     fn text(entry: Entry<'_>) -> String {
         let mut text = Vec::new();
         entry.command.write(&mut text);
-        String::from_utf8(text).expect("it was a string")
+        String::from_utf8(text).expect("the command is UTF-8")
     }
 
     fn log(terms: &[u64]) -> Log {
@@ -196,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_keep_their_index_whatever_is_removed_around_them() {
+    fn entries_keep_their_index_after_compaction_and_truncation() {
         let mut log = log(&[1, 1, 2, 2, 3]);
         log.compact(2);
         log.truncate(5);
@@ -208,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_follows_a_snapshot_counts_for_the_next() {
+    fn bytes_after_counts_only_later_entries() {
         let mut log = log(&[1; 5]);
         let entry = "command 1".len();
         log.compact(2);
@@ -222,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_takes_what_fits_and_at_least_one_entry() {
+    fn the_size_limit_always_admits_at_least_one_entry() {
         let log = log(&[1; 5]);
         let entry = "command 1".len();
         assert_eq!([0, entry, 3 * entry - 1, 3 * entry, 100].map(|bytes| log.limit(2, bytes)), [2, 2, 3, 4, 5]);

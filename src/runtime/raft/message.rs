@@ -1,4 +1,4 @@
-//! The messages between replicas.
+//! The messages between Raft replicas, and their JSON encoding.
 //!
 //! ```json
 //! {"type":"raft", "term":3, "memory":[1763838000123456,1763838000001000],
@@ -6,188 +6,194 @@
 //!  "entries":[3,1,1763838000001000,8,["w",1,2]], "route":[0,0,2,40,5]}
 //! ```
 //!
-//! * `memory`: the epoch of the sender, and that of the receiver as far as the sender knows;
-//!   `learning`: the sender has lost it, and does not vote yet.
-//! * `append`: the leader and its epoch, the index and term before the first entry, the leader's commit index and
-//!   round, how many nodes hold all of it, up to which number it answers reads of the receiver, and whether the leader
-//!   wants a report.
-//! * `entries`: term, node, process, number and command of each.
-//! * `route`: to whom the receiver passes it on: the numbers of relays and of returns, and then for each hop its node,
-//!   the first index that it lacks, and the number of its reads.
-//! * `report`: the index up to which the sender's log is the leader's, or from which it is not, or how much of a
-//!   snapshot it has, and which of the three; the round and the commit index it knows; the number of its latest read;
-//!   whether it asks again. Its `entries` are commands of the sender's clients.
-//! * `vote`: a candidate's last index and term, and the kind of the vote; `voted`: the kind, whether it is granted, and
-//!   since when each node has kept what it knows.
-//! * `hello`: the sender is new, or answers one that is; and the term in which its cluster was bootstrapped.
-//! * `snapshot`: its index and term, the offset of this piece, whether it is the last, and the checksum of the whole;
-//!   `data`: the piece.
+//! * `memory`: the sender's epoch, and the receiver's epoch as far as the sender knows it.
+//! * `learning`: present if the sender has lost its state and is still recovering.
+//! * `append`: the leader, its epoch, the previous log index and term, the leader's commit index, its round, the number
+//!   of nodes that have stored the entries, the receiver's latest read that this confirms, and whether the leader wants
+//!   a report.
+//! * `entries`: five values per entry: term, node, process, sequence number and command.
+//! * `route`: the nodes to forward the append to. The numbers of relays and of returns come first. Each hop then has
+//!   three values: the node, the first index that it may be missing, and its latest read.
+//! * `report`: an append response. It holds a value and its kind (0 for a match index, 1 for the first missing index, 2
+//!   for snapshot bytes received), the sender's round, its commit index, its latest read, and whether this is a retry.
+//!   The `entries` of a report are commands from the sender's clients.
+//! * `vote`: the candidate's last log index and term, and the kind of ballot.
+//! * `voted`: the kind of ballot, whether the vote is granted, and the epoch of every node.
+//! * `hello`: whether this is a reply to a hello, and the term in which the sender's cluster was bootstrapped.
+//! * `snapshot`: the snapshot's index and term, the chunk's offset, whether it is the last chunk, and the checksum of
+//!   the whole snapshot. `data` holds the chunk.
 
 use smallvec::SmallVec;
 
-use super::Snapshot;
-use super::log::{Command, Entry, Position, Source};
+use super::log::{Command, Entry, Position, Snapshot, Source};
 use crate::wire::{Array, Field, Items, Json, Line, Malformed, missing, write_int, write_str};
 
-/// Exclusive upper bound of all numbers in messages, so that their sums do not overflow.
-const NUMBERS_END: u64 = 1 << 62;
+/// Exclusive upper bound on every number in a message, so that adding two of them cannot overflow.
+pub(super) const NUMBERS_END: u64 = 1 << 62;
 
-/// A message without the texts of its entries.
+/// A message, excluding its entries and snapshot data.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Message {
-    /// The sender's term; for a vote that only asks whether it would be granted, the next one.
+    /// The sender's term. A pre-vote request and a granted pre-vote carry the term that the candidate would start.
     pub term: u64,
-    /// The epochs of the sender and the receiver; 0 if not known. An epoch is the first process since which the node
-    /// has forgotten nothing: one that has lost its disk begins a new epoch.
+    /// The epochs of the sender and the receiver, or 0 if unknown. A node starts a new epoch whenever it loses its
+    /// state. The field is named after `memory` in the JSON encoding.
     pub memories: (u64, u64),
-    /// Whether the sender has lost its state and has not recovered yet.
+    /// Whether the sender has lost its state and is still recovering. This is unrelated to Raft's non-voting learners.
     pub is_learning: bool,
-    /// What it says.
+    /// The type-specific part of the message.
     pub body: Body,
 }
 
-/// What a message says.
+/// The type-specific part of a message.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Body {
-    /// Entries of the leader's log.
+    /// Entries from the leader's log (`AppendEntries` in the paper).
     Append(Append),
-    /// What a follower has, and what its clients want.
+    /// A follower's append response, along with the requests of its clients.
     Report(Report),
-    /// A candidate asks for a vote.
+    /// A vote request, with the last position in the candidate's log (`RequestVote` in the paper).
     Vote(Ballot, Position),
-    /// The answer.
+    /// The response to a vote request.
     Voted {
-        /// The kind of the vote.
+        /// The kind of ballot.
         ballot: Ballot,
-        /// Whether the sender votes for the candidate.
+        /// Whether the vote is granted.
         granted: bool,
-        /// The epoch of each node, as the sender knows it.
+        /// The epoch of every node, as far as the sender knows it.
         memories: SmallVec<[u64; 5]>,
     },
-    /// A node that has lost its state asks others for their term, or one of them answers.
+    /// Announces the sender's term and epoch. A recovering node sends it to learn the terms of the others.
     Hello {
-        /// Whether it is an answer.
+        /// Whether this is a reply, which needs no further reply.
         answers: bool,
-        /// The term in which the sender's cluster was bootstrapped, or 0.
+        /// The term in which the sender's cluster was bootstrapped, or 0 if unknown.
         founded: u64,
     },
-    /// A piece of a snapshot.
+    /// A chunk of a snapshot (`InstallSnapshot` in the paper).
     Snapshot {
-        /// The position that it replaces.
+        /// The last log position that the snapshot covers.
         at: Position,
-        /// Where the piece begins, in bytes.
+        /// The byte offset at which the chunk starts.
         offset: u64,
-        /// Where it ends.
+        /// The byte offset at which the chunk ends.
         end: u64,
-        /// Whether it is the last.
+        /// Whether this is the last chunk.
         is_last: bool,
     },
 }
 
-/// The kinds of votes.
+/// The kind of vote that a candidate requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Ballot {
-    /// Whether the vote would be granted (§9.6 of the thesis).
+    /// A pre-vote, which asks whether the vote would be granted, without starting a new term (thesis, §9.6).
     Probe,
-    /// The vote of a term.
+    /// Elects the leader of a term.
     Election,
-    /// The first vote of nodes that all begin without state.
+    /// Elects the first leader of a cluster in which no node has state. Must be unanimous.
     Founding,
 }
 
-/// Entries of the leader's log, from the leader or passed on by another follower.
+/// The standard names of the ballots. The variants keep their released names, because a variant cannot have an alias.
+impl Ballot {
+    pub(super) const PRE_VOTE: Self = Self::Probe;
+    pub(super) const BOOTSTRAP: Self = Self::Founding;
+}
+
+/// Entries from the leader's log, sent by the leader or forwarded by a relay.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Append {
-    /// The leader.
+    /// The leader's node index.
     pub leader: u32,
-    /// Its epoch: entries that are passed on may be of a leader that has lost its disk since.
+    /// The leader's epoch. A forwarded append may come from a leader that has since lost its state.
     pub memory: u64,
-    /// The position before the first entry.
+    /// The position that precedes the first entry (`prevLogIndex` and `prevLogTerm` in the paper).
     pub after: Position,
     /// The index of the last entry.
     pub end: u64,
     /// The leader's commit index.
     pub commit: u64,
-    /// The number of the leader's round.
+    /// The leader's round number.
     pub round: u64,
-    /// How many nodes hold the log up to `end`, and have confirmed the leader since it got the reads up to `read`.
+    /// The number of nodes that have stored the log up to `end`, and have accepted the leader since it received the
+    /// reads up to `read`.
     pub holders: u32,
-    /// The latest read of the receiver that this answers.
+    /// The receiver's latest read that this append confirms, once a majority holds it.
     pub read: u64,
-    /// Whether the leader wants a report.
+    /// Whether the leader wants an append response.
     pub wants_report: bool,
-    /// To whom the receiver passes it on.
+    /// The nodes that the receiver forwards this append to.
     pub route: Route,
 }
 
-/// What a follower has, and what its clients want.
+/// A follower's append response, along with the commands and reads of its clients.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Report {
-    /// How its log compares with the leader's.
+    /// The state of the follower's log relative to the leader's.
     pub progress: Progress,
-    /// The latest round it has taken part in.
+    /// The latest round that the follower has taken part in.
     pub round: u64,
-    /// Its commit index.
+    /// The follower's commit index, which is ahead of the leader's after a relayed commit.
     pub commit: u64,
-    /// The number of the latest read.
+    /// The number of the follower's latest read, or 0 if no read is waiting.
     pub read: u64,
-    /// Whether it has asked before.
+    /// Whether this is a retry, which makes the leader ask all followers.
     pub again: bool,
-    /// The commands: their numbers.
+    /// The half-open range of sequence numbers of the commands to send. Unused in a received message.
     pub commands: (u64, u64),
 }
 
-/// How a follower's log compares with the leader's.
+/// The state of a follower's log relative to the leader's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Progress {
-    /// They are the same up to this index.
+    /// The logs match up to this index.
     Matches(u64),
-    /// The follower lacks the entry at this index, or has another one there.
+    /// The follower's entry at this index is missing or conflicts with the leader's.
     Lacks(u64),
-    /// The follower has this many bytes of the snapshot.
+    /// The follower has received this many bytes of the snapshot.
     Received(u64),
 }
 
-/// The way of entries over several followers.
+/// The path along which followers forward an append.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Route {
-    /// The relays, one after the other; then the ends, to each of which the last relay passes the entries; then those
-    /// to whom the first end returns them.
+    /// Three consecutive groups. *Relays* forward the append one after another. The last relay sends it to every *end*.
+    /// The first end sends it back to the *returns*, which are relays whose own clients are waiting.
     pub hops: SmallVec<[Hop; 4]>,
-    /// The number of relays that remain.
+    /// The number of relays at the start of `hops`.
     pub relays: usize,
-    /// The number of returns.
+    /// The number of returns at the end of `hops`. `relays + returns` is at most the length of `hops`.
     pub returns: usize,
 }
 
-/// A receiver of entries that are passed on.
+/// A receiver of a forwarded append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Hop {
-    /// The node.
+    /// The receiver's node index.
     pub node: u32,
-    /// The first index that it may lack.
+    /// The first log index that the receiver may be missing.
     pub first: u64,
-    /// The latest of its reads that this answers.
+    /// The receiver's latest read that the append confirms.
     pub read: u64,
 }
 
-/// A message as it was received, borrowed from its line.
+/// A received message, which borrows from the input line.
 #[derive(Debug, Clone)]
 pub struct Received<'a> {
     pub(super) message: Message,
     entries: Items<'a>,
-    pub(super) piece: Piece<'a>,
+    pub(super) chunk: Chunk<'a>,
 }
 
-/// The text of a piece of a snapshot, and the checksum of the whole.
+/// The text of a snapshot chunk, and the checksum of the whole snapshot.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Piece<'a> {
+pub(super) struct Chunk<'a> {
     pub(super) data: &'a str,
     pub(super) sum: u32,
 }
 
 impl<'a> Received<'a> {
-    /// Its entries, or commands.
+    /// Returns the entries of an append or the commands of a report, stopping at the first malformed one.
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'a>> + use<'a> {
         let mut items = self.entries.clone();
         std::iter::from_fn(move || {
@@ -205,9 +211,9 @@ fn number(value: Json<'_>) -> Option<u64> {
 
 fn ballot(number: u64) -> Ballot {
     match number {
-        0 => Ballot::Probe,
+        0 => Ballot::PRE_VOTE,
         1 => Ballot::Election,
-        _ => Ballot::Founding,
+        _ => Ballot::BOOTSTRAP,
     }
 }
 
@@ -223,14 +229,14 @@ impl<'a> Field<'a> for Received<'a> {
 
 fn read(body: Json<'_>) -> Option<Received<'_>> {
     let (mut term, mut memories, mut is_learning, mut what) = (None, None, false, None);
-    let (mut entries, mut piece, mut route) = (Items::default(), Piece::default(), Route::default());
+    let (mut entries, mut chunk, mut route) = (Items::default(), Chunk::default(), Route::default());
     for (key, value) in body.entries()? {
         match key {
             "term" => term = number(value),
             "memory" => memories = value.numbers(number).map(|[from, to]| (from, to)),
             "learning" => is_learning = value.as_bool()?,
             "entries" => entries = value.items()?,
-            "data" => piece.data = value.as_str()?,
+            "data" => chunk.data = value.as_str()?,
             "route" => route = read_route(value)?,
             "append" | "report" | "vote" | "voted" | "hello" | "snapshot" => what = Some((key, value)),
             _ => {}
@@ -270,13 +276,13 @@ fn read(body: Json<'_>) -> Option<Received<'_>> {
         }
         (_, value) => {
             let [index, term, offset, is_last, sum] = value.numbers(number)?;
-            piece.sum = u32::try_from(sum).ok()?;
-            let end = offset + piece.data.len() as u64;
+            chunk.sum = u32::try_from(sum).ok()?;
+            let end = offset + chunk.data.len() as u64;
             Body::Snapshot { at: Position { term, index }, offset, end, is_last: is_last != 0 }
         }
     };
     let message = Message { term: term?, memories: memories?, is_learning, body };
-    Some(Received { message, entries, piece })
+    Some(Received { message, entries, chunk })
 }
 
 fn read_route(value: Json<'_>) -> Option<Route> {
@@ -292,7 +298,7 @@ fn read_route(value: Json<'_>) -> Option<Route> {
 }
 
 impl Message {
-    /// Writes it, with the texts of its entries and the snapshot of which it has a piece.
+    /// Encodes the message with its entries. A snapshot message takes its chunk from `snapshot`.
     pub(super) fn write<'e>(&self, line: Line<'_>, entries: impl Iterator<Item = Entry<'e>>, snapshot: &Snapshot) {
         let (from, to) = self.memories;
         let mut line = line.field_of("term", |out| write_int(out, self.term)).field_of("memory", list(&[from, to]));
@@ -321,10 +327,11 @@ impl Message {
             }),
             Body::Hello { answers, founded } => line.field_of("hello", list(&[(*answers).into(), *founded])),
             Body::Snapshot { at, offset, end, is_last } => {
-                let piece = usize::try_from(*offset).ok().zip(usize::try_from(*end).ok());
-                let piece = piece.and_then(|(start, end)| snapshot.text.get(start..end)).unwrap_or_default();
+                // The offset comes from the follower's report. If it splits a character, the chunk is left empty.
+                let chunk = usize::try_from(*offset).ok().zip(usize::try_from(*end).ok());
+                let chunk = chunk.and_then(|(start, end)| snapshot.text.get(start..end)).unwrap_or_default();
                 line.field_of("snapshot", list(&[at.index, at.term, *offset, (*is_last).into(), snapshot.sum.into()]))
-                    .field_of("data", |out| write_str(out, piece))
+                    .field_of("data", |out| write_str(out, chunk))
             }
         };
         let mut entries = entries.peekable();
@@ -375,7 +382,7 @@ impl Append {
     }
 }
 
-/// Writes an array of numbers.
+/// Returns a function that writes `numbers` as a JSON array.
 fn list(numbers: &[u64]) -> impl FnOnce(&mut Vec<u8>) {
     move |out| {
         let mut array = Array::begin(out);

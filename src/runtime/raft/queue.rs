@@ -1,14 +1,13 @@
-//! A queue of texts, each with a tag, in one buffer that is reused.
+//! A queue of tagged byte strings, stored in one reusable buffer to avoid allocations.
 
 use std::collections::VecDeque;
 
-/// The queue.
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Queue<T> {
-    /// The tags, and where their texts end.
+    /// The tag of each item, and the offset in `text` at which the item ends.
     items: VecDeque<(T, usize)>,
     text: Vec<u8>,
-    /// Where the first text starts; what stands before it is no longer needed.
+    /// The offset in `text` at which the first item starts. Earlier bytes belong to removed items.
     start: usize,
 }
 
@@ -25,7 +24,7 @@ impl<T> Queue<T> {
         self.items.is_empty()
     }
 
-    /// The length of all texts.
+    /// Returns the total size of all items in bytes.
     pub(super) const fn bytes(&self) -> usize {
         self.text.len() - self.start
     }
@@ -51,17 +50,17 @@ impl<T> Queue<T> {
         Some((tag, &self.text[self.start_of(index)..*end]))
     }
 
-    /// How many of the texts from an index on have at most this many bytes together; at least one.
+    /// Returns how many items, starting at `index`, fit in `bytes`. At least one item always fits.
     pub(super) fn fitting(&self, index: usize, bytes: usize) -> usize {
-        let most = self.start_of(index) + bytes;
-        self.items.range(index..).take_while(|(_, end)| *end <= most).count().max(1)
+        let limit = self.start_of(index) + bytes;
+        self.items.range(index..).take_while(|(_, end)| *end <= limit).count().max(1)
     }
 
     pub(super) fn tags(&mut self) -> impl DoubleEndedIterator<Item = &mut T> {
         self.items.iter_mut().map(|(tag, _)| tag)
     }
 
-    /// Removes the first.
+    /// Removes the first item and returns its tag.
     pub(super) fn pop(&mut self) -> Option<T> {
         let (tag, end) = self.items.pop_front()?;
         self.start = end;
@@ -72,7 +71,7 @@ impl<T> Queue<T> {
         Some(tag)
     }
 
-    /// Removes the one at an index.
+    /// Removes the item at `index` and returns its tag.
     pub(super) fn remove(&mut self, index: usize) -> Option<T> {
         if index == 0 {
             return self.pop();
@@ -95,7 +94,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_queue(
+        fn the_queue_behaves_like_a_vec(
             steps in proptest::collection::vec((any::<bool>(), any::<prop::sample::Index>(), 0..9_usize), 0..200),
         ) {
             let mut queue = Queue::new();

@@ -1,13 +1,16 @@
-//! The replicated log as a node uses it: a state, and commands that change it in the same way at every node.
+//! The interface for nodes: a state machine whose commands are applied in the same order on every node.
 
 use std::fmt;
 
 use memchr::memchr;
 
+use super::limits::SNAPSHOT_THRESHOLD;
 use super::message::Received;
+use super::replica::Raft;
 use super::requests::Expired;
-use super::stored::is_known;
-use super::{MAX_LOG, Raft, Settings, Timer};
+use super::settings::Settings;
+use super::stored::is_raft_data;
+use super::timers::Timer;
 use crate::deadlines::Timers;
 use crate::kv::DEFAULT_POLICY;
 use crate::node::{Node, NodeContext, Peer, ReplyTo};
@@ -16,40 +19,41 @@ use crate::storage::Stored;
 use crate::time::Duration;
 use crate::wire::{ErrorCode, Line, REQUEST, is_value};
 
-/// Maximum number of requests that wait at a node, and their total length in bytes; more are rejected.
+/// Limits on the number of pending requests at a node, and on their total size in bytes. Further requests are rejected.
 const MAX_WAITING: usize = 4096;
 const MAX_WAITING_BYTES: usize = 256 << 20;
 
-/// A state that commands change.
+/// A deterministic state machine that Raft replicates.
 pub trait State {
-    /// How long a request may take; then it ends with an error. More than [`DEFAULT_POLICY`] allows is cut to that, so
-    /// that the error arrives while the client still waits.
+    /// The request timeout, after which the client receives an error. It is capped at the timeout of
+    /// [`DEFAULT_POLICY`], so that the error arrives while the client is still waiting.
     const PATIENCE: Duration;
 
-    /// Executes a command, JSON text without newlines. The effect must depend on nothing but the command and the state;
-    /// a command given to [`Replicated::read`] must have none.
+    /// Executes a command, which is JSON text without newlines. The effect must depend only on the command and the
+    /// state. A command passed to [`Replicated::read`] must not change the state.
     fn execute<N: Node>(&mut self, command: &[u8], answer: Answer<'_, N>);
 
-    /// Appends the state as text.
+    /// Serializes the state, appending it to `out`.
     fn save(&self, out: &mut String);
 
-    /// Replaces the state by one that [`save`](Self::save) has written.
+    /// Replaces the state with one serialized by [`save`](Self::save).
     fn restore(&mut self, text: &str);
 }
 
-/// The way to the client of a command; at most nodes there is none.
+/// A handle for replying to the client that sent a command. It does nothing except on the node where that client is
+/// waiting.
 #[derive(Debug)]
 pub struct Answer<'o, N: Node>(Option<(ReplyTo, &'o mut Outbox<N>)>);
 
 impl<'o, N: Node> Answer<'o, N> {
-    /// Begins a reply; `None` if the client is not at this node.
+    /// Starts a reply. Returns `None` if the client is not waiting at this node.
     #[must_use]
     pub fn reply(self, kind: &str) -> Option<Line<'o>> {
         let (client, out) = self.0?;
         Some(out.reply(client, kind))
     }
 
-    /// Replies with an error; the text is made only if there is a client.
+    /// Replies with an error. `text` is formatted only if the client is waiting at this node.
     pub fn error(self, code: ErrorCode, text: impl fmt::Display) {
         if let Some((client, out)) = self.0 {
             out.reply_error(client, code, &text.to_string());
@@ -57,34 +61,36 @@ impl<'o, N: Node> Answer<'o, N> {
     }
 }
 
-/// A node that stands on Raft.
+/// A node built on Raft.
 pub trait Replica {
-    /// Its replica.
+    /// Returns the node's Raft replica.
     fn raft(&self) -> &Raft;
 }
 
-/// The timer that a replica sets; forward it to [`Replicated::on_tick`].
+/// The timer that a replica sets. The node must forward it to [`Replicated::on_tick`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tick;
 
-/// A replicated state.
+/// A state machine replicated with Raft.
 ///
-/// An [`Application`](crate::application::Application) has nothing to do for it. A node that also has timers or calls
-/// of its own holds it as a field, and forwards requests of the variant `"raft" => Raft(Received<'a>)` to
-/// [`on_message`](Self::on_message), the timer [`Tick`] to [`on_tick`](Self::on_tick), [`Node::on_settled`] and
-/// [`Node::on_unstored`]. Its options are [`Settings`].
+/// An [`Application`](crate::application::Application) gets this wired up automatically. A node that has its own timers
+/// or calls stores it in a field, uses [`Settings`] as its options, and forwards these events:
+///
+/// * requests of the variant `"raft" => Raft(Received<'a>)` to [`on_message`](Self::on_message)
+/// * the [`Tick`] timer to [`on_tick`](Self::on_tick)
+/// * [`Node::on_settled`] and [`Node::on_unstored`] to the methods of the same name
 #[derive(Debug)]
 pub struct Replicated<S> {
     raft: Raft,
     state: S,
-    /// Those that are set, each a [`Tick`].
+    /// The pending [`Tick`] timers.
     timers: Timers,
-    /// Whether it takes part.
+    /// Whether the replica has started taking part in the protocol.
     has_started: bool,
 }
 
 impl<S: State> Replicated<S> {
-    /// A replica with the initial state, or the stored one.
+    /// Creates a replica from the node's stored data, or with the initial `state` if there is none.
     pub fn new<N: Node<Timer: From<Tick>>>(
         context: &NodeContext<'_, N::Options>,
         settings: &Settings,
@@ -99,35 +105,35 @@ impl<S: State> Replicated<S> {
         replicated
     }
 
-    /// For [`Node::can_have_stored`].
+    /// Implements [`Node::can_have_stored`] for a node built on Raft.
     #[doc(hidden)]
     #[must_use]
     pub fn can_have_stored(stored: &Stored) -> bool {
-        is_known(stored)
+        is_raft_data(stored)
     }
 
-    /// The state as this node knows it, which may be behind.
+    /// Returns this node's copy of the state, which may be stale.
     #[must_use]
     pub const fn state(&self) -> &S {
         &self.state
     }
 
-    /// The replica of the log.
+    /// Returns the underlying Raft replica.
     #[doc(hidden)]
     #[must_use]
     pub const fn raft(&self) -> &Raft {
         &self.raft
     }
 
-    /// Begins to take part; to be called from [`Node::on_settled`]. Otherwise it begins with the first request or
-    /// message.
+    /// Starts taking part in the protocol. Call this from [`Node::on_settled`]. Otherwise the replica starts with the
+    /// first request or message.
     pub fn on_settled<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         self.has_started = true;
         self.raft.start(out.now());
         self.finish(out);
     }
 
-    /// Handles a message of another replica.
+    /// Handles a message from another replica.
     pub fn on_message<N: Node<Timer: From<Tick>>>(
         &mut self,
         from: ReplyTo,
@@ -136,12 +142,12 @@ impl<S: State> Replicated<S> {
     ) {
         self.start(out);
         if let Some(peer) = from.peer().map(Peer::index).filter(|peer| *peer != self.raft.me) {
-            self.raft.on_message(peer, &received.message, received.entries(), received.piece, out.now());
+            self.raft.on_message(peer, &received.message, received.entries(), received.chunk, out.now());
             self.finish(out);
         }
     }
 
-    /// Handles the timer.
+    /// Handles the [`Tick`] timer.
     pub fn on_tick<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         if self.timers.fire(out.now()) {
             self.raft.on_deadline(out.now());
@@ -149,27 +155,28 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// Tells all clients that wait that the disk has failed.
+    /// Fails all pending requests because the disk has failed.
     pub fn on_unstored<N: Node>(&mut self, out: &mut Outbox<N>) {
         while let Some(Expired { from, .. }) = self.raft.requests.expire(Duration::ZERO, out.now()) {
             out.reply_unstored(from);
         }
     }
 
-    /// Executes a command of a client at all nodes, once, and then answers it. The command is JSON text; one that is
-    /// not is answered with an error.
+    /// Executes a client's command exactly once on every node, and then replies to the client. A command that is not
+    /// valid JSON gets an error reply.
     pub fn execute<N: Node<Timer: From<Tick>>>(&mut self, from: ReplyTo, command: &[u8], out: &mut Outbox<N>) {
         self.request(from, command, false, out);
     }
 
-    /// Executes a command that changes nothing, on a state that has the effects of everything answered before now.
+    /// Executes a read-only command on a state that reflects every operation completed before this call.
     pub fn read<N: Node<Timer: From<Tick>>>(&mut self, from: ReplyTo, command: &[u8], out: &mut Outbox<N>) {
         self.request(from, command, true, out);
     }
 
     fn request<N: Node<Timer: From<Tick>>>(&mut self, from: ReplyTo, text: &[u8], reads: bool, out: &mut Outbox<N>) {
         self.start(out);
-        // Between the elements of a text, a line break is only space; as a tab, it is an error in a string, as before.
+        // Commands must fit on one line. A tab is equivalent to a newline in JSON: whitespace between tokens, and
+        // invalid inside a string.
         let line = memchr(b'\n', text).map(|_| text.split(|byte| *byte == b'\n').collect::<Vec<_>>().join(&b'\t'));
         let text = line.as_deref().unwrap_or(text);
         let requests = &self.raft.requests;
@@ -186,11 +193,11 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// Does what every event may lead to: applies commands, answers clients, stores, and sends.
+    /// Finishes a step: applies committed entries, replies to clients, sends messages, and persists the changes.
     fn finish<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         let (now, Self { raft, state, .. }) = (out.now(), &mut *self);
-        if raft.snapshot.at.index > raft.applied && !raft.is_learning() {
-            raft.applied = raft.snapshot.at.index;
+        if raft.snapshot.at.index > raft.applied_index && !raft.is_recovering() {
+            raft.applied_index = raft.snapshot.at.index;
             let state_at = raft.read_sessions();
             state.restore(&raft.snapshot.text[state_at..]);
             while let Some(skipped) = raft.next_skipped(now) {
@@ -200,7 +207,7 @@ impl<S: State> Replicated<S> {
         while raft.apply_next(now, |command, client| {
             state.execute(command, Answer(client.map(|client| (client, &mut *out))));
         }) {}
-        while raft.answer_read(|client, command| state.execute(command, Answer(Some((client, &mut *out))))) {}
+        while raft.serve_read(|client, command| state.execute(command, Answer(Some((client, &mut *out))))) {}
         if !raft.timers.is_set(Timer::Expiry) {
             expire::<S, N>(raft, out);
         }
@@ -209,8 +216,8 @@ impl<S: State> Replicated<S> {
             message.write(out.send(Peer::at(to), "raft"), raft.entries_of(&message), &raft.snapshot);
         }
         raft.outgoing = outgoing;
-        if raft.is_long(now) {
-            let mut text = String::with_capacity(raft.snapshot.text.len() + MAX_LOG);
+        if raft.needs_snapshot(now) {
+            let mut text = String::with_capacity(raft.snapshot.text.len() + SNAPSHOT_THRESHOLD);
             raft.write_sessions(&mut text);
             state.save(&mut text);
             raft.compact(text, now);
@@ -221,7 +228,7 @@ impl<S: State> Replicated<S> {
         self.wake(out);
     }
 
-    /// Begins to take part if the node has not said that it may.
+    /// Starts the replica if the node has settled without calling [`Self::on_settled`].
     fn start<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         if !self.has_started && out.is_settled() {
             self.on_settled(out);
@@ -237,7 +244,7 @@ impl<S: State> Replicated<S> {
     }
 }
 
-/// Ends the requests that have waited too long.
+/// Fails the requests that have timed out, and schedules the next expiry.
 fn expire<S: State, N: Node>(raft: &mut Raft, out: &mut Outbox<N>) {
     let patience = S::PATIENCE.min(DEFAULT_POLICY.timeout);
     while let Some(expired) = raft.requests.expire(patience, out.now()) {

@@ -1,75 +1,80 @@
-//! The requests of a replica's own clients, from their arrival to their answer.
+//! Tracks the requests of a replica's own clients, from arrival to reply.
 
-use super::MAX_PAYLOAD;
+use super::limits::MAX_PAYLOAD;
 use super::queue::Queue;
 use crate::node::ReplyTo;
 use crate::round_trip::RoundTrip;
 use crate::time::{Duration, Time};
 
-/// No process has so many reads, whose numbers begin with its own.
+/// Upper bound on the number of reads of one process. Read numbers start at the process's incarnation, so incarnations
+/// this far apart never share a read number.
 const MAX_READS: u64 = 1 << 40;
 
-/// How many of the latest commands are sent again with newer ones, in case they were lost or overtaken.
+/// Maximum number of earlier commands that are resent along with new ones, in case they were lost or reordered.
 const OVERLAP: u64 = 64;
 
-/// The wait for an answer before anything is known of the network, and the bounds of every such wait.
-const FIRST_WAIT: Duration = Duration::from_millis(300);
-const SHORTEST_WAIT: Duration = Duration::from_millis(50);
-const LONGEST_WAIT: Duration = Duration::from_secs(1);
+/// The retry timeout before any round trip has been measured.
+const INITIAL_RETRY_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// Bounds on the retry timeout, including backoff.
+const MIN_RETRY_TIMEOUT: Duration = Duration::from_millis(50);
+const MAX_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client's request.
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Request {
-    /// Whom to answer.
+    /// The client to reply to.
     pub(super) from: ReplyTo,
-    /// When it came.
+    /// When the request arrived.
     since: Time,
-    /// Whether it still waits for its answer.
+    /// Whether the client is still waiting for a reply.
     is_open: bool,
-    /// The number of a read; 0 before it has one. The reads that are sent together share it.
+    /// The read number, or 0 until the read is sent. Reads that are sent together share a number.
     read: u64,
 }
 
-/// A request that has waited too long.
+/// A request that must be failed because its result is not available.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Expired {
-    /// Whom to tell.
+    /// The client to reply to.
     pub(super) from: ReplyTo,
-    /// Whether it may take effect yet.
+    /// Whether the request may have taken effect, or may still do so.
     pub(super) is_indefinite: bool,
 }
 
-/// The requests.
+/// The pending commands and reads of this node's clients.
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Requests {
-    /// The incarnation of the process.
+    /// The incarnation of this process.
     pub(super) process: u64,
-    /// Commands that have not been applied here.
+    /// Commands that this replica has not applied yet, in order of sequence number.
     commands: Queue<Request>,
-    /// The number of the first of them, and of the last that was sent to the leader, or appended by this one.
+    /// The sequence number of the first command in `commands`.
     first: u64,
+    /// The sequence number of the last command sent to the current leader. At least `first - 1`.
     sent: u64,
-    /// The number of the last command that any leader may have got.
-    exposed: u64,
-    /// Whether there is a new leader, to whom everything must be sent again.
-    restarts: bool,
+    /// The highest sequence number that any leader may have received. Later commands can still fail definitely.
+    max_sent: u64,
+    /// Whether the leader has changed, so that all pending requests must be sent again.
+    must_resend: bool,
     reads: Queue<Request>,
-    /// The number of the latest reads, and of the latest that are confirmed.
-    pub(super) asked: u64,
+    /// The latest read number assigned.
+    pub(super) last_read: u64,
+    /// The latest read number confirmed by a quorum.
     confirmed: u64,
-    /// A read without a client: a node that has lost its state knows with its answer that it has caught up.
+    /// The number of the recovery read, or 0. That read has no client. Once it is confirmed, the node has caught up.
     recovery: u64,
-    /// What the round trip is measured with: a command, a read, and when they were sent.
-    probe: Option<(u64, u64, Time)>,
+    /// The round trip being measured: the last command and read in a report, and the time when it was sent.
+    timed_request: Option<(u64, u64, Time)>,
     round_trip: RoundTrip,
-    /// How often the wait has been doubled.
+    /// The number of consecutive timeouts. Each one doubles the retry timeout.
     attempts: u32,
-    /// When the latest command took effect, or when the first was sent after a pause; and the same of reads, whose
-    /// answers say nothing of commands that were lost.
+    /// When the retry timeout started, for commands and for reads: at the latest completion, or at the first send after
+    /// an idle period. The two are separate because a completed read does not show that earlier commands arrived.
     active: [Time; 2],
 }
 
-/// The places of commands and reads in [`Requests::active`].
+/// Indices into [`Requests::active`].
 const COMMANDS: usize = 0;
 const READS: usize = 1;
 
@@ -80,14 +85,14 @@ impl Requests {
             commands: Queue::new(),
             first: 1,
             sent: 0,
-            exposed: 0,
-            restarts: false,
+            max_sent: 0,
+            must_resend: false,
             reads: Queue::new(),
-            // Numbers of a later process must be greater.
-            asked: process,
+            // Read numbers must be greater than those of the node's earlier processes.
+            last_read: process,
             confirmed: 0,
             recovery: 0,
-            probe: None,
+            timed_request: None,
             round_trip: RoundTrip::default(),
             attempts: 0,
             active: [Time::ZERO; 2],
@@ -107,58 +112,59 @@ impl Requests {
         if reads { self.reads.push(request, text) } else { self.commands.push(request, text) }
     }
 
-    /// Asks for the answer to a read without a client.
+    /// Starts the recovery read.
     pub(super) const fn recover(&mut self, now: Time) {
-        self.asked += 1;
-        self.recovery = self.asked;
+        self.last_read += 1;
+        self.recovery = self.last_read;
         self.active[READS] = now;
     }
 
-    /// Whether that read is answered.
+    /// Returns whether the recovery read has been confirmed.
     pub(super) const fn has_recovered(&self) -> bool {
         self.recovery > 0 && self.recovery <= self.confirmed
     }
 
-    /// Whether something has not been sent to the leader.
-    pub(super) fn has_news(&mut self) -> bool {
-        self.restarts
+    /// Returns whether any request still has to be sent to the leader.
+    pub(super) fn has_unsent(&mut self) -> bool {
+        self.must_resend
             || self.first + self.commands.len() as u64 > self.sent + 1
             || self.reads.tags().next_back().is_some_and(|last| last.read == 0)
     }
 
-    /// Whether commands, and whether reads, that were sent wait for their answer.
-    fn awaited(&self) -> [bool; 2] {
+    /// Returns whether any commands are in flight, and whether any reads are.
+    fn in_flight(&self) -> [bool; 2] {
         let reads = self.recovery > self.confirmed || self.reads.get(0).is_some_and(|(first, _)| first.read > 0);
         [self.sent >= self.first, reads]
     }
 
-    /// The text of a command.
+    /// Returns the text of the pending command with this sequence number.
     pub(super) fn command(&self, number: u64) -> Option<&[u8]> {
         let index = usize::try_from(number.checked_sub(self.first)?).ok()?;
         self.commands.get(index).map(|(_, text)| text)
     }
 
-    /// The commands to send to the leader, from a number to one that is not sent, and the number of the latest read, 0
-    /// if none waits. Those that were sent before may be among them; all are, as far as they fit, if it is done
-    /// `again`.
+    /// Marks requests as sent. Returns the half-open range of commands to send to the leader, and the latest read
+    /// number (0 if no read is waiting). The range may overlap earlier ones. If `again` is set, it starts at the oldest
+    /// pending command.
     pub(super) fn send(&mut self, again: bool, now: Time) -> ((u64, u64), u64) {
-        let awaited = self.awaited();
-        for (active, _) in self.active.iter_mut().zip(awaited).filter(|(_, is_awaited)| !is_awaited) {
+        let in_flight = self.in_flight();
+        for (active, _) in self.active.iter_mut().zip(in_flight).filter(|(_, is_in_flight)| !is_in_flight) {
             *active = now;
         }
         if self.reads.tags().next_back().is_some_and(|last| last.read == 0) {
-            self.asked += 1;
+            self.last_read += 1;
             for read in self.reads.tags().rev().take_while(|read| read.read == 0) {
-                read.read = self.asked;
+                read.read = self.last_read;
             }
         }
-        let commands = self.choose(again || self.restarts);
-        self.restarts = false;
+        let commands = self.choose(again || self.must_resend);
+        assert!(self.first <= commands.0 && commands.0 <= commands.1, "only pending commands are sent");
+        self.must_resend = false;
         self.sent = commands.1 - 1;
-        self.exposed = self.exposed.max(self.sent);
-        let read = if self.reads.is_empty() && self.recovery <= self.confirmed { 0 } else { self.asked };
-        if self.probe.is_none() && self.waits() {
-            self.probe = Some((self.sent, read, now));
+        self.max_sent = self.max_sent.max(self.sent);
+        let read = if self.reads.is_empty() && self.recovery <= self.confirmed { 0 } else { self.last_read };
+        if self.timed_request.is_none() && self.has_in_flight() {
+            self.timed_request = Some((self.sent, read, now));
         }
         (commands, read)
     }
@@ -176,84 +182,84 @@ impl Requests {
         (start, start + self.commands.fitting(index(start), MAX_PAYLOAD) as u64)
     }
 
-    /// As [`Self::send`], at the leader itself, where all commands go into the log.
-    pub(super) fn send_here(&mut self, now: Time) -> ((u64, u64), u64) {
+    /// Like [`Self::send`], but for the leader's own clients, so the message size limit does not apply.
+    pub(super) fn send_to_self(&mut self, now: Time) -> ((u64, u64), u64) {
         let (_, read) = self.send(false, now);
         self.sent = self.first + self.commands.len() as u64 - 1;
-        self.exposed = self.exposed.max(self.sent);
+        self.max_sent = self.max_sent.max(self.sent);
         ((self.first, self.sent + 1), read)
     }
 
-    /// Nothing that was sent counts, because there is another leader.
-    pub(super) fn on_leader(&mut self) {
-        self.restarts = self.waits();
+    /// Marks all requests as unsent, because the leader has changed.
+    pub(super) fn on_new_leader(&mut self) {
+        self.must_resend = self.has_in_flight();
         self.sent = self.first - 1;
-        self.probe = None;
+        self.timed_request = None;
     }
 
-    /// Whether what is sent next was sent to another leader before.
-    pub(super) const fn restarts(&self) -> bool {
-        self.restarts
+    /// Returns whether the next report repeats requests that were sent to an earlier leader.
+    pub(super) const fn must_resend(&self) -> bool {
+        self.must_resend
     }
 
-    /// Whether an answer is awaited.
-    pub(super) fn waits(&self) -> bool {
-        self.awaited().contains(&true)
+    /// Returns whether any request is in flight.
+    pub(super) fn has_in_flight(&self) -> bool {
+        self.in_flight().contains(&true)
     }
 
-    /// When what has not been answered by then is sent again.
+    /// Returns the time at which the requests in flight are retransmitted.
     pub(super) fn retry_at(&self) -> Time {
-        // Half a round trip more than the mean: the first few say nothing of how much they vary.
+        // Allow 1.5 times the mean, because the first few samples underestimate the deviation.
         let usual = |(mean, deviation): (Duration, Duration)| mean * 3 / 2 + 4 * deviation;
-        let expected = self.round_trip.measured().map_or(FIRST_WAIT, usual);
-        let awaited = self.active.iter().zip(self.awaited()).filter(|(_, is_awaited)| *is_awaited);
-        let active = awaited.map(|(active, _)| *active).min().unwrap_or(self.active[COMMANDS]);
-        active + (expected.max(SHORTEST_WAIT) * (1 << self.attempts.min(5))).min(LONGEST_WAIT)
+        let expected = self.round_trip.measured().map_or(INITIAL_RETRY_TIMEOUT, usual);
+        let in_flight = self.active.iter().zip(self.in_flight()).filter(|(_, is_in_flight)| *is_in_flight);
+        let active = in_flight.map(|(active, _)| *active).min().unwrap_or(self.active[COMMANDS]);
+        active + (expected.max(MIN_RETRY_TIMEOUT) * (1 << self.attempts.min(5))).min(MAX_RETRY_TIMEOUT)
     }
 
-    /// No answer came in time.
-    pub(super) const fn on_silence(&mut self, now: Time) {
+    /// Records a retry timeout, and backs off.
+    pub(super) const fn on_timeout(&mut self, now: Time) {
         self.attempts += 1;
         self.active = [now; 2];
-        self.probe = None;
+        self.timed_request = None;
     }
 
-    fn on_answer(&mut self, kind: usize, now: Time) {
+    fn on_completion(&mut self, kind: usize, now: Time) {
         self.attempts = 0;
         self.active[kind] = now;
-        let Some((command, read, sent)) = self.probe else { return };
+        let Some((command, read, sent)) = self.timed_request else { return };
         if command < self.first && read <= self.confirmed {
-            self.probe = None;
+            self.timed_request = None;
             self.round_trip.on_sample(now.since(sent), now);
         }
     }
 
-    /// This process comes after another, which the clock need not show: it may have been set back. Its numbers of reads
-    /// are greater than all of the other's; and as their lower part is still that of its start, no other has them.
-    pub(super) fn follow(&mut self, former: u64) {
+    /// Ensures that this process's incarnation and read numbers exceed those of the earlier process `former`, even if
+    /// the clock was set back. The low bits still come from this process's start time, which keeps the numbers unique.
+    pub(super) fn advance_past(&mut self, former: u64) {
         if self.process < former.saturating_add(MAX_READS) {
             let start = self.process % MAX_READS;
             self.process = (former / MAX_READS + 2).saturating_mul(MAX_READS).saturating_add(start);
         }
-        self.asked = self.process;
+        self.last_read = self.process;
     }
 
-    /// An earlier process of this node may have had a greater number, which only the others know if its disk was lost:
-    /// then this one takes a greater one. Nobody has accepted what it has sent under the old one. Returns whether it
-    /// did.
-    pub(super) fn overtake(&mut self, former: u64) -> bool {
+    /// Takes a greater incarnation if the log shows that an earlier process of this node had the greater incarnation
+    /// `former`. That happens when the node loses its disk and its clock is set back. No leader has accepted commands
+    /// under the old incarnation, so they are renumbered. Returns whether the incarnation changed.
+    pub(super) fn supersede(&mut self, former: u64) -> bool {
         if former <= self.process {
             return false;
         }
-        self.follow(former);
-        self.on_leader();
-        (self.first, self.sent, self.exposed) = (1, 0, 0);
-        // A confirmation for an earlier process may be greater than their numbers.
+        self.advance_past(former);
+        self.on_new_leader();
+        (self.first, self.sent, self.max_sent) = (1, 0, 0);
+        // Renumber the reads too, because a confirmation meant for the earlier process could cover their old numbers.
         self.reads.tags().for_each(|read| read.read = 0);
         true
     }
 
-    /// A command of this process takes effect; returns whom to answer.
+    /// Records that a command of this process has been applied. Returns its client, if that client is still waiting.
     pub(super) fn apply(&mut self, number: u64, now: Time) -> Option<ReplyTo> {
         if number != self.first {
             return None;
@@ -261,11 +267,12 @@ impl Requests {
         self.first += 1;
         self.sent = self.sent.max(number);
         let request = self.commands.pop()?;
-        self.on_answer(COMMANDS, now);
+        self.on_completion(COMMANDS, now);
         request.is_open.then_some(request.from)
     }
 
-    /// Removes a command that took effect in a snapshot, so that its answer is not known; returns whom to tell.
+    /// Removes commands up to `applied`, which took effect inside a snapshot and so have unknown results. Returns the
+    /// next client to notify.
     pub(super) fn skip(&mut self, applied: u64, now: Time) -> Option<Expired> {
         while self.first <= applied {
             if self.commands.is_empty() {
@@ -280,34 +287,34 @@ impl Requests {
         None
     }
 
-    /// Reads up to this number may be answered from the state of this moment.
+    /// Records that the reads numbered up to `read` may be served from the committed state.
     pub(super) fn confirm(&mut self, read: u64, now: Time) {
-        if read > self.confirmed && read <= self.asked {
+        if read > self.confirmed && read <= self.last_read {
             self.confirmed = read;
-            self.on_answer(READS, now);
+            self.on_completion(READS, now);
         }
     }
 
-    /// Removes a read that may be answered, after `answer` has got it.
-    pub(super) fn answer_read(&mut self, answer: impl FnOnce(ReplyTo, &[u8])) -> bool {
+    /// Passes the oldest confirmed read to `serve` and removes it. Returns whether there was one.
+    pub(super) fn serve_read(&mut self, serve: impl FnOnce(ReplyTo, &[u8])) -> bool {
         let confirmed = self.confirmed;
         let Some((read, text)) = self.reads.get(0).filter(|(read, _)| (1..=confirmed).contains(&read.read)) else {
             return false;
         };
-        answer(read.from, text);
+        serve(read.from, text);
         self.reads.pop();
         true
     }
 
-    /// When the oldest request came that waits for its answer.
+    /// Returns the arrival time of the oldest request whose client is still waiting.
     pub(super) fn oldest(&mut self) -> Option<Time> {
         let command = self.commands.tags().find(|command| command.is_open).map(|command| command.since);
         let read = self.reads.tags().next().map(|read| read.since);
         command.into_iter().chain(read).min()
     }
 
-    /// Gives up a request that came so long ago. A command that was sent is kept, since it must arrive before the later
-    /// ones.
+    /// Expires one request that has waited for at least `patience`. A command that has been sent stays in the queue,
+    /// because the leader accepts later commands only after it.
     pub(super) fn expire(&mut self, patience: Duration, now: Time) -> Option<Expired> {
         if self.reads.tags().next().is_some_and(|read| read.since + patience <= now) {
             return self.reads.pop().map(|read| Expired { from: read.from, is_indefinite: false });
@@ -316,7 +323,7 @@ impl Requests {
         if command.since + patience > now {
             return None;
         }
-        let is_indefinite = self.first + index as u64 <= self.exposed;
+        let is_indefinite = self.first + index as u64 <= self.max_sent;
         let expired = Expired { from: command.from, is_indefinite };
         if is_indefinite {
             command.is_open = false;
@@ -326,13 +333,13 @@ impl Requests {
         Some(expired)
     }
 
-    /// The numbers that matter, for the message of a failed test.
+    /// Summarizes the state for the failure message of a test.
     #[cfg(test)]
     pub(super) fn describe(&self) -> String {
-        let Self { process, first, sent, asked, confirmed, recovery, active, .. } = self;
+        let Self { process, first, sent, last_read, confirmed, recovery, active, .. } = self;
         let (commands, reads) = (self.commands.len(), self.reads.len());
         format!(
-            "process {process}: {commands} commands from {first}, sent {sent}; {reads} reads up to {asked}, \
+            "process {process}: {commands} commands from {first}, sent {sent}; {reads} reads up to {last_read}, \
              confirmed {confirmed}, recovery {recovery}; active {active:?}"
         )
     }

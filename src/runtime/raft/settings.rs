@@ -1,17 +1,17 @@
-//! The command line of the nodes that stand on Raft.
+//! Command-line options of the nodes built on Raft.
 
 use crate::node::Options;
 use crate::node::options::duration;
 use crate::time::Duration;
 
-/// The largest value of `--max-delay`: requests must not expire while they wait for company.
+/// Upper limit of `--max-delay`. Requests must not time out while they wait to be batched.
 pub const MAX_DELAY: Duration = Duration::from_millis(200);
 
 /// The trade-off between latency and the number of messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// `--max-delay`: how long requests may wait for others, at the node that gets them and again at the leader, so
-    /// that they travel in the same messages.
+    /// `--max-delay`: how long a request may wait to be batched with others. The delay applies at the node that
+    /// receives the request, and again at the leader.
     pub max_delay: Duration,
 }
 

@@ -1,44 +1,24 @@
-//! What a replica with a disk stores: its term and vote, the entries of its log, and snapshots, as text.
+//! Persistence for a replica with a disk. The term, vote, log entries and snapshots are stored as text.
 //!
-//! The host stores it before the messages leave that say so.
+//! The host writes each step's records to disk before it sends that step's messages.
 
 use std::io::Write as _;
 
-use super::log::{Command, Entry, Position, Source};
-use super::{Learner, Raft, Role, Snapshot};
+use super::log::{Command, Entry, Position, Snapshot, Source};
+use super::replica::Raft;
+use super::role::{Recovery, Role};
 use crate::storage::{Batch, Stored};
 
-/// The first byte of a snapshot, and after [`MARK`] of a record.
+/// Type tags. The tag is the first byte of a snapshot, and follows [`MARK`] in a record.
 const VOTE: u8 = b'v';
 const ENTRY: u8 = b'e';
 const SNAPSHOT: u8 = b's';
 
-/// How records begin, so that they differ from what the node stores itself: no text has this byte. Until version 0.1.0
-/// they began without it.
+/// The first byte of every Raft record. It never occurs in UTF-8, which distinguishes these records from the node's
+/// own. Records written up to version 0.1.0 lack it.
 const MARK: u8 = 0xff;
 
-/// What has been stored besides the log.
-#[derive(Debug, Clone, Hash, Default)]
-pub(super) struct Latest {
-    /// Memory, term, vote, the number of the process, which is greater than those before even if the clock was set
-    /// back, and whether it is still learning what it has forgotten.
-    ballot: Option<[u64; 5]>,
-    /// The epochs of all nodes: a node that forgot them might count a vote that its voter has forgotten;
-    /// and the term in which the cluster was bootstrapped.
-    epochs: Vec<u64>,
-    snapshot: Position,
-    /// The buffer for records.
-    record: Vec<u8>,
-}
-
-impl Latest {
-    /// What is on the disk belongs to a cluster that no longer exists: the present state replaces it.
-    pub(super) const fn replace_all(&mut self) {
-        self.snapshot = Position { term: u64::MAX, index: u64::MAX };
-    }
-}
-
-/// Begins a record.
+/// Starts a new record in the buffer.
 fn begin(record: &mut Vec<u8>) {
     record.clear();
     record.push(MARK);
@@ -48,8 +28,8 @@ fn is_vote(record: &[u8]) -> bool {
     record.first() == Some(&VOTE) && read::<4>(record).is_some()
 }
 
-/// The records of the replica without their mark, and those of the node itself.
-fn sort_out(stored: &Stored) -> (Vec<&[u8]>, Vec<&[u8]>) {
+/// Splits the stored records into Raft's records, with the mark removed, and the node's own records.
+fn split_records(stored: &Stored) -> (Vec<&[u8]>, Vec<&[u8]>) {
     let (mut records, mut others) = (Vec::new(), Vec::new());
     let is_entry = |record: &[u8]| record.first() == Some(&ENTRY) && read::<5>(record).is_some();
     let mut are_unmarked = stored.records().take_while(|record| record.first() != Some(&MARK)).any(is_vote);
@@ -66,8 +46,8 @@ fn sort_out(stored: &Stored) -> (Vec<&[u8]>, Vec<&[u8]>) {
     (records, others)
 }
 
-/// Whether a replica can have stored this.
-pub(super) fn is_known(stored: &Stored) -> bool {
+/// Returns whether a Raft replica could have written this data.
+pub(super) fn is_raft_data(stored: &Stored) -> bool {
     let is_snapshot = |state: &Vec<u8>| state.first() == Some(&SNAPSHOT) && read::<2>(state).is_some();
     stored.is_empty()
         || (stored.snapshot.as_ref().is_none_or(is_snapshot)
@@ -79,14 +59,14 @@ fn write(out: &mut Vec<u8>, kind: u8, numbers: &[u64]) {
     write_numbers(out, numbers);
 }
 
-/// Appends numbers, each after a space.
+/// Appends numbers, each preceded by a space.
 fn write_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
     for number in numbers {
         write!(out, " {number}").expect("writing to a Vec cannot fail");
     }
 }
 
-/// The numbers of a record, and what follows them.
+/// Parses the first `N` numbers of a record, and returns them with the remaining bytes.
 fn read<const N: usize>(record: &[u8]) -> Option<([u64; N], &[u8])> {
     let mut rest = record.get(1..)?;
     let mut numbers = [0; N];
@@ -100,26 +80,27 @@ fn read<const N: usize>(record: &[u8]) -> Option<([u64; N], &[u8])> {
 }
 
 impl Raft {
-    fn ballot(&self) -> [u64; 5] {
-        let vote = self.vote.map_or(0, |vote| u64::from(vote) + 1);
-        [self.nodes[self.me].epoch, self.term, vote, self.requests.process, self.is_learning().into()]
+    fn hard_state(&self) -> [u64; 5] {
+        let vote = self.voted_for.map_or(0, |vote| u64::from(vote) + 1);
+        [self.members[self.me].epoch, self.term, vote, self.requests.process, self.is_recovering().into()]
     }
 
-    /// Continues from what was stored; returns the records that the node has stored itself.
+    /// Restores the replica from disk, and returns the records that the node stored itself.
     ///
-    /// Who was still learning goes on: with its vote for the founder, a cluster can begin although nodes are killed.
+    /// A replica that was recovering resumes recovery. It keeps its bootstrap vote, so a cluster can be bootstrapped
+    /// even while nodes are being killed.
     pub(super) fn restore(&mut self, stored: &Stored) -> Vec<Vec<u8>> {
-        let (records, others) = sort_out(stored);
+        let (records, others) = split_records(stored);
         let others = others.into_iter().map(<[u8]>::to_vec).collect();
-        let mut ballots = records.iter().rev().filter(|record| record.first() == Some(&VOTE));
-        let Some((_, rest)) = ballots.find_map(|record| read::<4>(record)) else {
+        let mut hard_states = records.iter().rev().filter(|record| record.first() == Some(&VOTE));
+        let Some((_, rest)) = hard_states.find_map(|record| read::<4>(record)) else {
             return others;
         };
-        // Version 0.1.0 did not write them.
+        // Version 0.1.0 did not write the remaining fields, so they may be missing.
         let mut rest = rest.split(|byte| *byte == b' ').skip(1);
-        let is_learning = rest.next() == Some(b"1");
+        let is_recovering = rest.next() == Some(b"1");
         let mut next = || std::str::from_utf8(rest.next()?).ok()?.parse().ok();
-        for node in &mut self.nodes {
+        for node in &mut self.members {
             node.epoch = next().unwrap_or_default();
         }
         self.first_term = next().unwrap_or_default();
@@ -130,17 +111,17 @@ impl Raft {
         });
         if let Some(snapshot) = known {
             self.log.reset(snapshot.at);
-            self.commit = snapshot.at.index;
-            self.matched = self.commit;
-            self.stored.snapshot = snapshot.at;
+            self.commit_index = snapshot.at.index;
+            self.match_index = self.commit_index;
+            self.persisted.snapshot = snapshot.at;
             self.snapshot = snapshot;
         }
         for record in records {
             if let Some(([epoch, term, vote, process], _)) = read(record).filter(|_| record[0] == VOTE) {
-                self.requests.follow(process);
-                self.nodes[self.me].epoch = epoch;
+                self.requests.advance_past(process);
+                self.members[self.me].epoch = epoch;
                 self.term = term;
-                self.vote = vote.checked_sub(1).and_then(|vote| u32::try_from(vote).ok());
+                self.voted_for = vote.checked_sub(1).and_then(|vote| u32::try_from(vote).ok());
             } else if let Some(([index, term, node, process, number], text)) = read(record) {
                 let source = Source { node: u32::try_from(node).unwrap_or(u32::MAX), process, number };
                 self.log.truncate(index);
@@ -149,19 +130,22 @@ impl Raft {
             }
         }
         self.log.stored = self.log.last().index;
-        let founding = self.vote.map(|_| self.term);
-        self.role =
-            if is_learning { Role::Learner(Learner::resumed(self.nodes.len(), founding)) } else { Role::Follower };
-        self.nodes[self.me].is_learning = is_learning;
+        let bootstrap_term = self.voted_for.map(|_| self.term);
+        self.role = if is_recovering {
+            Role::Recovering(Recovery::resumed(self.members.len(), bootstrap_term))
+        } else {
+            Role::Follower
+        };
+        self.members[self.me].is_recovering = is_recovering;
         others
     }
 
-    /// Stores what has changed. A snapshot replaces everything, so the records that the node has stored itself follow
-    /// it.
+    /// Adds the changes since the last call to `batch`. A snapshot replaces everything on disk, so `others`, the node's
+    /// own records, are written again after it.
     pub(super) fn store(&mut self, batch: &mut Batch, others: &[Vec<u8>]) {
-        let mut record = std::mem::take(&mut self.stored.record);
-        if self.stored.snapshot != self.snapshot.at {
-            self.stored.snapshot = self.snapshot.at;
+        let mut record = std::mem::take(&mut self.persisted.record);
+        if self.persisted.snapshot != self.snapshot.at {
+            self.persisted.snapshot = self.snapshot.at;
             let mut state = Vec::with_capacity(self.snapshot.text.len() + 64);
             write(&mut state, SNAPSHOT, &[self.snapshot.at.index, self.snapshot.at.term]);
             state.push(b'\n');
@@ -171,20 +155,22 @@ impl Raft {
                 batch.push(other);
             }
             self.log.stored = self.snapshot.at.index;
-            self.stored.ballot = None;
+            self.persisted.hard_state = None;
         }
-        let epochs = self.nodes.iter().map(|node| node.epoch).chain([self.first_term]);
-        if self.stored.ballot != Some(self.ballot()) || !epochs.clone().eq(self.stored.epochs.iter().copied()) {
-            self.stored.epochs.clear();
-            self.stored.epochs.extend(epochs);
-            self.stored.ballot = Some(self.ballot());
+        let epochs = self.members.iter().map(|node| node.epoch).chain([self.first_term]);
+        if self.persisted.hard_state != Some(self.hard_state())
+            || !epochs.clone().eq(self.persisted.epochs.iter().copied())
+        {
+            self.persisted.epochs.clear();
+            self.persisted.epochs.extend(epochs);
+            self.persisted.hard_state = Some(self.hard_state());
             begin(&mut record);
-            write(&mut record, VOTE, &self.ballot());
-            write_numbers(&mut record, &self.stored.epochs);
+            write(&mut record, VOTE, &self.hard_state());
+            write_numbers(&mut record, &self.persisted.epochs);
             batch.push(&record);
         }
         for index in self.log.stored + 1..=self.log.last().index {
-            let Some(Entry { term, source, command }) = self.log.get(index) else { continue };
+            let Entry { term, source, command } = self.log.get(index).expect("unpersisted entries are in the log");
             begin(&mut record);
             write(&mut record, ENTRY, &[index, term, source.node.into(), source.process, source.number]);
             record.push(b' ');
@@ -193,6 +179,6 @@ impl Raft {
         }
         self.log.stored = self.log.last().index;
         record.clear();
-        self.stored.record = record;
+        self.persisted.record = record;
     }
 }

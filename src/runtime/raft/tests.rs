@@ -1,4 +1,4 @@
-//! Replicas in a simulated network, with the safety properties checked after every step.
+//! Tests that run replicas on a simulated network and check the safety properties after every step.
 
 mod cluster;
 mod economy;

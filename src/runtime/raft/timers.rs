@@ -1,19 +1,19 @@
-//! What a replica does at a deadline.
+//! The timers of a Raft replica.
 
-/// What is due.
+/// An action that is due at a deadline. Timers with equal deadlines fire in the order of the variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Timer {
-    /// Commands, reads and acknowledgements leave for the leader; at the leader, for the followers.
+    /// A follower sends its commands, reads and append response to the leader. The leader starts a round.
     Send,
-    /// The leader brings up the followers that no majority needed.
+    /// The leader sends new entries to the followers that were not needed for a majority.
     CatchUp,
-    /// The leader shows idle followers that it is there.
+    /// The leader sends a heartbeat to idle followers.
     Heartbeat,
-    /// A follower that hears of no leader campaigns; a leader that hears of no majority steps down.
+    /// A follower campaigns, the leader checks that it still has a quorum, or a recovering replica repeats its hello.
     Election,
-    /// What has not been confirmed is sent again.
+    /// Requests that have not completed are retransmitted.
     Retry,
-    /// The oldest request has waited long enough.
+    /// The oldest client request times out.
     Expiry,
 }
 

@@ -1,4 +1,4 @@
-//! A cluster of replicas that exchange messages without text, driven by a seed.
+//! A seeded simulation of a cluster whose replicas exchange messages without encoding them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,11 +7,14 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use crate::node::{Addressee, ReplyTo};
 use crate::raft::invariants::Invariants;
-use crate::raft::{Command, Entry, Message, Piece, Raft, Role, Source, Timer};
+use crate::raft::message::Chunk;
+use crate::raft::role::Role;
+use crate::raft::timers::Timer;
+use crate::raft::{Command, Entry, Message, Raft, Source};
 use crate::storage::{Batch, MemoryLog};
 use crate::time::{Duration, Time};
 
-/// The payload of a panic for a violated property of Raft. Any other panic is a bug in the code or in the test.
+/// The panic payload for a violated safety property. Any other panic does not count as detecting a mutant.
 #[derive(Debug)]
 pub(super) struct Violation;
 
@@ -23,9 +26,9 @@ pub(super) fn require(holds: bool, violation: impl FnOnce() -> String) {
     }
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Letter {
+pub(super) struct Envelope {
     pub(super) from: usize,
     pub(super) to: usize,
     pub(super) message: Message,
@@ -34,8 +37,8 @@ pub(super) struct Letter {
     pub(super) sum: u32,
 }
 
-impl Letter {
-    /// The messages that a replica wants to send.
+impl Envelope {
+    /// Takes the outgoing messages of a replica.
     pub(super) fn take_from(raft: &mut Raft) -> Vec<Self> {
         let own = |Entry { term, source, command }: Entry<'_>| {
             let mut text = Vec::new();
@@ -43,13 +46,13 @@ impl Letter {
             (term, source, text)
         };
         let outgoing = std::mem::take(&mut raft.outgoing);
-        let letter = |(to, mut message): (usize, Message)| {
+        let envelope = |(to, mut message): (usize, Message)| {
             let entries: Vec<_> = raft.entries_of(&message).map(own).collect();
             if let crate::raft::Body::Append(append) = &mut message.body {
                 append.end = append.after.index + entries.len() as u64;
             }
             let data = if let crate::raft::Body::Snapshot { offset, end, .. } = message.body {
-                let bounds = [offset, end].map(|at| usize::try_from(at).expect("it is in memory"));
+                let bounds = [offset, end].map(|at| usize::try_from(at).expect("the offset fits in memory"));
                 raft.snapshot.text[bounds[0]..bounds[1]].to_owned()
             } else {
                 String::new()
@@ -57,7 +60,7 @@ impl Letter {
             let sum = if data.is_empty() { 0 } else { raft.snapshot.sum };
             Self { from: raft.me, to, message, entries, data, sum }
         };
-        outgoing.into_iter().map(letter).collect()
+        outgoing.into_iter().map(envelope).collect()
     }
 
     pub(super) fn deliver(&self, raft: &mut Raft, now: Time) {
@@ -68,30 +71,30 @@ impl Letter {
             source: *source,
             command: Command::Text(text),
         });
-        raft.on_message(self.from, &self.message, entries, Piece { data: &self.data, sum: self.sum }, now);
+        raft.on_message(self.from, &self.message, entries, Chunk { data: &self.data, sum: self.sum }, now);
     }
 }
 
-/// The address of a client, which is the number of its operation.
+/// Returns a client address whose message ID is the index of the operation.
 pub(super) fn client(number: usize) -> ReplyTo {
     let msg_id = i64::try_from(number).ok();
     ReplyTo { sender: Addressee::Client { len: 0, id: [0; 30] }, msg_id, received: Time::ZERO }
 }
 
-/// What makes a replica wrong: called after each of its steps, and for each message that it gets.
+/// Hooks that inject a bug into a replica.
 #[derive(Clone, Copy)]
 pub(super) struct Mutant {
     pub(super) after_step: fn(&mut Raft),
-    pub(super) on_message: fn(&mut Raft, &mut Letter),
-    /// Whether a restarted node without a disk pretends to know everything.
-    pub(super) pretends: bool,
-    /// What it forgets at a restart.
+    pub(super) on_message: fn(&mut Raft, &mut Envelope),
+    /// Whether a node that restarts without a disk skips recovery.
+    pub(super) skips_recovery: bool,
+    /// Runs after the replica is restored, to make it forget part of its state.
     pub(super) after_start: fn(&mut Raft),
 }
 
 impl Mutant {
     pub(super) const NONE: Self =
-        Self { after_step: |_| {}, on_message: |_, _| {}, pretends: false, after_start: |_| {} };
+        Self { after_step: |_| {}, on_message: |_, _| {}, skips_recovery: false, after_start: |_| {} };
 }
 
 /// The conditions of a run.
@@ -100,18 +103,18 @@ pub(super) struct Conditions {
     pub(super) nodes: usize,
     pub(super) has_disks: bool,
     pub(super) max_delay: Duration,
-    /// The time that a message takes, at most or exactly.
+    /// The message latency: exact if `is_constant` is set, otherwise the maximum.
     pub(super) latency: Duration,
     pub(super) is_constant: bool,
-    /// How many messages of a hundred are lost, and how many come twice.
+    /// The percentages of messages that are dropped and duplicated.
     pub(super) lost: u32,
-    pub(super) doubled: u32,
-    pub(super) haste: Haste,
+    pub(super) duplicated: u32,
+    pub(super) forced_elections: ForcedElections,
 }
 
 impl Conditions {
-    /// Nodes without disks on a network of constant latency, where nothing fails.
-    pub(super) const fn calm(nodes: usize, latency: Duration) -> Self {
+    /// Returns conditions with no disks, constant latency and no faults.
+    pub(super) const fn fault_free(nodes: usize, latency: Duration) -> Self {
         Self {
             nodes,
             has_disks: false,
@@ -119,26 +122,26 @@ impl Conditions {
             latency,
             is_constant: true,
             lost: 0,
-            doubled: 0,
-            haste: Haste::Never,
+            duplicated: 0,
+            forced_elections: ForcedElections::Never,
         }
     }
 }
 
-/// How often nodes take the leader for dead.
+/// Controls whether the test forces election timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Haste {
-    /// When they hear nothing of it.
+pub(super) enum ForcedElections {
+    /// Nodes campaign only when they stop hearing from the leader.
     Never,
-    /// All the time.
+    /// Election timeouts are forced constantly.
     Always,
-    /// All the time, and others are restarted while they vote.
+    /// Like `Always`, and voters are restarted during elections.
     WithRestarts,
-    /// All the time, and each leader is cut off with a command that nobody else has.
-    WithCuts,
+    /// Each leader is isolated while it has an unreplicated command, and another node is made to campaign.
+    WithPartitions,
 }
 
-/// A replica with its state: the commands that it has applied.
+/// A replica with its disk and its state machine, which is the list of applied commands.
 struct Host {
     raft: Option<Raft>,
     disk: MemoryLog,
@@ -152,20 +155,20 @@ pub(super) struct Cluster {
     pub(super) rng: ChaCha8Rng,
     mutant: Mutant,
     hosts: Vec<Host>,
-    letters: BTreeMap<(Time, u64), Letter>,
+    envelopes: BTreeMap<(Time, u64), Envelope>,
     pub(super) sent: u64,
-    /// The messages with the time at which they are sent, if they are to be kept.
-    pub(super) posted: Option<Vec<(Time, Letter)>>,
+    /// The messages sent and their send times, while recording is on.
+    pub(super) recorded: Option<Vec<(Time, Envelope)>>,
     invariants: Invariants,
-    /// The pairs of nodes of which the second does not hear the first.
+    /// The `(from, to)` links that drop all messages.
     pub(super) cut: BTreeSet<(usize, usize)>,
-    /// For each operation: when it began, and the least position in the log that it must see.
+    /// For each operation, its invocation time and the minimum number of commands that it must observe.
     operations: Vec<(Time, usize)>,
-    /// How long each answer took, with the node.
-    pub(super) took: Vec<(usize, Duration)>,
-    /// The latest position that any answer has shown.
-    shown: usize,
-    pub(super) answered: usize,
+    /// The node and latency of each completed operation.
+    pub(super) latencies: Vec<(usize, Duration)>,
+    /// The highest number of commands that any completed operation has observed.
+    observed: usize,
+    pub(super) completed: usize,
 }
 
 impl Cluster {
@@ -177,15 +180,15 @@ impl Cluster {
             rng: ChaCha8Rng::seed_from_u64(seed),
             mutant,
             hosts: (0..conditions.nodes).map(host).collect(),
-            letters: BTreeMap::new(),
+            envelopes: BTreeMap::new(),
             sent: 0,
-            posted: None,
+            recorded: None,
             invariants: Invariants::default(),
             cut: BTreeSet::new(),
             operations: Vec::new(),
-            took: Vec::new(),
-            shown: 0,
-            answered: 0,
+            latencies: Vec::new(),
+            observed: 0,
+            completed: 0,
         };
         (0..conditions.nodes).for_each(|node| cluster.start(node));
         cluster
@@ -195,21 +198,21 @@ impl Cluster {
         self.hosts[node].raft.as_ref()
     }
 
-    /// The leader of the latest term.
+    /// Returns the leader with the highest term.
     pub(super) fn leader(&self) -> Option<usize> {
         let leads = |node: &usize| self.raft(*node).is_some_and(|raft| raft.leader == Some(*node));
         (0..self.hosts.len()).filter(leads).max_by_key(|node| self.raft(*node).map(|raft| raft.term))
     }
 
-    /// How many nodes know what they knew.
-    pub(super) fn remember(&self) -> usize {
-        self.hosts.iter().filter(|host| host.raft.as_ref().is_some_and(|raft| !raft.is_learning())).count()
+    /// Returns the number of running nodes that are not recovering.
+    pub(super) fn nodes_with_state(&self) -> usize {
+        self.hosts.iter().filter(|host| host.raft.as_ref().is_some_and(|raft| !raft.is_recovering())).count()
     }
 
-    /// A node does not hear of the leader any more, and the others have not heard of it for long.
+    /// Forces an election timeout on `node`, and makes all nodes willing to vote.
     pub(super) fn time_out(&mut self, node: usize) {
         for raft in self.hosts.iter_mut().filter_map(|host| host.raft.as_mut()) {
-            raft.heard = Time::ZERO;
+            raft.last_heard = Time::ZERO;
         }
         if let Some(raft) = self.hosts[node].raft.as_mut().filter(|raft| !matches!(raft.role, Role::Leader(_))) {
             raft.on_timer(Timer::Election, self.now);
@@ -217,7 +220,7 @@ impl Cluster {
         }
     }
 
-    /// Cuts a node off from all others, in place of any cut before.
+    /// Partitions `node` from all others, replacing any earlier partition.
     pub(super) fn isolate(&mut self, node: usize) {
         self.cut = (0..self.hosts.len()).flat_map(|other| [(other, node), (node, other)]).collect();
     }
@@ -226,12 +229,12 @@ impl Cluster {
         self.hosts[node].raft = None;
     }
 
-    /// A node has lost its disk.
+    /// Erases the disk of `node`.
     pub(super) fn wipe(&mut self, node: usize) {
         self.hosts[node].disk = MemoryLog::default();
     }
 
-    /// Starts a node, unless it runs.
+    /// Starts `node` unless it is already running.
     pub(super) fn start(&mut self, node: usize) {
         let Conditions { nodes, has_disks, max_delay, .. } = self.conditions;
         let host = &mut self.hosts[node];
@@ -242,8 +245,8 @@ impl Cluster {
         host.applied.clear();
         let process = 1_000_000 * host.starts + self.now.as_nanos() / 1000;
         let mut raft = Raft::new(node, nodes, process, self.rng.random(), max_delay);
-        if self.mutant.pretends {
-            (raft.role, raft.nodes[node].is_learning) = (Role::Follower, false);
+        if self.mutant.skips_recovery {
+            (raft.role, raft.members[node].is_recovering) = (Role::Follower, false);
         }
         if has_disks {
             raft.restore(&host.disk.stored());
@@ -254,82 +257,84 @@ impl Cluster {
         self.finish(node);
     }
 
-    /// A client sends a request to a node; returns whether that runs.
+    /// Sends a client request to `node`. Returns whether the node is running.
     pub(super) fn request(&mut self, node: usize, reads: bool) -> bool {
         let Some(raft) = &mut self.hosts[node].raft else { return false };
         let number = self.operations.len();
-        self.operations.push((self.now, self.shown + usize::from(!reads)));
+        self.operations.push((self.now, self.observed + usize::from(!reads)));
         raft.request(client(number), number.to_string().as_bytes(), reads, self.now);
         self.finish(node);
         true
     }
 
-    /// Lets time pass.
+    /// Runs the simulation until the given time.
     pub(super) fn run_until(&mut self, until: Time) {
         loop {
             let timers = self.hosts.iter().enumerate();
             let timer = timers.filter_map(|(node, host)| Some((host.raft.as_ref()?.next_deadline()?, node))).min();
-            let letter = self.letters.first_key_value().map(|((due, _), _)| *due);
-            let due = timer.map(|(due, _)| due).into_iter().chain(letter).min();
+            let envelope = self.envelopes.first_key_value().map(|((due, _), _)| *due);
+            let due = timer.map(|(due, _)| due).into_iter().chain(envelope).min();
             let Some(due) = due.filter(|due| *due <= until) else { break };
             self.now = self.now.max(due);
-            if letter.is_some_and(|letter| letter <= due)
-                && let Some((_, mut letter)) = self.letters.pop_first()
+            if envelope.is_some_and(|envelope| envelope <= due)
+                && let Some((_, mut envelope)) = self.envelopes.pop_first()
             {
-                let to = letter.to;
+                let to = envelope.to;
                 if let Some(raft) = &mut self.hosts[to].raft
-                    && !self.cut.contains(&(letter.from, to))
+                    && !self.cut.contains(&(envelope.from, to))
                 {
-                    (self.mutant.on_message)(raft, &mut letter);
-                    letter.deliver(raft, self.now);
+                    (self.mutant.on_message)(raft, &mut envelope);
+                    envelope.deliver(raft, self.now);
                     self.finish(to);
                 }
             } else if let Some((_, node)) = timer {
-                self.hosts[node].raft.as_mut().expect("it has a deadline").on_deadline(self.now);
+                self.hosts[node].raft.as_mut().expect("a node with a deadline is running").on_deadline(self.now);
                 self.finish(node);
             }
         }
         self.now = until;
     }
 
-    /// Ends a step of a node: applies, answers, stores, checks and sends.
+    /// Finishes a node's step: applies entries, completes operations, persists, checks invariants and sends messages.
     fn finish(&mut self, node: usize) {
         let Host { raft: Some(raft), disk, applied, .. } = &mut self.hosts[node] else { return };
         (self.mutant.after_step)(raft);
-        let Self { operations, shown, answered, took, now, .. } = self;
+        let Self { operations, observed, completed, latencies, now, .. } = self;
         let mut show = |client: ReplyTo, position: usize| {
-            let number = usize::try_from(client.msg_id.expect("it has a number")).expect("it is not negative");
-            let (begun, least) = operations[number];
-            took.push((node, now.since(begun)));
-            require(position >= least, || format!("operation {number} does not see what was shown before it began"));
-            *shown = position.max(*shown);
-            *answered += 1;
+            let number = usize::try_from(client.msg_id.expect("requests have IDs")).expect("IDs are not negative");
+            let (invoked, least) = operations[number];
+            latencies.push((node, now.since(invoked)));
+            require(position >= least, || {
+                format!("operation {number} missed a command observed before its invocation")
+            });
+            *observed = position.max(*observed);
+            *completed += 1;
         };
-        if raft.snapshot.at.index > raft.applied && !raft.is_learning() {
-            raft.applied = raft.snapshot.at.index;
+        if raft.snapshot.at.index > raft.applied_index && !raft.is_recovering() {
+            raft.applied_index = raft.snapshot.at.index;
             let at = raft.read_sessions();
             let numbers = raft.snapshot.text[at..].split_whitespace();
             *applied = numbers.map(|number| number.parse().expect("a number")).collect();
             applied.sort_unstable();
-            require(applied.windows(2).all(|pair| pair[0] < pair[1]), || "a snapshot has a command twice".to_owned());
+            require(applied.windows(2).all(|pair| pair[0] < pair[1]), || "a snapshot repeats a command".to_owned());
             while raft.next_skipped(*now).is_some() {}
         }
         while raft.apply_next(*now, |command, client| {
             let number = std::str::from_utf8(command).expect("text").parse().expect("a number");
-            // An older number is rare: it was sent to another node, or waited for long.
+            // Commands rarely apply out of order, so the linear search is rarely needed.
             let is_new = applied.last().is_none_or(|last| *last < number) || !applied.contains(&number);
-            require(is_new, || format!("n{node} applies command {number} twice"));
+            require(is_new, || format!("n{node} applied command {number} twice"));
             applied.push(number);
             if let Some(client) = client {
                 show(client, applied.len());
             }
         }) {}
-        while raft.answer_read(|client, _| show(client, applied.len())) {}
-        let letters = Letter::take_from(raft);
-        if raft.applied > raft.snapshot.at.index + 20 && !raft.sends_snapshot(*now) {
+        while raft.serve_read(|client, _| show(client, applied.len())) {}
+        let envelopes = Envelope::take_from(raft);
+        if raft.applied_index > raft.snapshot.at.index + 20 && !raft.sends_snapshot(*now) {
             let mut text = String::new();
             raft.write_sessions(&mut text);
-            // As of a hash map, the text of equal states differs from node to node.
+            // Serialize equal states differently on each node, as a hash map would.
             let (later, earlier) = applied.split_at(applied.len() * node / self.conditions.nodes);
             text.extend(earlier.iter().chain(later).map(|number| format!("{number} ")));
             raft.compact(text, *now);
@@ -339,33 +344,35 @@ impl Cluster {
             raft.store(&mut batch, &[]);
             disk.commit(&mut batch);
         }
-        let safe = self.invariants.check(raft);
-        require(safe.is_ok(), || format!("{safe:?}"));
-        for letter in letters {
-            self.post(&letter);
+        if let Err(violation) = self.invariants.check(raft) {
+            require(false, || violation.to_string());
+        }
+        for envelope in envelopes {
+            self.post(&envelope);
         }
     }
 
-    fn post(&mut self, letter: &Letter) {
-        let Conditions { latency, is_constant, lost, doubled, .. } = self.conditions;
-        if self.cut.contains(&(letter.from, letter.to)) || self.rng.random_ratio(lost, 100) {
+    fn post(&mut self, envelope: &Envelope) {
+        let Conditions { latency, is_constant, lost, duplicated, .. } = self.conditions;
+        if self.cut.contains(&(envelope.from, envelope.to)) || self.rng.random_ratio(lost, 100) {
             return;
         }
-        if let Some(posted) = &mut self.posted {
-            posted.push((self.now, letter.clone()));
+        if let Some(recorded) = &mut self.recorded {
+            recorded.push((self.now, envelope.clone()));
         }
-        for _ in 0..=u32::from(self.rng.random_ratio(doubled, 100)) {
+        for _ in 0..=u32::from(self.rng.random_ratio(duplicated, 100)) {
             let delay = if is_constant { latency } else { latency.mul_f64(self.rng.random()) };
             self.sent += 1;
-            self.letters.insert((self.now + delay, self.sent), letter.clone());
+            self.envelopes.insert((self.now + delay, self.sent), envelope.clone());
         }
     }
 
-    /// The state of each node, for the message of a failed test.
+    /// Describes every node for the failure message of a test.
     pub(super) fn describe(&self) -> String {
         let line = |host: &Host| {
-            let Some(raft) = &host.raft else { return "dead\n".to_owned() };
-            let Raft { term, vote, leader, log, commit, applied, timers, role, sessions, .. } = raft;
+            let Some(raft) = &host.raft else { return "down\n".to_owned() };
+            let Raft { term, voted_for: vote, leader, log, commit_index: commit, applied_index: applied, .. } = raft;
+            let Raft { timers, role, sessions, .. } = raft;
             let last = log.last();
             format!(
                 "term {term} vote {vote:?} leader {leader:?} last {last:?} commit {commit} \

@@ -1,24 +1,24 @@
-//! What an operation costs: messages between nodes, and time.
+//! The cost of an operation in messages and latency.
 
 use rand::RngExt as _;
 
 use super::cluster::{Cluster, Conditions, Mutant};
 use crate::time::{Duration, Time};
 
-/// What the operations of a run have cost.
+/// The cost of the operations in one run.
 #[derive(Debug)]
 struct Cost {
-    /// Messages for each operation.
+    /// Messages between nodes per operation.
     messages: f64,
-    /// The median time at followers, and at the leader.
+    /// The median latency of operations at followers, and at the leader.
     follower: Duration,
     leader: Duration,
 }
 
-/// Runs a cluster for twenty seconds, with so many operations a second, of which half are reads.
+/// Runs a cluster for 20 seconds at `rate` operations per second, half of which are reads.
 fn cost(nodes: usize, rate: f64, latency_ms: u64, max_delay_ms: u64) -> Cost {
     let (latency, max_delay) = (Duration::from_millis(latency_ms), Duration::from_millis(max_delay_ms));
-    let conditions = Conditions { max_delay, ..Conditions::calm(nodes, latency) };
+    let conditions = Conditions { max_delay, ..Conditions::fault_free(nodes, latency) };
     let mut cluster = Cluster::new(conditions, 1, Mutant::NONE);
     cluster.run_until(cluster.now + Duration::from_secs(5));
     let (sent, end) = (cluster.sent, cluster.now + Duration::from_secs(20));
@@ -31,30 +31,30 @@ fn cost(nodes: usize, rate: f64, latency_ms: u64, max_delay_ms: u64) -> Cost {
         cluster.run_until(cluster.now + pause);
     }
     cluster.run_until(end + Duration::from_secs(1));
-    let leader = cluster.leader().expect("nothing has failed");
+    let leader = cluster.leader().expect("a fault-free cluster has a leader");
     let median = |leads: bool| {
-        let mut took: Vec<_> = cluster.took.iter().filter(|(node, _)| (*node == leader) == leads).collect();
-        took.sort_unstable_by_key(|(_, took)| *took);
-        took.get(took.len() / 2).map_or(Duration::ZERO, |(_, took)| *took)
+        let mut latencies: Vec<_> = cluster.latencies.iter().filter(|(node, _)| (*node == leader) == leads).collect();
+        latencies.sort_unstable_by_key(|(_, latency)| *latency);
+        latencies.get(latencies.len() / 2).map_or(Duration::ZERO, |(_, latency)| *latency)
     };
-    #[expect(clippy::cast_precision_loss, reason = "some thousands")]
+    #[expect(clippy::cast_precision_loss, reason = "the count is only in the thousands")]
     let messages = (cluster.sent - sent) as f64 / operations;
     Cost { messages, follower: median(false), leader: median(true) }
 }
 
 #[test]
 fn an_operation_costs_about_as_many_messages_as_a_majority_has_nodes() {
-    // At the leader, one more: its clients would otherwise wait for a third hop.
+    // An operation at the leader costs extra messages, which saves its client a third hop.
     for (nodes, expected) in [(3, 2.0), (5, 3.2), (7, 4.3)] {
         let Cost { messages, follower, leader } = cost(nodes, 200.0, 10, 0);
         assert!((expected..expected * 1.1).contains(&messages), "{nodes} nodes: {messages}");
-        let hops = u32::try_from(nodes / 2 + 1).expect("few");
+        let hops = u32::try_from(nodes / 2 + 1).expect("the cluster is small");
         assert_eq!((follower, leader), (Duration::from_millis(10) * hops, Duration::from_millis(20)));
     }
 }
 
 #[test]
-fn requests_that_may_wait_share_messages() {
+fn batched_requests_share_messages() {
     let Cost { messages, follower, .. } = cost(5, 200.0, 0, 20);
     assert!(messages < 1.7 && follower < Duration::from_millis(40), "{messages}, {follower:?}");
 }
@@ -62,7 +62,7 @@ fn requests_that_may_wait_share_messages() {
 #[test]
 fn an_idle_cluster_sends_less_than_twenty_messages_a_second() {
     let latency = Duration::from_millis(10);
-    let conditions = Conditions::calm(5, latency);
+    let conditions = Conditions::fault_free(5, latency);
     let mut cluster = Cluster::new(conditions, 1, Mutant::NONE);
     cluster.run_until(Time::from_millis(5_000));
     let sent = cluster.sent;

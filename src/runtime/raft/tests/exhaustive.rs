@@ -1,63 +1,67 @@
-//! Orders of events in a small cluster: three nodes, and whatever may happen to their messages.
+//! Explores every order of events in a three-node cluster, including reordered and dropped messages.
 //!
-//! Which faults at which time is tried by [`super::placements`], also while the cluster is bootstrapped.
+//! [`super::placements`] covers the timing of faults, including faults during bootstrap.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::thread;
 
-use super::cluster::{Letter, client};
+use super::cluster::{Envelope, client};
 use crate::deadlines::Deadlines;
+use crate::raft::Raft;
 use crate::raft::invariants::Invariants;
-use crate::raft::{Raft, Role, Session, Timer};
+use crate::raft::log::Session;
+use crate::raft::role::Role;
+use crate::raft::timers::Timer;
 use crate::storage::{Batch, MemoryLog};
 use crate::time::{Duration, Time};
 
-/// The time of all events: a lost message and a late one look the same.
+/// Time stands still during the search, so a dropped message is indistinguishable from a late one.
 const NOW: Time = Time::from_millis(1_000_000);
 
 const NODES: usize = 3;
 
-/// What may happen after a leader was elected.
+/// Bounds on the events that may occur after the first leader is elected.
 #[derive(Debug, Clone, Copy)]
 struct Scope {
     has_disks: bool,
     network: Network,
-    /// The number of writes, each at a follower of its own, and whether there is a read.
+    /// The number of writes, each sent to a different follower.
     writes: usize,
     reads: bool,
     elections: usize,
     crashes: usize,
 }
 
-/// How messages travel.
+/// The delivery guarantees of the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Network {
-    /// In any order, or not at all.
+    /// Messages arrive in any order, or never.
     Any,
-    /// Those of a link in order. They are lost only while one of its ends is cut off, which happens so often.
+    /// Each link delivers in order, and drops messages only while one of its ends is isolated. At most `cuts`
+    /// isolations occur.
     Ordered { cuts: usize },
 }
 
-/// What happens.
+/// A transition in the search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Event {
-    /// The message at this place arrives.
+    /// The in-flight message with this index arrives.
     Arrive(usize),
-    /// A node does not hear of the leader.
+    /// A node's election timer fires.
     TimeOut(usize),
-    /// A node is killed and started again.
+    /// A node is killed and restarted.
     Crash(usize),
-    /// A node is cut off.
+    /// A node is partitioned from the others.
     Cut(usize),
-    /// It no longer is.
+    /// The partition heals.
     Heal,
-    /// A client of a node reads.
+    /// A client sends a read to a node.
     Read(usize),
 }
 
-/// A replica with its disk, and their hash.
+/// A replica, its disk, and the hash of its state.
 #[derive(Debug, Clone)]
 struct Node {
     raft: Raft,
@@ -65,28 +69,29 @@ struct Node {
     hash: u64,
 }
 
-/// The nodes, what is on its way between them, and what was seen.
+/// A state in the search: the nodes, the messages in flight, and the observations so far.
 #[derive(Debug, Clone)]
 struct World {
     nodes: [Arc<Node>; NODES],
-    /// The messages on their way, with their hashes.
-    letters: Vec<(u64, Arc<Letter>)>,
+    /// The messages in flight, with their hashes.
+    envelopes: Vec<(u64, Arc<Envelope>)>,
     elections: usize,
     crashes: usize,
     cuts: usize,
-    /// The node that is cut off.
+    /// The isolated node.
     cut: Option<usize>,
-    /// The writes that are known to have taken effect, each with its node, and how many a read must show.
-    shown: Vec<(usize, Session)>,
+    /// The completed writes, each with its node.
+    observed: Vec<(usize, Session)>,
+    /// Once the read is invoked, the number of completed writes that it must observe.
     read: Option<usize>,
     invariants: Arc<Invariants>,
-    /// The hash of what they have seen.
+    /// The hash of `invariants`.
     seen: u64,
     broken: Option<String>,
 }
 
 impl World {
-    /// Lets a node act, and send what it wants to. Returns whether anything has changed.
+    /// Runs one step of a node and queues its messages. Returns whether anything changed.
     fn step(&mut self, index: usize, scope: Scope, act: impl FnOnce(&mut Node)) -> bool {
         let mut node = Node::clone(&self.nodes[index]);
         act(&mut node);
@@ -94,25 +99,25 @@ impl World {
         while let Some(timer) = raft.timers.pop(NOW) {
             raft.on_timer(timer, NOW);
         }
-        // No other timer fires by itself.
+        // Later timers fire only through explicit events.
         raft.timers = Deadlines::default();
         raft.random = 0;
-        raft.heard = Time::ZERO;
-        let mut is_answered = false;
-        while raft.apply_next(NOW, |_, client| is_answered = client.is_some()) {
-            if std::mem::take(&mut is_answered) {
-                self.shown.push((index, raft.sessions[index]));
+        raft.last_heard = Time::ZERO;
+        let mut is_completed = false;
+        while raft.apply_next(NOW, |_, client| is_completed = client.is_some()) {
+            if std::mem::take(&mut is_completed) {
+                self.observed.push((index, raft.sessions[index]));
             }
         }
         let age = |session: Session| (session.process, session.number);
         let lacks = |(node, write): &(usize, Session)| age(raft.sessions[*node]) < age(*write);
-        let missing = self.shown[..self.read.unwrap_or_default()].iter().copied().find(lacks);
-        while raft.answer_read(|_, _| {
+        let missing = self.observed[..self.read.unwrap_or_default()].iter().copied().find(lacks);
+        while raft.serve_read(|_, _| {
             if let Some(write) = missing {
-                self.broken = Some(format!("n{index} reads without {write:?}"));
+                self.broken = Some(format!("a read at n{index} missed {write:?}"));
             }
         }) {}
-        let letters = Letter::take_from(raft);
+        let envelopes = Envelope::take_from(raft);
         if scope.has_disks {
             let mut batch = Batch::default();
             raft.store(&mut batch, &[]);
@@ -122,49 +127,51 @@ impl World {
         let mut has_changed = node.hash != self.nodes[index].hash;
         if has_changed {
             let invariants = Arc::make_mut(&mut self.invariants);
-            if let Err(why) = invariants.check(raft) {
-                self.broken = Some(why);
+            if let Err(violation) = invariants.check(raft) {
+                self.broken = Some(violation.to_string());
             }
             self.seen = fingerprint(invariants);
         }
         self.nodes[index] = Arc::new(node);
-        for letter in letters {
-            let hash = fingerprint(&letter);
+        for envelope in envelopes {
+            let hash = fingerprint(&envelope);
             let place = match scope.network {
-                // Two of the same are one that arrives twice, and their order does not matter.
-                Network::Any => match self.letters.binary_search_by_key(&hash, |(other, _)| *other) {
+                // Identical messages are equivalent to one duplicated message, and their order does not matter.
+                Network::Any => match self.envelopes.binary_search_by_key(&hash, |(other, _)| *other) {
                     Ok(_) => continue,
                     Err(place) => place,
                 },
-                Network::Ordered { .. } => self.letters.len(),
+                Network::Ordered { .. } => self.envelopes.len(),
             };
-            self.letters.insert(place, (hash, Arc::new(letter)));
+            self.envelopes.insert(place, (hash, Arc::new(envelope)));
             has_changed = true;
         }
         has_changed
     }
 }
 
-/// A hash that is the same in each run.
+/// Returns a hash that is stable across runs.
 fn fingerprint(of: &impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(of)
 }
 
-/// Everything on which the future, or what is found wrong with it, depends.
+/// Hashes everything that affects future steps or the checks on them.
 impl Hash for World {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Self { nodes, letters, elections, crashes, cuts, cut, shown, read, invariants: _, seen, broken } = self;
-        (nodes.each_ref().map(|node| node.hash), elections, crashes, cuts, cut, shown, read, seen, broken).hash(state);
+        let Self { nodes, envelopes, elections, crashes, cuts, cut, observed, read, invariants: _, seen, broken } =
+            self;
+        (nodes.each_ref().map(|node| node.hash), elections, crashes, cuts, cut, observed, read, seen, broken)
+            .hash(state);
         // Only the order within a link matters.
-        let letters = letters.iter().enumerate().map(|(index, (hash, letter))| {
-            let is_before = |(_, other): &&(u64, Arc<Letter>)| (other.from, other.to) == (letter.from, letter.to);
-            fingerprint(&(hash, letters[..index].iter().filter(is_before).count()))
+        let envelopes = envelopes.iter().enumerate().map(|(index, (hash, envelope))| {
+            let is_before = |(_, other): &&(u64, Arc<Envelope>)| (other.from, other.to) == (envelope.from, envelope.to);
+            fingerprint(&(hash, envelopes[..index].iter().filter(is_before).count()))
         });
-        letters.fold(0, u64::wrapping_add).hash(state);
+        envelopes.fold(0, u64::wrapping_add).hash(state);
     }
 }
 
-/// What led to a world: its last event, and what led to the world before.
+/// The events that led to a state, as a linked list with the latest event first.
 struct Path {
     event: Event,
     before: Option<Arc<Self>>,
@@ -175,17 +182,17 @@ fn new(node: usize, process: u64) -> Raft {
 }
 
 impl Scope {
-    /// A leader has just been elected, and clients of other nodes write.
+    /// Returns the initial state: a leader has just been elected, and clients have sent writes to the followers.
     fn first(self) -> World {
         let node = |index| Arc::new(Node { raft: new(index, 1), disk: MemoryLog::default(), hash: 0 });
         let mut world = World {
             nodes: std::array::from_fn(node),
-            letters: Vec::new(),
+            envelopes: Vec::new(),
             elections: 0,
             crashes: 0,
             cuts: 0,
             cut: None,
-            shown: Vec::new(),
+            observed: Vec::new(),
             read: None,
             invariants: Arc::default(),
             seen: 0,
@@ -194,9 +201,9 @@ impl Scope {
         for index in (0..NODES).rev() {
             world.step(index, self, |node| node.raft.start(NOW));
         }
-        while !world.letters.is_empty() {
-            let (_, letter) = world.letters.remove(0);
-            world.step(letter.to, self, |node| letter.deliver(&mut node.raft, NOW));
+        while !world.envelopes.is_empty() {
+            let (_, envelope) = world.envelopes.remove(0);
+            world.step(envelope.to, self, |node| envelope.deliver(&mut node.raft, NOW));
         }
         assert!(matches!(world.nodes[0].raft.role, Role::Leader(_)) && world.nodes[2].raft.leader == Some(0));
         for index in 1..=self.writes {
@@ -205,12 +212,12 @@ impl Scope {
         world
     }
 
-    /// What may happen next.
+    /// Returns the events that can occur next.
     fn events(self, world: &World) -> Vec<Event> {
-        let link = |index: usize| (world.letters[index].1.from, world.letters[index].1.to);
+        let link = |index: usize| (world.envelopes[index].1.from, world.envelopes[index].1.to);
         let is_first = |index: &usize| (0..*index).all(|other| link(other) != link(*index));
         let is_next = |index: &usize| self.network == Network::Any || is_first(index);
-        let mut events: Vec<_> = (0..world.letters.len()).filter(is_next).map(Event::Arrive).collect();
+        let mut events: Vec<_> = (0..world.envelopes.len()).filter(is_next).map(Event::Arrive).collect();
         if world.cut.is_some() {
             events.push(Event::Heal);
         } else if matches!(self.network, Network::Ordered { cuts } if world.cuts < cuts) {
@@ -222,22 +229,22 @@ impl Scope {
         if world.crashes < self.crashes {
             events.extend((0..NODES).map(Event::Crash));
         }
-        if self.reads && world.read.is_none() && !world.shown.is_empty() {
+        if self.reads && world.read.is_none() && !world.observed.is_empty() {
             events.extend((0..NODES).map(Event::Read));
         }
         events
     }
 
-    /// The world after an event; `None` if it changes nothing.
+    /// Returns the state after `event`, or `None` if the event changes nothing.
     fn after(self, event: Event, world: &World) -> Option<World> {
         let mut world = world.clone();
         let has_changed = match event {
             Event::Arrive(index) => {
-                let (_, letter) = world.letters.remove(index);
-                let is_lost = world.cut.is_some_and(|cut| cut == letter.to || cut == letter.from);
-                // Where any letter may be lost, one without an effect may as well be.
+                let (_, envelope) = world.envelopes.remove(index);
+                let is_lost = world.cut.is_some_and(|cut| cut == envelope.to || cut == envelope.from);
+                // If any message may be dropped, delivering one that has no effect is the same as dropping it.
                 is_lost
-                    || world.step(letter.to, self, |node| letter.deliver(&mut node.raft, NOW))
+                    || world.step(envelope.to, self, |node| envelope.deliver(&mut node.raft, NOW))
                     || self.network != Network::Any
             }
             Event::Cut(node) => {
@@ -264,22 +271,22 @@ impl Scope {
                 })
             }
             Event::Read(index) => {
-                world.read = Some(world.shown.len());
+                world.read = Some(world.observed.len());
                 world.step(index, self, |node| node.raft.request(client(0), b"2", true, NOW))
             }
         };
         has_changed.then_some(world)
     }
 
-    /// Visits each world that can come about once.
+    /// Visits every reachable state once.
     ///
     /// # Panics
-    /// One is broken, or in none are all requests answered.
+    /// Panics if a state violates a safety property, or if there is no state in which all requests have completed.
     fn search(self) {
         let first = self.first();
         let mut seen = HashSet::from([fingerprint(&first)]);
         let mut unvisited = vec![(first, None)];
-        let mut are_answered = false;
+        let mut all_completed = false;
         while let Some((world, path)) = unvisited.pop() {
             if let Some(why) = &world.broken {
                 let steps = std::iter::successors(path.as_ref(), |step: &&Arc<Path>| step.before.as_ref());
@@ -287,18 +294,18 @@ impl Scope {
                 events.reverse();
                 panic!("{why}, with {self:?}, after {events:?}");
             }
-            are_answered |=
+            all_completed |=
                 world.read.is_some() == self.reads && world.nodes.iter().all(|node| node.raft.requests.len() == 0);
             for event in self.events(&world) {
                 let next = self.after(event, &world).filter(|next| seen.insert(fingerprint(next)));
                 unvisited.extend(next.map(|next| (next, Some(Arc::new(Path { event, before: path.clone() })))));
             }
         }
-        assert!(are_answered, "a request is never answered, with {self:?}");
+        assert!(all_completed, "a request never completes with {self:?}");
     }
 }
 
-/// Tries all orders of events, with and without disks.
+/// Explores all orders of events, with and without disks.
 fn explore(scope: Scope) {
     thread::scope(|threads| {
         for has_disks in [true, false] {
@@ -307,20 +314,21 @@ fn explore(scope: Scope) {
     });
 }
 
-/// Nothing but messages.
-const CALM: Scope = Scope { has_disks: true, network: Network::Any, writes: 1, reads: false, elections: 0, crashes: 0 };
+/// One write on an unreliable network, with no other faults.
+const BASELINE: Scope =
+    Scope { has_disks: true, network: Network::Any, writes: 1, reads: false, elections: 0, crashes: 0 };
 
 #[test]
-#[ignore = "a complete search: .ci/thorough"]
+#[ignore = "exhaustive search, run by .ci/thorough"]
 fn no_order_of_messages_around_an_election_or_a_crash_breaks_a_small_cluster() {
-    explore(Scope { writes: 2, elections: 1, ..CALM });
-    explore(Scope { crashes: 1, ..CALM });
+    explore(Scope { writes: 2, elections: 1, ..BASELINE });
+    explore(Scope { crashes: 1, ..BASELINE });
 }
 
 #[test]
-#[ignore = "a complete search: .ci/thorough"]
-fn no_order_of_events_around_a_cut_and_another_fault_breaks_a_small_cluster() {
-    let scope = Scope { network: Network::Ordered { cuts: 1 }, ..CALM };
+#[ignore = "exhaustive search, run by .ci/thorough"]
+fn no_order_of_events_around_a_partition_and_another_fault_breaks_a_small_cluster() {
+    let scope = Scope { network: Network::Ordered { cuts: 1 }, ..BASELINE };
     for scope in [Scope { writes: 2, ..scope }, Scope { reads: true, ..scope }] {
         explore(Scope { elections: 1, ..scope });
         explore(Scope { crashes: 1, ..scope });
@@ -328,9 +336,9 @@ fn no_order_of_events_around_a_cut_and_another_fault_breaks_a_small_cluster() {
 }
 
 #[test]
-#[ignore = "a complete search: .ci/thorough"]
-fn no_order_of_two_commands_a_crash_a_cut_and_an_election_breaks_a_small_cluster() {
-    let scope = Scope { network: Network::Ordered { cuts: 1 }, crashes: 1, elections: 1, ..CALM };
+#[ignore = "exhaustive search, run by .ci/thorough"]
+fn no_order_of_two_commands_a_crash_a_partition_and_an_election_breaks_a_small_cluster() {
+    let scope = Scope { network: Network::Ordered { cuts: 1 }, crashes: 1, elections: 1, ..BASELINE };
     explore(Scope { writes: 2, ..scope });
     explore(Scope { reads: true, ..scope });
 }

@@ -1,28 +1,33 @@
-//! Random faults, and what must hold after them.
+//! Tests of safety and liveness under random and targeted faults.
 
 use rand::RngExt as _;
 
-use super::cluster::{Cluster, Conditions, Haste, Mutant, require};
-use crate::raft::message::{Ballot, Body};
-use crate::raft::{ELECTION_TIMEOUT, Message, Piece, Position, Raft, Role};
+use super::cluster::{Cluster, Conditions, ForcedElections, Mutant};
+use crate::raft::message::{Append, Ballot, Body, Chunk, Route};
+use crate::raft::role::Role;
+use crate::raft::{ELECTION_TIMEOUT, Message, Position, Raft};
 use crate::time::{Duration, Time};
 
-/// The conditions of a seed.
+/// Derives the conditions of a run from its seed.
 pub(super) fn conditions(seed: u64) -> Conditions {
     Conditions {
-        nodes: [3, 5, 4, 2, 7][usize::try_from(seed % 5).expect("small")],
+        nodes: [3, 5, 4, 2, 7][usize::try_from(seed % 5).expect("the index is small")],
         has_disks: (seed / 5).is_multiple_of(2),
-        max_delay: Duration::from_millis([0, 0, 20][usize::try_from(seed / 10 % 3).expect("small")]),
-        latency: Duration::from_millis([0, 10, 100, 300][usize::try_from(seed / 30 % 4).expect("small")]),
+        max_delay: Duration::from_millis([0, 0, 20][usize::try_from(seed / 10 % 3).expect("the index is small")]),
+        latency: Duration::from_millis([0, 10, 100, 300][usize::try_from(seed / 30 % 4).expect("the index is small")]),
         is_constant: false,
-        lost: [0, 0, 10][usize::try_from(seed / 120 % 3).expect("small")],
-        doubled: [0, 10][usize::try_from(seed / 360 % 2).expect("small")],
-        haste: [Haste::Never, Haste::Always, Haste::WithRestarts, Haste::WithCuts]
-            [usize::try_from(seed % 7 / 2).expect("small")],
+        lost: [0, 0, 10][usize::try_from(seed / 120 % 3).expect("the index is small")],
+        duplicated: [0, 10][usize::try_from(seed / 360 % 2).expect("the index is small")],
+        forced_elections: [
+            ForcedElections::Never,
+            ForcedElections::Always,
+            ForcedElections::WithRestarts,
+            ForcedElections::WithPartitions,
+        ][usize::try_from(seed % 7 / 2).expect("the index is small")],
     }
 }
 
-/// Runs a cluster for half a minute with random requests and faults, heals it, and demands that it works again.
+/// Runs a cluster for 30 seconds with random requests and faults, heals it, and asserts that it serves requests again.
 pub(super) fn run(conditions: Conditions, seed: u64, mutant: Mutant) {
     let nodes = conditions.nodes;
     let mut cluster = Cluster::new(conditions, seed, mutant);
@@ -33,18 +38,17 @@ pub(super) fn run(conditions: Conditions, seed: u64, mutant: Mutant) {
         (0..nodes).for_each(|node| cluster.start(node));
     }
     cluster.run_until(cluster.now + Duration::from_secs(10));
-    let before = cluster.answered;
+    let before = cluster.completed;
     (0..nodes).for_each(|node| {
         cluster.request(node, false);
     });
     cluster.run_until(cluster.now + Duration::from_secs(5));
-    let answered = cluster.answered - before;
-    require(answered >= nodes, || {
-        format!("{answered} of {nodes} requests are answered after the heal: {}", cluster.describe())
-    });
+    let completed = cluster.completed - before;
+    // This is a liveness check, so it is not a `Violation` and does not count as detecting a mutant.
+    assert!(completed >= nodes, "only {completed} of {nodes} requests completed after healing: {}", cluster.describe());
 }
 
-/// Sends requests to random nodes, and has something fail from time to time.
+/// Sends requests to random nodes. If `fails` is set, also injects random faults.
 fn load(cluster: &mut Cluster, duration: Duration, fails: bool) {
     let (until, nodes) = (cluster.now + duration, cluster.conditions.nodes);
     while cluster.now < until {
@@ -55,12 +59,12 @@ fn load(cluster: &mut Cluster, duration: Duration, fails: bool) {
         if fails && cluster.rng.random_ratio(1, 5) {
             fail(cluster);
         }
-        if fails && cluster.conditions.haste == Haste::WithCuts {
+        if fails && cluster.conditions.forced_elections == ForcedElections::WithPartitions {
             replace_leader(cluster);
-        } else if fails && cluster.conditions.haste != Haste::Never {
+        } else if fails && cluster.conditions.forced_elections != ForcedElections::Never {
             let node = cluster.rng.random_range(0..nodes);
             cluster.time_out(node);
-            if cluster.conditions.has_disks && cluster.conditions.haste == Haste::WithRestarts {
+            if cluster.conditions.has_disks && cluster.conditions.forced_elections == ForcedElections::WithRestarts {
                 cluster.time_out((node + 1) % nodes);
                 cluster.run_until(cluster.now + cluster.conditions.latency);
                 cluster.kill((node + 2) % nodes);
@@ -70,7 +74,7 @@ fn load(cluster: &mut Cluster, duration: Duration, fails: bool) {
     }
 }
 
-/// Cuts off the leader with a command that nobody else has, and has another node take its place.
+/// Isolates the leader while it has an unreplicated command, and makes another node campaign.
 fn replace_leader(cluster: &mut Cluster) {
     let Conditions { nodes, latency, .. } = cluster.conditions;
     if let Some(leader) = cluster.leader() {
@@ -83,16 +87,17 @@ fn replace_leader(cluster: &mut Cluster) {
     cluster.cut.clear();
 }
 
-/// Kills or starts a node, or changes who hears whom.
+/// Injects a random fault: kills or starts nodes, or changes the partition.
 fn fail(cluster: &mut Cluster) {
     let nodes = cluster.conditions.nodes;
     let node = cluster.rng.random_range(0..nodes);
     match cluster.rng.random_range(0..9) {
-        // Without disks, most nodes must remember at any time.
-        0 | 1 if cluster.conditions.has_disks || cluster.remember() > nodes / 2 + 1 => {
+        // Without disks, a majority must keep its state at all times.
+        0 | 1 if cluster.conditions.has_disks || cluster.nodes_with_state() > nodes / 2 + 1 => {
             cluster.kill(node);
-            // Its disk may be lost as well, if a majority remembers.
-            if cluster.conditions.has_disks && cluster.remember() > nodes / 2 && cluster.rng.random_ratio(1, 3) {
+            // The node may also lose its disk, as long as a majority keeps its state.
+            if cluster.conditions.has_disks && cluster.nodes_with_state() > nodes / 2 && cluster.rng.random_ratio(1, 3)
+            {
                 cluster.wipe(node);
             }
             if cluster.rng.random() {
@@ -105,7 +110,7 @@ fn fail(cluster: &mut Cluster) {
             let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
             cluster.cut = pairs.filter(|(from, to)| side[*from] != side[*to]).collect();
         }
-        // Those that hear the leader are not heard by it, until it steps down.
+        // The leader can send but not receive, until it steps down.
         5 => {
             let deaf = cluster.leader().unwrap_or(node);
             cluster.cut = (0..nodes).map(|node| (node, deaf)).collect();
@@ -117,7 +122,7 @@ fn fail(cluster: &mut Cluster) {
 }
 
 #[test]
-fn replicas_agree_and_answer_again_after_any_faults() {
+fn replicas_stay_consistent_and_recover_after_random_faults() {
     let seeds = std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(60);
     for seed in 0..seeds {
         let run = std::panic::catch_unwind(|| run(conditions(seed), seed, Mutant::NONE));
@@ -126,27 +131,28 @@ fn replicas_agree_and_answer_again_after_any_faults() {
 }
 
 #[test]
-fn a_vote_for_a_founder_counts_only_if_a_cluster_began_with_it() {
+fn a_bootstrap_vote_ends_recovery_only_if_it_started_a_cluster() {
     let mut raft = Raft::new(3, 4, 30, 1, Duration::ZERO);
-    let mut hear = |from: usize, term: u64, is_learning: bool, body: Body| {
-        let message = Message { term, memories: (10 + from as u64, 0), is_learning, body };
-        raft.on_message(from, &message, std::iter::empty(), Piece::default(), Time::ZERO);
-        raft.is_learning()
+    let mut hear = |from: usize, term: u64, is_recovering: bool, body: Body| {
+        let message = Message { term, memories: (10 + from as u64, 0), is_learning: is_recovering, body };
+        raft.on_message(from, &message, std::iter::empty(), Chunk::default(), Time::ZERO);
+        raft.is_recovering()
     };
-    assert!(hear(0, 4, true, Body::Vote(Ballot::Founding, Position::default())));
-    // All that remembers another cluster, which has lost its majority.
+    assert!(hear(0, 4, true, Body::Vote(Ballot::BOOTSTRAP, Position::default())));
+    // Node 1 is the last survivor of an earlier cluster, which has lost its majority.
     assert!(hear(1, 2, false, Body::Hello { answers: true, founded: 2 }));
     assert!(hear(1, 4, false, Body::Hello { answers: true, founded: 2 }));
     assert!(!hear(2, 4, false, Body::Hello { answers: true, founded: 4 }));
 }
 
 #[test]
-fn another_leader_serves_within_two_and_a_half_time_outs() {
+fn a_new_leader_serves_within_two_and_a_half_election_timeouts() {
     let seeds = std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(100);
     let mut slow = 0;
     for seed in 0..seeds {
-        let latency = Duration::from_millis([0, 10, 50][usize::try_from(seed % 3).expect("small")]);
-        let conditions = Conditions { has_disks: seed % 2 == 0, is_constant: false, ..Conditions::calm(5, latency) };
+        let latency = Duration::from_millis([0, 10, 50][usize::try_from(seed % 3).expect("the index is small")]);
+        let conditions =
+            Conditions { has_disks: seed % 2 == 0, is_constant: false, ..Conditions::fault_free(5, latency) };
         let mut cluster = settled(conditions, seed);
         let leader = cluster.leader().unwrap_or_else(|| panic!("seed {seed} has no leader: {}", cluster.describe()));
         if seed % 4 < 2 {
@@ -155,10 +161,10 @@ fn another_leader_serves_within_two_and_a_half_time_outs() {
             cluster.isolate(leader);
         }
         let failed = cluster.now;
-        // Until then, answers to earlier requests may be on their way.
+        // Replies to earlier requests may still be in flight until then.
         cluster.run_until(failed + Duration::from_millis(300));
-        let before = cluster.answered;
-        while cluster.answered == before {
+        let before = cluster.completed;
+        while cluster.completed == before {
             cluster.request((leader + 1) % 5, false);
             cluster.run_until(cluster.now + Duration::from_millis(5));
         }
@@ -168,12 +174,13 @@ fn another_leader_serves_within_two_and_a_half_time_outs() {
 }
 
 #[test]
-fn another_leader_serves_although_votes_take_longer_than_they_are_awaited() {
+fn a_leader_is_elected_even_if_votes_arrive_after_the_timeout() {
     let seeds = std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(10);
     for (latency, seed) in [600, 800, 1000].into_iter().flat_map(|latency| (0..seeds).map(move |seed| (latency, seed)))
     {
         let latency = Duration::from_millis(latency);
-        let conditions = Conditions { has_disks: true, is_constant: seed % 2 == 0, ..Conditions::calm(5, latency) };
+        let conditions =
+            Conditions { has_disks: true, is_constant: seed % 2 == 0, ..Conditions::fault_free(5, latency) };
         let mut cluster = Cluster::new(conditions, seed, Mutant::NONE);
         for _ in 0..2 {
             let former = cluster.leader();
@@ -183,7 +190,7 @@ fn another_leader_serves_although_votes_take_longer_than_they_are_awaited() {
             cluster.run_until(cluster.now + Duration::from_secs(15));
             let leader = cluster.leader().filter(|leader| Some(*leader) != former);
             assert!(leader.is_some(), "{latency:?}, seed {seed}: {}", cluster.describe());
-            // It remains the leader.
+            // The new leader must be stable.
             cluster.run_until(cluster.now + Duration::from_secs(10));
             assert_eq!(cluster.leader(), leader, "{latency:?}, seed {seed}: {}", cluster.describe());
             cluster.cut.clear();
@@ -194,9 +201,9 @@ fn another_leader_serves_although_votes_take_longer_than_they_are_awaited() {
 #[test]
 fn the_only_node_that_reaches_a_majority_is_elected() {
     for seed in 0..30 {
-        let conditions = Conditions { has_disks: true, ..Conditions::calm(5, Duration::from_millis(10)) };
+        let conditions = Conditions { has_disks: true, ..Conditions::fault_free(5, Duration::from_millis(10)) };
         let mut cluster = settled(conditions, seed);
-        // All have the same log.
+        // Let all logs converge.
         cluster.run_until(cluster.now + Duration::from_secs(1));
         cluster.kill(0);
         let others = (2..5).flat_map(|one| (2..5).map(move |other| (one, other)));
@@ -207,11 +214,11 @@ fn the_only_node_that_reaches_a_majority_is_elected() {
 }
 
 #[test]
-fn a_leader_that_hears_nobody_is_replaced_although_all_hear_it() {
+fn a_leader_that_can_send_but_not_receive_is_replaced() {
     for seed in 0..20 {
-        let conditions = Conditions { has_disks: true, ..Conditions::calm(3, Duration::from_millis(10)) };
+        let conditions = Conditions { has_disks: true, ..Conditions::fault_free(3, Duration::from_millis(10)) };
         let mut cluster = settled(conditions, seed);
-        let former = cluster.leader().expect("nothing has failed");
+        let former = cluster.leader().expect("a fault-free cluster has a leader");
         cluster.cut = (0..3).map(|node| (node, former)).collect();
         cluster.run_until(cluster.now + 3 * ELECTION_TIMEOUT);
         let leader = cluster.leader().filter(|leader| *leader != former);
@@ -220,11 +227,11 @@ fn a_leader_that_hears_nobody_is_replaced_although_all_hear_it() {
 }
 
 #[test]
-fn no_follower_stays_behind_however_much_clients_write() {
-    // There is a new snapshot in every tenth of a round trip.
-    let mut cluster = Cluster::new(Conditions::calm(5, Duration::from_millis(100)), 1, Mutant::NONE);
+fn a_follower_catches_up_under_heavy_write_load() {
+    // At this rate, the leader takes a snapshot about ten times per round trip.
+    let mut cluster = Cluster::new(Conditions::fault_free(5, Duration::from_millis(100)), 1, Mutant::NONE);
     cluster.run_until(cluster.now + Duration::from_secs(5));
-    let leader = cluster.leader().expect("nothing has failed");
+    let leader = cluster.leader().expect("a fault-free cluster has a leader");
     for number in 0..5_000 {
         if number == 1_000 {
             cluster.isolate((leader + 1) % 5);
@@ -234,20 +241,20 @@ fn no_follower_stays_behind_however_much_clients_write() {
         cluster.request(leader, false);
         cluster.run_until(cluster.now + Duration::from_millis(1));
     }
-    let applied = |node: usize| cluster.raft(node).map_or(0, |raft| raft.applied);
+    let applied = |node: usize| cluster.raft(node).map_or(0, |raft| raft.applied_index);
     let least = (0..5).map(applied).min().unwrap_or_default();
     assert!(least + 1_000 > applied(leader), "{}", cluster.describe());
 }
 
-/// A cluster where nothing has failed, after some requests.
+/// Returns a cluster that has served requests for a while without faults.
 fn settled(conditions: Conditions, seed: u64) -> Cluster {
     let mut cluster = Cluster::new(conditions, seed, Mutant::NONE);
     load(&mut cluster, Duration::from_secs(5), false);
     cluster
 }
 
-/// Sends requests to a node, much more often than messages come back.
-fn ask_often(cluster: &mut Cluster, node: usize, reads: bool) {
+/// Sends requests to `node` at a high rate, without waiting for replies.
+fn send_many_requests(cluster: &mut Cluster, node: usize, reads: bool) {
     for _ in 0..100 {
         cluster.request(node, reads);
         cluster.run_until(cluster.now + Duration::from_millis(20));
@@ -255,48 +262,73 @@ fn ask_often(cluster: &mut Cluster, node: usize, reads: bool) {
 }
 
 #[test]
-fn a_restarted_node_learns_what_it_has_forgotten_however_much_it_is_asked() {
-    let mut cluster = settled(Conditions::calm(3, Duration::from_millis(50)), 1);
+fn a_restarted_node_recovers_under_heavy_load() {
+    let mut cluster = settled(Conditions::fault_free(3, Duration::from_millis(50)), 1);
     let node = cluster.leader().map_or(0, |leader| (leader + 1) % 3);
     cluster.kill(node);
     cluster.run_until(cluster.now + Duration::from_secs(1));
     cluster.start(node);
-    ask_often(&mut cluster, node, false);
-    assert_eq!(cluster.remember(), 3, "{}", cluster.describe());
+    send_many_requests(&mut cluster, node, false);
+    assert_eq!(cluster.nodes_with_state(), 3, "{}", cluster.describe());
 }
 
 #[test]
-fn lost_commands_are_sent_again_though_reads_are_answered() {
-    let conditions = Conditions { has_disks: true, ..Conditions::calm(3, Duration::from_millis(10)) };
+fn dropped_commands_are_retried_even_while_reads_complete() {
+    let conditions = Conditions { has_disks: true, ..Conditions::fault_free(3, Duration::from_millis(10)) };
     let mut cluster = settled(conditions, 1);
-    let leader = cluster.leader().expect("there is one");
+    let leader = cluster.leader().expect("a fault-free cluster has a leader");
     let node = (leader + 1) % 3;
     cluster.cut.insert((node, leader));
-    let before = cluster.answered;
+    let before = cluster.completed;
     for _ in 0..100 {
         cluster.request(node, false);
     }
     cluster.run_until(cluster.now + Duration::from_millis(200));
     cluster.cut.clear();
-    ask_often(&mut cluster, node, true);
-    let answered = cluster.answered - before;
-    assert!(answered >= 190, "{answered} of 200 are answered: {}", cluster.describe());
+    send_many_requests(&mut cluster, node, true);
+    let completed = cluster.completed - before;
+    assert!(completed >= 190, "only {completed} of 200 requests completed: {}", cluster.describe());
 }
 
-/// The text of equal states may differ, as that of a hash map does.
+/// Equal states may serialize differently, as hash maps do.
 #[test]
-fn pieces_of_the_snapshots_of_two_leaders_are_never_joined() {
+fn snapshot_chunks_from_two_leaders_are_never_mixed() {
     let mut raft = Raft::new(2, 3, 1, 1, Duration::ZERO);
     raft.role = Role::Follower;
     let at = Position { term: 1, index: 9 };
-    let mut hear = |from, text: &str, piece: std::ops::Range<usize>| {
-        let (offset, is_last, sum) = (piece.start as u64, piece.end == text.len(), crc32fast::hash(text.as_bytes()));
-        raft.on_snapshot(from, (at, sum), offset, is_last, &text[piece], Time::ZERO);
+    let mut hear = |from, text: &str, chunk: std::ops::Range<usize>| {
+        let (offset, is_last, sum) = (chunk.start as u64, chunk.end == text.len(), crc32fast::hash(text.as_bytes()));
+        raft.on_snapshot(from, (at, sum), offset, is_last, &text[chunk], Time::ZERO);
         raft.snapshot.text.clone()
     };
     let [first, second] = ["ab cd", "cd ab"];
     assert_eq!(hear(0, first, 0..3), "");
-    assert_eq!(hear(1, second, 3..5), "", "half of each would have one key twice");
+    assert_eq!(hear(1, second, 3..5), "", "combining the two halves would duplicate a key");
     assert_eq!(hear(1, second, 0..3), "");
     assert_eq!(hear(1, second, 3..5), second);
+}
+
+#[test]
+fn an_append_with_fewer_entries_than_it_claims_commits_nothing() {
+    let mut cluster = settled(Conditions::fault_free(3, Duration::from_millis(10)), 1);
+    cluster.run_until(cluster.now + Duration::from_secs(1));
+    let mut raft = cluster.raft(1).expect("the node is running").clone();
+    let (after, commit) = (raft.log.last(), raft.commit_index);
+    let (epoch, end) = (raft.members[0].epoch, after.index + 5);
+    let route = Route::default();
+    let append = Append {
+        leader: 0,
+        memory: epoch,
+        after,
+        end,
+        commit: end,
+        round: 0,
+        holders: 2,
+        read: 0,
+        wants_report: false,
+        route,
+    };
+    let message = Message { term: raft.term, memories: (epoch, 0), is_learning: false, body: Body::Append(append) };
+    raft.on_message(0, &message, std::iter::empty(), Chunk::default(), cluster.now);
+    assert_eq!(raft.commit_index, commit);
 }

@@ -1,34 +1,37 @@
-//! Replicas with deliberate mistakes, each of which the checks must find within a thousand seeds.
+//! Replicas with deliberate bugs. The safety checks must detect each bug within 1,000 seeds.
 
-use super::cluster::{Conditions, Haste, Letter, Mutant, Violation};
+use super::cluster::{Conditions, Envelope, ForcedElections, Mutant, Violation};
 use super::faults::{conditions, run};
-use crate::raft::{Body, Position, Progress, Raft, Role, Session};
+use crate::raft::log::Session;
+use crate::raft::role::Role;
+use crate::raft::{Body, Position, Progress, Raft};
 use crate::time::Duration;
 
-/// Asserts that some run with the mutant violates a property. A mere crash, such as a bad index, does not count.
+/// Asserts that some run with the mutant violates a safety property. Other panics, such as an index out of range or a
+/// cluster that stops making progress, do not count.
 fn assert_found(mutant: Mutant) {
     assert_found_in(conditions, mutant);
 }
 
-/// Three nodes with disks on a slow network, where elections overlap: what goes wrong in them alone is rare.
+/// Three nodes with disks on a slow network, where elections overlap. Election bugs rarely show under other conditions.
 fn contended(_: u64) -> Conditions {
-    let calm = Conditions::calm(3, Duration::from_millis(100));
-    Conditions { has_disks: true, is_constant: false, haste: Haste::Always, ..calm }
+    let fault_free = Conditions::fault_free(3, Duration::from_millis(100));
+    Conditions { has_disks: true, is_constant: false, forced_elections: ForcedElections::Always, ..fault_free }
 }
 
-/// As [`contended`], where voters are restarted.
+/// Like [`contended`], but voters are also restarted.
 fn restarting(seed: u64) -> Conditions {
-    Conditions { haste: Haste::WithRestarts, ..contended(seed) }
+    Conditions { forced_elections: ForcedElections::WithRestarts, ..contended(seed) }
 }
 
-/// As [`contended`], where leaders are cut off with commands that nobody else has.
-fn cut_off(seed: u64) -> Conditions {
-    Conditions { haste: Haste::WithCuts, ..contended(seed) }
+/// Like [`contended`], but leaders are also isolated while they have unreplicated commands.
+fn isolating(seed: u64) -> Conditions {
+    Conditions { forced_elections: ForcedElections::WithPartitions, ..contended(seed) }
 }
 
-/// As [`assert_found`], under other conditions.
+/// Like [`assert_found`], but under the given conditions.
 fn assert_found_in(conditions: fn(u64) -> Conditions, mutant: Mutant) {
-    let seed = (0..1000).find(|seed| violates(conditions(*seed), *seed, mutant)).expect("some seed finds it");
+    let seed = (0..1000).find(|seed| violates(conditions(*seed), *seed, mutant)).expect("no seed detects the mutant");
     // Without the mutant, the same run must pass.
     run(conditions(seed), seed, Mutant::NONE);
 }
@@ -38,11 +41,11 @@ fn violates(conditions: Conditions, seed: u64, mutant: Mutant) -> bool {
 }
 
 #[test]
-fn a_crash_is_not_taken_for_a_finding() {
+fn an_unrelated_panic_does_not_count_as_detection() {
     assert!(!violates(conditions(0), 0, after_step(|_| panic!("index out of range"))));
 }
 
-const fn on_message(change: fn(&mut Raft, &mut Letter)) -> Mutant {
+const fn on_message(change: fn(&mut Raft, &mut Envelope)) -> Mutant {
     Mutant { on_message: change, ..Mutant::NONE }
 }
 
@@ -52,7 +55,7 @@ const fn after_step(change: fn(&mut Raft)) -> Mutant {
 
 #[test]
 fn a_vote_that_is_not_stored_is_found() {
-    assert_found_in(restarting, Mutant { after_start: |raft| raft.vote = None, ..Mutant::NONE });
+    assert_found_in(restarting, Mutant { after_start: |raft| raft.voted_for = None, ..Mutant::NONE });
 }
 
 #[test]
@@ -62,8 +65,8 @@ fn a_term_that_is_not_stored_is_found() {
 
 #[test]
 fn a_vote_for_a_candidate_with_an_older_log_is_found() {
-    assert_found(on_message(|_, letter| {
-        if let Body::Vote(_, last) = &mut letter.message.body {
+    assert_found(on_message(|_, envelope| {
+        if let Body::Vote(_, last) = &mut envelope.message.body {
             *last = Position { term: u64::MAX, index: u64::MAX };
         }
     }));
@@ -71,34 +74,34 @@ fn a_vote_for_a_candidate_with_an_older_log_is_found() {
 
 #[test]
 fn a_leader_that_commits_an_entry_of_an_earlier_term_by_counting_is_found() {
-    // Without the entry that begins a term, which travels with those of earlier terms.
+    // Remove the no-op that starts a term, because it would be replicated together with the earlier entries.
     let mutant = after_step(|raft| {
         if let Role::Leader(leader) = &raft.role {
             let last = raft.log.last();
             if last.term == raft.term && raft.log.get(last.index).is_some_and(|entry| entry.source.number == 0) {
                 raft.log.truncate(last.index);
             }
-            let mut matched: Vec<_> = leader.followers.iter().map(|follower| follower.matched).collect();
-            matched.sort_unstable();
-            raft.commit = raft.commit.max(matched[matched.len() + 1 - raft.quorum()]);
+            let mut match_index: Vec<_> = leader.followers.iter().map(|follower| follower.match_index).collect();
+            match_index.sort_unstable();
+            raft.commit_index = raft.commit_index.max(match_index[match_index.len() + 1 - raft.quorum()]);
         }
     });
-    assert_found_in(cut_off, mutant);
+    assert_found_in(isolating, mutant);
 }
 
 #[test]
 fn a_read_without_a_majority_is_found() {
     assert_found(after_step(|raft| {
         if let Role::Leader(_) = raft.role {
-            raft.requests.confirm(raft.requests.asked, crate::time::Time::ZERO);
+            raft.requests.confirm(raft.requests.last_read, crate::time::Time::ZERO);
         }
     }));
 }
 
 #[test]
 fn a_node_that_counts_one_holder_too_many_is_found() {
-    assert_found(on_message(|_, letter| {
-        if let Body::Append(append) = &mut letter.message.body {
+    assert_found(on_message(|_, envelope| {
+        if let Body::Append(append) = &mut envelope.message.body {
             append.holders += 1;
         }
     }));
@@ -106,8 +109,8 @@ fn a_node_that_counts_one_holder_too_many_is_found() {
 
 #[test]
 fn a_follower_that_reports_entries_that_it_lacks_is_found() {
-    assert_found(on_message(|_, letter| {
-        if let Body::Report(report) = &mut letter.message.body
+    assert_found(on_message(|_, envelope| {
+        if let Body::Report(report) = &mut envelope.message.body
             && let Progress::Lacks(index) = report.progress
         {
             report.progress = Progress::Matches(index);
@@ -116,7 +119,7 @@ fn a_follower_that_reports_entries_that_it_lacks_is_found() {
 }
 
 #[test]
-fn a_command_that_is_executed_at_each_arrival_is_found() {
+fn missing_deduplication_is_found() {
     assert_found(after_step(|raft| {
         if let Role::Leader(leader) = &mut raft.role {
             leader.sessions.fill(Session::default());
@@ -126,25 +129,25 @@ fn a_command_that_is_executed_at_each_arrival_is_found() {
 }
 
 #[test]
-fn a_node_that_takes_part_without_its_state_is_found() {
-    assert_found(Mutant { pretends: true, ..Mutant::NONE });
+fn a_node_that_skips_recovery_is_found() {
+    assert_found(Mutant { skips_recovery: true, ..Mutant::NONE });
 }
 
 #[test]
-fn a_founder_that_does_not_wait_for_all_votes_is_found() {
+fn bootstrapping_without_all_votes_is_found() {
     assert_found(after_step(|raft| {
-        if let Role::Learner(learner) = &mut raft.role {
-            learner.votes[1..].fill(true);
+        if let Role::Recovering(recovery) = &mut raft.role {
+            recovery.votes[1..].fill(true);
         }
     }));
 }
 
 #[test]
-fn a_follower_that_joins_pieces_of_two_snapshots_is_found() {
-    assert_found(on_message(|raft, letter| {
-        if let Body::Snapshot { at, .. } = letter.message.body {
-            letter.sum = crc32fast::hash([&*raft.partial.text, &letter.data].concat().as_bytes());
-            (raft.partial.at, raft.partial.sum) = (at, letter.sum);
+fn a_follower_that_mixes_chunks_of_two_snapshots_is_found() {
+    assert_found(on_message(|raft, envelope| {
+        if let Body::Snapshot { at, .. } = envelope.message.body {
+            envelope.sum = crc32fast::hash([&*raft.partial_snapshot.text, &envelope.data].concat().as_bytes());
+            (raft.partial_snapshot.at, raft.partial_snapshot.sum) = (at, envelope.sum);
         }
     }));
 }

@@ -1,56 +1,57 @@
-//! What replicas say to each other, step by step, in files to read and compare.
+//! Golden transcripts of the messages that replicas exchange.
 //!
-//! Each file of `transcripts/` has lines with commands, after `>`, and below each what happened. After an intended
-//! change,
-//! `GOLDEN=write cargo test --lib raft::tests::transcripts` writes them anew; commit the difference with it.
+//! Each file in `transcripts/` contains commands, marked with `>`, each followed by its output. After an intended
+//! change, `GOLDEN=write cargo test --lib raft::tests::transcripts` rewrites the files. Commit the diff with the
+//! change.
 //!
-//! * `cluster 5 10ms` starts nodes without disks that are 10 ms apart; `cluster 5 10ms disks`, with disks.
-//! * `write n1` and `read n1` are requests of clients.
-//! * `run 30ms` lets time pass and lists the messages; `skip 30ms` does not list them.
-//! * `cut n0 n1` separates these nodes from the others, and `heal` ends that; `kill n0`, `start n0`.
-//! * `nodes` describes every node.
+//! * `cluster 5 10ms` starts five diskless nodes with a latency of 10 ms. `cluster 5 10ms disks` gives them disks.
+//! * `write n1` and `read n1` send client requests.
+//! * `run 30ms` advances time and lists the messages. `skip 30ms` advances time silently.
+//! * `cut n0 n1` partitions these nodes from the others, and `heal` ends the partition.
+//! * `kill n0` and `start n0` stop and start a node.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::cluster::{Cluster, Conditions, Letter, Mutant};
-use crate::raft::{Append, Body, Message, Progress, Report, Role};
+use super::cluster::{Cluster, Conditions, Envelope, Mutant};
+use crate::raft::role::Role;
+use crate::raft::{Append, Body, Message, Progress, Report};
 use crate::time::Duration;
 
-impl std::fmt::Display for Letter {
+impl std::fmt::Display for Envelope {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { from, to, message: Message { term, body, .. }, entries, .. } = self;
         write!(f, "n{from} -> n{to}  term {term}  ")?;
         match body {
             Body::Append(Append { after, commit, holders, read, route, .. }) => {
-                write!(f, "{} entries after {}, commit {commit}, {holders} hold them", entries.len(), after.index)?;
+                write!(f, "append {} after {}, commit {commit}, holders {holders}", entries.len(), after.index)?;
                 if *read > 0 {
                     write!(f, ", reads up to {read}")?;
                 }
-                route.hops.iter().try_for_each(|hop| write!(f, ", on to n{}", hop.node))
+                route.hops.iter().try_for_each(|hop| write!(f, ", forward to n{}", hop.node))
             }
             Body::Report(Report { progress, read, .. }) => {
                 match progress {
-                    Progress::Matches(index) => write!(f, "has {index}")?,
-                    Progress::Lacks(index) => write!(f, "lacks {index}")?,
-                    Progress::Received(bytes) => write!(f, "has {bytes} bytes of the snapshot")?,
+                    Progress::Matches(index) => write!(f, "report match {index}")?,
+                    Progress::Lacks(index) => write!(f, "report missing {index}")?,
+                    Progress::Received(bytes) => write!(f, "report {bytes} snapshot bytes")?,
                 }
-                write!(f, ", {} commands, reads up to {read}", entries.len())
+                write!(f, ", commands {}, reads up to {read}", entries.len())
             }
             Body::Vote(ballot, last) => {
-                write!(f, "asks for a vote ({ballot:?}), has {} of term {}", last.index, last.term)
+                write!(f, "request vote ({ballot:?}), last index {} in term {}", last.index, last.term)
             }
             Body::Voted { ballot, granted, .. } => {
-                write!(f, "votes {} ({ballot:?})", if *granted { "yes" } else { "no" })
+                write!(f, "vote {} ({ballot:?})", if *granted { "granted" } else { "rejected" })
             }
-            Body::Hello { answers, .. } => f.write_str(if *answers { "knows of it" } else { "is new" }),
-            Body::Snapshot { at, .. } => write!(f, "a snapshot up to {}", at.index),
+            Body::Hello { answers, .. } => f.write_str(if *answers { "hello reply" } else { "hello" }),
+            Body::Snapshot { at, .. } => write!(f, "snapshot up to {}", at.index),
         }
     }
 }
 
 fn duration(text: &str) -> Duration {
-    let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("{text} is no number"));
+    let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("{text} is not a number"));
     match text.strip_suffix("ms") {
         Some(ms) => Duration::from_millis(number(ms)),
         None => Duration::from_secs(number(text.strip_suffix('s').expect("a unit"))),
@@ -58,26 +59,28 @@ fn duration(text: &str) -> Duration {
 }
 
 fn node(text: &str) -> usize {
-    text.strip_prefix('n').and_then(|index| index.parse().ok()).unwrap_or_else(|| panic!("{text} is no node"))
+    text.strip_prefix('n').and_then(|index| index.parse().ok()).unwrap_or_else(|| panic!("{text} is not a node"))
 }
 
 fn cluster(nodes: &str, latency: &str, has_disks: bool) -> Cluster {
-    let conditions =
-        Conditions { has_disks, ..Conditions::calm(nodes.parse().expect("a number of nodes"), duration(latency)) };
+    let conditions = Conditions {
+        has_disks,
+        ..Conditions::fault_free(nodes.parse().expect("a number of nodes"), duration(latency))
+    };
     Cluster::new(conditions, 1, Mutant::NONE)
 }
 
-/// Lets time pass; lists messages and answers.
+/// Advances time, and lists the messages sent and the operations completed.
 fn run(cluster: &mut Cluster, length: Duration) -> String {
-    let (start, answered) = (cluster.now, cluster.took.len());
-    cluster.posted = Some(Vec::new());
+    let (start, completed) = (cluster.now, cluster.latencies.len());
+    cluster.recorded = Some(Vec::new());
     cluster.run_until(start + length);
     let mut text = String::new();
-    for (at, letter) in cluster.posted.take().into_iter().flatten() {
-        writeln!(text, "{:>6} ms  {letter}", at.since(start).as_millis()).expect("it takes text");
+    for (at, envelope) in cluster.recorded.take().into_iter().flatten() {
+        writeln!(text, "{:>6} ms  {envelope}", at.since(start).as_millis()).expect("writing to a String cannot fail");
     }
-    for (node, took) in &cluster.took[answered..] {
-        writeln!(text, "n{node} has answered after {} ms", took.as_millis()).expect("it takes text");
+    for (node, latency) in &cluster.latencies[completed..] {
+        writeln!(text, "n{node} replied after {} ms", latency.as_millis()).expect("writing to a String cannot fail");
     }
     text
 }
@@ -85,31 +88,36 @@ fn run(cluster: &mut Cluster, length: Duration) -> String {
 fn describe(cluster: &Cluster) -> String {
     let nodes = 0..cluster.conditions.nodes;
     let line = |node: usize| match cluster.raft(node) {
-        None => format!("n{node} is dead\n"),
+        None => format!("n{node} is down\n"),
         Some(raft) => {
             let role = match raft.role {
-                Role::Learner(_) => "has no state",
-                Role::Follower => "follows",
-                Role::Candidate(_) => "campaigns",
-                Role::Leader(_) => "leads",
+                Role::Recovering(_) => "recovering",
+                Role::Follower => "follower",
+                Role::Candidate(_) => "candidate",
+                Role::Leader(_) => "leader",
             };
-            format!("n{node} {role}, term {}, has {}, commit {}\n", raft.term, raft.log.last().index, raft.commit)
+            format!(
+                "n{node} {role}, term {}, last {}, commit {}\n",
+                raft.term,
+                raft.log.last().index,
+                raft.commit_index
+            )
         }
     };
     nodes.map(line).collect()
 }
 
-/// Carries out a command; returns what there is to tell.
+/// Runs one command and returns its output.
 fn step(cluster: &mut Option<Cluster>, command: &str) -> String {
     let words: Vec<&str> = command.split_whitespace().collect();
     if let ["cluster", nodes, latency, ref disks @ ..] = words[..] {
         *cluster = Some(self::cluster(nodes, latency, *disks == ["disks"]));
         return String::new();
     }
-    let cluster = cluster.as_mut().expect("there is a cluster");
+    let cluster = cluster.as_mut().expect("a transcript starts with `cluster`");
     match words[..] {
-        ["write", at] => assert!(cluster.request(node(at), false), "{at} is dead"),
-        ["read", at] => assert!(cluster.request(node(at), true), "{at} is dead"),
+        ["write", at] => assert!(cluster.request(node(at), false), "{at} is down"),
+        ["read", at] => assert!(cluster.request(node(at), true), "{at} is down"),
         ["kill", at] => cluster.kill(node(at)),
         ["start", at] => cluster.start(node(at)),
         ["heal"] => cluster.cut.clear(),
@@ -128,7 +136,7 @@ fn step(cluster: &mut Option<Cluster>, command: &str) -> String {
 }
 
 #[test]
-fn replicas_say_what_the_transcripts_say() {
+fn messages_match_the_transcripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("raft/tests/transcripts");
     for entry in folder.read_dir().expect("a folder") {
         let path = entry.expect("readable").path();

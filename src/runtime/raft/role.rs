@@ -1,0 +1,96 @@
+//! The roles of a replica, and the state that belongs to each role.
+
+use super::message::Ballot;
+use super::progress::Leader;
+use crate::time::Time;
+
+/// A replica's view of one cluster member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub(super) struct Member {
+    /// The incarnation of the member's earliest process whose state it still has, or 0 if unknown. A member that loses
+    /// its state starts a greater epoch.
+    pub(super) epoch: u64,
+    /// Whether the member has lost its state and not yet recovered. A recovering member does not count toward a quorum.
+    pub(super) is_recovering: bool,
+}
+
+#[derive(Debug, Clone, Hash)]
+pub(super) enum Role {
+    /// The replica has lost its state or has never had any, and may not vote in elections yet.
+    Recovering(Recovery),
+    Follower,
+    Candidate(Votes),
+    Leader(Leader),
+}
+
+impl Role {
+    /// Returns the leader's state. The replica must be the leader.
+    #[track_caller]
+    pub(super) fn leader(&self) -> &Leader {
+        let Self::Leader(leader) = self else { unreachable!("the replica is not the leader") };
+        leader
+    }
+
+    /// Returns the leader's state for modification. The replica must be the leader.
+    #[track_caller]
+    pub(super) fn leader_mut(&mut self) -> &mut Leader {
+        let Self::Leader(leader) = self else { unreachable!("the replica is not the leader") };
+        leader
+    }
+}
+
+/// The progress of a recovering node.
+#[derive(Debug, Clone, Hash)]
+pub(super) struct Recovery {
+    /// For each member, whether it has replied to a hello while it had state.
+    pub(super) replied: Vec<bool>,
+    /// The term in which this node voted to bootstrap the cluster.
+    pub(super) bootstrap_term: Option<u64>,
+    /// For each member, whether it has voted for this node to bootstrap the cluster.
+    pub(super) votes: Vec<bool>,
+    /// Whether the recovery read has been requested.
+    pub(super) has_requested_read: bool,
+}
+
+impl Recovery {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self { replied: vec![false; nodes], bootstrap_term: None, votes: vec![false; nodes], has_requested_read: false }
+    }
+
+    /// Resumes recovery after a restart with a disk. `bootstrap_term` is the term of the stored bootstrap vote, if any.
+    pub(super) fn resumed(nodes: usize, bootstrap_term: Option<u64>) -> Self {
+        Self { bootstrap_term, ..Self::new(nodes) }
+    }
+
+    /// Handles the loss of another node's state. All bootstrap votes are discarded, because earlier voters may have
+    /// acquired state since, and bootstrapping requires a moment at which no node had any.
+    pub(super) fn forget(&mut self, node: usize) {
+        self.replied[node] = false;
+        if self.votes.contains(&true) {
+            self.votes.fill(false);
+            self.bootstrap_term = None;
+        }
+    }
+}
+
+/// The votes that a candidate has received. Each list holds the epoch in which a member voted, or 0 if it has not.
+///
+/// Late votes from the previous election still count while the candidate runs a pre-vote for the next term.
+#[derive(Debug, Clone, Hash)]
+pub(super) struct Votes {
+    /// When the candidate started its pre-vote.
+    pub(super) since: Time,
+    pub(super) pre_vote: Vec<u64>,
+    pub(super) election: Vec<u64>,
+}
+
+impl Votes {
+    pub(super) fn new(nodes: usize, now: Time) -> Self {
+        Self { since: now, pre_vote: vec![0; nodes], election: vec![0; nodes] }
+    }
+
+    pub(super) fn add(&mut self, ballot: Ballot, node: usize, epoch: u64) {
+        let votes = if ballot == Ballot::PRE_VOTE { &mut self.pre_vote } else { &mut self.election };
+        votes[node] = epoch;
+    }
+}
