@@ -1,11 +1,11 @@
-//! The operations that a replica holds, in the order in which they arrived, and sets of them.
+//! The operations that a replica holds, in order of arrival, and digests that describe sets of operations.
 //!
-//! That order is the replica's own, so what a peer lacks is usually "everything from a position on": one number instead
-//! of a version vector. Consecutive operations of one origin that arrived together are one run, and their texts are
-//! stored as a message contains them.
+//! The order is local to each replica. The operations that a peer is missing are usually a suffix of this log, so one
+//! position can replace a version vector. Consecutive operations from one origin that arrived together form a *run*.
+//! Their text is stored exactly as it appears in a message.
 //!
-//! Which operations are held, whatever the order, is stated by a digest: a version vector with exceptions, since an
-//! operation whose predecessors died with their node has a number, too.
+//! A *digest* describes a set of operations regardless of order. It is a version vector with exceptions, because an
+//! operation can survive while its predecessors are lost in a crash of their node.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,35 +19,39 @@ use crate::wire::{Json, MAX_RECEIVED};
 pub struct Origin {
     /// The node's index in `node_ids`.
     pub node: u32,
-    /// Its incarnation.
+    /// The incarnation of the node's process.
     pub incarnation: u64,
 }
 
-/// The index of an origin in this replica's tables, in the order in which it learned of them.
+/// The index of an origin in this replica's tables. Slots are assigned in the order in which origins are discovered.
 pub type Slot = u32;
+
+/// The origin slot of the replica's own operations.
+pub(super) const OWN: Slot = 0;
 
 /// The index of an operation in this replica's log.
 pub type Position = u32;
 
-/// How many runs are searched for operations that a peer has sent once more. The peer is assumed to lack those that
-/// arrived before, and is sent them again.
-const SEARCHED: usize = 10_000;
+/// Maximum number of runs searched when a peer sends operations that this replica already holds. The peer is assumed to
+/// be missing older ones, which at worst causes a redundant transmission.
+const MAX_RUNS_SEARCHED: usize = 10_000;
 
-/// Operations of one origin with consecutive numbers, which arrived together.
+/// Operations from one origin that have consecutive sequence numbers and arrived together.
 #[derive(Debug, Clone, Copy)]
 pub struct Run {
-    /// The slot of their origin.
+    /// The slot of the operations' origin.
     pub slot: Slot,
-    /// The number of the first one.
+    /// The sequence number of the first operation.
     pub first: u32,
-    /// Its position.
+    /// The log position of the first operation.
     start: Position,
-    /// The peer that sent them; for this replica's own, itself; `None` if they were stored.
+    /// The peer that sent the operations, this replica for local operations, or `None` if they were restored from
+    /// storage.
     pub from: Option<Peer>,
 }
 
 impl Run {
-    /// The positions of those of its operations at `part` that have these numbers.
+    /// Returns the positions within `part` of the run's operations whose sequence numbers are in `numbers`.
     fn positions(&self, part: &Range<Position>, numbers: &Range<u32>) -> Range<Position> {
         let end = self.first + (part.end - part.start);
         let at = |number: u32| part.start + (number.clamp(self.first, end) - self.first);
@@ -60,24 +64,25 @@ impl Run {
 pub struct Log {
     origins: Vec<Origin>,
     slots: BTreeMap<Origin, Slot>,
-    /// The slot that was looked up last.
+    /// The slot that was looked up last, cached to skip the map lookup.
     recent: Slot,
     held: Digest,
+    /// Non-empty runs that cover the whole log, sorted by start position.
     runs: Vec<Run>,
-    /// `,operation` for each operation.
+    /// The text of all operations, each preceded by a comma.
     texts: Vec<u8>,
-    /// By position, the end of its text.
+    /// For each position, the offset in `texts` at which the operation ends.
     ends: Vec<usize>,
-    /// Those that changed nothing when they were applied, in order.
+    /// The positions of the operations that did not change the view, in ascending order.
     without_effect: Vec<Position>,
 }
 
 impl Log {
-    /// The slot of an origin; a new one if the origin is unknown.
+    /// Returns the slot of `origin`, assigning a new slot if the origin is unknown.
     #[inline]
     pub fn slot(&mut self, origin: Origin) -> Slot {
         if self.origins.get(self.recent as usize) != Some(&origin) {
-            let next = Slot::try_from(self.origins.len()).expect("there are fewer than microseconds since 1970");
+            let next = Slot::try_from(self.origins.len()).expect("fewer than 2^32 origins fit in memory");
             self.recent = *self.slots.entry(origin).or_insert_with(|| {
                 self.origins.push(origin);
                 next
@@ -86,51 +91,52 @@ impl Log {
         self.recent
     }
 
-    /// The slot of a known origin.
+    /// Returns the slot of `origin`, if it is known.
     #[must_use]
     pub fn find(&self, origin: Origin) -> Option<Slot> {
         self.slots.get(&origin).copied()
     }
 
-    /// The origin in a slot.
+    /// Returns the origin that has this slot.
     #[must_use]
     pub fn origin(&self, slot: Slot) -> Origin {
         self.origins[slot as usize]
     }
 
-    /// The number of known origins.
+    /// Returns the number of known origins.
     #[must_use]
     pub const fn origins(&self) -> usize {
         self.origins.len()
     }
 
-    /// Whether every operation of an origin from this number on is missing.
+    /// Returns whether the log holds none of the origin's operations with a sequence number of `number` or higher.
     pub(super) fn lacks_from(&self, slot: Slot, number: u32) -> bool {
         self.held.numbers(slot).end() <= number
     }
 
-    /// Which operations are held.
+    /// Returns the digest of all operations in the log.
     #[must_use]
     pub const fn held(&self) -> &Digest {
         &self.held
     }
 
-    /// The number of operations, which is the next position.
+    /// Returns the number of operations, which is also the position of the next one.
     ///
     /// # Panics
-    /// There are over four billion.
+    /// Panics if the log holds 2^32 operations or more.
     #[must_use]
     pub fn end(&self) -> Position {
         Position::try_from(self.ends.len()).expect("positions have 32 bits")
     }
 
-    /// The positions in a range of the operations that a peer has sent, or that this replica, as `by`, has made.
+    /// Returns the positions in `range` of the operations received from `by`, or created locally if `by` is this
+    /// replica.
     pub fn made_by(&self, by: Peer, range: Range<Position>) -> impl Iterator<Item = Range<Position>> + '_ {
         self.runs(range).filter(move |(run, _)| run.from == Some(by)).map(|(_, part)| part)
     }
 
-    /// Appends those of the operations numbered from `first` on that are new. More than any node sends at once are
-    /// dropped.
+    /// Appends operations numbered from `first`, skipping those already in the log. A batch larger than any correct
+    /// node would send is dropped.
     pub fn insert(
         &mut self,
         (slot, first): (Slot, u32),
@@ -152,7 +158,7 @@ impl Log {
         }
     }
 
-    /// Appends texts. Not inlined, so that the loop has all registers.
+    /// Appends the text of the operations. Never inlined, so that the hot loop has all registers to itself.
     #[inline(never)]
     fn append(&mut self, operations: impl Iterator<Item = impl Text>) {
         let Self { texts, ends, .. } = self;
@@ -168,12 +174,13 @@ impl Log {
         }
     }
 
-    /// Adds the run of the operations appended from its start on.
+    /// Records the operations appended since `run.start` as a run, extending the previous run if possible.
     fn add_run(&mut self, run: Run) {
         let count = self.end() - run.start;
         if count == 0 {
             return;
         }
+        debug_assert!(self.runs.last().is_none_or(|last| last.start < run.start), "runs are sorted and non-empty");
         self.held.insert(run.slot, run.first..run.first.saturating_add(count));
         let continues = self.runs.last().is_some_and(|last| {
             (last.slot, last.from, last.first + (run.start - last.start)) == (run.slot, run.from, run.first)
@@ -183,19 +190,20 @@ impl Log {
         }
     }
 
-    /// The text of an operation.
+    /// Returns the text of the operation at `position`.
     #[must_use]
     pub fn text(&self, position: Position) -> &[u8] {
         &self.texts[self.text_start(position) + 1..self.ends[position as usize]]
     }
 
-    /// Notes that an operation has changed nothing; to be called in the order of positions.
+    /// Records that an operation did not change the view. Must be called in ascending order of position.
     #[cold]
     pub(super) fn on_no_effect(&mut self, position: Position) {
+        debug_assert!(position < self.end() && self.without_effect.last() < Some(&position), "positions ascend");
         self.without_effect.push(position);
     }
 
-    /// The texts of all operations that changed something, each after a comma, in pieces.
+    /// Returns, in chunks, the text of all operations that changed the view. Each operation is preceded by a comma.
     pub fn effective(&self) -> impl Iterator<Item = &[u8]> {
         let mut start = 0;
         let ends =
@@ -204,7 +212,7 @@ impl Log {
             .map(move |(end, next)| &self.texts[std::mem::replace(&mut start, next)..end])
     }
 
-    /// The length of the texts in ranges of positions.
+    /// Returns the total size in bytes of the operations in `ranges`.
     pub(super) fn bytes(&self, ranges: impl Iterator<Item = Range<Position>>) -> usize {
         ranges.map(|range| self.text_start(range.end) - self.text_start(range.start)).sum()
     }
@@ -213,7 +221,7 @@ impl Log {
         (position as usize).checked_sub(1).map_or(0, |before| self.ends[before])
     }
 
-    /// The runs in a range of positions, each with the positions of its part.
+    /// Returns the runs that overlap `range`, each clipped to the range and paired with its positions.
     pub fn runs(&self, range: Range<Position>) -> impl Iterator<Item = (Run, Range<Position>)> + '_ {
         let first = self.runs.partition_point(|run| run.start <= range.start).saturating_sub(1);
         (first..self.runs.len()).map_while(move |index| {
@@ -224,7 +232,7 @@ impl Log {
         })
     }
 
-    /// The texts of the operations in a range of positions.
+    /// Returns the text of each operation in `range`.
     pub(super) fn texts(&self, range: Range<Position>) -> impl Iterator<Item = &[u8]> {
         let (first, end) = (range.start as usize, range.end as usize);
         let mut start = first.checked_sub(1).map_or(0, |before| self.ends[before]);
@@ -235,17 +243,18 @@ impl Log {
         })
     }
 
-    /// The operations in a range of positions: origin, number and text.
+    /// Returns the origin, sequence number and text of each operation in `range`.
     pub fn operations(&self, range: Range<Position>) -> impl Iterator<Item = (Origin, u32, &[u8])> {
         self.runs(range).flat_map(move |(run, part)| {
             (run.first..).zip(part).map(move |(number, position)| (self.origin(run.slot), number, self.text(position)))
         })
     }
 
-    /// The positions of those of an origin's operations that are held, the latest first, and only in its latest runs.
+    /// Returns the positions of an origin's operations with the given sequence numbers, newest first. Searches only
+    /// recent runs.
     pub fn positions(&self, slot: Slot, numbers: Range<u32>) -> impl Iterator<Item = Range<Position>> + '_ {
         let (mut end, mut sought) = (self.end(), numbers.len());
-        let found = self.runs.iter().rev().take(SEARCHED).map_while(move |run| {
+        let found = self.runs.iter().rev().take(MAX_RUNS_SEARCHED).map_while(move |run| {
             let part = run.start..std::mem::replace(&mut end, run.start);
             let found = if run.slot == slot { run.positions(&part, &numbers) } else { 0..0 };
             let is_over = sought == 0;
@@ -255,37 +264,37 @@ impl Log {
         found.filter(|found| !found.is_empty())
     }
 
-    /// The positions in a range of the operations in a set.
-    pub(super) fn named(&self, set: &Digest, range: Range<Position>) -> Intervals {
-        let mut named = Intervals::default();
+    /// Returns the positions in `range` of the operations that are in `set`.
+    pub(super) fn positions_of(&self, set: &Digest, range: Range<Position>) -> Intervals {
+        let mut found = Intervals::default();
         for (run, part) in self.runs(range) {
-            set.numbers(run.slot).ranges().for_each(|numbers| named.insert(run.positions(&part, &numbers)));
+            set.numbers(run.slot).ranges().for_each(|numbers| found.insert(run.positions(&part, &numbers)));
         }
-        named
+        found
     }
 
-    /// The texts of a range of positions in one run, each after a comma, until they exceed `limit` bytes; returns where
-    /// they end.
+    /// Appends as many operations from `part` as fit in `limit` bytes, each preceded by a comma. `part` must lie within
+    /// one run. Returns the position after the last operation written.
     pub(super) fn write(&self, part: Range<Position>, limit: usize, out: &mut Vec<u8>) -> Position {
         let start = self.text_start(part.start);
         let ends = &self.ends[part.start as usize..part.end as usize];
-        // At least one, however large.
+        // Always write at least one operation, however large, so that replication makes progress.
         let fits = ends.partition_point(|end| end - start <= limit).max(1);
         out.extend_from_slice(&self.texts[start..ends[fits - 1]]);
-        part.start + Position::try_from(fits).expect("within the log")
+        part.start + Position::try_from(fits).expect("the count is at most the length of the log")
     }
 }
 
-/// An operation as it is given to the log.
+/// An operation in a form that can be inserted into the log.
 pub trait Text {
-    /// Appends its JSON text.
+    /// Appends the operation's JSON text to `out`.
     fn write(self, out: &mut Vec<u8>);
 }
 
-/// A value in a message.
+/// A value inside a received message.
 impl Text for Json<'_> {
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "as the function it calls")]
+    #[expect(clippy::inline_always, reason = "this only wraps a function that is always inlined")]
     fn write(self, out: &mut Vec<u8>) {
         Json::write(self, out);
     }
@@ -297,18 +306,19 @@ impl Text for &[u8] {
     }
 }
 
-/// A set of operations: by slot, their numbers. Zero, which is no operation, is always among them.
+/// A set of operations, stored as the sequence numbers for each origin slot. Each set includes 0, which no operation
+/// uses.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Digest(Vec<Intervals>);
 
 impl Digest {
-    /// The numbers of an origin.
+    /// Returns the sequence numbers of one origin.
     pub(super) fn numbers(&self, slot: Slot) -> &Intervals {
         static NONE: Intervals = Intervals::below(1);
         self.0.get(slot as usize).unwrap_or(&NONE)
     }
 
-    /// Inserts operations.
+    /// Inserts a range of sequence numbers for one origin.
     #[inline]
     pub(super) fn insert(&mut self, slot: Slot, numbers: Range<u32>) {
         let index = slot as usize;
@@ -318,7 +328,7 @@ impl Digest {
         self.0[index].insert(numbers);
     }
 
-    /// Inserts all operations of another set.
+    /// Inserts all operations in `other`.
     pub(super) fn merge(&mut self, other: &Self) {
         for (slot, numbers) in other.iter() {
             numbers.ranges().for_each(|range| self.insert(slot, range));
@@ -332,12 +342,12 @@ impl Digest {
         }
     }
 
-    /// Whether every operation of another set is in this one.
+    /// Returns whether this set contains every operation in `other`.
     pub(super) fn includes(&self, other: &Self) -> bool {
         other.iter().all(|(slot, numbers)| numbers.ranges().all(|range| self.numbers(slot).covers(&range)))
     }
 
-    /// The origins with operations, and their numbers.
+    /// Returns each origin slot that has operations, with its sequence numbers.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &Intervals)> {
         (0..).zip(&self.0).filter(|(_, numbers)| numbers.end() > 1)
     }
@@ -355,7 +365,7 @@ mod tests {
     fn operations_are_found_by_their_numbers() {
         let mut log = Log::default();
         let slots = [1, 2].map(|node| log.slot(Origin { node, incarnation: 1 }));
-        // Position, slot and number of each.
+        // The slot and sequence number of each operation, in log order.
         let order = [(0, 1), (0, 2), (1, 7), (0, 5), (1, 8), (0, 3), (0, 4), (0, 6)];
         for (slot, number) in order {
             log.insert((slots[slot], number), None, std::iter::once(&b"7"[..]));
@@ -373,10 +383,12 @@ mod tests {
     }
 
     #[test]
-    fn the_texts_of_operations_without_effect_are_left_out() {
+    fn operations_without_effect_are_omitted() {
         let mut log = Log::default();
         let slot = log.slot(Origin { node: 0, incarnation: 1 });
-        let texts = |log: &Log| String::from_utf8(log.effective().flatten().copied().collect()).expect("it is JSON");
+        let texts = |log: &Log| {
+            String::from_utf8(log.effective().flatten().copied().collect()).expect("the text is valid JSON")
+        };
         assert_eq!(texts(&log), "");
         log.insert((slot, 1), None, ["1", "22", "333", "\"4\""].into_iter().map(str::as_bytes));
         assert_eq!(texts(&log), ",1,22,333,\"4\"");

@@ -1,27 +1,29 @@
-//! The messages between replicas.
+//! The messages between gossip replicas, and their JSON encoding.
 //!
 //! ```json
 //! {"type":"gossip", "at":1763838000123456, "age":523456, "heard":[-1200,173456,250000,88], "log":[120,122],
 //!  "next":[164000,380000], "ops":[[0,77,12,"a",{"b":1}]]}
 //! ```
 //!
-//! * `at`: the sender's clock in microseconds, and `age`: the time since its start, so `at - age` is its incarnation;
-//!   other incarnations are written relative to it.
-//! * `heard`: of the receiver, its incarnation, the `age` in its latest message, how long ago that arrived, up to where
-//!   its log is here, and up to where that is known to be stable. Without it, the sender knows no incarnation of the
-//!   receiver.
-//! * `log`: whoever has the sender's log up to the first position has it up to the second one with this message. A
-//!   third number says up to where it is stable.
-//! * `ops`: runs of operations, each with its origin, its first number, and the operations from there. Without `log`,
-//!   the sender sends them to all nodes.
-//! * `partial`: operations were left out, because the message would have been too long; the next one has them.
-//! * `have`: everything that the sender holds: for each origin the next number, and the ranges above it.
-//! * `stable`: by origin, the number up to which operations have become causally stable.
-//! * `follows`: the node that the sender follows; itself, or nothing beside `next`, if it is a hub. `hub`: for others
-//!   than that node, the hub at the end of the route, the hub's latest `at` on it, and the number of nodes between.
-//! * `next`, to a follower: the time until its operations are due, and the period.
-//! * `waited`, to the node that the sender follows: how long the oldest operation of the message has waited there.
-//! * `answer`: a reply is expected at once.
+//! * `at` and `age`: the sender's clock and its uptime, in microseconds. `at - age` is the sender's incarnation. Other
+//!   incarnations are encoded relative to it.
+//! * `heard`: an acknowledgement. It holds the receiver's incarnation, the `age` in the receiver's latest message, the
+//!   time since that message arrived, the position up to which the sender holds the receiver's log, and the position up
+//!   to which the sender knows that log to be stable. Absent if the sender knows no incarnation of the receiver.
+//! * `log`: the range `[a, b)` of the sender's log that the message covers. A receiver that held everything before `a`
+//!   now holds everything before `b`. An optional third number is the position up to which the log is stable.
+//! * `ops`: runs of operations. Each run holds an origin, its first sequence number, and the operations. A message with
+//!   `ops` but no `log` was sent directly to all nodes.
+//! * `partial`: some operations did not fit, and follow in the next message.
+//! * `have`: a digest of all operations that the sender holds. For each origin, it lists the first missing sequence
+//!   number and the ranges held above it.
+//! * `stable`: for each origin, the sequence number up to which operations are causally stable.
+//! * `follows`: the sender's parent. A hub names itself, or omits the field if `next` is present.
+//! * `hub`: the sender's route, sent to every node except its parent. It holds the hub, the hub's latest `at` on that
+//!   route, and the hop count.
+//! * `next`: sent to followers. It holds the time until their operations are due, and the period.
+//! * `waited`: sent to the parent. It holds how long the oldest operation in the message waited at the sender.
+//! * `answer`: the sender wants an immediate reply.
 
 use std::ops::Range;
 
@@ -29,70 +31,72 @@ use crate::node::Peer;
 use crate::time::Duration;
 use crate::wire::{Field, Items, Json, Line, Malformed, missing, write_int};
 
-use super::MAX_STALENESS;
-use super::follow::{MAX_HOPS, Route};
 use super::log::{Log, Origin, Position, Run};
+use super::route::{MAX_HOPS, Route};
+use super::timing::MAX_STALENESS;
 
-/// Approximate maximum size of the operations in one message, in bytes; the rest follows in the next message.
+/// Approximate maximum size in bytes of the operations in one message. The rest follow in the next message.
 pub(super) const MAX_PAYLOAD: usize = 1 << 18;
 
-/// Exclusive upper bound of incarnations, so that their differences fit in an `i64`: beyond the year 140,000.
+/// Exclusive upper bound on incarnations, so that their differences fit in an `i64`. It lies beyond the year 140,000.
 const INCARNATIONS_END: u64 = 1 << 62;
 
-/// Exclusive upper bound of positions and of the first number of a run, so that those after it fit in a `u32`.
+/// Exclusive upper bound on positions and on a run's first sequence number, so that the rest of the run fits in a
+/// `u32`.
 const POSITIONS_END: u64 = 1 << 31;
 
-/// What a replica has heard of the receiver of a message.
+/// An acknowledgement: the sender's knowledge of the receiver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Heard {
+pub(super) struct Ack {
     pub incarnation: u64,
-    /// The age of that in its latest message.
+    /// The `age` in the receiver's latest message, echoed to measure the round trip.
     pub age: u64,
-    /// How long ago that arrived.
+    /// The time since that message arrived.
     pub hold: Duration,
-    /// The position up to which its log is here, and the one up to which that is known to be stable.
+    /// The sender holds the receiver's log below this position.
     pub have: Position,
+    /// The sender knows that the receiver's log is stable below this position.
     pub stable: Position,
 }
 
-/// The part of the sender's log that a message tells.
+/// The range of the sender's log that a message covers.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Told {
-    /// Whoever has it up to here...
+pub(super) struct LogRange {
+    /// The start of the range. The message assumes that the receiver holds everything before it.
     pub after: Position,
-    /// ...has it up to here with this message.
+    /// The end of the range, exclusive.
     pub end: Position,
-    /// All nodes hold it up to here; zero if the message does not say so.
+    /// All nodes hold the log below this position. Zero if the message carries no stability information.
     pub stable: Position,
-    /// Whether operations were left out, because the message would have been too long.
+    /// Whether the range ends early because the remaining operations did not fit.
     pub is_partial: bool,
 }
 
-/// What a message says besides lists.
+/// The fixed-size fields of a message.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
-    pub heard: Option<Heard>,
-    pub told: Option<Told>,
+    pub ack: Option<Ack>,
+    pub log_range: Option<LogRange>,
     pub follows: Option<Peer>,
-    /// The sender's route to a hub further away.
-    pub far: Option<Route>,
-    /// For a follower: the time until its operations are due, and the period.
+    /// The sender's route to its hub, if the sender is not a hub itself.
+    pub route: Option<Route>,
+    /// The time until the receiving follower's operations are due, and the period.
     pub next: Option<(Duration, Duration)>,
-    /// How long the oldest operation in the message has waited at the sender.
+    /// How long the oldest operation in the message waited at the sender.
     pub waited: Option<Duration>,
     /// Whether the sender expects an immediate reply.
-    pub answer: bool,
+    pub wants_reply: bool,
 }
 
-/// A received message, borrowed from its line.
+/// A received message, which borrows from the input line.
 #[derive(Debug, Clone, Copy)]
 pub struct Message<'a> {
-    /// The sender's clock at sending, in microseconds since the epoch.
+    /// The sender's clock when it sent the message, in microseconds since the Unix epoch.
     pub(super) at: u64,
     /// The sender's incarnation.
     pub(super) incarnation: u64,
     pub(super) header: Header,
-    /// The lists, by origin.
+    /// This and the following lists are parsed lazily. Each item starts with an origin.
     ops: Option<Json<'a>>,
     pub(super) have: Option<Json<'a>>,
     stable: Option<Json<'a>>,
@@ -108,16 +112,16 @@ impl<'a> Field<'a> for Message<'a> {
                 "at" => at = value.as_u64(),
                 "age" => age = value.as_u64(),
                 "heard" => heard = Some(value),
-                "log" => header.told = read_told(value),
+                "log" => header.log_range = read_log_range(value),
                 "follows" => header.follows = value.to::<u32>().ok().map(peer),
                 "hub" => {
                     let route =
                         |(hub, beat, hops): (u32, _, u8)| Route { hub: peer(hub), beat, hops: hops.min(MAX_HOPS) };
-                    header.far = value.to().ok().map(route);
+                    header.route = value.to().ok().map(route);
                 }
                 "next" => header.next = value.numbers(Json::as_u64).map(|[due, period]| (time(due), time(period))),
                 "waited" => header.waited = value.as_u64().map(time),
-                "answer" => header.answer = value.as_bool() == Some(true),
+                "answer" => header.wants_reply = value.as_bool() == Some(true),
                 "partial" => is_partial = value.as_bool() == Some(true),
                 "ops" => ops = Some(value),
                 "have" => have = Some(value),
@@ -128,8 +132,8 @@ impl<'a> Field<'a> for Message<'a> {
         let start = |(at, age): (u64, u64)| Some((at, at.checked_sub(age)?));
         let valid = at.zip(age).and_then(start).filter(|(at, start)| *start > 0 && *at < INCARNATIONS_END);
         let Some((at, incarnation)) = valid else { return missing("at and age, microseconds") };
-        header.heard = heard.and_then(|heard| read_heard(heard, incarnation));
-        header.told = header.told.map(|told| Told { is_partial, ..told });
+        header.ack = heard.and_then(|heard| read_ack(heard, incarnation));
+        header.log_range = header.log_range.map(|log_range| LogRange { is_partial, ..log_range });
         Ok(Self { at, incarnation, header, ops, have, stable })
     }
 
@@ -138,42 +142,44 @@ impl<'a> Field<'a> for Message<'a> {
     }
 }
 
-fn read_heard(value: Json<'_>, sender: u64) -> Option<Heard> {
+fn read_ack(value: Json<'_>, sender: u64) -> Option<Ack> {
     let mut items = value.items()?;
     let incarnation = sender.checked_add_signed(items.next()?.as_i64()?)?;
     let (age, hold) = (items.next()?.as_u64()?, Duration::from_micros(items.next()?.as_u64()?));
     let (have, stable) = (position(items.next())?, position(items.next()).unwrap_or_default());
-    Some(Heard { incarnation, age, hold, have, stable })
+    Some(Ack { incarnation, age, hold, have, stable })
 }
 
-fn read_told(value: Json<'_>) -> Option<Told> {
+fn read_log_range(value: Json<'_>) -> Option<LogRange> {
     let mut items = value.items()?;
     let (after, end) = (position(items.next())?, position(items.next())?);
     let stable = position(items.next()).unwrap_or_default();
-    Some(Told { after, end, stable, is_partial: false })
+    Some(LogRange { after, end, stable, is_partial: false })
 }
 
 fn position(value: Option<Json<'_>>) -> Option<Position> {
     value?.as_u64().filter(|number| *number < POSITIONS_END).and_then(|number| number.try_into().ok())
 }
 
-/// A node by its index. A `Peer` cannot hold the greatest number, and the one before is no node's either.
+/// Converts an untrusted node index. `Peer` cannot represent `u32::MAX`, so that maps to another index that no node
+/// has.
 fn peer(index: u32) -> Peer {
     Peer::at(index.min(u32::MAX - 1) as usize)
 }
 
 impl<'a> Message<'a> {
-    /// The node that the sender follows; itself if it is a hub.
+    /// Returns the sender's parent, or the sender itself if it is a hub.
     pub(super) fn follows(&self, from: Peer) -> Option<Peer> {
         self.header.follows.or(self.header.next.map(|_| from))
     }
 
-    /// The sender's route to its hub, if it has stated one.
+    /// Returns the sender's route to its hub, if the message advertises one.
     pub(super) fn route(&self, from: Peer) -> Option<Route> {
-        if self.follows(from)? == from { Some(Route { hub: from, beat: self.at, hops: 0 }) } else { self.header.far }
+        if self.follows(from)? == from { Some(Route { hub: from, beat: self.at, hops: 0 }) } else { self.header.route }
     }
 
-    /// The runs of operations, each with its origin and first number; malformed ones are skipped, as in other lists.
+    /// Returns the runs of operations, each with its origin and first sequence number. Malformed items are skipped, as
+    /// in the other lists.
     pub(super) fn runs(&self) -> impl Iterator<Item = (Origin, u32, Items<'a>)> + use<'a> {
         let incarnation = self.incarnation;
         items(self.ops).filter_map(move |run| {
@@ -183,12 +189,12 @@ impl<'a> Message<'a> {
         })
     }
 
-    /// Whether it tells something that the sender repeats until it is acknowledged.
+    /// Returns whether the sender will retransmit this message's contents until they are acknowledged.
     pub(super) const fn must_be_acknowledged(&self) -> bool {
-        self.have.is_some() || (self.header.told.is_some() && (self.ops.is_some() || self.stable.is_some()))
+        self.have.is_some() || (self.header.log_range.is_some() && (self.ops.is_some() || self.stable.is_some()))
     }
 
-    /// The operations that the sender holds, as ranges of numbers.
+    /// Returns the sender's digest, as ranges of sequence numbers.
     pub(super) fn held(&self) -> impl Iterator<Item = (Origin, Range<u32>)> + use<'a> {
         let incarnation = self.incarnation;
         items(self.have)
@@ -202,7 +208,7 @@ impl<'a> Message<'a> {
             .flatten()
     }
 
-    /// By origin, the number up to which operations have become stable.
+    /// Returns, for each origin, the sequence number up to which operations are stable.
     pub(super) fn stable(&self) -> impl Iterator<Item = (Origin, u32)> + use<'a> {
         let incarnation = self.incarnation;
         items(self.stable).filter_map(move |entry| read_entry(&mut entry.items()?, incarnation))
@@ -213,7 +219,7 @@ fn items(list: Option<Json<'_>>) -> Items<'_> {
     list.and_then(Json::items).unwrap_or_default()
 }
 
-/// Reads an origin and a number.
+/// Parses the origin and sequence number at the start of a list item.
 fn read_entry(entry: &mut Items<'_>, sender: u64) -> Option<(Origin, u32)> {
     let node = u32::try_from(entry.next()?.as_u64()?).ok()?;
     let incarnation = sender.checked_add_signed(entry.next()?.as_i64()?).filter(|start| *start < INCARNATIONS_END)?;
@@ -222,21 +228,21 @@ fn read_entry(entry: &mut Items<'_>, sender: u64) -> Option<(Origin, u32)> {
 }
 
 impl Header {
-    /// Appends its fields to a message of an incarnation.
+    /// Appends the header fields and ends the message. `incarnation` is the sender's.
     pub(super) fn write(self, incarnation: u64, mut message: Line<'_>) {
-        if let Some(Heard { incarnation: theirs, age, hold, have, stable }) = self.heard {
+        if let Some(Ack { incarnation: theirs, age, hold, have, stable }) = self.ack {
             let numbers = [theirs.wrapping_sub(incarnation), age, micros(hold), have.into(), stable.into()];
-            // Only the difference of incarnations may be negative.
+            // The fields are written as signed because the difference between incarnations may be negative.
             message = message.field("heard", &numbers.map(u64::cast_signed)[..if stable > 0 { 5 } else { 4 }]);
         }
-        if let Some(Told { after, end, stable, is_partial }) = self.told {
+        if let Some(LogRange { after, end, stable, is_partial }) = self.log_range {
             message = message.field("log", &[after, end, stable][..if stable > 0 { 3 } else { 2 }]);
             message = if is_partial { message.field("partial", true) } else { message };
         }
         if let Some(follows) = self.follows {
             message = message.field("follows", follows.index());
         }
-        if let Some(Route { hub, beat, hops }) = self.far {
+        if let Some(Route { hub, beat, hops }) = self.route {
             message = message.field("hub", (hub.index(), beat, hops));
         }
         if let Some((due, period)) = self.next {
@@ -245,34 +251,34 @@ impl Header {
         if let Some(waited) = self.waited {
             message = message.field("waited", micros(waited));
         }
-        if self.answer { message.field("answer", true) } else { message }.end();
+        if self.wants_reply { message.field("answer", true) } else { message }.end();
     }
 }
 
-/// A duration as messages state it.
+/// Converts a duration to microseconds, saturating on overflow.
 fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// A list that is being written, in which origins are relative to the sender's incarnation. It ends when it is dropped.
-pub(super) struct List<'o> {
+/// Writes a JSON list whose origins are relative to the sender's incarnation. Dropping the writer closes the list.
+pub(super) struct ListWriter<'o> {
     out: &'o mut Vec<u8>,
     incarnation: u64,
 }
 
-impl Drop for List<'_> {
+impl Drop for ListWriter<'_> {
     fn drop(&mut self) {
         self.out.push(b']');
     }
 }
 
-impl<'o> List<'o> {
+impl<'o> ListWriter<'o> {
     pub(super) fn begin(out: &'o mut Vec<u8>, incarnation: u64) -> Self {
         out.push(b'[');
         Self { out, incarnation }
     }
 
-    /// Begins an entry with an origin and a number.
+    /// Starts an item with an origin and a sequence number.
     fn entry(&mut self, origin: Origin, number: u32) {
         if self.out.last() != Some(&b'[') {
             self.out.push(b',');
@@ -287,14 +293,14 @@ impl<'o> List<'o> {
         self.number(number);
     }
 
-    /// Appends another number.
+    /// Appends a number to the current item.
     fn number(&mut self, number: u32) {
         self.out.push(b',');
         write_int(self.out, number.into());
     }
 
-    /// Appends the wanted runs in ranges of positions. Returns where it stopped if they exceed
-    /// [`MAX_PAYLOAD`].
+    /// Appends the runs in `ranges` that `is_wanted` accepts. If they exceed [`MAX_PAYLOAD`], returns the position of
+    /// the first operation left out.
     pub(super) fn runs(
         mut self,
         log: &Log,
@@ -303,9 +309,9 @@ impl<'o> List<'o> {
     ) -> Option<Position> {
         let limit = self.out.len() + MAX_PAYLOAD;
         for (run, part) in ranges.flat_map(|range| log.runs(range)).filter(|(run, _)| is_wanted(run)) {
-            let Some(room) = limit.checked_sub(self.out.len()) else { return Some(part.start) };
+            let Some(capacity) = limit.checked_sub(self.out.len()) else { return Some(part.start) };
             self.entry(log.origin(run.slot), run.first);
-            let end = log.write(part.clone(), room, self.out);
+            let end = log.write(part.clone(), capacity, self.out);
             self.out.push(b']');
             if end < part.end {
                 return Some(end);
@@ -314,7 +320,7 @@ impl<'o> List<'o> {
         None
     }
 
-    /// Appends everything that is held.
+    /// Appends a digest of all operations in the log.
     pub(super) fn digest(mut self, log: &Log) {
         for (slot, numbers) in log.held().iter() {
             self.entry(log.origin(slot), numbers.watermark());
@@ -326,7 +332,7 @@ impl<'o> List<'o> {
         }
     }
 
-    /// Appends a number for each origin that has one.
+    /// Appends the sequence number of each origin, omitting zeros.
     pub(super) fn numbers(mut self, log: &Log, numbers: &[u32]) {
         for (slot, number) in (0..).zip(numbers).filter(|(_, number)| **number > 0) {
             self.entry(log.origin(slot), *number);
@@ -340,11 +346,11 @@ mod tests {
     use super::*;
     use crate::wire::{PADDING, Reader};
 
-    /// The incarnation of the sender, and a stamp of it.
+    /// The sender's incarnation, and the time at which it sends.
     const STARTED: u64 = 1_763_838_000_000_000;
     const AT: u64 = STARTED + 5_000;
 
-    /// Writes a message, and reads it.
+    /// Encodes a message, decodes it again, and passes the result to `read`.
     fn sent<R>(fields: impl FnOnce(Line<'_>), read: impl FnOnce(Message<'_>) -> R) -> R {
         let mut line = Vec::new();
         let message = Line::begin(&mut line, b"{\"src\":\"n1\",\"dest\":\"", b"n0", "gossip");
@@ -352,12 +358,14 @@ mod tests {
         let length = line.len() - 1;
         line.resize(length + PADDING, 0);
         Reader::default().read(&mut line, length, |message| {
-            read(Message::read(message.expect("it is a message").body).expect("it states its stamp"))
+            read(
+                Message::read(message.expect("the line is a valid message").body).expect("the message has a timestamp"),
+            )
         })
     }
 
     #[test]
-    fn operations_digest_and_stable_numbers_are_read_as_they_were_written() {
+    fn operations_digests_and_stable_numbers_round_trip() {
         let mut log = Log::default();
         let origins = [Origin { node: 1, incarnation: STARTED }, Origin { node: 0, incarnation: STARTED - 900 }];
         let [own, other] = origins.map(|origin| log.slot(origin));
@@ -367,11 +375,11 @@ mod tests {
         sent(
             |line| {
                 line.field_of("ops", |text| {
-                    assert_eq!(List::begin(text, STARTED).runs(&log, std::iter::once(0..4), |_| true), None);
+                    assert_eq!(ListWriter::begin(text, STARTED).runs(&log, std::iter::once(0..4), |_| true), None);
                 })
-                .field_of("have", |text| List::begin(text, STARTED).digest(&log))
+                .field_of("have", |text| ListWriter::begin(text, STARTED).digest(&log))
                 .field_of("stable", |text| {
-                    List::begin(text, STARTED).numbers(&log, &[7, 8]);
+                    ListWriter::begin(text, STARTED).numbers(&log, &[7, 8]);
                 })
                 .end();
             },
@@ -393,9 +401,9 @@ mod tests {
     }
 
     #[test]
-    fn a_header_is_read_as_it_was_written() {
+    fn a_header_round_trips() {
         let header = Header {
-            heard: Some(Heard {
+            ack: Some(Ack {
                 incarnation: STARTED - 7,
                 age: 900,
                 hold: Duration::from_micros(30),
@@ -403,11 +411,11 @@ mod tests {
                 stable: 5,
             }),
             follows: Some(Peer::at(0)),
-            far: Some(Route { hub: Peer::at(2), beat: 70, hops: 2 }),
+            route: Some(Route { hub: Peer::at(2), beat: 70, hops: 2 }),
             next: Some((Duration::from_millis(3), Duration::from_millis(50))),
             waited: Some(Duration::from_micros(9)),
-            answer: true,
-            told: Some(Told { after: 3, end: 4, stable: 2, is_partial: true }),
+            wants_reply: true,
+            log_range: Some(LogRange { after: 3, end: 4, stable: 2, is_partial: true }),
         };
         sent(|line| header.write(STARTED, line), |message| assert_eq!(message.header, header));
         sent(
@@ -416,7 +424,7 @@ mod tests {
                 assert_eq!(
                     message.route(Peer::at(1)),
                     Some(Route { hub: Peer::at(1), beat: AT, hops: 0 }),
-                    "it is a hub"
+                    "a sender that follows itself is a hub"
                 );
             },
         );

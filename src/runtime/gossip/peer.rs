@@ -1,111 +1,115 @@
-//! What a replica knows of its peers: how much of each other's logs they hold, and whether they can be reached.
+//! Per-peer state: how much of each other's logs two replicas hold, and whether the peer is reachable.
 //!
-//! As in Raft, one number says what a peer has: the position in this replica's log below which it holds everything. A
-//! message says from where on and up to where it tells the log; the peer answers with the position up to which it has
-//! it. What it is known to hold besides, because it has sent or stated it, need not be sent to it.
+//! As with Raft's match index, a single number describes a peer's progress: the position in this replica's log below
+//! which the peer holds everything. Each message names the range of the log that it covers, and the peer acknowledges
+//! the position that it has reached. Operations above that position are not sent either if the peer is known to hold
+//! them, because it sent them or listed them in a digest.
 
 use std::ops::{Index, IndexMut, Range};
 
 use smallvec::SmallVec;
 
-use super::follow::Route;
 use super::log::Position;
-use super::message::Heard;
+use super::message::Ack;
+use super::route::Route;
 use crate::intervals::Intervals;
 use crate::node::Peer;
 use crate::round_trip::RoundTrip;
 use crate::time::Time;
 
-/// A peer that has acknowledged nothing after this many time-outs becomes suspected.
+/// A peer is suspected after this many consecutive timeouts.
 const MAX_TIMEOUTS: u8 = 3;
 
-/// Maximum number of messages that wait for one before them; more are treated as lost, and their content is sent again.
+/// Maximum number of out-of-order ranges to remember. Further ones are treated as lost, and are retransmitted.
 const MAX_EARLY: usize = 8;
 
-/// How much of this replica's log a peer has.
+/// Tracks how much of this replica's log a peer holds.
 #[derive(Debug, Default)]
 pub(super) struct Outbound {
-    /// The operations that it holds for certain, by position.
+    /// The positions of the operations that the peer is known to hold. All are within the log.
     pub acked: Intervals,
-    /// Everything below this position was sent and is not known to be lost, so the next message tells what follows:
-    /// whoever has everything below has everything then. It leaves out what is acknowledged, so it counts only for the
-    /// incarnation that has done so.
+    /// Everything below this position has been sent and is not known to be lost, so the next message starts here. At
+    /// most the end of the log. Messages omit acknowledged operations, so this is valid only for the incarnation that
+    /// acknowledged them.
     pub sent: Position,
-    /// Since when something that was sent has not been acknowledged.
+    /// Since when the peer has owed an acknowledgement, counted from its latest progress.
     pub unacked: Option<Time>,
-    /// The position up to which the peer knows what is stable, and the one up to which it was told.
+    /// The stable position that the peer has acknowledged. At most this replica's own stable position.
     pub stable: Position,
-    pub told: Position,
+    /// The stable position that has been sent to the peer.
+    pub stable_sent: Position,
 }
 
 impl Outbound {
-    /// The operations below a position that the peer lacks and that are not on their way.
+    /// Returns the positions below `end` that the peer is missing and that are not in flight.
     pub(super) fn missing(&self, end: Position) -> impl Iterator<Item = Range<Position>> + '_ {
         self.acked.gaps(self.sent, end)
     }
 
-    /// Whether there are any.
+    /// Returns whether [`Self::missing`] would yield anything.
     pub(super) fn lacks(&self, end: Position) -> bool {
         self.sent.max(self.acked.watermark()) < end && self.missing(end).next().is_some()
     }
 
-    /// Whether anything that the peer was told is not acknowledged.
+    /// Returns whether the peer has yet to acknowledge any operations or stability information.
     pub(super) const fn is_unacked(&self) -> bool {
-        self.unacked.is_some() || self.stable < self.told
+        self.unacked.is_some() || self.stable < self.stable_sent
     }
 
-    /// The peer was sent everything below a position.
+    /// Records that everything below `end` has been sent.
     pub(super) fn on_sent(&mut self, end: Position, now: Time) {
         self.sent = end;
         self.unacked.get_or_insert(now);
     }
 
-    /// The peer has everything below a position, and knows what is stable up to another. Returns whether that is news.
+    /// Records that the peer holds everything below `end`, and knows that the log is stable below `stable`. Returns
+    /// whether this is progress.
     pub(super) fn on_ack(&mut self, end: Position, stable: Position, now: Time) -> bool {
         let has_all = end >= self.sent;
-        let is_news = end > self.acked.watermark() || stable > self.stable || has_all && self.unacked.is_some();
+        let has_new = end > self.acked.watermark() || stable > self.stable || has_all && self.unacked.is_some();
         self.acked.insert(0..end);
         self.stable = self.stable.max(stable);
         if has_all {
-            // If it does not know what is stable now, it has not understood that message.
-            (self.unacked, self.told) = (None, self.stable);
-        } else if is_news {
+            // If the peer has all operations but an older stable position, it did not adopt the new one. Send it again.
+            (self.unacked, self.stable_sent) = (None, self.stable);
+        } else if has_new {
             self.unacked = self.unacked.map(|_| now);
         }
-        is_news
+        has_new
     }
 
-    /// What is not acknowledged must be sent again.
+    /// Makes the next message include everything that is unacknowledged.
     pub(super) const fn repeat(&mut self) {
-        (self.sent, self.told) = (0, self.stable);
+        (self.sent, self.stable_sent) = (0, self.stable);
     }
 
-    /// What is not acknowledged is lost.
+    /// Treats everything that is unacknowledged as lost.
     pub(super) const fn assume_lost(&mut self) {
         self.unacked = None;
         self.repeat();
     }
 }
 
-/// How much of a peer's log this replica has.
+/// Tracks how much of a peer's log this replica holds.
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
-    /// The latest message, by its stamp, and when it arrived.
+    /// The timestamp and arrival time of the peer's most recently sent message.
     pub latest: Option<(u64, Time)>,
-    /// Everything below this position is here.
+    /// This replica holds the peer's log below this position. Never decreases within one incarnation of the peer.
     pub have: Position,
-    /// The length of its log at its latest message; the greatest number if that did not say.
+    /// The length of the peer's log according to its latest message, or `Position::MAX` if that message did not say.
     length: Position,
-    /// Where messages begin and end that came before one that is missing.
+    /// Ranges received out of order. Each starts after `have`.
     early: SmallVec<[(Position, Position); MAX_EARLY]>,
-    /// The position up to which this replica knows what is stable.
+    /// The position in the peer's log up to which this replica has adopted stability information.
     pub stable: Position,
-    /// The position that was acknowledged to the peer.
+    /// The position last acknowledged to the peer. At most `have`.
     pub acknowledged: Position,
 }
 
 impl Inbound {
-    /// Handles the arrival of a message, which may have told the length of the log; returns whether it is the latest.
+    /// Records the arrival of a message, and returns whether it is the newest so far. `length` is the length of the
+    /// peer's log, if the message gives it.
     pub(super) fn on_arrival(&mut self, stamp: u64, length: Option<Position>, now: Time) -> bool {
         let is_latest = self.latest.is_none_or(|(latest, _)| latest < stamp);
         if is_latest {
@@ -114,7 +118,7 @@ impl Inbound {
         is_latest
     }
 
-    /// Handles a message for whoever has everything below `after`, which then has everything below `end`.
+    /// Records that a message covered the range `after..end` of the peer's log.
     pub(super) fn on_log(&mut self, after: Position, end: Position) {
         if after <= self.have {
             self.have = self.have.max(end);
@@ -124,126 +128,129 @@ impl Inbound {
         while let Some(at) = self.early.iter().position(|(after, _)| *after <= self.have) {
             self.have = self.have.max(self.early.swap_remove(at).1);
         }
+        debug_assert!(self.acknowledged <= self.have, "only received positions are acknowledged");
     }
 
-    /// Whether a message is missing that the peer must send again.
+    /// Returns whether a message is missing, so that the peer must retransmit.
     pub(super) fn has_gap(&self) -> bool {
         !self.early.is_empty() && self.have < self.length
     }
 
-    /// Whether this replica holds everything that the peer held at its latest message.
+    /// Returns whether this replica holds everything that the peer held when it sent its latest message.
     pub(super) const fn is_complete(&self) -> bool {
         self.latest.is_some() && self.have >= self.length
     }
 
-    /// When the latest message arrived.
+    /// Returns when the latest message arrived.
     pub(super) fn heard(&self) -> Option<Time> {
         self.latest.map(|(_, at)| at)
     }
 
-    /// Whether there is something to acknowledge.
+    /// Returns whether this replica has received operations that it has not acknowledged yet.
     pub(super) const fn is_unacknowledged(&self) -> bool {
         self.acknowledged < self.have
     }
 }
 
-/// What is known of a peer.
+/// A replica's assessment of a peer.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
-    /// It is assumed to be reachable, and may lack anything.
+pub(super) enum PeerState {
+    /// The peer is assumed to be reachable, but the contents of its log are unknown.
     #[default]
     New,
-    /// It has acknowledged a message, or stated what it holds.
+    /// The peer has acknowledged a message or sent a digest.
     Synced,
-    /// It has acknowledged nothing that was sent since, so there is a link that loses messages. That can be one-way, so
-    /// silence alone does not make a peer suspected.
+    /// The peer has acknowledged nothing sent after `since`, so the link drops messages in at least one direction.
+    /// Silence alone never makes a peer suspected.
     Suspected { since: Time },
 }
 
-/// What a replica knows of a peer.
+/// All state that a replica keeps for one peer.
 #[derive(Debug, Default)]
 pub(super) struct Link {
-    /// The latest known incarnation; zero if none is.
+    /// The peer's latest known incarnation, or 0 if none is known. Never decreases.
     pub incarnation: u64,
-    pub state: State,
+    pub state: PeerState,
     pub outbound: Outbound,
     pub inbound: Inbound,
     pub round_trip: RoundTrip,
-    /// The node that it follows; itself if it is a hub.
+    /// The peer's parent, or the peer itself if it is a hub.
     pub follows: Option<Peer>,
-    /// Its route to a hub.
+    /// The route that the peer last advertised.
     pub route: Option<Route>,
-    /// Routes to this peer as a hub are out of date up to this beat.
+    /// Routes that have this peer as their hub are stale up to this beat.
     pub lost: u64,
-    /// When the latest message that it has heard was sent, and the number of time-outs since then and of other
-    /// nodes' doubts.
+    /// The send time of the latest message that the peer has echoed.
     echoed: Time,
+    /// The number of timeouts since that echo, including those added by [`Self::on_doubt`].
     pub timeouts: u8,
-    /// When it was sent a message.
-    pub spoke: Option<Time>,
-    /// Whether the next message asks for a reply at once.
-    pub asks: bool,
-    /// Whether the peer waits for a message: it has sent something, or stated that it lacks something.
-    pub owes: bool,
-    /// Whether the last message had no room for everything.
-    pub has_rest: bool,
-    /// The position up to which it held the operations when this replica last held all of its own.
+    /// When this replica last sent the peer a message.
+    pub last_sent: Option<Time>,
+    /// Whether the next message requests an immediate reply.
+    pub wants_reply: bool,
+    /// Whether this replica owes the peer a message, because the peer has sent operations or is missing some.
+    pub is_owed_message: bool,
+    /// Whether the last message was partial, so that more operations must follow.
+    pub has_more: bool,
+    /// The position that the peer had acknowledged when this replica last held the peer's entire log. Used to compute
+    /// the stable prefix.
     pub common: Position,
 }
 
 impl Link {
-    /// A peer that has never been heard: it is suspected one time-out sooner.
+    /// Returns the state for a peer that has never been heard from. Such a peer is suspected one timeout sooner.
     pub(super) fn unheard() -> Self {
         Self { timeouts: 1, ..Self::default() }
     }
 
-    /// What the peer is told about what was heard of it, if any incarnation is known.
-    pub(super) fn heard(&self, now: Time) -> Option<Heard> {
+    /// Returns the acknowledgement to send to the peer, or `None` if no incarnation of the peer is known.
+    pub(super) fn ack(&self, now: Time) -> Option<Ack> {
         let (incarnation, &Inbound { latest, have, stable, .. }) = (self.incarnation, &self.inbound);
         let (latest, at) = latest.unwrap_or((incarnation, now));
-        (incarnation > 0).then(|| Heard { incarnation, age: latest - incarnation, hold: now.since(at), have, stable })
+        (incarnation > 0).then(|| Ack { incarnation, age: latest - incarnation, hold: now.since(at), have, stable })
     }
 
-    /// Whether the peer is not suspected.
+    /// Returns whether the peer is not suspected.
     pub(super) const fn is_trusted(&self) -> bool {
-        !matches!(self.state, State::Suspected { .. })
+        !matches!(self.state, PeerState::Suspected { .. })
     }
 
-    /// Called when the peer has heard a message sent at this time.
+    /// Records that the peer has received the message sent at `sent`.
     pub(super) fn on_echo(&mut self, sent: Time) {
         if sent > self.echoed {
-            // One that hears nothing any more repeats its last echo.
+            // A peer that no longer receives anything keeps repeating its last echo, so only newer echoes count.
             (self.echoed, self.timeouts) = (sent, 0);
         }
-        if matches!(self.state, State::Suspected { since } if sent >= since) {
-            self.state = State::New;
+        if matches!(self.state, PeerState::Suspected { since } if sent >= since) {
+            self.state = PeerState::New;
         }
     }
 
-    /// Called when it is known what the peer holds.
+    /// Records that the contents of the peer's log are known.
     pub(super) fn on_synced(&mut self) {
         if self.is_trusted() {
-            self.state = State::Synced;
+            self.state = PeerState::Synced;
         }
     }
 
-    /// Whether it has heard this incarnation.
+    /// Returns whether the peer has received any message from this incarnation.
     pub(super) fn has_echoed(&self) -> bool {
         self.echoed > Time::ZERO
     }
 
-    /// Whether it has heard the last message, and everything before.
-    pub(super) fn has_answered(&self) -> bool {
-        !self.outbound.is_unacked() && self.spoke.is_none_or(|spoke| spoke <= self.echoed)
+    /// Returns whether the peer has echoed the latest message and acknowledged everything sent to it.
+    pub(super) fn has_replied(&self) -> bool {
+        !self.outbound.is_unacked() && self.last_sent.is_none_or(|last_sent| last_sent <= self.echoed)
     }
 
-    /// Called when another node does not hear the peer: one time-out less shows that it is lost.
+    /// Records that another node seems to have lost the peer. The peer is then suspected one timeout sooner.
     pub(super) fn on_doubt(&mut self) {
         self.timeouts = (self.timeouts + 1).min(MAX_TIMEOUTS - 1);
     }
 
-    /// Handles a time-out: what was sent is lost. Returns whether the peer is given up, and suspected from now on.
+    /// Handles a timeout by treating everything unacknowledged as lost. Returns whether the peer is now suspected.
     pub(super) fn on_timeout(&mut self, now: Time) -> bool {
+        assert!(self.timeouts < MAX_TIMEOUTS, "the count is reset when the peer becomes suspected");
         self.outbound.assume_lost();
         self.timeouts += 1;
         let gives_up = self.timeouts >= MAX_TIMEOUTS;
@@ -253,20 +260,21 @@ impl Link {
         gives_up
     }
 
-    /// Suspects the peer: what was sent is lost.
+    /// Suspects the peer, and treats everything unacknowledged as lost.
     pub(super) fn suspect(&mut self, now: Time) {
         self.outbound.assume_lost();
         self.timeouts = 0;
         if self.is_trusted() {
-            self.state = State::Suspected { since: now };
+            self.state = PeerState::Suspected { since: now };
         }
     }
 
-    /// Handles a new incarnation of the peer: nothing is known any more, but whether it can be reached, and how fast.
+    /// Handles a new incarnation of the peer. Resets everything except its reachability and round-trip time.
     pub(super) fn restart(&mut self, incarnation: u64) {
-        let state = if self.is_trusted() { State::New } else { self.state };
-        let Self { round_trip, lost, spoke, timeouts, .. } = *self;
-        *self = Self { incarnation, state, round_trip, lost, timeouts, spoke, ..Self::default() };
+        assert!(incarnation > self.incarnation, "a peer's incarnation only increases");
+        let state = if self.is_trusted() { PeerState::New } else { self.state };
+        let Self { round_trip, lost, last_sent, timeouts, .. } = *self;
+        *self = Self { incarnation, state, round_trip, lost, timeouts, last_sent, ..Self::default() };
     }
 }
 

@@ -1,37 +1,26 @@
-//! Receiving: operations, what the sender holds, its acknowledgements, and what becomes due.
+//! Handles incoming messages: merges operations, processes digests and acknowledgements, and schedules replies.
 
 use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use super::log::{Digest, Log, Origin, Position};
-use super::message::{Header, Heard, Message, Told};
-use super::{ACKNOWLEDGE_WITHIN, COMPARED_WITHIN, Event, OWN, Operation, Replica, Tick, View, whole_micros};
+use super::log::{Digest, OWN, Origin, Position};
+use super::message::{Ack, Header, LogRange, Message};
+use super::replica::{Replica, Source};
+use super::timing::{ACK_DELAY, CONTACT_INTERVAL, DIRECT_ACK_DELAY, Event, SOURCE_TIMEOUT, Tick, whole_micros};
+use super::view::{View, apply};
 use crate::node::{Node, Peer};
 use crate::outbox::Outbox;
 use crate::time::{Duration, Time};
 use crate::wire::Items;
 
-/// How long one peer is asked for what it holds before another is.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1);
-
-/// Two losses within this time show that messages are being lost. After that, each one repeats for so long what is not
-/// acknowledged: that costs bytes, and saves the time until the next loss is noticed.
-const LOSSES_WITHIN: Duration = Duration::from_secs(5);
+/// Two losses within `LOSS_WINDOW` indicate a lossy network. For the next `REPEAT_FOR`, every message then repeats all
+/// unacknowledged operations. This costs bytes, but repairs a loss without waiting to detect it.
+const LOSS_WINDOW: Duration = Duration::from_secs(5);
 const REPEAT_FOR: Duration = Duration::from_secs(10);
 
-/// A peer that holds operations which this replica lacks: the length of its log, and what it has stated.
-#[derive(Debug)]
-pub(super) struct Source {
-    pub peer: Peer,
-    end: Position,
-    held: Digest,
-    /// When it was sent a digest, which asks for what is missing there.
-    pub asked: Option<Time>,
-}
-
 impl Replica {
-    /// Handles a peer's message; new operations go to `view`.
+    /// Handles a peer's message, and applies new operations to `view`.
     pub(super) fn on_message<N: Node<Timer: From<Tick>>>(
         &mut self,
         from: Peer,
@@ -46,20 +35,21 @@ impl Replica {
         self.on_incarnation(from, message.incarnation, now);
         let start = self.log.end();
         for run in message.runs() {
-            self.on_run(from, run, message.header.told.is_some(), view, now);
+            self.on_run(from, run, message.header.log_range.is_some(), view, now);
         }
         if self.log.end() > start {
             self.on_new(start, Some(from), now);
         }
-        // Otherwise it knows of a later incarnation of its own: its clock was set back.
+        // The incarnations differ if the message carried operations from a later incarnation of the sender, which
+        // happens when its clock has been set back.
         if message.incarnation == self.links[from].incarnation {
             self.on_header(from, message, now);
         }
         self.wake(out);
     }
 
-    /// Handles an incarnation that any peer knows: messages of former ones may still be on their way, and what they
-    /// contain must not appear any more.
+    /// Records an incarnation of `node`, learned from any peer. Messages from earlier incarnations may still be in
+    /// flight, and are ignored from now on.
     fn on_incarnation(&mut self, node: Peer, incarnation: u64, now: Time) {
         let link = &mut self.links[node];
         if node == self.me || incarnation <= link.incarnation {
@@ -77,12 +67,12 @@ impl Replica {
         }
     }
 
-    /// Inserts a run of operations, and notes who holds them.
+    /// Inserts a run of operations, and records which peers hold them.
     fn on_run(
         &mut self,
         from: Peer,
         (origin, first, operations): (Origin, u32, Items<'_>),
-        is_told: bool,
+        has_log_range: bool,
         view: &mut impl View,
         now: Time,
     ) {
@@ -96,12 +86,12 @@ impl Replica {
         self.log.insert((slot, first), Some(from), operations.clone());
         let end = self.log.end();
         apply(&mut self.log, start..end, view);
-        let is_known = is_told || self.is_neighbor(from);
+        let is_known = has_log_range || self.is_neighbor(from);
         if is_known {
             self.links[from].outbound.acked.insert(start..end);
         }
         if !self.sources.is_empty() {
-            self.on_stated(start..end, now);
+            self.match_sources(start..end, now);
         }
         if is_known && !is_new {
             let count = u32::try_from(operations.count()).unwrap_or(u32::MAX);
@@ -110,11 +100,12 @@ impl Replica {
         }
     }
 
-    /// Handles new operations that some peers may have stated to hold. This replica may have all now that these have.
+    /// Matches new operations against the digests of the sources. A source is finished once this replica holds
+    /// everything in its digest.
     #[cold]
-    fn on_stated(&mut self, new: Range<Position>, now: Time) {
+    fn match_sources(&mut self, new: Range<Position>, now: Time) {
         for Source { peer, held, .. } in &self.sources {
-            self.links[*peer].outbound.acked.merge(&self.log.named(held, new.clone()));
+            self.links[*peer].outbound.acked.merge(&self.log.positions_of(held, new.clone()));
         }
         let held = self.log.held();
         let known: SmallVec<[Source; 1]> = self.sources.extract_if(.., |source| held.includes(&source.held)).collect();
@@ -126,53 +117,53 @@ impl Replica {
         }
     }
 
-    /// Handles what a message says besides its operations.
+    /// Handles everything in a message except its operations.
     fn on_header(&mut self, from: Peer, message: &Message<'_>, now: Time) {
-        let Header { heard, told, .. } = message.header;
-        let length = told.filter(|told| !told.is_partial).map(|told| told.end);
+        let Header { ack, log_range, .. } = message.header;
+        let length = log_range.filter(|log_range| !log_range.is_partial).map(|log_range| log_range.end);
         let is_latest = self.links[from].inbound.on_arrival(message.at, length, now);
         let has_all = message.have.is_none() || self.on_digest(from, message, now);
         let mut acknowledges = false;
-        if heard.is_some_and(|heard| heard.incarnation != self.me().incarnation) {
-            // The sender assumes that this replica holds what its former incarnation held.
+        if ack.is_some_and(|ack| ack.incarnation != self.me().incarnation) {
+            // The sender assumes that this replica still holds the previous incarnation's log, so correct it.
             self.ask(from, now);
         } else {
-            if let Some(told) = told.filter(|_| has_all) {
-                self.on_told(from, told, message);
+            if let Some(log_range) = log_range.filter(|_| has_all) {
+                self.on_log_range(from, log_range, message);
             }
-            acknowledges = heard.is_some_and(|heard| self.on_heard(from, heard, now));
-            // With operations for all nodes, none is told where this one stands.
+            acknowledges = ack.is_some_and(|ack| self.on_ack(from, ack, now));
+            // Direct-mode messages carry no topology information.
             if let Some(follows) = message.follows(from).filter(|_| is_latest) {
-                self.on_place(from, follows, message, now);
+                self.on_topology(from, follows, message, now);
             }
         }
         if self.links[from].inbound.is_complete() {
-            // Whatever else it has stated, it cannot tell.
+            // The peer has sent its whole log, so it cannot supply anything else that its digest listed.
             self.sources.retain(|source| source.peer != from);
             self.on_complete(from, now);
         }
         if self.lacks(from) {
             self.on_lacking(from, now);
         }
-        // What is sent to all nodes causes no message, however much of it comes.
+        // Direct-mode messages never trigger a reply, however many of them arrive.
         if message.follows(from).is_some() {
-            self.answer(from, message, is_latest, acknowledges, now);
+            self.schedule_reply(from, message, is_latest, acknowledges, now);
         }
     }
 
-    /// Handles how much of the sender's log this replica has with a message.
-    fn on_told(&mut self, from: Peer, told: Told, message: &Message<'_>) {
+    /// Records the range of the sender's log that a message covers.
+    fn on_log_range(&mut self, from: Peer, log_range: LogRange, message: &Message<'_>) {
         let inbound = &mut self.links[from].inbound;
-        inbound.on_log(if message.have.is_some() { 0 } else { told.after }, told.end);
-        if inbound.is_complete() && inbound.stable < told.stable {
-            // This replica holds all that the sender held when it found that out.
-            inbound.stable = told.stable;
+        inbound.on_log(if message.have.is_some() { 0 } else { log_range.after }, log_range.end);
+        if inbound.is_complete() && inbound.stable < log_range.stable {
+            // Adopting this is safe because this replica holds everything that the sender held when it decided.
+            inbound.stable = log_range.stable;
             self.on_stable(message);
         }
     }
 
-    /// Handles the digest of a peer; returns whether this replica holds everything in it. If not, the peer is asked for
-    /// the rest by stating what is held here.
+    /// Handles a peer's digest, and returns whether this replica holds everything in it. If not, the replica requests
+    /// the rest by sending its own digest.
     fn on_digest(&mut self, from: Peer, message: &Message<'_>, now: Time) -> bool {
         let mut digest = Digest::default();
         let exists = |origin: &Origin| (origin.node as usize) < self.links.len();
@@ -180,65 +171,65 @@ impl Replica {
             digest.insert(self.log.slot(origin), numbers);
         }
         let link = &mut self.links[from];
-        link.outbound.acked.merge(&self.log.named(&digest, 0..self.log.end()));
+        link.outbound.acked.merge(&self.log.positions_of(&digest, 0..self.log.end()));
         link.outbound.assume_lost();
         let lacks = link.outbound.lacks(self.log.end());
-        link.owes |= lacks;
-        // Where operations go to all nodes, it is compared again, unless it is sent something now.
+        link.is_owed_message |= lacks;
+        // In direct mode the digests must be compared again, unless the peer is about to be sent operations.
         if lacks || !self.rounds.is_direct {
             link.on_synced();
         }
         self.deadlines.clear(Event::Timeout(from));
-        // Nobody can send a replica what it has made itself.
+        // A replica never needs its own operations from a peer.
         digest.clear(OWN);
-        let (mut end, mut asked) = (message.header.told.map_or(0, |told| told.end), None);
+        let (mut end, mut asked) = (message.header.log_range.map_or(0, |log_range| log_range.end), None);
         for former in self.sources.extract_if(.., |source| source.peer == from) {
-            // One message may have overtaken the other.
+            // The two digests may have arrived out of order, so keep their union.
             digest.merge(&former.held);
             (end, asked) = (end.max(former.end), former.asked);
         }
         let has_all = self.log.held().includes(&digest);
         if !has_all {
             self.sources.push(Source { peer: from, end, held: digest, asked });
-            self.links[from].owes = true;
+            self.links[from].is_owed_message = true;
             self.on_lacking(from, now);
-            self.deadlines.by(Event::Audit, now + PATIENCE);
+            self.deadlines.by(Event::Audit, now + SOURCE_TIMEOUT);
         }
         has_all
     }
 
-    /// Whether a peer holds anything that is missing here, and that no other one was asked for just now: most hold the
-    /// same.
-    pub(super) fn is_to_be_asked(&self, peer: Peer, now: Time) -> bool {
+    /// Returns whether `peer` holds missing operations that have not just been requested from another peer. Most peers
+    /// hold the same operations, so asking one is usually enough.
+    pub(super) fn should_request_from(&self, peer: Peer, now: Time) -> bool {
         let Some(source) = self.sources.iter().find(|source| source.peer == peer) else { return false };
-        let is_pending = |source: &&Source| source.asked.is_some_and(|at| now.since(at) < PATIENCE);
+        let is_pending = |source: &&Source| source.asked.is_some_and(|at| now.since(at) < SOURCE_TIMEOUT);
         let mut known = self.log.held().clone();
         self.sources.iter().filter(is_pending).for_each(|source| known.merge(&source.held));
         !known.includes(&source.held)
     }
 
-    /// Handles what a peer has heard of this incarnation: both directions work, and what was sent before that and is
-    /// still not acknowledged was lost. Returns whether it acknowledges anything new, and so need not be acknowledged
-    /// itself.
-    fn on_heard(&mut self, from: Peer, heard: Heard, now: Time) -> bool {
-        let sent = Time::from_nanos(heard.age.saturating_mul(1000));
-        if heard.age == 0 || sent > now {
+    /// Handles a peer's acknowledgement. It shows that the link works in both directions, and that older messages which
+    /// are still unacknowledged were lost. Returns whether it acknowledges anything new, in which case the message may
+    /// not need an acknowledgement of its own.
+    fn on_ack(&mut self, from: Peer, ack: Ack, now: Time) -> bool {
+        let sent = Time::from_nanos(ack.age.saturating_mul(1000));
+        if ack.age == 0 || sent > now {
             return false;
         }
         let (end, decided, is_direct) = (self.log.end(), self.stability.decided(), self.rounds.is_direct);
         let link = &mut self.links[from];
-        if let Some(round_trip) = now.since(sent).checked_sub(heard.hold) {
+        if let Some(round_trip) = now.since(sent).checked_sub(ack.hold) {
             link.round_trip.on_sample(round_trip, now);
-            // Echoes of fast messages are more frequent, so the mean would be too low.
+            // Fast messages are echoed more often than slow ones, so the mean alone would underestimate the latency.
             self.rounds.on_round_trip(link.round_trip.smoothed() + link.round_trip.deviation());
         }
         let (was_trusted, had_echoed) = (link.is_trusted(), link.has_echoed());
         link.on_echo(sent);
-        let has_progress = link.outbound.on_ack(heard.have.min(end), heard.stable.min(decided), now);
+        let has_progress = link.outbound.on_ack(ack.have.min(end), ack.stable.min(decided), now);
         if has_progress && !is_direct {
             link.on_synced();
         }
-        // The peer had received everything that was sent a round trip before, unless it was lost.
+        // Anything sent more than a round trip ago would be covered by this acknowledgement unless it was lost.
         let margin = link.round_trip.smoothed() * 5 / 4 + link.round_trip.deviation() * 4;
         let is_lost = link.outbound.unacked.is_some_and(|since| since <= now - margin);
         if is_lost {
@@ -249,20 +240,21 @@ impl Replica {
             self.deadlines.clear(Event::Timeout(from));
         }
         if is_unacked {
-            // What was sent before the peer became a neighbor has no time-out yet.
+            // Messages sent before the peer became a neighbor have no timeout yet.
             self.deadlines.by(Event::Timeout(from), now + timeout + self.acknowledgement_delay());
         }
         if is_lost {
-            if was_trusted && self.lost.replace(now).is_some_and(|latest| now.since(latest) < LOSSES_WITHIN) {
+            if was_trusted && self.last_loss.replace(now).is_some_and(|latest| now.since(latest) < LOSS_WINDOW) {
                 self.repeats_until = now + REPEAT_FOR;
             }
-            self.on_missing(from, now);
+            self.on_loss(from, now);
         }
-        // Until the peer knows that it is heard, it waits for an acknowledgement.
+        // A peer that had not received anything from this replica still needs an acknowledgement.
         has_progress && had_echoed
     }
 
-    /// Handles operations that are new, from a position on: from a peer, made here or stored.
+    /// Schedules the forwarding of the operations from `start` on. They may be received, local or restored from
+    /// storage.
     pub(super) fn on_new(&mut self, start: Position, from: Option<Peer>, now: Time) {
         self.on_joins(start..self.log.end());
         match self.parent.filter(|parent| Some(*parent) != from) {
@@ -271,31 +263,31 @@ impl Replica {
         }
     }
 
-    /// When the next round starts; a node that has a hub itself passes on its rounds at once. While operations go to
-    /// all nodes directly, a hub first hears what has arrived.
+    /// Returns when the next round starts. A replica that has a parent forwards rounds immediately. In direct mode, a
+    /// hub first waits for its followers to report what they have received.
     pub(super) fn next_round(&self, now: Time) -> Time {
         match () {
-            () if self.rounds.is_direct => now + COMPARED_WITHIN + self.rounds.latency() * 3,
+            () if self.rounds.is_direct => now + DIRECT_ACK_DELAY + self.rounds.latency() * 3,
             () if self.is_hub() => self.rounds.next(now),
             () => now,
         }
     }
 
-    /// Called when a peer lacks something.
+    /// Schedules a message to a peer that is missing something.
     pub(super) fn on_lacking(&mut self, peer: Peer, now: Time) {
         if self.parent == Some(peer) {
             self.waiting.get_or_insert(now);
-            let at = if self.rounds.is_direct { now + COMPARED_WITHIN } else { self.next_slot(peer, now) };
+            let at = if self.rounds.is_direct { now + DIRECT_ACK_DELAY } else { self.next_slot(peer, now) };
             self.deadlines.by(Event::Send(peer), at);
         } else if self.is_follower(peer) {
             self.deadlines.by(Event::Round, self.next_round(now));
         } else if self.is_hub() {
-            // From now on it is contacted from time to time.
-            self.deadlines.by(Event::Round, self.next_round(now + super::send::CONTACT_INTERVAL));
+            // A peer that is not a neighbor is contacted only occasionally.
+            self.deadlines.by(Event::Round, self.next_round(now + CONTACT_INTERVAL));
         }
     }
 
-    /// When operations made now are to be sent to the parent: in the next slot, or at once if the hub seems to be idle.
+    /// Returns when to send new operations to the parent: in the next slot, or immediately if the hub seems idle.
     fn next_slot(&self, parent: Peer, now: Time) -> Time {
         let (Some(slots), link) = (self.slots, &self.links[parent]) else { return now };
         // The first round arrives two hops after the first slot.
@@ -303,12 +295,12 @@ impl Replica {
         if now.since(heard) > slots.period * 2 {
             return now;
         }
-        // One slot is used once, however inexact its time is.
-        slots.next(now.max(link.spoke.unwrap_or_default() + slots.period / 2))
+        // Slot times shift slightly with each announcement, so make sure that no slot is used twice.
+        slots.next(now.max(link.last_sent.unwrap_or_default() + slots.period / 2))
     }
 
-    /// Called when a message to or from a peer was lost.
-    fn on_missing(&mut self, peer: Peer, now: Time) {
+    /// Handles the loss of a message to or from `peer`.
+    fn on_loss(&mut self, peer: Peer, now: Time) {
         if self.rounds.is_direct {
             self.deadlines.by(Event::Send(peer), now);
         } else {
@@ -316,17 +308,18 @@ impl Replica {
         }
     }
 
-    /// Schedules the acknowledgement of a message, and the reply that it asks for.
-    fn answer(&mut self, from: Peer, message: &Message<'_>, is_latest: bool, acknowledges: bool, now: Time) {
+    /// Schedules the acknowledgement of a message, and a reply if the sender requested one.
+    fn schedule_reply(&mut self, from: Peer, message: &Message<'_>, is_latest: bool, acknowledges: bool, now: Time) {
         let inbound = &self.links[from].inbound;
         let has_gap = inbound.has_gap();
-        // A second copy needs no second acknowledgement: if the first is lost, the sender repeats the content with a
-        // new stamp.
+        // A duplicate needs no second acknowledgement. If the first one is lost, the sender retransmits with a new
+        // timestamp.
         let is_owed = message.must_be_acknowledged() && (is_latest || inbound.is_unacknowledged());
-        // After a digest, both know what the other one lacks. A follower gets it in the next round, if that is soon.
-        let is_compared = message.have.is_some() && self.links[from].owes;
-        let is_soon = !self.rounds.is_direct || self.links[from].spoke.is_some_and(|at| now.since(at) < PATIENCE);
-        if message.header.answer || is_compared && !(self.is_follower(from) && is_soon) {
+        // A digest shows what each side is missing. A follower gets its share in the next round, if that comes soon.
+        let is_compared = message.have.is_some() && self.links[from].is_owed_message;
+        let is_soon =
+            !self.rounds.is_direct || self.links[from].last_sent.is_some_and(|at| now.since(at) < SOURCE_TIMEOUT);
+        if message.header.wants_reply || is_compared && !(self.is_follower(from) && is_soon) {
             self.deadlines.by(Event::Send(from), now);
         }
         if self.parent == Some(from) {
@@ -334,13 +327,13 @@ impl Replica {
                 self.deadlines.by(Event::Round, now);
             }
             if has_gap {
-                self.on_missing(from, now);
+                self.on_loss(from, now);
             } else if message.must_be_acknowledged() && !(acknowledges && self.omits_last_acknowledgements()) {
-                let within = now + if self.rounds.is_direct { COMPARED_WITHIN } else { ACKNOWLEDGE_WITHIN };
+                let within = now + if self.rounds.is_direct { DIRECT_ACK_DELAY } else { ACK_DELAY };
                 self.deadlines.by(Event::Send(from), self.slots.map_or(within, |slots| slots.next(within)));
             }
         } else if self.is_follower(from) && (is_owed || has_gap) {
-            self.links[from].owes = true;
+            self.links[from].is_owed_message = true;
             if let Some(waited) = message.header.waited.filter(|_| self.is_hub() && !self.rounds.is_direct) {
                 self.rounds.on_arrival(waited, now);
             }
@@ -348,21 +341,4 @@ impl Replica {
             self.deadlines.by(Event::Round, next);
         }
     }
-}
-
-/// Applies the operations in a range of positions. Not inlined, so that the loop has all registers.
-#[inline(never)]
-pub(super) fn apply(log: &mut Log, range: Range<Position>, view: &mut impl View) {
-    let mut without_effect = SmallVec::<[Position; 8]>::new();
-    for (run, part) in log.runs(range) {
-        let origin = log.origin(run.slot);
-        for (nth, text) in (0..).zip(log.texts(part.clone())) {
-            // Without success it was made by another program.
-            let op = Operation::decode(text);
-            if !op.is_some_and(|op| view.apply(origin, run.first + nth, op)) {
-                without_effect.push(part.start + nth);
-            }
-        }
-    }
-    without_effect.into_iter().for_each(|position| log.on_no_effect(position));
 }

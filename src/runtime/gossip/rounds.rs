@@ -1,65 +1,83 @@
-//! When rounds start, and when followers send for them.
+//! Schedules the hub's rounds, and the slots in which followers send.
 //!
-//! An operation waits for the slot of its node, travels to the hub, and from there to everyone: at most a period and
-//! two latencies. A round starts a *margin* after messages are due, as much as they have been late, and waits while
-//! they are still arriving. One that is later still causes a catch-up round, so that it does not wait a whole period.
+//! The hub starts a round once per period. Each message in a round tells the follower when its operations are next
+//! *due* at the hub. From this and its round-trip time, the follower computes its *slot*: the latest time at which it
+//! can send and still make that round. One cycle looks like this:
+//!
+//! ```text
+//! follower's slot --latency--> due at the hub --margin--> round --latency--> all followers
+//! ```
+//!
+//! An operation waits at most one period for its node's slot, and then takes two hops. The period is therefore the
+//! allowed staleness minus the time for two hops. A longer period would violate the bound, and a shorter one would
+//! waste messages.
+//!
+//! A message that just misses its round would delay its operations by a whole period. Three mechanisms prevent this:
+//!
+//! * The round starts a *margin* after messages are due. The margin adapts to how late messages have been.
+//! * The round is postponed briefly while messages are still arriving ([`Rounds::postponed`]).
+//! * A message that is later still triggers an extra *catch-up round*, subject to a rate limit.
+//!
+//! If the allowed staleness is too short for two hops, the replica uses *direct mode*: it sends new operations straight
+//! to all nodes, and rounds only repair losses.
 
 use crate::round_trip::ASSUMED;
 use crate::time::{Duration, Time};
 
-/// The period by default, in hundredths of the one-way latency: with two hops, less than six latencies.
-const DEFAULT_PERIOD: u32 = 393;
+/// The default period, as a percentage of the one-way latency. Adding two hops keeps staleness below six latencies.
+const DEFAULT_PERIOD_PERCENT: u32 = 393;
 
-/// Upper bound of the period by default: where a message takes seconds, operations do not wait for long besides.
+/// Upper bound on the default period, so that a very slow network does not also cause very long waits.
 const MAX_DEFAULT_PERIOD: Duration = Duration::from_secs(2);
 
-/// Lower bound of the period, but for the margin.
+/// Lower bound on the period, before the margin is subtracted.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 
-/// Followers send this much earlier for the first round, since nodes do not start at once; and a tenth of it for the
-/// second, since many have not measured their round trip by then.
+/// Followers send this much earlier for the first round, because nodes do not all start at the same time. For the
+/// second round they send a tenth of this earlier, because many have not measured their round trip yet.
 const HEAD_START: Duration = Duration::from_millis(100);
 
-/// A sample has one part in this many of the average latency.
-const WEIGHT: u32 = 16;
+/// Latency is a moving average in which each new sample counts 1/16.
+const LATENCY_SMOOTHING: u32 = 16;
 
-/// Bounds of the margin; it is also at most an eighth of the period. Maelstrom delivers messages in whole milliseconds.
+/// Bounds on the margin. The minimum exceeds 1 ms because Maelstrom delivers messages in whole milliseconds.
 const MIN_MARGIN: Duration = Duration::from_micros(1200);
 const MAX_MARGIN: Duration = Duration::from_millis(20);
 
-/// Upper bound of the margin before anything is measured.
+/// Upper bound on the initial margin, before any lateness has been measured.
 const FIRST_MARGIN: Duration = Duration::from_micros(2500);
 
-/// It exceeds the lateness that was seen by up to this fraction of what is left of a period after a round trip.
-const HEADROOM: u32 = 20;
+/// The margin exceeds the observed lateness by up to 1/20 of the time left in a period after one round trip.
+const HEADROOM_DIVISOR: u32 = 20;
 
-/// With each round the margin decays by this fraction.
+/// The margin shrinks by 1/64 in each round without late messages.
 const MARGIN_DECAY: u32 = 64;
 
-/// Late messages tend to arrive together: a round waits this long for the next one.
-const COALESCING: Duration = Duration::from_millis(2);
+/// Late messages tend to arrive in bursts, so a round waits this long for another one.
+const COALESCING_DELAY: Duration = Duration::from_millis(2);
 
-/// A catch-up round costs as much as a regular one, so there is at most one in this many rounds on average, and at most
-/// [`MAX_CATCH_UPS`] in a row.
+/// A catch-up round costs as much as a regular round, so a token bucket allows one per this many regular rounds, with
+/// bursts of up to [`MAX_CATCH_UPS`].
 const ROUNDS_PER_CATCH_UP: u32 = 8;
 const MAX_CATCH_UPS: u32 = 8;
 
-/// Times at equal distances: the rounds of a hub, or the slots in which a follower sends.
+/// A series of evenly spaced times: the rounds of a hub, or the slots of a follower.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Grid {
-    /// One of them.
+    /// The first time in the series.
     pub at: Time,
     pub period: Duration,
 }
 
 impl Grid {
-    /// The first from some time on; that time itself if there is no period.
+    /// Returns the first time in the series at or after `from`. Returns `from` if the period is zero.
     pub(super) fn next(&self, from: Time) -> Time {
         let (late, period) = (from.since(self.at).as_nanos(), self.period.as_nanos());
         if period == 0 {
             return from;
         }
-        self.at + self.period * u32::try_from(late.div_ceil(period)).unwrap_or_default()
+        // The count overflows only if a peer has announced a period of microseconds, which is as good as none.
+        u32::try_from(late.div_ceil(period)).map_or(from, |periods| self.at + self.period * periods)
     }
 }
 
@@ -67,32 +85,33 @@ impl Grid {
 #[derive(Debug)]
 pub(super) struct Rounds {
     max_staleness: Option<Duration>,
-    /// Whether two hops take too long for it, and leave no time to collect operations.
+    /// Whether the replica is in direct mode, because `max_staleness` leaves no time for batching and two hops.
     pub is_direct: bool,
-    /// The average one-way latency, once it is measured.
+    /// The average one-way latency, once it has been measured.
     latency: Option<Duration>,
-    /// How long a round waits for late messages.
+    /// How long after the due time a round starts. Between [`MIN_MARGIN`] and [`MAX_MARGIN`].
     pub margin: Duration,
-    /// The next regular round, and the time between two under load.
+    /// The time of the next regular round, and the period between rounds under load.
     grid: Grid,
-    /// How long before it operations are due: the margin, but more at the start.
+    /// How long before the next round operations are due. Equals the margin, plus a head start in the first two rounds.
     lead: Duration,
-    /// When they were due for the last one, if there was any.
+    /// When operations were due for the previous round, if there was one.
     last: Option<Time>,
-    /// How late messages have been since that round. The margin does not change meanwhile: followers were told it.
+    /// The greatest lateness seen since the previous round. The margin adapts only at the next round, because followers
+    /// have already been told the due time.
     lateness: Duration,
     /// When operations last arrived from a follower.
     arrived: Time,
-    /// When a catch-up round starts.
+    /// When the next catch-up round starts, if one is scheduled.
     catch_up: Option<Time>,
-    /// The number of regular rounds not yet spent on catch-up rounds (token bucket).
+    /// The token bucket for catch-up rounds. Each regular round adds one token.
     tokens: u32,
 }
 
 impl Rounds {
-    /// The schedule for a bound on staleness; without one, it is proportional to the latency.
+    /// Creates a schedule that meets `max_staleness`. Without a bound, the period is proportional to the latency.
     pub(super) fn new(max_staleness: Option<Duration>) -> Self {
-        // Before anything is measured, at most an eightieth of the period.
+        // The initial margin is about 1/80 of the period, within its bounds.
         let first = |limit: Duration| (limit.saturating_sub(ASSUMED) / 80).clamp(MIN_MARGIN, FIRST_MARGIN);
         let margin = max_staleness.map_or(FIRST_MARGIN, first);
         let mut rounds = Self {
@@ -112,45 +131,46 @@ impl Rounds {
         rounds
     }
 
-    /// The average one-way latency.
+    /// Returns the average one-way latency.
     pub(super) fn latency(&self) -> Duration {
         self.latency.unwrap_or(ASSUMED / 2)
     }
 
-    /// The time between two rounds under load.
+    /// Returns the time between rounds under load.
     pub(super) const fn period(&self) -> Duration {
         self.grid.period
     }
 
-    /// Updates the latency with the round trip to a peer. A long one counts for at most twice what is known: where one
-    /// of the two was paused, the first takes seconds.
+    /// Updates the latency estimate with a peer's round-trip time. Samples are capped at twice the current estimate, or
+    /// at [`ASSUMED`] if that is more, because a round trip can take seconds if either node was paused.
     pub(super) fn on_round_trip(&mut self, round_trip: Duration) {
         let sample = (round_trip / 2).min((self.latency() * 2).max(ASSUMED));
-        let latency = self.latency.map_or(sample, |average| (average * (WEIGHT - 1) + sample) / WEIGHT);
+        let latency =
+            self.latency.map_or(sample, |average| (average * (LATENCY_SMOOTHING - 1) + sample) / LATENCY_SMOOTHING);
         self.latency = Some(latency);
         self.adapt();
         if let Some(limit) = self.max_staleness {
-            // A change costs messages, so it takes more than the variation of the latency.
+            // Switching modes costs messages, so apply hysteresis of a tenth of the latency.
             let (needed, variation) = (latency * 2 + MIN_PERIOD, latency / 10);
             self.is_direct = if self.is_direct { limit < needed + variation } else { limit + variation < needed };
         }
     }
 
-    /// Calculates the period anew, after a change of the latency or the margin.
+    /// Recomputes the period after the latency or the margin has changed.
     fn adapt(&mut self) {
         let latency = self.latency();
         self.grid.period = match self.max_staleness {
-            // Each hop may be late. The period may be shorter than otherwise, so that this does not exceed the bound.
+            // Each hop may be late by the margin. To still meet the bound, the period may drop below `MIN_PERIOD`.
             Some(limit) => limit.saturating_sub((latency + self.margin) * 2).max(MIN_PERIOD * 3 / 4),
-            // Only a wide margin shortens it.
-            None => (latency * DEFAULT_PERIOD / 100)
+            // Only the part of the margin above a seventh of the latency shortens the default period.
+            None => (latency * DEFAULT_PERIOD_PERCENT / 100)
                 .saturating_sub(self.margin.saturating_sub(latency / 7))
                 .clamp(MIN_PERIOD.saturating_sub(MIN_MARGIN), MAX_DEFAULT_PERIOD),
         };
     }
 
-    /// Schedules the first round as late as the bound on staleness allows: nothing has been sent yet, so its followers
-    /// know when it is. Returns their first slot.
+    /// Schedules the first round as late as the staleness bound allows, and returns the followers' slots. Every node
+    /// computes the same schedule from its own start time, because no message has been exchanged yet.
     pub(super) fn start(&mut self, now: Time) -> Grid {
         let head_start = HEAD_START.min(self.period() / 4);
         self.grid.at = now + self.latency() + self.margin + self.period();
@@ -158,8 +178,8 @@ impl Rounds {
         Grid { at: now + self.period() - head_start, period: self.period() }
     }
 
-    /// When the next round may start: at once after idle time, otherwise a whole number of periods after the last one,
-    /// so that the slots of followers stay in time if a round is left out.
+    /// Returns when the next round may start. After an idle period that is `now`. Otherwise it is a whole number of
+    /// periods after the previous round, so that the followers' slots stay aligned even if a round is skipped.
     pub(super) fn next(&self, now: Time) -> Time {
         self.scheduled(now).max(now)
     }
@@ -169,12 +189,14 @@ impl Rounds {
         self.catch_up.map_or(regular, |catch_up| catch_up.min(regular))
     }
 
-    /// Whether rounds start at once, and are only not more frequent on average: the shortest period saves little.
+    /// Returns whether the period is so short that aligning rounds would save little. Rounds then start immediately,
+    /// and only their average rate is limited.
     fn is_short(&self) -> bool {
         self.period() <= MIN_PERIOD && self.max_staleness.is_none()
     }
 
-    /// Whether rounds have been left out for so long that followers send at once, and the next one starts at once.
+    /// Returns whether rounds have been skipped for so long that followers send immediately, and rounds start
+    /// immediately.
     fn is_idle(&self, now: Time) -> bool {
         now.since(self.grid.at) > self.period() * 2
     }
@@ -184,69 +206,75 @@ impl Rounds {
         if self.is_short() {
             return at.max(now);
         }
-        // Timers are never exact: a round that is a little late is still that round.
+        // Timers fire late, so a round remains the current one for a quarter of a period.
         if self.is_idle(now) { now } else { self.grid.next(now - period / 4) }
     }
 
-    /// When followers' operations are due for the next regular round; those for the first may come at any time.
+    /// Returns when operations are due for the next regular round. The head start does not apply to the first round.
     fn next_due(&self, now: Time) -> Time {
         self.next_regular(now) - self.last.map_or(self.margin, |_| self.lead)
     }
 
-    /// The time until followers' operations are due for the next regular round, and the period; zero if they are to be
-    /// sent at once.
-    pub(super) fn stated(&self, now: Time) -> (Duration, Duration) {
+    /// Returns the schedule to announce to followers: the time until their operations are due, and the period. Both are
+    /// zero if followers should send immediately.
+    pub(super) fn announcement(&self, now: Time) -> (Duration, Duration) {
         let due = self.next_due(now).since(now);
         (due, if due.is_zero() { Duration::ZERO } else { self.period() })
     }
 
-    /// Handles operations that arrive from a follower, where the oldest had waited for so long. If the next regular
-    /// round would exceed the staleness and an immediate one would not, schedules a catch-up round.
+    /// Records the arrival of a follower's operations, the oldest of which had waited for `waited`. Schedules a
+    /// catch-up round if the next regular round would violate the staleness bound and an immediate round would not.
     pub(super) fn on_arrival(&mut self, waited: Duration, now: Time) {
         let (next, due) = (self.next_regular(now), self.next_due(now));
         let late = now.since(if now >= due { due } else { self.last.unwrap_or_default() });
-        // What did not wait was not sent in a slot.
+        // Operations that did not wait were not sent in a slot, so they say nothing about lateness.
         if !waited.is_zero() && late <= MAX_MARGIN.min(self.period() / 8) {
             self.lateness = self.lateness.max(late);
         }
         self.arrived = now;
+        // `limit` is the staleness that the schedule promises. `earliest` is the staleness that these operations would
+        // have if a round started now.
         let limit = self.period() + (self.latency() + self.margin) * 2;
         let (earliest, until_next) = (waited + self.latency() * 2, next.since(now));
-        let is_late = earliest + until_next > limit + COALESCING && until_next > self.period() / 2;
+        let is_late = earliest + until_next > limit + COALESCING_DELAY && until_next > self.period() / 2;
         if is_late && earliest <= limit + MAX_MARGIN * 2 && self.tokens >= ROUNDS_PER_CATCH_UP {
-            self.catch_up.get_or_insert(now + COALESCING);
+            self.catch_up.get_or_insert(now + COALESCING_DELAY);
         }
     }
 
-    /// Until when a round that is due waits, for two margins at most: while messages are still arriving, or if none
-    /// has, unlike for the last one. Then the machine has probably stalled, and all are late.
+    /// Returns the time until which a due round should be postponed, by at most two margins. A round waits while
+    /// messages are still arriving. It also waits if messages arrived for the previous round but none for this one,
+    /// which suggests that the machine stalled and all of them are late.
     pub(super) fn postponed(&self, now: Time) -> Option<Time> {
         let (silence, period) = (now.since(self.arrived), self.period());
         let are_missing = (period / 2..period * 3 / 2).contains(&silence);
         let latest = self.scheduled(now) + (self.margin * 2).min(period / 8).min(self.latency() / 2);
-        let until = latest.min(if are_missing { now } else { self.arrived } + COALESCING);
+        let until = latest.min(if are_missing { now } else { self.arrived } + COALESCING_DELAY);
         (until > now && !self.is_short() && !self.is_idle(now)).then_some(until)
     }
 
-    /// Starts a round.
+    /// Records the start of a round, adapts the margin and the period, and schedules the next round.
     pub(super) fn on_round(&mut self, now: Time) {
         let regular = self.next_regular(now);
         if self.catch_up.take().is_some_and(|at| at <= now) && now < regular {
-            self.tokens -= ROUNDS_PER_CATCH_UP;
+            // A catch-up round does not move the regular schedule.
+            self.tokens =
+                self.tokens.checked_sub(ROUNDS_PER_CATCH_UP).expect("catch-up rounds are scheduled with tokens");
             return;
         }
         self.tokens = (self.tokens + 1).min(MAX_CATCH_UPS * ROUNDS_PER_CATCH_UP);
         let lead = if regular == self.grid.at { self.lead } else { self.margin };
         let is_first = self.last.replace(self.next_due(now)).is_none();
-        // The next ones may be later still, and a long period can afford to wait for them.
+        // Future messages may be even later, and a long period can afford the extra wait.
         let late = std::mem::take(&mut self.lateness);
-        let headroom = (self.period().saturating_sub(self.latency() * 2) / HEADROOM).min(late * 3 / 2);
+        let headroom = (self.period().saturating_sub(self.latency() * 2) / HEADROOM_DIVISOR).min(late * 3 / 2);
         let decayed = self.margin.saturating_sub(self.margin / MARGIN_DECAY);
         self.margin = decayed.max(late + headroom).clamp(MIN_MARGIN, MAX_MARGIN);
         self.adapt();
-        // Followers must hear of the second round before they send for it.
+        // The second round gets a head start only if its announcement reaches the followers before they must send.
         let is_heard = self.period() > lead + lead / 10 + self.latency() * 2;
         self.lead = self.margin + if is_first && is_heard { lead / 10 } else { Duration::ZERO };
+        // The next due time is one period after the current due time, and the round follows it by the new margin.
         self.grid.at = if self.is_short() {
             (self.grid.at + self.period()).max(now)
         } else {
@@ -276,15 +304,15 @@ mod tests {
         }
     }
 
-    /// Rounds that have run for a while, and the time at which operations are due for the next one.
+    /// Returns a schedule that has run for three rounds, and the time at which operations are next due.
     fn running() -> (Rounds, Time) {
         let (mut rounds, mut now) = (Rounds::new(Some(Duration::from_millis(1700))), Time::from_millis(1000));
         rounds.start(now);
         for _ in 0..3 {
-            now = rounds.next(now + COALESCING);
+            now = rounds.next(now + COALESCING_DELAY);
             rounds.on_round(now);
         }
-        let due = now + rounds.stated(now).0;
+        let due = now + rounds.announcement(now).0;
         (rounds, due)
     }
 
@@ -301,32 +329,32 @@ mod tests {
     }
 
     #[test]
-    fn a_round_waits_while_messages_arrive_but_for_two_margins_at_most() {
+    fn a_round_waits_up_to_two_margins_while_messages_arrive() {
         let (mut rounds, due) = running();
         let start = rounds.next(due);
-        rounds.on_arrival(MIN_PERIOD, due - COALESCING);
+        rounds.on_arrival(MIN_PERIOD, due - COALESCING_DELAY);
         assert_eq!(rounds.postponed(start), None);
         rounds.on_arrival(MIN_PERIOD, start);
-        assert_eq!(rounds.postponed(start), Some(start + COALESCING));
+        assert_eq!(rounds.postponed(start), Some(start + COALESCING_DELAY));
         let latest = start + rounds.margin * 2;
         rounds.on_arrival(MIN_PERIOD, latest);
         assert_eq!(rounds.postponed(latest), None);
     }
 
     #[test]
-    fn a_round_waits_if_no_message_has_come_but_not_after_idle_time() {
+    fn a_round_waits_for_missing_messages_unless_the_cluster_was_idle() {
         let (mut rounds, due) = running();
         rounds.on_arrival(MIN_PERIOD, due);
         rounds.on_round(rounds.next(due));
         let start = rounds.next(due + rounds.period());
-        assert_eq!(rounds.postponed(start), Some(start + COALESCING));
+        assert_eq!(rounds.postponed(start), Some(start + COALESCING_DELAY));
         let later = start + rounds.period() * 5;
         rounds.on_arrival(Duration::ZERO, later);
         assert_eq!(rounds.postponed(later), None);
     }
 
     #[test]
-    fn a_first_round_trip_that_was_long_because_of_a_pause_does_not_slow_the_rounds() {
+    fn a_pause_during_the_first_round_trip_does_not_slow_the_rounds() {
         let rounds = |first: Duration| {
             let mut rounds = Rounds::new(None);
             rounds.on_round_trip(first);

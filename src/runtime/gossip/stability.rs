@@ -1,42 +1,37 @@
-//! Causal stability: which operations every replica holds, so that no operation concurrent with them can still appear.
+//! Causal stability: finds the operations that every replica holds, so that no concurrent operation can still appear.
 //!
-//! An operation is causally stable once every replica holds it: every later operation has it in its causal past. A
-//! replica may act on that when it also holds all operations that the replicas had made until then. A hub that all
-//! nodes follow knows both: what a follower has acknowledged, and, if the message with that acknowledgement was
-//! complete, that it holds everything that the follower held. So what is stable is a prefix of the hub's log. The hub
-//! tells it like anything else; a follower adopts it as soon as it holds all that the hub held.
+//! An operation is causally stable once every replica holds it, because every later operation then has it in its causal
+//! past. A replica may rely on this once it also holds all operations that the replicas had created by that time. A hub
+//! that all nodes follow can establish both conditions. It knows what each follower has acknowledged, and if the
+//! acknowledging message was complete, it also holds everything that the follower held. The stable operations are
+//! therefore a prefix of the hub's log. The hub announces that prefix in its rounds, and a follower adopts it as soon
+//! as it holds everything that the hub held.
 //!
-//! Each incarnation appends an operation as it joins, and nothing is stable that does not include the joins of the
-//! latest incarnation of every node, because the state of a dead incarnation is gone. So once its own join is stable, a
-//! new incarnation holds everything that was ever stable. While there is no hub that all nodes follow, as in a
-//! partition, nothing becomes stable.
+//! Each incarnation appends a join operation. Because the state of a crashed incarnation is gone, the stable prefix
+//! only advances if it includes the join of every node's latest incarnation. Once its own join is stable, a new
+//! incarnation therefore holds everything that was ever stable. Nothing becomes stable while no single hub has all
+//! nodes as followers, for example during a partition.
 
 use smallvec::SmallVec;
 
-use super::log::Origin;
-use super::log::{Log, Position, Slot};
-use super::message::Message;
-use super::{Event, OWN, Replica, Tick};
-use crate::node::{Node, Peer};
-use crate::outbox::Outbox;
-use crate::time::Time;
+use super::log::{Log, OWN, Origin, Position, Slot};
 
-/// The operation by which an incarnation joins; no view has one like it.
-const JOIN: &[u8] = b"[]";
+/// The operation with which an incarnation joins. No view uses this encoding.
+pub(super) const JOIN: &[u8] = b"[]";
 
-/// The operations known to be stable. Only a node that asks for it tracks them, but what others have found counts
-/// before.
+/// The operations known to be stable. A node helps to determine them only after it calls `track_stability`, but it
+/// adopts the results of other nodes before that too.
 #[derive(Debug, Default)]
 pub(super) struct Stability {
-    /// By slot, the highest stable number.
+    /// For each origin slot, the highest stable sequence number. Never decreases.
     numbers: Vec<u32>,
-    /// The number of changes of `numbers`.
+    /// Incremented whenever `numbers` changes.
     pub version: u64,
-    /// As a hub: the position up to which operations are stable.
+    /// As a hub, the log position below which all operations are stable. Never decreases.
     decided: Position,
-    /// By node, its latest incarnation that has joined, and the position of its join.
+    /// For each node, its latest incarnation that has joined, and the log position of that join.
     joined: Vec<(u64, Position)>,
-    /// The number of the operation by which this incarnation joins, if it tracks stability.
+    /// The sequence number of this incarnation's join operation, if it tracks stability.
     join: Option<u32>,
 }
 
@@ -45,17 +40,17 @@ impl Stability {
         self.decided
     }
 
-    /// Whether this replica takes part in finding out what is stable.
+    /// Returns whether this replica takes part in tracking stability.
     pub(super) const fn is_tracked(&self) -> bool {
         self.join.is_some()
     }
 
-    /// By slot, the highest stable number.
+    /// Returns the highest stable sequence number for each origin slot.
     pub(super) fn numbers(&self) -> &[u32] {
         &self.numbers
     }
 
-    /// The highest stable number of an origin; 0 if there is none.
+    /// Returns the highest stable sequence number of an origin, or 0 if there is none.
     pub(super) fn number(&self, slot: Slot) -> u32 {
         self.numbers.get(slot as usize).copied().unwrap_or_default()
     }
@@ -65,7 +60,7 @@ impl Stability {
         self.join.is_some_and(|join| self.number(OWN) >= join)
     }
 
-    fn raise(&mut self, slot: Slot, to: u32) {
+    pub(super) fn raise(&mut self, slot: Slot, to: u32) {
         let index = slot as usize;
         if self.numbers.len() <= index {
             self.numbers.resize(index + 1, 0);
@@ -75,10 +70,11 @@ impl Stability {
         *number = to.max(*number);
     }
 
-    /// As a hub, finds the stable numbers of each origin: all nodes hold the operations below a position.
-    fn decide(&mut self, log: &Log, common: Position) {
-        // An operation that was lost on the way has a higher position than later ones of its origin, and those are not
-        // stable before it.
+    /// Advances the stable sequence numbers, given that all nodes hold the operations below the position `common`.
+    pub(super) fn decide(&mut self, log: &Log, common: Position) {
+        assert!(self.decided <= common && common <= log.end(), "the stable prefix only grows, and is within the log");
+        // A retransmitted operation may have a higher position than later operations of the same origin. Those must not
+        // become stable before it does.
         let mut ends: SmallVec<[u32; 32]> = SmallVec::from_elem(u32::MAX, log.origins());
         for (run, _) in log.runs(common..log.end()) {
             let end = &mut ends[run.slot as usize];
@@ -90,8 +86,20 @@ impl Stability {
         self.decided = common;
     }
 
-    /// Records the joins in a range of positions.
-    fn on_operations(&mut self, log: &Log, range: std::ops::Range<Position>) {
+    /// Starts tracking stability in a cluster of `nodes` nodes. `join` is the sequence number of this replica's join.
+    pub(super) fn start_tracking(&mut self, log: &Log, join: u32, nodes: usize) {
+        self.join = Some(join);
+        self.joined = vec![(0, 0); nodes];
+        self.on_operations(log, 0..log.end());
+    }
+
+    /// Returns whether the log below `end` includes the join of each node's latest incarnation.
+    pub(super) fn includes_joins(&self, incarnations: impl Iterator<Item = u64>, end: Position) -> bool {
+        self.joined.iter().zip(incarnations).all(|((joined, at), latest)| *joined >= latest && *joined > 0 && *at < end)
+    }
+
+    /// Records the join operations in a range of positions.
+    pub(super) fn on_operations(&mut self, log: &Log, range: std::ops::Range<Position>) {
         for (run, part) in log.runs(range) {
             let Origin { node, incarnation } = log.origin(run.slot);
             if let Some(joined) = self.joined.get_mut(node as usize).filter(|joined| joined.0 < incarnation)
@@ -103,64 +111,11 @@ impl Stability {
     }
 }
 
-impl Replica {
-    /// See [`Replicated::track_stability`](super::Replicated::track_stability).
-    pub(super) fn track_stability<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
-        self.stability.join = Some(self.next_number());
-        self.stability.joined = vec![(0, 0); self.links.len()];
-        self.stability.on_operations(&self.log, 0..self.log.end());
-        self.append(JOIN, out);
-    }
-
-    /// Records new operations.
-    pub(super) fn on_joins(&mut self, range: std::ops::Range<Position>) {
-        if self.stability.is_tracked() {
-            self.stability.on_operations(&self.log, range);
-        }
-    }
-
-    /// As the hub of all nodes, finds what all of them hold.
-    pub(super) fn decide_stable(&mut self) {
-        if !self.stability.is_tracked() || !self.is_hub() {
-            return;
-        }
-        let is_joined = self.peers().all(|peer| self.is_follower(peer));
-        let common = self.peers().map(|peer| self.links[peer].common).min().unwrap_or(self.log.end());
-        let Self { stability, links, log, .. } = self;
-        let mut joined = stability.joined.iter().zip(links.iter());
-        let includes_joins =
-            joined.all(|((joined, at), link)| *joined >= link.incarnation && *joined > 0 && *at < common);
-        if !is_joined || !includes_joins || common <= stability.decided {
-            return;
-        }
-        stability.decide(log, common);
-    }
-
-    /// Adopts what a peer has found to be stable.
-    pub(super) fn on_stable(&mut self, message: &Message<'_>) {
-        for (origin, number) in message.stable().filter(|(origin, _)| (origin.node as usize) < self.links.len()) {
-            self.stability.raise(self.log.slot(origin), number);
-        }
-    }
-
-    /// Called when this replica holds everything that a peer has held. The hub finds out what is stable now.
-    pub(super) fn on_complete(&mut self, peer: Peer, now: Time) {
-        if self.stability.is_tracked() {
-            self.links[peer].common = self.links[peer].outbound.acked.watermark();
-            let before = self.stability.version;
-            self.decide_stable();
-            if self.stability.version > before {
-                self.deadlines.by(Event::Round, self.rounds.next(now));
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A log of one origin with operations in this order.
+    /// Returns a log with a single origin whose operations arrived in the given order.
     fn log(numbers: &[u32]) -> Log {
         let mut log = Log::default();
         let slot = log.slot(Origin { node: 0, incarnation: 1 });
@@ -182,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incarnation_has_joined_by_its_join_and_by_nothing_before() {
+    fn only_a_join_operation_marks_an_incarnation_as_joined() {
         let mut log = Log::default();
         let slot = log.slot(Origin { node: 0, incarnation: 5 });
         let mut stability = Stability { joined: vec![(0, 0)], ..Stability::default() };
@@ -195,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_whose_predecessors_died_with_their_node_become_stable() {
+    fn operations_whose_predecessors_were_lost_in_a_crash_become_stable() {
         let mut stability = Stability::default();
         stability.decide(&log(&[1, 4, 5]), 3);
         assert_eq!(stability.number(0), 5);

@@ -1,0 +1,145 @@
+//! Routes to a hub, and the rule for choosing among them.
+//!
+//! Each route carries a *beat*: the hub's clock when it sent the latest message along that route. After a node has lost
+//! its route, it accepts only routes with a newer beat. A route that leads through the node itself cannot be newer, so
+//! no cycle can form (destination-sequenced distance vectors, Perkins and Bhagwat 1994).
+
+use crate::node::Peer;
+
+/// A route to a hub.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Route {
+    /// The hub at the end of the route.
+    pub hub: Peer,
+    /// The hub's clock when it sent the latest message that traveled along this route. Serves as a sequence number.
+    pub beat: u64,
+    /// The number of hops to the hub, which is 0 at the hub itself.
+    pub hops: u8,
+}
+
+/// Upper bound on [`Route::hops`]. No network in which each node reaches a majority needs longer routes.
+pub(super) const MAX_HOPS: u8 = 16;
+
+/// Returns whether a route advertised by `peer` is usable. It must be newer than `lost(hub)`, the beat up to which
+/// routes to its hub are stale. A hub's own advertisement is always accepted, because its clock may have been set back.
+pub(super) fn is_valid(peer: Peer, route: Route, lost: impl Fn(Peer) -> u64) -> bool {
+    route.hub == peer || (route.beat > lost(route.hub) && route.hops < MAX_HOPS)
+}
+
+/// Returns this replica's route through `peer`. If the peer's advertised route is unusable, the peer itself counts as
+/// the hub, because it either has no hub or will soon find that it has lost it.
+pub(super) fn through(peer: Peer, advertised: Option<Route>, lost: impl Fn(Peer) -> u64) -> Route {
+    let valid = advertised.filter(|route| is_valid(peer, *route, lost));
+    valid.map_or(Route { hub: peer, beat: 0, hops: 1 }, |route| Route { hops: route.hops + 1, ..route })
+}
+
+/// Returns the best parent, or `None` if `me` should be a hub. `routes` holds the route through each reachable peer
+/// that does not follow `me`.
+pub(super) fn choose(me: Peer, current: Option<Peer>, routes: impl Iterator<Item = (Peer, Route)>) -> Option<Peer> {
+    let routes = routes.filter(|(_, route)| route.hub != me);
+    let best = routes.min_by_key(|(peer, route)| (route.hub, route.hops, current != Some(*peer), *peer));
+    best.filter(|(_, route)| route.hub < me).map(|(peer, _)| peer)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// The routing state of a simulated node.
+    #[derive(Debug, Clone)]
+    struct Node {
+        parent: Option<usize>,
+        /// The parent and route that each peer last advertised.
+        advertised: Vec<(Option<usize>, Option<Route>)>,
+        lost: Vec<u64>,
+    }
+
+    impl Node {
+        fn through(&self, peer: usize) -> Route {
+            through(Peer::at(peer), self.advertised[peer].1, |hub| self.lost[hub.index()])
+        }
+
+        /// Returns the route that this node advertises to `to`.
+        fn advertises(&self, me: usize, now: u64, to: usize) -> Option<Route> {
+            match self.parent {
+                None => Some(Route { hub: Peer::at(me), beat: now, hops: 0 }),
+                Some(parent) => (parent != to).then(|| self.through(parent)),
+            }
+        }
+    }
+
+    /// Lets each node receive the advertisements of its reachable peers and choose a parent.
+    fn exchange(nodes: &mut [Node], links: &BTreeSet<(usize, usize)>, now: u64) {
+        let count = nodes.len();
+        let reaches = |one: usize, other: usize| links.contains(&(one.min(other), one.max(other)));
+        for me in 0..count {
+            for peer in (0..count).filter(|peer| *peer != me && reaches(me, *peer)) {
+                nodes[me].advertised[peer] = (nodes[peer].parent, nodes[peer].advertises(peer, now, me));
+            }
+            let node = &mut nodes[me];
+            if let Some(parent) = node.parent.filter(|parent| !reaches(me, *parent)) {
+                let route = node.through(parent);
+                node.lost[route.hub.index()] = node.lost[route.hub.index()].max(route.beat);
+                node.parent = None;
+            }
+            let usable =
+                (0..count).filter(|peer| *peer != me && reaches(me, *peer) && node.advertised[*peer].0 != Some(me));
+            let routes: Vec<_> = usable.map(|peer| (Peer::at(peer), node.through(peer))).collect();
+            node.parent = choose(Peer::at(me), node.parent.map(Peer::at), routes.into_iter()).map(Peer::index);
+        }
+    }
+
+    /// Returns the connected component that contains `node`.
+    fn group(links: &BTreeSet<(usize, usize)>, node: usize) -> BTreeSet<usize> {
+        let mut group = BTreeSet::from([node]);
+        loop {
+            let is_next = |link: &&(usize, usize)| group.contains(&link.0) != group.contains(&link.1);
+            let Some((one, other)) = links.iter().find(is_next) else { return group };
+            group.extend([*one, *other]);
+        }
+    }
+
+    fn node(count: usize) -> impl Strategy<Value = Node> {
+        let route = (0..count, 0..90_u64, 0..4_u8);
+        let route = route.prop_map(|(hub, beat, hops)| Route { hub: Peer::at(hub), beat, hops });
+        let advertised = (prop::option::of(0..count), prop::option::of(route));
+        let lost = prop::collection::vec(0..90_u64, count);
+        (prop::option::of(0..count), prop::collection::vec(advertised, count), lost)
+            .prop_map(|(parent, advertised, lost)| Node { parent, advertised, lost })
+    }
+
+    proptest! {
+        #[test]
+        fn routes_converge_without_cycles_from_any_initial_state(
+            (mut nodes, links) in (2..8_usize).prop_flat_map(|count| {
+                let higher = |one| (one + 1..count).map(move |other| (one, other));
+                let pairs: Vec<_> = (0..count).flat_map(higher).collect();
+                let links = prop::sample::subsequence(pairs.clone(), 0..=pairs.len());
+                (prop::collection::vec(node(count), count), links)
+            })
+        ) {
+            let links: BTreeSet<_> = links.into_iter().collect();
+            for (me, node) in nodes.iter_mut().enumerate() {
+                node.parent = node.parent.filter(|parent| *parent != me);
+            }
+            // A stale route disappears once its hop count reaches `MAX_HOPS`.
+            let rounds = u64::from(MAX_HOPS) + 2 * nodes.len() as u64;
+            for round in 0..rounds {
+                exchange(&mut nodes, &links, 100 + round);
+            }
+            for me in 0..nodes.len() {
+                let mut path = vec![me];
+                while let Some(parent) = nodes[path[path.len() - 1]].parent {
+                    prop_assert!(!path.contains(&parent), "{:?} and {} form a cycle", path, parent);
+                    path.push(parent);
+                }
+                let lowest = group(&links, me).first().copied();
+                prop_assert_eq!(path.last().copied(), lowest, "{:?} must end at the lowest node", path);
+            }
+        }
+    }
+}
