@@ -1,8 +1,8 @@
-//! When a state machine acts next: the deadlines of its events, and the timers that it sets for them.
+//! Tracks the deadlines of a state machine's events, and the timers that it sets for them.
 
 use crate::time::{Duration, Time};
 
-/// The earliest time of each event. Events convert to numbers, in the order in which those of one time are handled.
+/// At most one deadline per event. Events with equal deadlines fire in the order of their `usize` values.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Deadlines<E>(Vec<Option<(Time, E)>>);
 
@@ -21,12 +21,12 @@ impl<E: Copy + Into<usize>> Deadlines<E> {
         &mut self.0[number]
     }
 
-    /// Schedules an event, whenever it was due before.
+    /// Schedules an event, replacing any previous deadline.
     pub(crate) fn set(&mut self, event: E, at: Time) {
         *self.entry(event) = Some((at, event));
     }
 
-    /// Schedules an event, unless it is due earlier.
+    /// Schedules an event no later than `at`, keeping an earlier deadline if there is one.
     pub(crate) fn by(&mut self, event: E, at: Time) {
         let entry = self.entry(event);
         if entry.is_none_or(|(due, _)| at < due) {
@@ -34,22 +34,22 @@ impl<E: Copy + Into<usize>> Deadlines<E> {
         }
     }
 
-    /// An event is no longer due.
+    /// Cancels an event.
     pub(crate) fn clear(&mut self, event: E) {
         *self.entry(event) = None;
     }
 
-    /// Whether an event has a deadline.
+    /// Returns whether an event has a deadline.
     pub(crate) fn is_set(&self, event: E) -> bool {
         self.0.get(event.into()).is_some_and(Option::is_some)
     }
 
-    /// The earliest deadline, and its event.
+    /// Returns the earliest deadline and its event.
     fn first(&self) -> Option<(Time, E)> {
         self.0.iter().flatten().min_by_key(|(at, _)| *at).copied()
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline.
     pub(crate) fn next(&self) -> Option<Time> {
         self.first().map(|(at, _)| at)
     }
@@ -62,17 +62,17 @@ impl<E: Copy + Into<usize>> Deadlines<E> {
     }
 }
 
-/// The timers that are set for deadlines. None can be cancelled, so one that an earlier one has replaced is ignored.
+/// Tracks the timers set for deadlines. Timers cannot be canceled, so a superseded timer is ignored when it fires.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
-    /// When the next one fires that is needed.
+    /// When the next timer that is still needed fires.
     next: Option<Time>,
-    /// When the latest one fires.
+    /// When the last timer fires.
     last: Time,
 }
 
 impl Timers {
-    /// The delay of a timer that must be set for a deadline, unless one is set already.
+    /// Returns the delay of a new timer for `deadline`, or `None` if an existing timer fires early enough.
     #[must_use]
     pub(crate) fn arm(&mut self, deadline: Time, now: Time) -> Option<Duration> {
         if self.next.is_some_and(|next| next <= deadline) {
@@ -83,7 +83,7 @@ impl Timers {
         Some(deadline.since(now))
     }
 
-    /// Handles a timer; returns whether it was needed.
+    /// Records that a timer has fired, and returns whether it was still needed.
     #[must_use]
     pub(crate) fn fire(&mut self, now: Time) -> bool {
         let is_needed = self.next.is_some_and(|next| next <= now);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn each_event_that_is_due_comes_once_and_in_order() {
+    fn due_events_fire_once_and_in_order() {
         let mut deadlines = Deadlines::<usize>::default();
         for (event, at) in [(3_usize, 7), (1, 9), (1, 7), (1, 8), (2, 5), (0, 11)] {
             deadlines.by(event, ms(at));
@@ -120,19 +120,19 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_is_set_only_for_what_is_due_before_those_that_are_set() {
+    fn a_timer_is_set_only_if_no_pending_timer_fires_early_enough() {
         let mut timers = Timers::default();
         assert_eq!(timers.arm(ms(50), ms(10)), Some(Duration::from_millis(40)));
         assert_eq!(timers.arm(ms(60), ms(10)), None);
         assert_eq!(timers.arm(ms(30), ms(10)), Some(Duration::from_millis(20)));
         assert!(timers.fire(ms(30)));
-        assert_eq!(timers.arm(ms(50), ms(30)), None, "that one is still set");
+        assert_eq!(timers.arm(ms(50), ms(30)), None, "the first timer is still pending");
         assert!(timers.fire(ms(50)));
-        assert!(!timers.fire(ms(50)), "it was replaced");
+        assert!(!timers.fire(ms(50)), "no timer is needed any more");
     }
 
     #[test]
-    fn timers_do_not_pile_up_where_the_next_deadline_is_far() {
+    fn timers_do_not_accumulate_for_a_distant_deadline() {
         let mut timers = Timers::default();
         let count: usize = (0..1_000)
             .map(|at| {
@@ -141,6 +141,6 @@ mod tests {
                 usize::from(soon) + usize::from(timers.arm(ms(1_000_000), ms(at + 1)).is_some())
             })
             .sum();
-        assert!(count <= 1_001, "{count}, of which 1,000 have fired");
+        assert!(count <= 1_001, "{count} timers were set, but only 1,000 have fired");
     }
 }

@@ -1,56 +1,56 @@
-//! Sets of numbers: nearly always all those below some number, which takes one comparison.
+//! Sets of integers, optimized for the common case in which a set holds exactly the integers below some bound.
 
 use std::ops::Range;
 
-/// A set of numbers from zero on.
+/// A set of non-negative integers, stored as ranges.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Intervals {
-    /// All numbers below this are in the set, and this one is not.
+    /// The lowest integer that is not in the set.
     watermark: u32,
-    /// The other numbers: ascending, disjoint ranges that do not touch.
+    /// The members above the watermark, as sorted, non-empty ranges that neither overlap nor touch.
     above: Vec<Range<u32>>,
 }
 
 impl Intervals {
-    /// All numbers below `end`.
+    /// Returns the set of all integers below `end`.
     pub(crate) const fn below(end: u32) -> Self {
         Self { watermark: end, above: Vec::new() }
     }
 
-    /// The lowest number that is not in the set.
+    /// Returns the lowest integer that is not in the set.
     pub(crate) const fn watermark(&self) -> u32 {
         self.watermark
     }
 
-    /// The ranges above the watermark.
+    /// Returns the ranges above the watermark.
     pub(crate) fn above(&self) -> &[Range<u32>] {
         &self.above
     }
 
-    /// The lowest number above all of the set.
+    /// Returns one more than the highest member, or 0 if the set is empty.
     pub(crate) fn end(&self) -> u32 {
         self.above.last().map_or(self.watermark, |range| range.end)
     }
 
-    /// The highest number of the set below `end`; 0 if there is none.
+    /// Returns the highest member below `end`, or 0 if there is none.
     pub(crate) fn last_below(&self, end: u32) -> u32 {
         let range = self.above.iter().rev().find(|range| range.start < end);
         range.map_or(self.watermark, |range| range.end).min(end).saturating_sub(1)
     }
 
-    /// All ranges.
+    /// Returns all ranges in ascending order. The first may be empty.
     pub(crate) fn ranges(&self) -> impl Iterator<Item = Range<u32>> + '_ {
         std::iter::once(0..self.watermark).chain(self.above.iter().cloned())
     }
 
-    /// Whether the set has every number of a range.
+    /// Returns whether the set contains every integer in `range`.
     pub(crate) fn covers(&self, range: &Range<u32>) -> bool {
         range.is_empty()
             || range.end <= self.watermark
             || self.above.iter().any(|held| held.start <= range.start && range.end <= held.end)
     }
 
-    /// Inserts a range.
+    /// Inserts every integer in `range`.
     #[inline]
     pub(crate) fn insert(&mut self, range: Range<u32>) {
         if range.start <= self.watermark && self.above.is_empty() {
@@ -73,14 +73,21 @@ impl Intervals {
         while self.above.first().is_some_and(|lowest| lowest.start <= self.watermark) {
             self.watermark = self.watermark.max(self.above.remove(0).end);
         }
+        debug_assert!(self.is_normalized(), "the ranges are sorted and disjoint: {self:?}");
     }
 
-    /// Inserts all numbers of another set.
+    /// Returns whether `above` satisfies its invariant.
+    fn is_normalized(&self) -> bool {
+        let previous_ends = std::iter::once(self.watermark).chain(self.above.iter().map(|range| range.end));
+        previous_ends.zip(&self.above).all(|(previous_end, range)| previous_end < range.start && !range.is_empty())
+    }
+
+    /// Inserts every member of `other`.
     pub(crate) fn merge(&mut self, other: &Self) {
         other.ranges().for_each(|range| self.insert(range));
     }
 
-    /// The ranges between two numbers that are not in the set.
+    /// Returns the ranges within `start..end` that are not in the set.
     pub(crate) fn gaps(&self, start: u32, end: u32) -> impl Iterator<Item = Range<u32>> + '_ {
         let starts = std::iter::once(self.watermark).chain(self.above.iter().map(|range| range.end));
         let ends = self.above.iter().map(|range| range.start).chain(std::iter::once(end));
@@ -130,7 +137,7 @@ mod tests {
         }
 
         #[test]
-        fn equal_sets_are_stored_alike(ranges in ranges()) {
+        fn equal_sets_have_equal_representations(ranges in ranges()) {
             let mut reversed = ranges.clone();
             reversed.reverse();
             prop_assert_eq!(of(&ranges).0, of(&reversed).0);

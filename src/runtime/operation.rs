@@ -1,14 +1,15 @@
-//! The operations of a replicated log, as text.
+//! The text encoding of the operations in a replicated log.
 
 use crate::wire::{Array, Raw, elements, is_value, write_int, write_signed};
 
-/// An operation, encoded as JSON text; other text becomes a JSON string. Implemented for integers, [`Raw`] values, and
-/// tuples of these, from which others are built.
+/// An operation that can be encoded as JSON text. An encoding that is not valid JSON is replicated as a JSON string.
+///
+/// Implemented for integers, [`Raw`] values and tuples, which serve as building blocks for other operations.
 pub trait Operation<'a>: Sized {
-    /// Appends the encoded operation.
+    /// Appends the encoded operation to `out`.
     fn encode(&self, out: &mut Vec<u8>);
 
-    /// Decodes an operation; `None` if [`encode`](Self::encode) cannot have written the text.
+    /// Decodes an operation. Returns `None` if [`encode`](Self::encode) could not have produced `text`.
     fn decode(text: &'a [u8]) -> Option<Self>;
 }
 
@@ -30,7 +31,7 @@ impl<'a> Operation<'a> for Raw<'a> {
     }
 }
 
-/// Implements [`Operation`] for integers, with the function that writes them.
+/// Implements [`Operation`] for each integer type, using the given function to write it.
 macro_rules! integers {
     ($($integer:ty => $write:ident),*) => {$(
         impl Operation<'_> for $integer {
@@ -51,7 +52,7 @@ integers!(u64 => write_int, i64 => write_signed);
 macro_rules! tuples {
     ($(($($element:ident),+))*) => {$(
         impl<'a, $($element: Operation<'a>),+> Operation<'a> for ($($element,)+) {
-            #[expect(non_snake_case, reason = "an element is named as its type")]
+            #[expect(non_snake_case, reason = "each binding is named after its type parameter")]
             fn encode(&self, out: &mut Vec<u8>) {
                 let ($($element,)+) = self;
                 let mut array = Array::begin(out);
@@ -70,15 +71,16 @@ macro_rules! tuples {
 
 tuples!((A, B)(A, B, C));
 
-/// Makes one JSON value on one line of an encoded operation. Returns whether it was JSON; other text becomes a string.
+/// Turns an encoded operation into one JSON value on one line, and returns whether it was valid JSON. Other text
+/// becomes a JSON string.
 pub(crate) fn seal(text: &mut Vec<u8>) -> bool {
     if is_value(text) {
         return true;
     }
-    // Between the elements of JSON, a line break is only space; as a tab, it is an error in a string, where it was one.
+    // A tab is equivalent to a newline in JSON: whitespace between tokens, and invalid inside a string.
     let line: Vec<u8> = text.iter().map(|byte| if *byte == b'\n' { b'\t' } else { *byte }).collect();
     let is_json = is_value(&line);
-    let string = || serde_json::to_vec(&String::from_utf8_lossy(text)).expect("a string has a JSON form");
+    let string = || serde_json::to_vec(&String::from_utf8_lossy(text)).expect("serializing a string cannot fail");
     *text = if is_json { line } else { string() };
     is_json
 }
@@ -91,7 +93,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_can_be_a_part_of_an_operation(text: Vec<u8>, number: u64) {
+        fn any_text_can_be_embedded_in_an_operation(text: Vec<u8>, number: u64) {
             let mut encoded = Vec::new();
             (Raw(&text), number).encode(&mut encoded);
             prop_assert!(is_value(&encoded));
@@ -100,12 +102,12 @@ mod tests {
         }
 
         #[test]
-        fn any_text_becomes_a_value(text: Vec<u8>, json in r#"[\[\]{}":,0-9\n]{0,12}"#) {
+        fn sealing_turns_any_text_into_a_json_value(text: Vec<u8>, json in r#"[\[\]{}":,0-9\n]{0,12}"#) {
             for text in [text, json.into_bytes()] {
                 let mut sealed = text.clone();
                 let was_json = seal(&mut sealed);
                 prop_assert!(is_value(&sealed));
-                let read: serde_json::Value = serde_json::from_slice(&sealed).expect("it is JSON");
+                let read: serde_json::Value = serde_json::from_slice(&sealed).expect("the text is valid JSON");
                 let string = String::from_utf8_lossy(&text).into_owned();
                 let expected = if was_json { serde_json::from_slice(&text).ok() } else { Some(string.into()) };
                 prop_assert_eq!(Some(read), expected);

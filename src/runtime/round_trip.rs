@@ -1,27 +1,27 @@
-//! The estimated round trip to other nodes, and how long to wait for their replies.
+//! Estimates the round-trip time to other nodes, and derives a timeout from it.
 
 use crate::time::{Duration, Time};
 
-/// The round trip that is assumed until it is measured.
+/// The round-trip time assumed before the first sample.
 pub(crate) const ASSUMED: Duration = Duration::from_millis(200);
 
-/// Lower bound of a time-out: processes pause now and then, even on a network without latency.
+/// Minimum timeout. Processes pause occasionally, even on a network without latency.
 const MIN_TIMEOUT: Duration = Duration::from_millis(150);
 
-/// Upper bound of a time-out: a peer that was suspended for seconds does not make the network slow.
+/// Maximum timeout, so that a peer that was suspended for seconds is not mistaken for a slow network.
 const MAX_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Added to every time-out: timers and pipes are not exact.
+/// Added to every timeout to allow for jitter in timers and pipes.
 const TIMER_SLACK: Duration = Duration::from_millis(10);
 
-/// A sample is clamped to this many times the estimate, plus 10 ms: a message that waited while a process was suspended
-/// does not measure the network.
+/// A sample is capped at this multiple of the estimate, plus [`TIMER_SLACK`]. A message that waited for a suspended
+/// process says nothing about the network.
 const MAX_SAMPLE_FACTOR: u32 = 3;
 
-/// Of so many samples at the beginning the least counts, for the same reason.
+/// During this many initial samples, a lower sample replaces the estimate, in case an earlier one included a pause.
 const FIRST_SAMPLES: u8 = 4;
 
-/// The estimated round trip.
+/// A smoothed estimate of the round-trip time.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct RoundTrip(Option<Estimate>);
 
@@ -29,16 +29,16 @@ pub(crate) struct RoundTrip(Option<Estimate>);
 struct Estimate {
     smoothed: Duration,
     deviation: Duration,
-    /// When it was updated.
+    /// When the estimate was last updated.
     at: Time,
     /// The number of samples, up to [`FIRST_SAMPLES`].
     samples: u8,
 }
 
 impl RoundTrip {
-    /// Updates the estimate with a measured round trip. Unlike in RFC 6298 the deviation starts at zero, since most
-    /// networks here have a constant latency. Of the messages that are read together one counts: after a pause they are
-    /// many, and all late.
+    /// Updates the estimate with a measured round trip. Unlike in RFC 6298, the deviation starts at zero, because most
+    /// simulated networks have constant latency. Only one sample counts per instant, because after a pause many late
+    /// messages are read at once.
     pub(crate) fn on_sample(&mut self, sample: Duration, at: Time) {
         self.0 = Some(match self.0 {
             None => Estimate { smoothed: sample, deviation: Duration::ZERO, at, samples: 1 },
@@ -58,25 +58,25 @@ impl RoundTrip {
         });
     }
 
-    /// The smoothed round trip and its mean deviation, if there is a sample.
+    /// Returns the smoothed round-trip time and its mean deviation, or `None` before the first sample.
     pub(crate) fn measured(&self) -> Option<(Duration, Duration)> {
         self.0.map(|estimate| (estimate.smoothed, estimate.deviation))
     }
 
-    /// The smoothed round trip.
+    /// Returns the smoothed round-trip time, or [`ASSUMED`] before the first sample.
     pub(crate) fn smoothed(&self) -> Duration {
         self.0.map_or(ASSUMED, |estimate| estimate.smoothed)
     }
 
-    /// The mean deviation.
+    /// Returns the mean deviation of the round-trip time.
     pub(crate) fn deviation(&self) -> Duration {
         self.0.map_or(Duration::ZERO, |estimate| estimate.deviation)
     }
 
-    /// How long to wait for an immediate reply.
+    /// Returns how long to wait for a reply that the peer sends immediately.
     pub(crate) fn timeout(&self) -> Duration {
         let estimate = self.smoothed() + self.deviation() * 4 + TIMER_SLACK;
-        // Without a sample, the latency may be a multiple of what is assumed.
+        // Before the first sample, the real latency may be much higher than the assumed one.
         let factor = if self.0.is_none() { 2 } else { 1 };
         (estimate * factor).clamp(MIN_TIMEOUT, MAX_TIMEOUT)
     }
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_estimate_follows_the_samples_and_the_timeout_their_variation() {
+    fn the_estimate_tracks_the_samples_and_the_timeout_grows_with_their_variance() {
         let mut constant = RoundTrip::default();
         assert_eq!(constant.smoothed(), ASSUMED);
         (0..20).for_each(|at| constant.on_sample(Duration::from_millis(200), Time::from_millis(at)));
