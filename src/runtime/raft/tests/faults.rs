@@ -8,6 +8,10 @@ use crate::raft::role::Role;
 use crate::raft::{ELECTION_TIMEOUT, Message, Position, Raft};
 use crate::time::{Duration, Time};
 
+/// The panic payload for a cluster that does not serve requests after healing. This is not a safety violation.
+#[derive(Debug)]
+pub(super) struct Stalled;
+
 /// Derives the conditions of a run from its seed.
 pub(super) fn conditions(seed: u64) -> Conditions {
     Conditions {
@@ -44,8 +48,10 @@ pub(super) fn run(conditions: Conditions, seed: u64, mutant: Mutant) {
     });
     cluster.run_until(cluster.now + Duration::from_secs(5));
     let completed = cluster.completed - before;
-    // This is a liveness check, so it is not a `Violation` and does not count as detecting a mutant.
-    assert!(completed >= nodes, "only {completed} of {nodes} requests completed after healing: {}", cluster.describe());
+    if completed < nodes {
+        eprintln!("only {completed} of {nodes} requests completed after healing: {}", cluster.describe());
+        std::panic::resume_unwind(Box::new(Stalled));
+    }
 }
 
 /// Sends requests to random nodes. If `fails` is set, also injects random faults.

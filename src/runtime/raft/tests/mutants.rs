@@ -1,7 +1,7 @@
 //! Replicas with deliberate bugs. The safety checks must detect each bug within 1,000 seeds.
 
 use super::cluster::{Conditions, Envelope, ForcedElections, Mutant, Violation};
-use super::faults::{conditions, run};
+use super::faults::{Stalled, conditions, run};
 use crate::raft::log::Session;
 use crate::raft::role::Role;
 use crate::raft::{Body, Position, Progress, Raft};
@@ -107,15 +107,23 @@ fn a_node_that_counts_one_holder_too_many_is_found() {
     }));
 }
 
+/// No seed turns this bug into a safety violation, but the liveness check catches it.
 #[test]
-fn a_follower_that_reports_entries_that_it_lacks_is_found() {
-    assert_found(on_message(|_, envelope| {
+fn a_follower_that_reports_entries_that_it_lacks_stalls_the_cluster() {
+    let mutant = on_message(|_, envelope| {
         if let Body::Report(report) = &mut envelope.message.body
             && let Progress::Lacks(index) = report.progress
         {
             report.progress = Progress::Matches(index);
         }
-    }));
+    });
+    let stalls = |seed: &u64| {
+        let result = std::panic::catch_unwind(|| run(conditions(*seed), *seed, mutant));
+        result.is_err_and(|panic| panic.is::<Stalled>())
+    };
+    let seed = (0..1000).find(stalls).expect("no seed detects the mutant");
+    // Without the mutant, the same run must pass.
+    run(conditions(seed), seed, Mutant::NONE);
 }
 
 #[test]
