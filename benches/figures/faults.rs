@@ -1,4 +1,4 @@
-//! The cost of faults: 25 nodes with partitions, losses and variable latencies.
+//! Measures what partitions, message loss and variable latency cost in a cluster of 25 nodes.
 
 use super::measure::{Error, average, measure, median, total, worst};
 use super::page::Table;
@@ -15,7 +15,7 @@ const FAULTS: [&str; 7] = [
     "--latency-dist exponential",
 ];
 
-/// Measures each fault.
+/// Returns a table with one row for each fault.
 pub(crate) fn faults() -> Result<String, Error> {
     let mut table = Table::new(&[
         "options",

@@ -1,4 +1,4 @@
-//! The cost of larger clusters, with a load in proportion to their size.
+//! Measures how the cost grows with the cluster size, under a load proportional to that size.
 
 use super::measure::{Error, average, measure, worst};
 use super::page::Table;
@@ -7,8 +7,8 @@ const SEEDS: u64 = 5;
 /// Operations per second and node.
 const RATE: u32 = 4;
 
-/// The last row: more nodes, with the load of a hundred.
-const MANY: (u32, u32) = (1000, 400);
+/// The node count and total rate of the last row. The rate is the same as for 100 nodes.
+const LARGEST_CLUSTER: (u32, u32) = (1000, 400);
 
 /// Measures clusters of 5 to 1,000 nodes.
 pub(crate) fn growth() -> Result<String, Error> {
@@ -17,11 +17,11 @@ pub(crate) fn growth() -> Result<String, Error> {
         "operations per second",
         "msgs/op",
         "bytes/op",
-        "bytes/op and other node",
+        "bytes/op, per recipient",
         "longest message, bytes",
         "median ms",
     ]);
-    for (nodes, rate) in [5, 10, 25, 50, 100].map(|nodes| (nodes, RATE * nodes)).into_iter().chain([MANY]) {
+    for (nodes, rate) in [5, 10, 25, 50, 100].map(|nodes| (nodes, RATE * nodes)).into_iter().chain([LARGEST_CLUSTER]) {
         let options = format!("-w broadcast --node-count {nodes} --time-limit 20 --rate {rate} --latency 100");
         let runs = measure(&options, SEEDS)?;
         let bytes = average(&runs, |run| run.bytes_per_op);

@@ -1,21 +1,20 @@
-//! The cost of jitter: challenges 3d and 3e without it, and with that of a quiet and of a busy machine; and whether
-//! `--max-staleness` is kept then.
+//! Measures challenges 3d and 3e with each jitter setting, and how many values meet `--max-staleness` under jitter.
 
 use super::measure::{Error, Metrics, average, measure, median, total, worst};
 use super::page::Table;
 use super::staleness::{MAX_STALENESS_MS, label};
 
 const SEEDS: u64 = 100;
-/// For each `--max-staleness`: each run has a thousand values.
+/// Seeds for each cell of the punctuality table. Each run contributes about 1,000 values.
 const FEWER_SEEDS: u64 = 10;
 const BASE: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100";
 const JITTERS: [&str; 3] = ["none", "quiet", "busy"];
 
-/// The arguments of the nodes for each challenge, and its limits: messages per operation, median and maximum latency.
+/// For each challenge: its name, the node arguments, and the limits on msgs/op, median latency and maximum latency.
 const CHALLENGES: [(&str, &str, [f64; 3]); 2] =
     [("3d", "", [30.0, 400.0, 600.0]), ("3e", " -- --max-staleness 1700ms", [20.0, 1000.0, 2000.0])];
 
-/// Measures each jitter.
+/// Returns a table with one row for each challenge and jitter setting.
 pub(crate) fn jitter() -> Result<String, Error> {
     let mut table = Table::new(&[
         "challenge, `--jitter`",
@@ -39,10 +38,10 @@ pub(crate) fn jitter() -> Result<String, Error> {
     Ok(table.text())
 }
 
-/// Measures how many values keep each `--max-staleness`.
+/// Returns a table of the share of values that meet each `--max-staleness`.
 pub(crate) fn punctuality() -> Result<String, Error> {
     let mut table = Table::new(&["`--max-staleness`", "quiet, held", "quiet, free", "busy, held", "busy, free"]);
-    // Nothing keeps the first, which is zero.
+    // Skip the first limit, zero, which cannot be met.
     for limit in &MAX_STALENESS_MS[1..] {
         let mut cells = vec![label(*limit)];
         for jitter in &JITTERS[1..] {
@@ -56,7 +55,8 @@ pub(crate) fn punctuality() -> Result<String, Error> {
     Ok(table.text())
 }
 
-/// The share of values that all nodes had in time. Where all those that a run names are late, there may be more.
+/// Formats the share of values that reached all nodes within the limit. The results list only the stalest values, so if
+/// all of those are late, the share is an upper bound.
 fn share_in_time(runs: &[Metrics], limit_ms: u64) -> String {
     let limit_ms = f64::from(u32::try_from(limit_ms).unwrap_or(u32::MAX));
     let late = |run: &Metrics| run.stalest_ms.iter().filter(|latency_ms| **latency_ms > limit_ms).count();

@@ -1,6 +1,6 @@
-//! Placement of labels beside points without overlaps: each takes the nearest free position.
+//! Places labels next to points, each at the nearest position where it overlaps nothing else.
 
-/// An upright rectangle in pixels, y downwards.
+/// An axis-aligned rectangle in pixels. The y axis points down.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Area {
     pub(crate) left: f64,
@@ -10,12 +10,12 @@ pub(crate) struct Area {
 }
 
 impl Area {
-    /// A square around a point.
+    /// Returns a square centered on a point.
     pub(crate) fn around((x, y): (f64, f64), radius: f64) -> Self {
         Self { left: x - radius, top: y - radius, width: 2.0 * radius, height: 2.0 * radius }
     }
 
-    /// The area of the intersection with another.
+    /// Returns the area of the intersection with `other`.
     fn overlap(&self, other: &Self) -> f64 {
         let span = |a: f64, long: f64, b: f64, wide: f64| ((a + long).min(b + wide) - a.max(b)).max(0.0);
         span(self.left, self.width, other.left, other.width) * span(self.top, self.height, other.top, other.height)
@@ -24,11 +24,12 @@ impl Area {
 
 /// Distances between a point and its label, nearest first.
 const GAPS: [f64; 4] = [10.0, 16.0, 26.0, 38.0];
-/// Directions from the point to the label's center, best first: a falling curve is not to the upper right.
+/// Directions from a point to its label's center, in order of preference. The curve slopes down, so the upper right is
+/// usually free.
 const DIRECTIONS: [(f64, f64); 8] =
     [(1.0, -1.0), (1.0, 0.0), (0.0, -1.0), (-1.0, 1.0), (-1.0, 0.0), (0.0, 1.0), (1.0, 1.0), (-1.0, -1.0)];
 
-/// The position of a label beside `point` that overlaps the least with `taken`.
+/// Returns the position next to `point` at which a label overlaps `taken` the least.
 pub(crate) fn place(point: (f64, f64), (width, height): (f64, f64), taken: &[Area]) -> Area {
     let candidates = GAPS.into_iter().flat_map(|gap| {
         DIRECTIONS.into_iter().map(move |(x, y)| Area {

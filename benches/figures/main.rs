@@ -1,12 +1,12 @@
-//! Measures the figures of `docs/figures.md`, in virtual time: the same on every machine, for the same code.
+//! Generates the broadcast tables in `docs/results.md`. Virtual time makes them the same on every machine.
 //!
 //! ```console
-//! $ cargo bench --bench figures -- all                  # everything, into docs
-//! $ cargo bench --bench figures -- staleness plot.svg   # one table, and the plot
+//! $ cargo bench --bench figures -- all                  # updates all tables and the plot
+//! $ cargo bench --bench figures -- staleness plot.svg   # prints one table and writes its plot
 //! $ cargo bench --bench figures -- growth
 //! ```
 
-#![cfg_attr(test, allow(unused_imports, dead_code, reason = "without the usual harness, tests are no functions"))]
+#![cfg_attr(test, allow(unused_imports, dead_code, reason = "tests are not compiled without a harness"))]
 
 mod faults;
 mod growth;
@@ -24,15 +24,15 @@ use std::process::ExitCode;
 use measure::Error;
 
 const USAGE: &str = "\
-The figures of the documentation are measured only on request, since they take a quarter of an hour:
-cargo bench --bench figures -- all                   writes docs/figures.md and docs/staleness.svg
+Measuring all figures takes about 15 minutes, so nothing runs by default. Choose a command:
+cargo bench --bench figures -- all                   updates docs/results.md and docs/staleness.svg
 cargo bench --bench figures -- staleness [FILE.svg]  prints and plots the trade-off between messages and staleness
-cargo bench --bench figures -- growth                prints the cost of 5 to 100 nodes
-cargo bench --bench figures -- faults                prints the cost of partitions, losses and variable latencies
+cargo bench --bench figures -- growth                prints the cost for clusters of 5 to 1,000 nodes
+cargo bench --bench figures -- faults                prints the cost of partitions, message loss and variable latency
 cargo bench --bench figures -- jitter                prints how often 3d and 3e meet their limits with jitter
-cargo bench --bench figures -- punctuality           prints how many values keep --max-staleness with jitter
+cargo bench --bench figures -- punctuality           prints how many values meet --max-staleness with jitter
 ";
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/figures.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/results.md");
 const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/staleness.svg");
 
 fn main() -> ExitCode {
@@ -69,7 +69,7 @@ fn staleness(plot: Option<&str>) -> Result<String, Error> {
     Ok(table)
 }
 
-/// Measures everything, and updates the page.
+/// Measures everything and updates `docs/results.md`.
 fn everything() -> Result<(), Error> {
     let page = std::fs::read_to_string(PAGE).map_err(|error| format!("{PAGE}: {error}"))?;
     let machine = format!(

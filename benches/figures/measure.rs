@@ -1,7 +1,6 @@
-//! A measurement: a command line of `gloomers test` in virtual time, repeated with several seeds.
+//! Runs a `gloomers test` command line in virtual time with several seeds, and collects the metrics from the results.
 //!
-//! The metrics are those of `results.edn`; `gloomers test` with the same options, `--virtual-time` and a seed repeats a
-//! run.
+//! To reproduce a run, pass the same options to `gloomers test`, along with `--virtual-time` and the seed.
 
 use std::fmt::Write as _;
 
@@ -23,7 +22,7 @@ pub(crate) struct Metrics {
     pub(crate) median_ms: f64,
     /// The maximum of the stable latencies.
     pub(crate) maximum_ms: f64,
-    /// The greatest of them, in milliseconds: as many as the results name.
+    /// The highest stable latencies in milliseconds, as many as the results list.
     pub(crate) stalest_ms: Vec<f64>,
     /// The number of values that all nodes had in the end.
     pub(crate) stable: f64,
@@ -33,7 +32,7 @@ pub(crate) struct Metrics {
     pub(crate) never_read: f64,
 }
 
-/// Runs with the seeds 1, 2, 3 and so on.
+/// Runs the test once for each seed from 1 to `seeds`.
 pub(crate) fn measure(options: &str, seeds: u64) -> Result<Vec<Metrics>, Error> {
     (1..=seeds)
         .map(|seed| one(options, seed).map_err(|error| format!("{options} --seed {seed}: {error}").into()))
@@ -89,9 +88,9 @@ impl Watch for Traffic {
 
     fn on_message(&mut self, line: &str) {
         let Some(line) = line.strip_prefix(":send ") else { return };
-        // Ids come before the body, and only those of clients start with `c`.
+        // IDs come before the body, and only client IDs start with `c`.
         if line.split("\":\"c").next().is_some_and(|names| names.contains("\"body\":")) {
-            // The newline is sent, but not reported.
+            // Add the newline, which is sent but is not part of the reported line.
             let bytes = u32::try_from(line.len() + 1).unwrap_or(u32::MAX);
             self.bytes = self.bytes.saturating_add(bytes);
             self.longest = self.longest.max(bytes);
@@ -99,22 +98,22 @@ impl Watch for Traffic {
     }
 }
 
-/// The mean over all runs.
+/// Returns the mean over all runs.
 pub(crate) fn average(runs: &[Metrics], of: impl Fn(&Metrics) -> f64) -> f64 {
     total(runs, of) / f64::from(u32::try_from(runs.len()).unwrap_or(u32::MAX))
 }
 
-/// The sum over all runs.
+/// Returns the sum over all runs.
 pub(crate) fn total(runs: &[Metrics], of: impl Fn(&Metrics) -> f64) -> f64 {
     runs.iter().map(of).sum()
 }
 
-/// The maximum over all runs.
+/// Returns the maximum over all runs.
 pub(crate) fn worst(runs: &[Metrics], of: impl Fn(&Metrics) -> f64) -> f64 {
     runs.iter().map(of).fold(0.0, f64::max)
 }
 
-/// The median over all runs; the upper one of an even number.
+/// Returns the median over all runs, or the upper median if their number is even.
 pub(crate) fn median(runs: &[Metrics], of: impl Fn(&Metrics) -> f64) -> f64 {
     let mut all: Vec<f64> = runs.iter().map(of).collect();
     all.sort_unstable_by(f64::total_cmp);

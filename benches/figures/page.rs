@@ -1,17 +1,17 @@
-//! Markdown: aligned tables, and replacement of the marked parts of a page.
+//! Formats Markdown tables, and replaces marked sections of a page.
 
 use std::fmt::Write as _;
 
 use super::measure::Error;
 
-/// A table: its first column is text, the others are numbers.
+/// A table with a left-aligned first column and right-aligned numeric columns.
 #[derive(Debug)]
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    /// A table without rows.
+    /// Creates a table that has only a header.
     pub(crate) fn new(heads: &[&str]) -> Self {
         Self { rows: vec![heads.iter().map(ToString::to_string).collect()] }
     }
@@ -21,7 +21,7 @@ impl Table {
         self.rows.push(cells);
     }
 
-    /// The text, with a newline after each row.
+    /// Renders the table as Markdown, with a newline after each row.
     pub(crate) fn text(&self) -> String {
         let widths: Vec<usize> = (0..self.rows[0].len())
             .map(|column| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default())

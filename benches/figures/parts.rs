@@ -1,4 +1,4 @@
-//! The tests of the parts of the figures, whose program has no harness: `cargo test --test figures-parts`.
+//! Runs the unit tests of the `figures` benchmark, which has no test harness: `cargo test --test figures-parts`.
 
 #[path = "main.rs"]
 mod figures;

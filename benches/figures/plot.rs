@@ -50,7 +50,7 @@ fn picture(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Resul
     let from = (medians().fold(FROM.0, f64::min), messages().fold(FROM.1, |low, y| low.min(y * 0.9)));
     let to = (medians().fold(TO.0, |high, x| high.max(x * 1.35)), messages().fold(TO.1, f64::max));
     let mut chart = ChartBuilder::on(area)
-        .caption("Messages for freshness: broadcast, 25 nodes, 100 ms, 100 operations a second", (FONT, 19))
+        .caption("Messages against latency: broadcast, 25 nodes, 100 ms, 100 operations a second", (FONT, 19))
         .margin(16)
         .x_label_area_size(48)
         .y_label_area_size(62)
@@ -63,7 +63,7 @@ fn picture(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Resul
         .bold_line_style(GRID)
         .light_line_style(TRANSPARENT)
         .x_desc("median stable latency, ms")
-        .y_desc("servers' messages per operation")
+        .y_desc("server messages per operation")
         .axis_desc_style((FONT, 16))
         .label_style((FONT, LABEL_PX))
         .x_label_formatter(&|x| format!("{x}"))
@@ -132,7 +132,7 @@ fn extent(text: &str) -> (f64, f64) {
     (f64::from(letters) * LETTER_PX + 6.0, f64::from(LABEL_PX))
 }
 
-/// Small areas along a polyline.
+/// Covers a polyline with small rectangles, so that labels can avoid it.
 fn lines(corners: &[(f64, f64)]) -> Vec<Area> {
     const STEPS: u32 = 100;
     let steps = (0..STEPS).map(|step| f64::from(step) / f64::from(STEPS));
@@ -143,7 +143,7 @@ fn lines(corners: &[(f64, f64)]) -> Vec<Area> {
     corners.windows(2).flat_map(along).collect()
 }
 
-/// 1, 2 and 5 times powers of ten, within bounds.
+/// Returns the axis ticks within the bounds: 1, 2 and 5 times each power of ten.
 fn round_numbers(from: f64, to: f64) -> Vec<f64> {
     let all = (-3..6).flat_map(|power| ["1", "2", "5"].map(|digit| format!("{digit}e{power}")));
     all.filter_map(|text| text.parse().ok()).filter(|number| (from..=to).contains(number)).collect()

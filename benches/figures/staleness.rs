@@ -1,4 +1,4 @@
-//! The trade-off between messages and staleness on challenge 3d, one point for each `--max-staleness`.
+//! Measures the trade-off between messages and staleness in challenge 3d, with one point for each `--max-staleness`.
 
 use super::measure::{Error, Metrics, average, measure, worst};
 use super::page::Table;
@@ -7,7 +7,7 @@ const SEEDS: u64 = 20;
 const BASE: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100";
 pub(crate) const MAX_STALENESS_MS: [u64; 13] = [0, 220, 250, 300, 350, 450, 580, 600, 800, 1100, 1700, 2500, 4000];
 
-/// The load of [`BASE`]; times are in milliseconds.
+/// The parameters of [`BASE`]: the node count, the latency in milliseconds, and operations per millisecond.
 const NODES: f64 = 25.0;
 const LATENCY: f64 = 100.0;
 const OPERATIONS: f64 = 0.1;
@@ -23,7 +23,7 @@ pub(crate) struct Point {
     pub(crate) messages_per_op: f64,
 }
 
-/// Measures the curve: the table, and the points in the order of `--max-staleness`, the default last.
+/// Returns the table and the points of the curve. The points are ordered by `--max-staleness`, with the default last.
 pub(crate) fn staleness() -> Result<(String, Vec<Point>), Error> {
     let mut table = Table::new(&[
         "`--max-staleness`",
@@ -63,8 +63,8 @@ pub(crate) fn staleness() -> Result<(String, Vec<Point>), Error> {
     Ok((table.text(), points))
 }
 
-/// The messages for each operation that are needed at least, if operations take two hops: `docs/gossip.md` has the
-/// proof. `None` if two hops take too long.
+/// Returns the minimum number of messages per operation for a two-hop protocol, as derived in `docs/gossip.md`, or
+/// `None` if the limit leaves no time for two hops.
 fn lower_bound(max_staleness_ms: u64) -> Option<f64> {
     let period = f64::from(u32::try_from(max_staleness_ms).ok()?) - 2.0 * LATENCY;
     // The clients take turns, so a node has the same number of operations in each period, or one more.
@@ -73,7 +73,7 @@ fn lower_bound(max_staleness_ms: u64) -> Option<f64> {
     (period >= 50.0).then(|| (NODES - 1.0) * (2.0 - silent) / (period * OPERATIONS))
 }
 
-/// The label of a value of `--max-staleness`.
+/// Formats a `--max-staleness` value as a label.
 pub(crate) fn label(ms: u64) -> String {
     if ms == 0 { "0".into() } else { format!("{ms} ms") }
 }
