@@ -1,8 +1,8 @@
-//! The public interface: `public_items.txt` beside this file lists every public item, so that each change of the
-//! interface shows in its commit.
+//! Checks the public API against `tests/public_items.txt`, so that every API change is visible in its commit.
 //!
-//! The list is derived from the formatted sources: modules from `src/lib.rs` on, their re-exports, and of each item its
-//! head, public fields, variants and methods. `GOLDEN=write cargo test --test repository public_items` updates it.
+//! The list is derived from the rustfmt-formatted sources. Starting at `src/lib.rs`, the test follows modules and
+//! re-exports, and records each item's signature, public fields, variants and methods. To update the list, run
+//! `GOLDEN=write cargo test --test repository public_items`.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -10,26 +10,30 @@ use std::path::{Path, PathBuf};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// What is public only for the workbench.
+/// Names that are public only so that the workbench can use them.
 const INTERNAL: [&str; 4] = ["checked", "invariants", "program", "MemoryLog"];
 
-/// The keywords before the name of an item.
+/// Keywords that introduce a named item.
 const KINDS: [&str; 8] = ["fn", "struct", "enum", "trait", "type", "const", "static", "mod"];
 
-/// A top-level item: its head on one line, and the lines of its body without comments and attributes.
+/// A top-level item: its signature joined into one line, and the source lines of its body.
 struct Item {
-    head: String,
+    signature: String,
     body: Vec<String>,
 }
 
 impl Item {
-    /// The kind and the name, unless it has none.
+    /// Returns the item's keyword and name, or `None` for an unnamed item such as an `impl` block.
     fn name(&self) -> Option<(&str, &str)> {
-        let mut words = self.head.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty());
-        let kind = words.by_ref().find(|word| KINDS.contains(word) && !self.head.starts_with("impl"));
+        let mut words =
+            self.signature.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty());
+        let kind = words.by_ref().find(|word| KINDS.contains(word) && !self.signature.starts_with("impl"));
         // `const fn` is a function, not a constant.
-        let kind =
-            if kind == Some("const") && self.head.contains(" fn ") { words.find(|word| *word == "fn") } else { kind };
+        let kind = if kind == Some("const") && self.signature.contains(" fn ") {
+            words.find(|word| *word == "fn")
+        } else {
+            kind
+        };
         Some((kind?, words.next()?))
     }
 }
@@ -38,30 +42,33 @@ fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Joins the lines of a head into one.
-fn head(first: &str, lines: &mut dyn Iterator<Item = &str>) -> String {
-    let mut head = first.trim().to_owned();
-    // Arguments may be on lines of their own, each of which ends with a comma.
-    let is_complete = |head: &str| {
-        let is_whole = head.matches('(').count() == head.matches(')').count();
-        let is_export = head.starts_with("pub use ");
-        if is_export { head.ends_with(';') } else { is_whole && head.ends_with(['{', ';', '}', ',']) }
+/// Joins a signature that spans several lines into one line, skipping comments.
+fn signature(first: &str, lines: &mut dyn Iterator<Item = &str>) -> String {
+    let mut signature = first.trim().to_owned();
+    // rustfmt may put each parameter on its own line, so a comma ends a signature only outside parentheses.
+    let is_complete = |signature: &str| {
+        let is_balanced = signature.matches('(').count() == signature.matches(')').count();
+        let is_export = signature.starts_with("pub use ");
+        if is_export { signature.ends_with(';') } else { is_balanced && signature.ends_with(['{', ';', '}', ',']) }
     };
-    while !is_complete(&head) {
+    while !is_complete(&signature) {
         let Some(line) = lines.next() else { break };
-        head = format!("{head} {}", line.trim());
+        if !line.trim_start().starts_with("//") {
+            signature = format!("{signature} {}", line.trim());
+        }
     }
-    head.replace("( ", "(").replace(", )", ")")
+    signature.replace("( ", "(").replace(", )", ")")
 }
 
-/// A head without `pub`, its last punctuation, and the value of a constant.
-fn shown(head: &str) -> &str {
-    let head = head.trim_start_matches("pub ").trim_end_matches("{}").trim_end_matches(['{', ';', ',', ' ']);
-    let has_value = ["const ", "static ", "type "].iter().any(|kind| head.starts_with(kind)) && !head.contains("fn ");
-    if has_value { head.split(" = ").next().unwrap_or_default() } else { head }
+/// Strips `pub`, trailing punctuation and the value of a constant from a signature.
+fn strip_syntax(signature: &str) -> &str {
+    let signature = signature.trim_start_matches("pub ").trim_end_matches("{}").trim_end_matches(['{', ';', ',', ' ']);
+    let has_value =
+        ["const ", "static ", "type "].iter().any(|kind| signature.starts_with(kind)) && !signature.contains("fn ");
+    if has_value { signature.split(" = ").next().unwrap_or_default() } else { signature }
 }
 
-/// The items of a file, except tests.
+/// Returns the top-level items of a file, excluding test code.
 fn items(text: &str) -> Vec<Item> {
     let (mut items, mut lines, mut is_test) = (Vec::new(), text.lines(), false);
     while let Some(line) = lines.next() {
@@ -69,32 +76,32 @@ fn items(text: &str) -> Vec<Item> {
         if line.is_empty() || line.starts_with([' ', '/', '#', '}', ')']) {
             continue;
         }
-        let head = head(line, &mut lines);
+        let signature = signature(line, &mut lines);
         let mut body = Vec::new();
-        if head.ends_with('{') && !head.contains('}') {
+        if signature.ends_with('{') && !signature.contains('}') {
             body.extend(lines.by_ref().take_while(|line| !line.starts_with('}')).map(str::to_owned));
         }
         if !std::mem::take(&mut is_test) {
-            items.push(Item { head: head.trim_end_matches(['{', ';', ' ']).to_owned(), body });
+            items.push(Item { signature: signature.trim_end_matches(['{', ';', ' ']).to_owned(), body });
         }
     }
     items
 }
 
-/// The members of a body: all, as for an enum or a trait, or only those that are public.
+/// Returns the members declared in `body`: every member if `all` is set (enums and traits), otherwise the public ones.
 fn members(body: &[String], all: bool) -> Vec<String> {
     let mut members = Vec::new();
     let mut lines = body.iter().map(String::as_str);
     while let Some(line) = lines.next() {
         let own = line.strip_prefix("    ").filter(|line| !line.starts_with([' ', '/', '#', '}', ')']));
         let Some(own) = own.filter(|own| all || own.starts_with("pub ")) else { continue };
-        let head = head(own, &mut lines);
-        members.push(shown(&head).to_owned());
+        let signature = signature(own, &mut lines);
+        members.push(strip_syntax(&signature).to_owned());
     }
     members
 }
 
-/// The interface of the crate, one item per line.
+/// The crate's public API, one item per line.
 #[derive(Default)]
 struct Interface {
     lines: BTreeSet<String>,
@@ -104,7 +111,7 @@ impl Interface {
     /// Adds a public module.
     fn module(&mut self, path: &str, file: &Path) {
         for item in &items(&read(file)) {
-            if let Some(name) = item.head.strip_prefix("pub mod ") {
+            if let Some(name) = item.signature.strip_prefix("pub mod ") {
                 if INTERNAL.contains(&name) {
                     continue;
                 }
@@ -118,15 +125,15 @@ impl Interface {
                         self.export(&nested, file, line.trim_end_matches(';'));
                     }
                 }
-            } else if let Some(exported) = item.head.strip_prefix("pub use ") {
+            } else if let Some(exported) = item.signature.strip_prefix("pub use ") {
                 self.export(path, file, exported);
-            } else if item.head.starts_with("pub ") {
+            } else if item.signature.starts_with("pub ") {
                 self.item(path, None, item, file);
             }
         }
     }
 
-    /// Adds the re-exports of a module: `a::b::{C, D as E}`.
+    /// Adds the items named by a re-export such as `a::b::{C, D as E}`.
     fn export(&mut self, path: &str, file: &Path, exported: &str) {
         if exported.starts_with("std::") {
             let name = exported.rsplit("::").next().unwrap_or_default();
@@ -140,17 +147,17 @@ impl Interface {
             if read(&origin).contains(&format!("pub mod {name};")) {
                 self.module(&format!("{path}::{renamed}"), &origin.with_file_name(format!("{name}.rs")));
             } else if !macros().contains(name) && !INTERNAL.contains(&name) {
-                let (item, origin) = find(from, name, file).unwrap_or_else(|| panic!("{exported}: there is no {name}"));
+                let (item, origin) = find(from, name, file).unwrap_or_else(|| panic!("{exported}: {name} not found"));
                 self.item(path, Some(renamed), &item, &origin);
             }
         }
     }
 
-    /// Adds an item with its members and its methods, which are in its file or in submodules.
+    /// Adds an item, its members, and the methods and trait impls defined in its file or in submodules.
     fn item(&mut self, path: &str, renamed: Option<&str>, item: &Item, file: &Path) {
         let Some((kind, name)) = item.name() else { return };
         let full = format!("{path}::{}", renamed.unwrap_or(name));
-        self.lines.insert(format!("{full}: {}", shown(&item.head)));
+        self.lines.insert(format!("{full}: {}", without_private_fields(strip_syntax(&item.signature))));
         for member in members(&item.body, matches!(kind, "enum" | "trait")) {
             self.lines.insert(format!("{full}: {member}"));
         }
@@ -158,15 +165,20 @@ impl Interface {
             return;
         }
         for part in files(file).iter().flat_map(|file| items(&read(file))) {
-            let Some(of) = part.head.strip_prefix("impl") else { continue };
-            let of = of.split(" where ").next().unwrap_or_default();
-            let (is_trait, of) = of.split_once(" for ").map_or((false, of), |(_, of)| (true, of));
-            let of = if of.starts_with('<') { of.split_once("> ").map_or(of, |(_, of)| of) } else { of };
-            if of.trim().split(['<', ' ']).next() != Some(name) {
+            let Some(self_type) = part.signature.strip_prefix("impl") else { continue };
+            let self_type = self_type.split(" where ").next().unwrap_or_default();
+            let (is_trait, self_type) =
+                self_type.split_once(" for ").map_or((false, self_type), |(_, self_type)| (true, self_type));
+            let self_type = if self_type.starts_with('<') {
+                self_type.split_once("> ").map_or(self_type, |(_, self_type)| self_type)
+            } else {
+                self_type
+            };
+            if self_type.trim().split(['<', ' ']).next() != Some(name) {
                 continue;
             }
             if is_trait {
-                self.lines.insert(format!("{full}: {}", shown(&part.head)));
+                self.lines.insert(format!("{full}: {}", strip_syntax(&part.signature)));
             }
             for member in members(&part.body, false) {
                 self.lines.insert(format!("{full}: {member}"));
@@ -175,7 +187,7 @@ impl Interface {
     }
 }
 
-/// The file of a module and those of its submodules.
+/// Returns the source files of a module and its submodules.
 fn files(file: &Path) -> Vec<PathBuf> {
     let mut files = vec![file.to_owned()];
     let folder = file.with_extension("");
@@ -188,7 +200,7 @@ fn files(file: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The names of the macros, which are exported from the root of the crate.
+/// Returns the names of the exported macros, which live at the crate root.
 fn macros() -> BTreeSet<String> {
     let mut macros = BTreeSet::new();
     for file in files(&Path::new(ROOT).join("src/runtime.rs")).iter().skip(1) {
@@ -199,7 +211,7 @@ fn macros() -> BTreeSet<String> {
     macros
 }
 
-/// The file of the module that a path in another file leads to.
+/// Resolves the module path `path`, as written in `file`, to a source file.
 fn module(path: &str, file: &Path) -> PathBuf {
     let (first, rest) = path.split_once("::").unwrap_or((path, ""));
     let sources = Path::new(ROOT).join("src");
@@ -216,21 +228,93 @@ fn module(path: &str, file: &Path) -> PathBuf {
     if names.is_empty() { module.join("lib.rs") } else { module.with_extension("rs") }
 }
 
-/// Finds a name in the module that a path in a file leads to: the item and its file.
+/// Looks up `name` in the module `from`, as written in `file`, following re-exports. Returns the item and its file.
 fn find(from: &str, name: &str, file: &Path) -> Option<(Item, PathBuf)> {
     let target = module(from, file);
     let mut exports = Vec::new();
     for item in items(&read(&target)) {
-        if item.name().is_some_and(|(_, found)| found == name) && item.head.starts_with("pub ") {
+        if item.name().is_some_and(|(_, found)| found == name) && item.signature.starts_with("pub ") {
             return Some((item, target));
         }
-        exports.extend(item.head.strip_prefix("pub use ").map(str::to_owned));
+        exports.extend(item.signature.strip_prefix("pub use ").map(str::to_owned));
     }
     exports.iter().find_map(|exported| {
         let (from, names) = exported.rsplit_once("::")?;
         let mut names = names.trim_matches(['{', '}', ' ']).split(',').map(str::trim);
         names.any(|exported| exported == name).then(|| find(from, name, &target))?
     })
+}
+
+/// Splits a signature into the text before its parameters or tuple fields, those entries, and the text after them.
+fn split_parenthesized(signature: &str) -> Option<(&str, Vec<&str>, &str)> {
+    let (mut depth, mut open, mut start, mut entries) = (0, None, 0, Vec::new());
+    for (at, character) in signature.char_indices() {
+        match (character, open) {
+            ('(', None) if depth == 0 => (depth, open, start) = (1, Some(at), at + 1),
+            (',' | ')', Some(open)) if depth == 1 => {
+                entries.extend(Some(signature[start..at].trim()).filter(|entry| !entry.is_empty()));
+                if character == ')' {
+                    return Some((&signature[..open], entries, &signature[at + 1..]));
+                }
+                start = at + 1;
+            }
+            ('(' | '[' | '<', _) => depth += 1,
+            (')' | ']' | '>', _) if !signature[..=at].ends_with("->") => depth -= 1,
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Removes the private fields of a tuple struct. If the struct also has public fields, each private field becomes `_`,
+/// because users depend on the positions of the public ones.
+fn without_private_fields(signature: &str) -> String {
+    let Some((before, fields, after)) = split_parenthesized(signature).filter(|_| signature.starts_with("struct "))
+    else {
+        return signature.to_owned();
+    };
+    let fields: Vec<_> = fields.into_iter().map(|field| if field.starts_with("pub ") { field } else { "_" }).collect();
+    if fields.iter().all(|field| *field == "_") {
+        format!("{before}{after}")
+    } else {
+        format!("{before}({}){after}", fields.join(", "))
+    }
+}
+
+/// Removes the parts of a list entry that a user's program cannot depend on: private tuple fields (including the doc
+/// comments that earlier lists recorded for them), parameter names, and `mut` on parameters.
+fn normalize(line: &str) -> String {
+    let (path, signature) = line.split_once(": ").expect("every entry starts with the item's path");
+    let is_function = signature.split(' ').take(3).any(|word| word == "fn");
+    let Some((before, parameters, after)) = split_parenthesized(signature).filter(|_| is_function) else {
+        return format!("{path}: {}", without_private_fields(signature));
+    };
+    let types: Vec<_> = parameters
+        .iter()
+        .map(|parameter| parameter.split_once(": ").map_or(parameter.trim_start_matches("mut "), |(_, ty)| ty))
+        .collect();
+    format!("{path}: {before}({}){after}", types.join(", "))
+}
+
+#[test]
+fn comments_are_not_part_of_a_signature() {
+    let items = items("pub struct A(\n    /// A comment (with a comma,\n    pub u8,\n    u16,\n);\n");
+    assert_eq!(without_private_fields(strip_syntax(&items[0].signature)), "struct A(pub u8, _)");
+}
+
+#[test]
+fn normalization_keeps_only_what_users_depend_on() {
+    for (line, expected) in [
+        ("A: struct A<'a>(/// The value's nodes; more may follow. &'a [Node<'a>])", "A: struct A<'a>"),
+        ("A: struct A(pub(super) u8, Option<(u8, u8)>)", "A: struct A"),
+        ("A: struct A(u8, pub Map<u8, u8>)", "A: struct A(_, pub Map<u8, u8>)"),
+        ("A: Variant(u8, u16)", "A: Variant(u8, u16)"),
+        ("A: const fn f(mut self, mut n: u8) -> Self", "A: const fn f(self, u8) -> Self"),
+        ("A: fn f(&mut self, (a, b): (u8, &mut u8))", "A: fn f(&mut self, (u8, &mut u8))"),
+        ("A: fn f<F: Fn(u8) -> u8>(f: F, g: impl Fn() -> u8)", "A: fn f<F: Fn(u8) -> u8>(F, impl Fn() -> u8)"),
+    ] {
+        assert_eq!(normalize(line), expected);
+    }
 }
 
 #[test]
@@ -243,16 +327,16 @@ fn the_public_items_match_the_list() {
         writeln!(found, "{}", line.trim_start_matches("::")).expect("writing to a String cannot fail");
     }
     let list = Path::new(ROOT).join("tests/public_items.txt");
-    if std::env::var_os("GOLDEN").is_some_and(|wish| wish == "write") {
+    if std::env::var_os("GOLDEN").is_some_and(|mode| mode == "write") {
         std::fs::write(&list, found).expect("writable");
         return;
     }
     let (expected, found) = (read(&list), found.lines().collect::<BTreeSet<_>>());
     let expected: BTreeSet<_> = expected.lines().collect();
-    let gone = expected.difference(&found).map(|line| format!("- {line}"));
+    let removed = expected.difference(&found).map(|line| format!("- {line}"));
     let new = found.difference(&expected).map(|line| format!("+ {line}"));
-    let changes: Vec<_> = gone.chain(new).collect();
-    assert!(changes.is_empty(), "the interface has changed; GOLDEN=write keeps this:\n{}", changes.join("\n"));
+    let changes: Vec<_> = removed.chain(new).collect();
+    assert!(changes.is_empty(), "the public API changed; rerun with GOLDEN=write to accept:\n{}", changes.join("\n"));
 }
 
 #[test]
@@ -260,7 +344,7 @@ fn every_public_item_of_an_earlier_release_still_exists() {
     let list = |path: &str| read(&Path::new(ROOT).join("tests").join(path));
     let present = list("public_items.txt");
     let released = ["37cb4ea", "dc6be48"].map(|release| list(&format!("earlier/{release}/public_items.txt"))).concat();
-    let present: BTreeSet<_> = present.lines().collect();
-    let gone: Vec<_> = released.lines().filter(|line| !present.contains(line)).collect();
-    assert!(gone.is_empty(), "programs may use these; keep them, or leave an alias:\n{}", gone.join("\n"));
+    let present: BTreeSet<_> = present.lines().map(normalize).collect();
+    let removed: Vec<_> = released.lines().filter(|line| !present.contains(&normalize(line))).collect();
+    assert!(removed.is_empty(), "released items are missing; restore them or add aliases:\n{}", removed.join("\n"));
 }
