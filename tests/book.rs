@@ -1,4 +1,4 @@
-//! The documentation: every page is in the table of contents, and every link leads somewhere.
+//! Checks the documentation: links resolve, quoted code is current, and the table of contents is complete.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// The pages of the repository: those at its root, of the book, and beside benches and recordings.
+/// Returns the Markdown pages that these tests check.
 fn pages() -> Vec<PathBuf> {
-    let folders = ["", "docs", "benches", "flamegraphs", "packaging", "tests/recordings"];
+    let folders = ["", ".github", "docs", "benches", "flamegraphs", "packaging", "tests/recordings"];
     let files = folders.iter().flat_map(|folder| fs::read_dir(Path::new(ROOT).join(folder)).into_iter().flatten());
     let pages: Vec<_> = files.filter_map(|file| Some(file.ok()?.path())).collect();
     pages.into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
 }
 
-/// The text without blocks of code.
+/// Returns `text` without its fenced code blocks.
 fn prose(text: &str) -> String {
     let mut is_code = false;
     let lines = text.lines().filter(|line| {
@@ -25,16 +25,16 @@ fn prose(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The targets of its links.
+/// Returns the targets of the Markdown links in `prose`.
 fn links(prose: &str) -> impl Iterator<Item = &str> {
     prose.split("](").skip(1).filter_map(|rest| rest.split(')').next())
 }
 
-/// The anchors that a Markdown renderer gives its headings.
+/// Returns the anchors that a Markdown renderer generates for the headings in `prose`.
 fn anchors(prose: &str) -> BTreeSet<String> {
     let headings = prose.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim());
     let anchor = |heading: &str| {
-        // Of a link, the text counts.
+        // A link in a heading contributes its text to the anchor, but not its target.
         let parts = heading.split("](").enumerate();
         let text: String =
             parts.map(|(n, part)| if n == 0 { part } else { part.split_once(')').map_or("", |p| p.1) }).collect();
@@ -45,18 +45,18 @@ fn anchors(prose: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_link_leads_to_a_file_and_a_heading() {
+fn every_link_resolves() {
     let mut broken = Vec::new();
     for page in pages() {
         let prose = prose(&fs::read_to_string(&page).expect("a page"));
         for link in links(&prose).filter(|link| !link.contains("://")) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            let is_there = target.exists() && {
+            let resolves = target.exists() && {
                 let text = fs::read_to_string(&target).unwrap_or_default();
                 heading.is_empty() || anchors(&self::prose(&text)).contains(heading)
             };
-            if !is_there {
+            if !resolves {
                 broken.push(format!("{}: {link}", page.strip_prefix(ROOT).unwrap_or(&page).display()));
             }
         }
@@ -65,20 +65,20 @@ fn every_link_leads_to_a_file_and_a_heading() {
 }
 
 #[test]
-fn the_nodes_in_rust_are_examples_that_are_tested() {
+fn rust_nodes_in_the_docs_match_the_tested_examples() {
     let read = |path: &str| fs::read_to_string(Path::new(ROOT).join(path)).expect("a file");
     let page = read("docs/runtime.md");
-    let (with_its_test, grown_up) = (read("examples/broadcast.rs"), read("examples/my_gossip.rs"));
-    // A user's own crate has no such feature.
-    let with_its_test = with_its_test.replace("#[cfg(all(test, feature = \"workbench\"))]", "#[cfg(test)]");
-    for file in [&*with_its_test, grown_up.split_once("\n#[cfg(all(test").expect("tests").0] {
+    let (basic, advanced) = (read("examples/broadcast.rs"), read("examples/my_gossip.rs"));
+    // The page omits the `workbench` feature, which a user's crate does not have.
+    let basic = basic.replace("#[cfg(all(test, feature = \"workbench\"))]", "#[cfg(test)]");
+    for file in [&*basic, advanced.split_once("\n#[cfg(all(test").expect("tests").0] {
         let (_, code) = file.split_once("\n\n").expect("a header");
         assert!(page.contains(&format!("```rust\n{code}```\n")), "docs/runtime.md must show:\n{code}");
     }
 }
 
 #[test]
-fn every_program_that_a_command_of_cargo_names_exists() {
+fn every_cargo_target_named_in_the_docs_exists() {
     let manifests = ["Cargo.toml", "benches/Cargo.toml"].map(|file| fs::read_to_string(Path::new(ROOT).join(file)));
     let manifests = manifests.map(|text| text.expect("a manifest")).concat();
     let exists = |name: &str| {
@@ -97,7 +97,7 @@ fn every_program_that_a_command_of_cargo_names_exists() {
 }
 
 #[test]
-fn every_page_of_the_book_is_in_its_contents() {
+fn every_page_is_in_the_table_of_contents() {
     let contents = fs::read_to_string(Path::new(ROOT).join("docs/SUMMARY.md")).expect("a table of contents");
     let listed: BTreeSet<_> = links(&contents).map(str::to_owned).collect();
     let pages = pages().into_iter().filter(|page| page.with_file_name("SUMMARY.md").exists());
@@ -108,33 +108,33 @@ fn every_page_of_the_book_is_in_its_contents() {
 #[test]
 fn the_readme_is_short() {
     let lines = fs::read_to_string(Path::new(ROOT).join("README.md")).expect("a README").lines().count();
-    assert!(lines <= 110, "{lines} lines: what is more belongs into the book");
+    assert!(lines <= 110, "{lines} lines: move the details to a page in docs/");
 }
 
-/// The files below a folder that are tracked.
+/// Returns the files under `folder`, skipping git's data, build output and stored runs.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
     let is_ours = |path: &PathBuf| ![".git", "target", "store"].iter().any(|name| path.ends_with(name));
     entries.filter(is_ours).flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// Where the repository and its packages live is not for a page to say: only `repository` in `Cargo.toml` does.
+/// The repository's URL is defined only by `repository` in `Cargo.toml`, so that it can be changed in one place.
 #[test]
-fn no_file_but_the_manifest_has_an_address_of_this_repository() {
-    // Assembled, so that this file has none either.
+fn only_the_manifest_contains_the_repository_url() {
+    // Each pattern is split in two so that this file does not match it.
     let ours = [("https://", "gloomers"), ("git@", "gloomers"), ("gossip-gloomers/", "gossip-gloomers")];
     let is_address =
         |word: &str| ours.iter().any(|(start, name)| word.starts_with(start) && word[start.len()..].contains(name));
     let is_end = |letter: char| letter.is_whitespace() || "\"'`()[]<>|,;$".contains(letter);
-    let mut offences = Vec::new();
+    let mut violations = Vec::new();
     for path in files(Path::new(ROOT)) {
         let Ok(text) = fs::read_to_string(&path) else { continue };
         for (number, line) in text.lines().enumerate().filter(|(_, line)| line.contains("gloomers")) {
-            let is_the_one = path.ends_with("Cargo.toml") && line.starts_with("repository = ");
-            if let (false, Some(address)) = (is_the_one, line.split(is_end).find(|word| is_address(word))) {
-                offences.push(format!("{}:{}: {address}", path.display(), number + 1));
+            let is_definition = path.ends_with("Cargo.toml") && line.starts_with("repository = ");
+            if let (false, Some(address)) = (is_definition, line.split(is_end).find(|word| is_address(word))) {
+                violations.push(format!("{}:{}: {address}", path.display(), number + 1));
             }
         }
     }
-    assert!(offences.is_empty(), "{offences:#?}");
+    assert!(violations.is_empty(), "{violations:#?}");
 }

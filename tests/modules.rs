@@ -1,15 +1,15 @@
-//! The dependency graph of the modules, from the sources, must have no cycles.
+//! Checks that the module dependency graph, derived from the sources, has no cycles.
 //!
-//! `cargo test --test repository graph -- --nocapture` prints it in topological order, one module per line. Modules are
-//! those of the crates `src/runtime`, `src/tracer` and `src/workbench`; test code is ignored.
+//! The graph covers the top-level modules of `src/runtime`, `src/tracer` and `src/workbench`, excluding test code.
+//! `cargo test --test repository graph -- --nocapture` prints it in topological order, one module per line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The one permitted cycle: a node's handlers receive an outbox, and an outbox is generic over its node.
-const CONTRACT: [&str; 2] = ["runtime::node", "runtime::outbox"];
+const ALLOWED_CYCLE: [&str; 2] = ["runtime::node", "runtime::outbox"];
 
-/// The crates, by folder and by name.
+/// Each crate's folder, and the path prefix that other crates use to refer to it.
 const CRATES: [(&str, &str); 3] = [
     ("runtime", "gossip_gloomers_runtime::"),
     ("tracer", "gossip_gloomers_tracer::"),
@@ -18,7 +18,7 @@ const CRATES: [(&str, &str); 3] = [
 
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
-/// The code of a file without comments and tests, and the modules that are tests.
+/// Returns a file's code without comments and tests, and the names of the test modules that it declares.
 fn code(text: &str) -> (String, Vec<&str>) {
     let (mut code, mut tests) = (String::new(), Vec::new());
     let mut lines = text.lines();
@@ -38,15 +38,15 @@ fn code(text: &str) -> (String, Vec<&str>) {
     (code, tests)
 }
 
-/// The modules of a crate that code names after a prefix.
-fn named<'a>(code: &'a str, prefix: &'a str, folder: &'a str) -> impl Iterator<Item = String> + 'a {
+/// Returns the modules that `code` refers to after `prefix`, each qualified with `folder`.
+fn referenced<'a>(code: &'a str, prefix: &'a str, folder: &'a str) -> impl Iterator<Item = String> + 'a {
     code.match_indices(prefix).filter_map(move |(at, found)| {
         let name = code[at + found.len()..].split(|c: char| !c.is_alphanumeric() && c != '_').next()?;
         name.starts_with(char::is_lowercase).then(|| format!("{folder}::{name}"))
     })
 }
 
-/// Adds the code of a module and its submodules: the module as the graph names it, the file, its code.
+/// Appends the top-level module name, path and code for `file` and each of its submodules to `sources`.
 fn collect(module: &str, file: &Path, sources: &mut Vec<(String, PathBuf, String)>) {
     let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     let (code, tests) = code(&text);
@@ -60,7 +60,7 @@ fn collect(module: &str, file: &Path, sources: &mut Vec<(String, PathBuf, String
     }
 }
 
-/// The code of all modules, without tests.
+/// Returns the top-level module name, path and non-test code of every source file.
 fn sources() -> Vec<(String, PathBuf, String)> {
     let mut sources = Vec::new();
     for (prefix, _) in CRATES {
@@ -81,8 +81,8 @@ fn graph() -> Graph {
     let mut graph = Graph::new();
     for (module, _, code) in sources() {
         let own = module.split("::").next().unwrap_or_default();
-        let others = CRATES.iter().flat_map(|(folder, prefix)| named(&code, prefix, folder));
-        let dependencies = named(&code, "crate::", own).chain(others).filter(|used| *used != module);
+        let others = CRATES.iter().flat_map(|(folder, prefix)| referenced(&code, prefix, folder));
+        let dependencies = referenced(&code, "crate::", own).chain(others).filter(|used| *used != module);
         graph.entry(module.clone()).or_default().extend(dependencies);
     }
     let modules: BTreeSet<_> = graph.keys().cloned().collect();
@@ -93,22 +93,22 @@ fn graph() -> Graph {
 }
 
 #[test]
-#[expect(clippy::print_stdout, reason = "it is to be read")]
+#[expect(clippy::print_stdout, reason = "the test prints the graph on request")]
 fn the_module_graph_has_no_cycle() {
     let mut graph = graph();
     for (half, other) in [(0, 1), (1, 0)] {
-        graph.get_mut(CONTRACT[half]).expect("it exists").remove(CONTRACT[other]);
+        graph.get_mut(ALLOWED_CYCLE[half]).expect("both modules are in the graph").remove(ALLOWED_CYCLE[other]);
     }
     let mut done = BTreeSet::new();
     while !graph.is_empty() {
         let ready =
             graph.iter().find(|(_, dependencies)| dependencies.is_subset(&done)).map(|(module, _)| module.clone());
         let Some(module) = ready else {
-            let stuck: Vec<_> = graph
+            let remaining: Vec<_> = graph
                 .iter()
                 .map(|(module, dependencies)| format!("{module} -> {:?}", &(dependencies - &done)))
                 .collect();
-            panic!("these modules form a cycle:\n{}", stuck.join("\n"));
+            panic!("these modules form a cycle:\n{}", remaining.join("\n"));
         };
         let dependencies = graph.remove(&module).unwrap_or_default();
         println!("{module:<22} {}", dependencies.into_iter().collect::<Vec<_>>().join(" "));
@@ -116,18 +116,20 @@ fn the_module_graph_has_no_cycle() {
     }
 }
 
-/// Otherwise a new workload would need changes in other modules than its own, its checker and the list of descriptors.
+/// A `match` on the workload elsewhere would be one more place to change when a workload is added. Only the workload's
+/// module, its checker and the list of descriptors should need changes.
 #[test]
-fn only_descriptors_tell_workloads_apart() {
-    // The default of `--workload`, and the workload of challenge 3d.
-    const NAMED: [(&str, &str); 2] = [("runner/config.rs", "LinKv"), ("report/challenges.rs", "Broadcast")];
+fn only_descriptors_match_on_the_workload() {
+    // Exceptions: the default for `--workload`, and the workload of challenge 3d.
+    const EXCEPTIONS: [(&str, &str); 2] = [("runner/config.rs", "LinKv"), ("report/challenges.rs", "Broadcast")];
     for (module, file, code) in sources() {
         let variants = code.match_indices("WorkloadKind::").map(|(at, found)| &code[at + found.len()..]);
         for rest in variants.filter(|_| module != "workbench::workload") {
             let name = rest.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
             let is_variant = name.starts_with(char::is_uppercase) && name.contains(char::is_lowercase);
-            let is_named = NAMED.iter().any(|(place, named)| file.ends_with(place) && name == *named);
-            assert!(!is_variant || is_named, "{} names {name}", file.display());
+            let is_exception =
+                EXCEPTIONS.iter().any(|(place, referenced)| file.ends_with(place) && name == *referenced);
+            assert!(!is_variant || is_exception, "{} refers to the workload {name}", file.display());
         }
     }
 }
@@ -139,6 +141,6 @@ fn code_is_distinguished_from_tests() {
     let (code, tests) = code(text);
     assert_eq!(code, "use crate::a::B;\nuse gossip_gloomers_runtime::e::F;\n");
     assert_eq!(tests, ["f"]);
-    assert!(named(&code, "crate::", "runtime").eq(["runtime::a"]));
-    assert!(named(&code, CRATES[0].1, "runtime").eq(["runtime::e"]));
+    assert!(referenced(&code, "crate::", "runtime").eq(["runtime::a"]));
+    assert!(referenced(&code, CRATES[0].1, "runtime").eq(["runtime::e"]));
 }

@@ -1,6 +1,6 @@
-//! Recorded runs of nodes under the real Maelstrom, one in each folder beside this file; README.md describes them.
+//! Loads the runs recorded under the real Maelstrom. `tests/recordings/README.md` describes their files.
 
-#![allow(dead_code, reason = "each test uses a part")]
+#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
 
 use std::fs::File;
 use std::io::Read as _;
@@ -8,24 +8,24 @@ use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
 
-/// A recorded run: a folder.
+/// A recorded run, stored in its own folder.
 pub(crate) struct Run {
     folder: PathBuf,
     command: String,
 }
 
 impl Run {
-    /// The name of its folder.
+    /// Returns the name of the run's folder.
     pub(crate) fn name(&self) -> String {
         self.folder.file_name().expect("a folder has a name").to_string_lossy().into_owned()
     }
 
-    /// Whether Maelstrom found it invalid, as its name states.
+    /// Returns whether Maelstrom judged the run invalid, which the folder name records.
     pub(crate) fn is_invalid(&self) -> bool {
         self.name().ends_with("-invalid")
     }
 
-    /// The value of an option of its command.
+    /// Returns the value of option `name` in the recorded command line.
     pub(crate) fn option(&self, name: &str) -> Option<&str> {
         let mut words = self.command.split_whitespace();
         words.find(|word| *word == name)?;
@@ -36,7 +36,7 @@ impl Run {
         self.option("-w").expect("every recorded command names its workload")
     }
 
-    /// The text of a file, by its name without `.gz`.
+    /// Returns the decompressed contents of `{name}.gz`.
     pub(crate) fn file(&self, name: &str) -> String {
         let path = self.folder.join(format!("{name}.gz"));
         let file = File::open(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -46,7 +46,7 @@ impl Run {
         text
     }
 
-    /// The nodes that have a transcript, sorted.
+    /// Returns the sorted IDs of the nodes that have a transcript.
     pub(crate) fn nodes(&self) -> Vec<String> {
         let names = self.folder.read_dir().expect("a folder").map(|file| file.expect("readable").file_name());
         let names = names.map(|name| name.to_string_lossy().into_owned());
@@ -56,14 +56,15 @@ impl Run {
     }
 }
 
-/// All recorded runs, sorted by name.
+/// Returns all recorded runs, sorted by name.
 pub(crate) fn runs() -> Vec<Run> {
-    // A package of the workspace is a folder below the root.
+    // Workspace members include this file too, and their manifests are below the repository root.
     let roots = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|folder| folder.join("tests/recordings"));
-    let entries = roots.into_iter().find_map(|root| root.read_dir().ok()).expect("they are part of the repository");
+    let entries = roots.into_iter().find_map(|root| root.read_dir().ok()).expect("tests/recordings is checked in");
     let mut folders: Vec<_> = entries.map(|entry| entry.expect("readable").path()).collect();
     folders.retain(|path| path.is_dir());
     folders.sort();
-    let read = |folder: &Path| std::fs::read_to_string(folder.join("command.txt")).expect("every run has its command");
+    let read =
+        |folder: &Path| std::fs::read_to_string(folder.join("command.txt")).expect("every run has a command.txt");
     folders.into_iter().map(|folder| Run { command: read(&folder), folder }).collect()
 }

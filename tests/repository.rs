@@ -1,4 +1,4 @@
-//! Rules of this repository that neither the compiler nor clippy checks.
+//! Tests for repository conventions that neither the compiler nor clippy checks.
 
 mod book;
 mod modules;

@@ -1,4 +1,4 @@
-//! Rules of this repository that the compiler and clippy cannot check.
+//! Checks source code conventions that the compiler and clippy cannot.
 
 use std::path::{Path, PathBuf};
 
@@ -6,17 +6,17 @@ use crate::skip::skip;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-const LONGEST_FILE: usize = 600;
-const LONGEST_LINE: usize = 120;
+const MAX_FILE_LINES: usize = 600;
+const MAX_LINE_WIDTH: usize = 120;
 
-/// Modules that must not use descriptors, clocks or threads.
+/// Runtime modules that must not use file descriptors, clocks or threads.
 const PURE: [&str; 8] = ["nodes", "gossip", "raft", "wire", "engine.rs", "outbox", "node.rs", "wheel"];
 
-/// Names of modules that are too general.
+/// Module names that are too vague to be allowed.
 const TOO_GENERAL: [&str; 10] =
     ["util", "utils", "common", "helper", "helpers", "types", "manager", "misc", "shared", "context"];
 
-/// A source file, by its path below the root.
+/// A source file, with its path relative to the repository root.
 struct Source {
     path: String,
     text: String,
@@ -34,7 +34,7 @@ fn collect(folder: &Path, into: &mut Vec<PathBuf>) {
     }
 }
 
-/// Every Rust file below the folders.
+/// Returns every Rust file under `folders`, sorted by path.
 fn sources(folders: &[&str]) -> Vec<Source> {
     let mut paths = Vec::new();
     for folder in folders {
@@ -53,38 +53,38 @@ fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Fails with all offences.
-fn assert_none(offences: &[String]) {
-    assert!(offences.is_empty(), "\n{}", offences.join("\n"));
+/// Panics with the list of violations, unless it is empty.
+fn assert_none(violations: &[String]) {
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
-fn everything() -> Vec<Source> {
+fn all_sources() -> Vec<Source> {
     sources(&["src", "tests", "benches", "examples"])
 }
 
 #[test]
-fn every_file_begins_with_its_purpose() {
-    let offences = everything().into_iter().filter(|source| !source.text.starts_with("//! "));
-    assert_none(&offences.map(|source| source.path).collect::<Vec<_>>());
+fn every_file_begins_with_a_module_comment() {
+    let violations = all_sources().into_iter().filter(|source| !source.text.starts_with("//! "));
+    assert_none(&violations.map(|source| source.path).collect::<Vec<_>>());
 }
 
 #[test]
 fn no_file_is_too_long_and_no_line_too_wide() {
-    let mut offences = Vec::new();
-    for Source { path, text } in everything() {
+    let mut violations = Vec::new();
+    for Source { path, text } in all_sources() {
         let lines = text.lines().count();
-        if lines > LONGEST_FILE {
-            offences.push(format!("{path}: {lines} lines"));
+        if lines > MAX_FILE_LINES {
+            violations.push(format!("{path}: {lines} lines"));
         }
-        let wide = text.lines().enumerate().filter(|(_, line)| line.chars().count() > LONGEST_LINE);
-        offences.extend(wide.map(|(number, _)| format!("{path}:{}: too wide", number + 1)));
+        let wide = text.lines().enumerate().filter(|(_, line)| line.chars().count() > MAX_LINE_WIDTH);
+        violations.extend(wide.map(|(number, _)| format!("{path}:{}: too wide", number + 1)));
     }
-    assert_none(&offences);
+    assert_none(&violations);
 }
 
 #[test]
-fn state_machines_know_no_descriptors_clocks_or_threads() {
-    let mut offences = Vec::new();
+fn state_machines_use_no_io_clocks_or_threads() {
+    let mut violations = Vec::new();
     for Source { path, text } in sources(&["src/runtime"]) {
         if path.contains("/tests") || !PURE.iter().any(|pure| path.trim_start_matches("src/runtime/").starts_with(pure))
         {
@@ -95,31 +95,48 @@ fn state_machines_know_no_descriptors_clocks_or_threads() {
             let line = line.replace("use std::io::Write as _;", "");
             for word in ["std::io", "std::fs", "std::net", "std::thread", "mio::", "Instant", "SystemTime", "rustix"] {
                 if line.contains(word) {
-                    offences.push(format!("{path}:{}: {word}", number + 1));
+                    violations.push(format!("{path}:{}: {word}", number + 1));
                 }
             }
         }
     }
-    assert_none(&offences);
+    assert_none(&violations);
 }
 
 #[test]
 fn module_names_are_specific() {
-    let mut offences = Vec::new();
-    for Source { path, .. } in everything() {
+    let mut violations = Vec::new();
+    for Source { path, .. } in all_sources() {
         let is_too_general = path.split('/').any(|part| TOO_GENERAL.contains(&part.trim_end_matches(".rs")));
         let hidden = path.starts_with("src/") && path.ends_with("/mod.rs");
         if is_too_general || hidden {
-            offences.push(path);
+            violations.push(path);
         }
     }
-    assert_none(&offences);
+    assert_none(&violations);
+}
+
+/// The test profile enables debug assertions only for the runtime crate (see `Cargo.toml`), so a debug assertion
+/// anywhere else would not be checked by the tests.
+#[test]
+fn debug_assertions_appear_only_in_the_runtime() {
+    let mut violations = Vec::new();
+    for Source { path, text } in all_sources() {
+        if !path.starts_with("src/runtime/") && path != "tests/tidy.rs" {
+            let lines = text
+                .lines()
+                .enumerate()
+                .filter(|(_, line)| ["debug_assert!", "debug_assert_"].iter().any(|name| line.contains(name)));
+            violations.extend(lines.map(|(index, _)| format!("{path}:{}: use assert! outside the runtime", index + 1)));
+        }
+    }
+    assert_none(&violations);
 }
 
 /// The harness hides what a passing test prints, so a skip that does not use `tests/skip.rs` would be invisible.
 #[test]
 fn tests_are_skipped_only_through_the_helper() {
-    let mut offences = Vec::new();
+    let mut violations = Vec::new();
     for Source { path, text } in sources(&["src", "tests", "examples"]) {
         if path == "tests/skip.rs" || path == "tests/tidy.rs" {
             continue;
@@ -127,16 +144,16 @@ fn tests_are_skipped_only_through_the_helper() {
         for (at, _) in ["print!(", "println!(", "say("].iter().flat_map(|printer| text.match_indices(printer)) {
             let statement = text[at..].split(';').next().unwrap_or_default();
             if statement.split('"').nth(1).is_some_and(|message| message.to_lowercase().contains("skip")) {
-                offences.push(format!("{path}:{}: use skip() of tests/skip.rs", text[..at].lines().count()));
+                violations.push(format!("{path}:{}: use skip() of tests/skip.rs", text[..at].lines().count()));
             }
         }
     }
-    assert_none(&offences);
+    assert_none(&violations);
 }
 
 #[test]
 fn a_skip_is_visible_in_a_passing_test_and_fails_if_the_prerequisite_is_required() {
-    // Without cargo's home, the test of the oldest Rust finds no dependencies and skips.
+    // With an empty CARGO_HOME, the minimum Rust version test cannot resolve dependencies and is skipped.
     let empty = tempfile::tempdir().expect("a folder");
     let run = |required: &str| {
         let mut tests = std::process::Command::new(std::env::current_exe().expect("this program"));
@@ -145,38 +162,38 @@ fn a_skip_is_visible_in_a_passing_test_and_fails_if_the_prerequisite_is_required
     };
     let skipped = run("python3 chromium");
     assert!(skipped.status.success(), "{skipped:?}");
-    assert!(String::from_utf8_lossy(&skipped.stderr).contains("\nskipped: the oldest Rust"), "{skipped:?}");
+    assert!(String::from_utf8_lossy(&skipped.stderr).contains("\nskipped: the minimum Rust version"), "{skipped:?}");
     assert!(!run("python3 linux-dependencies").status.success());
 }
 
 /// Text that bypasses the filter of `terminal.rs` could carry a node's terminal escapes and workflow commands.
 #[test]
 fn the_workbench_prints_only_through_the_terminal_filter() {
-    let mut offences = Vec::new();
+    let mut violations = Vec::new();
     for Source { path, text } in sources(&["src/workbench"]) {
         let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         for (number, line) in code.lines().enumerate().filter(|_| !path.contains("/tests")) {
             let prints = ["!(io::stderr()", "io::stderr().write", "&mut io::stderr()", "eprintln!", "!(io::stdout()"];
             if path != "src/workbench/terminal.rs" && prints.iter().any(|print| line.contains(print)) {
-                offences.push(format!("{path}:{}: use terminal::note", number + 1));
+                violations.push(format!("{path}:{}: use terminal::note", number + 1));
             }
         }
     }
-    assert_none(&offences);
+    assert_none(&violations);
 }
 
 #[test]
 fn there_are_no_todos() {
-    let mut offences = Vec::new();
-    let later = ["TO", "FIX", "XX"].iter().zip(["DO", "ME", "X"]).map(|(a, b)| format!("{a}{b}")).collect::<Vec<_>>();
-    for Source { path, text } in everything() {
+    let mut violations = Vec::new();
+    let markers = ["TO", "FIX", "XX"].iter().zip(["DO", "ME", "X"]).map(|(a, b)| format!("{a}{b}")).collect::<Vec<_>>();
+    for Source { path, text } in all_sources() {
         for (number, line) in text.lines().enumerate() {
-            if later.iter().any(|word| line.contains(word)) {
-                offences.push(format!("{path}:{}: {line}", number + 1));
+            if markers.iter().any(|word| line.contains(word)) {
+                violations.push(format!("{path}:{}: {line}", number + 1));
             }
         }
     }
-    assert_none(&offences);
+    assert_none(&violations);
 }
 
 #[test]
@@ -190,8 +207,8 @@ fn the_readme_and_the_front_page_show_the_first_node() {
     assert!(read(&Path::new(ROOT).join("README.md")).contains(code), "README.md must show:\n{code}");
 }
 
-/// The sections that a text cites as `protocol §8.3`, also as `protocol §1.3 to §1.5` or `protocol §2.4, §10`, and
-/// across the line breaks of a comment.
+/// Returns the protocol sections that `text` cites. Recognizes `protocol §8.3`, `protocol §1.3 to §1.5` and `protocol
+/// §2.4, §10`, even when a citation spans several comment lines.
 fn cited(text: &str) -> Vec<String> {
     let flat = text.split(['\n', ' ', '/', '!', '`', '(', ')']).filter(|word| !word.is_empty()).collect::<Vec<_>>();
     let mut sections = Vec::new();
@@ -209,26 +226,26 @@ fn cited(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_section_that_is_cited_is_in_the_protocol() {
+fn every_cited_protocol_section_exists() {
     let page = read(&Path::new(ROOT).join("docs/protocol.md"));
     let headings = page.lines().filter(|line| line.starts_with("## ") || line.starts_with("### "));
     let headings = headings.filter_map(|line| line.split(' ').nth(1)).map(|number| number.trim_end_matches('.'));
     let headings = headings.collect::<Vec<_>>();
     let mut count = 0;
-    let mut offences = Vec::new();
-    for Source { path, text } in everything() {
+    let mut violations = Vec::new();
+    for Source { path, text } in all_sources() {
         for section in cited(&text) {
             count += 1;
             if path != "tests/tidy.rs" && !headings.contains(&section.as_str()) {
-                offences.push(format!("{path}: docs/protocol.md has no §{section}"));
+                violations.push(format!("{path}: docs/protocol.md has no §{section}"));
             }
         }
     }
     assert!(count > 50, "only {count} citations were recognized");
-    assert_none(&offences);
+    assert_none(&violations);
 }
 
-/// Whether our own code needs a newer one, clippy says (`incompatible_msrv`).
+/// Clippy's `incompatible_msrv` lint does the same check for our own code.
 #[test]
 fn no_dependency_needs_a_newer_rust_than_this_crate_promises() {
     let mut cargo = std::process::Command::new(env!("CARGO"));
@@ -236,7 +253,7 @@ fn no_dependency_needs_a_newer_rust_than_this_crate_promises() {
     cargo.arg(format!("{}-unknown-linux-gnu", std::env::consts::ARCH)).current_dir(ROOT);
     let output = cargo.output().expect("cargo runs");
     if !output.status.success() {
-        skip("the oldest Rust", "linux-dependencies");
+        skip("the minimum Rust version check", "linux-dependencies");
         return;
     }
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
