@@ -1,16 +1,16 @@
-//! The programs that are measured.
+//! Builds the programs that the benchmarks measure.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The folder of what cargo builds.
+/// Returns cargo's target folder.
 fn target() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("")
 }
 
-/// Builds a package with this profile and these arguments, into a folder below [`target`]; returns the folder of its
-/// programs.
+/// Builds a package with the given profile and arguments in a subfolder of [`target`]. Returns the folder that contains
+/// the binaries.
 pub(crate) fn build(manifest: &str, folder: &str, profile: &str, arguments: &[&str]) -> PathBuf {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join(manifest);
     let folder = target().join(folder);
@@ -22,11 +22,11 @@ pub(crate) fn build(manifest: &str, folder: &str, profile: &str, arguments: &[&s
         .args(arguments)
         .status()
         .expect("cargo runs");
-    assert!(built.success(), "{} does not build: {built}", manifest.display());
+    assert!(built.success(), "failed to build {}: {built}", manifest.display());
     folder.join(profile)
 }
 
-/// The program of one of our nodes, as it is released.
+/// Builds one of our nodes with the profile used for releases, and returns the path to its binary.
 pub(crate) fn node(name: &str) -> PathBuf {
     let arguments = ["--package", "gossip-gloomers", "--no-default-features", "--features", "nodes", "--bin", name];
     build("../Cargo.toml", "nodes", "dist", &arguments).join(name)

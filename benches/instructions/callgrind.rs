@@ -1,15 +1,15 @@
-//! Instruction counts by callgrind, of a program that reads from a file and writes to a file.
+//! Counts a program's instructions with callgrind, with stdin and stdout redirected to files.
 
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Whether valgrind is installed.
+/// Returns whether valgrind is installed.
 pub(crate) fn is_installed() -> bool {
     matches!(Command::new("valgrind").arg("--version").output(), Ok(output) if output.status.success())
 }
 
-/// The number of instructions of a whole run, and its output.
+/// Runs the program to completion, and returns its instruction count and its output.
 pub(crate) fn instructions(program: &Path, input: &str) -> (u64, Vec<u8>) {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let (lines, output, report) = (folder.join("lines"), folder.join("output"), folder.join("callgrind"));
@@ -18,13 +18,13 @@ pub(crate) fn instructions(program: &Path, input: &str) -> (u64, Vec<u8>) {
         .args(["--quiet", "--tool=callgrind"])
         .arg(format!("--callgrind-out-file={}", report.display()))
         .arg(program)
-        .stdin(File::open(&lines).expect("it was just written"))
+        .stdin(File::open(&lines).expect("the file was just written"))
         .stdout(File::create(&output).expect("the target folder is writable"))
         .stderr(Stdio::inherit())
         .status()
         .expect("valgrind runs");
     assert!(run.success(), "{}: {run}", program.display());
-    let report = fs::read_to_string(&report).expect("callgrind writes it");
-    let total = report.lines().find_map(|line| line.strip_prefix("totals: ")).expect("it ends with its totals");
-    (total.trim().parse().expect("a number of instructions"), fs::read(&output).expect("it was just written"))
+    let report = fs::read_to_string(&report).expect("callgrind writes a report");
+    let total = report.lines().find_map(|line| line.strip_prefix("totals: ")).expect("the report has a totals line");
+    (total.trim().parse().expect("a number of instructions"), fs::read(&output).expect("the file was just written"))
 }

@@ -1,4 +1,4 @@
-//! The cases: pairs of inputs that differ by a number of similar messages.
+//! The benchmark cases. Each case is a pair of inputs that differ by a known number of similar messages.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -6,13 +6,13 @@ use std::ops::Range;
 /// One row of the table.
 pub(crate) struct Case {
     pub(crate) name: &'static str,
-    /// The name of the node.
+    /// The name of the node's binary.
     pub(crate) program: &'static str,
-    /// The two inputs: the additional cost of `long` is that of `messages`.
+    /// The two inputs. `long` costs as much as `short` plus `messages` more messages.
     pub(crate) short: String,
     pub(crate) long: String,
     pub(crate) messages: u64,
-    /// The number of output lines for `long`, if it does not depend on time.
+    /// The expected number of output lines for `long`, or `None` if it depends on timing.
     pub(crate) replies: Option<usize>,
     /// The maximum number of instructions per message.
     pub(crate) limit: Option<u64>,
@@ -22,29 +22,29 @@ const ECHO: &str = "echo";
 const UNIQUE_IDS: &str = "unique-ids";
 const BROADCAST: &str = "broadcast";
 
-/// The first message number: all have four digits, so that an echo message has 92 bytes and a newline.
-const FIRST: usize = 1_000;
+/// The first message ID. All IDs have four digits, so that every echo message is 92 bytes plus a newline.
+const FIRST_ID: usize = 1_000;
 
-/// The number of messages in most cases; twice as many still have four digits.
-const MANY: usize = 4_000;
+/// The number of messages measured in most cases. The long input has twice as many, and its IDs still have four digits.
+const MESSAGES: usize = 4_000;
 
 impl Case {
-    /// Measures `count` lines, after the lines of `past` and `count` similar ones.
+    /// Creates a case that measures `count` lines, after a warm-up of the `setup` lines and `count` similar lines.
     fn steady(
         name: &'static str,
         program: &'static str,
-        past: &[String],
+        setup: &[String],
         count: usize,
         line: impl Fn(usize) -> String,
     ) -> Self {
         let lines = |range: Range<usize>| range.map(&line).collect::<String>();
-        let short = past.concat() + &lines(FIRST..FIRST + count);
-        let long = short.clone() + &lines(FIRST + count..FIRST + 2 * count);
-        let replies = Some(past.len() + 2 * count);
+        let short = setup.concat() + &lines(FIRST_ID..FIRST_ID + count);
+        let long = short.clone() + &lines(FIRST_ID + count..FIRST_ID + 2 * count);
+        let replies = Some(setup.len() + 2 * count);
         Self { name, program, short, long, messages: count as u64, replies, limit: None }
     }
 
-    fn at_most(self, limit: u64) -> Self {
+    fn with_limit(self, limit: u64) -> Self {
         Self { limit: Some(limit), ..self }
     }
 }
@@ -62,12 +62,12 @@ fn broadcast(number: usize, value: usize) -> String {
     from_client(number, format_args!(r#""type":"broadcast","message":{value}"#))
 }
 
-/// A gossip message with fifty new operations of `n1`.
+/// Returns a gossip message with 50 new operations from `n1`.
 fn gossip(number: usize) -> String {
     const STARTED: usize = 1_763_838_000_000_000;
     const OPERATIONS: usize = 50;
     let age = 1_000 * number;
-    let first = OPERATIONS * (number - FIRST) + 1;
+    let first = OPERATIONS * (number - FIRST_ID) + 1;
     let operations: Vec<_> = (first..first + OPERATIONS).map(|value| value + 1_000_000).collect();
     let stamp = STARTED + age;
     let list = format!("{operations:?}").replace(['[', ']', ' '], "");
@@ -77,14 +77,14 @@ fn gossip(number: usize) -> String {
     format!(r#"{{"id":{number},"src":"n1","dest":"n0","body":{{{body}}}}}"#) + "\n"
 }
 
-/// The input of a node of a cluster of one that holds `count` values.
+/// Returns the input that initializes a single-node cluster and stores `count` values in it.
 fn filled(count: usize) -> Vec<String> {
-    let mut past = vec![init(1)];
-    past.extend((0..count).map(|value| broadcast(value, value)));
-    past
+    let mut setup = vec![init(1)];
+    setup.extend((0..count).map(|value| broadcast(value, value)));
+    setup
 }
 
-/// All rows.
+/// Returns all cases.
 pub(crate) fn all() -> Vec<Case> {
     let topology = r#""type":"topology","topology":{"n0":["n1","n2"],"n1":["n0"],"n2":["n0"]}"#;
     let start = Case {
@@ -99,11 +99,11 @@ pub(crate) fn all() -> Vec<Case> {
     let receiving = Case {
         // Replies to gossip depend on timers.
         replies: None,
-        ..Case::steady("gossip of 50 new integers", BROADCAST, &[init(2)], MANY, gossip)
+        ..Case::steady("gossip of 50 new integers", BROADCAST, &[init(2)], MESSAGES, gossip)
     };
-    let (past, coming) = (FIRST..FIRST + MANY, FIRST + MANY..FIRST + 2 * MANY);
+    let (setup, coming) = (FIRST_ID..FIRST_ID + MESSAGES, FIRST_ID + MESSAGES..FIRST_ID + 2 * MESSAGES);
     let lines = |numbers: Range<usize>| numbers.map(gossip).collect::<String>();
-    let begun = init(2) + &lines(past);
+    let begun = init(2) + &lines(setup);
     // A node parses and drops a message that names itself as the sender.
     let dropped = lines(coming.clone()).replace(r#""src":"n1""#, r#""src":"n0""#);
     let merging = Case {
@@ -111,22 +111,24 @@ pub(crate) fn all() -> Vec<Case> {
         program: BROADCAST,
         short: begun.clone() + &dropped,
         long: begun + &lines(coming),
-        messages: MANY as u64,
+        messages: MESSAGES as u64,
         replies: None,
         limit: Some(8_000),
     };
     vec![
-        Case::steady("echo", ECHO, &[init(1)], MANY, |number| {
+        Case::steady("echo", ECHO, &[init(1)], MESSAGES, |number| {
             from_client(number, format_args!(r#""type":"echo","echo":"Please {number}""#))
         })
-        .at_most(3_300),
-        Case::steady("generate", UNIQUE_IDS, &[init(3)], MANY, |number| from_client(number, r#""type":"generate""#)),
-        Case::steady("broadcast of a known value", BROADCAST, &filled(1_000), MANY, |number| {
+        .with_limit(3_300),
+        Case::steady("generate", UNIQUE_IDS, &[init(3)], MESSAGES, |number| {
+            from_client(number, r#""type":"generate""#)
+        }),
+        Case::steady("broadcast of a known value", BROADCAST, &filled(1_000), MESSAGES, |number| {
             broadcast(number, number % 1_000)
         })
-        .at_most(3_300),
-        Case::steady("broadcast of a new value", BROADCAST, &[init(1)], MANY, |number| broadcast(number, number)),
-        Case::steady("topology of 3 nodes", BROADCAST, &[init(1)], MANY, |number| from_client(number, topology)),
+        .with_limit(3_300),
+        Case::steady("broadcast of a new value", BROADCAST, &[init(1)], MESSAGES, |number| broadcast(number, number)),
+        Case::steady("topology of 3 nodes", BROADCAST, &[init(1)], MESSAGES, |number| from_client(number, topology)),
         Case::steady("read of 1,000 integers", BROADCAST, &filled(1_000), 500, |number| {
             from_client(number, r#""type":"read""#)
         }),

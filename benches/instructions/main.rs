@@ -1,10 +1,11 @@
-//! Instructions per message, counted by callgrind: `cargo bench --bench instructions [-- WORD]`.
+//! Counts instructions per message with callgrind: `cargo bench --bench instructions [-- WORD]`.
 //!
-//! The programs are built with the profile `dist`, as they are released.
-//! A program is run on two inputs that differ by a number of similar messages; the difference divided by that number is
-//! the cost of one message from `read` to `write`, runtime included. Input and output are files, so that every run
-//! reads and writes the same pieces. Counts are of user space, and differ by a few instructions between runs because
-//! hash keys and clocks do. A row above its limit fails the run; without valgrind, everything is skipped.
+//! Each program is built with the `dist` profile, like a release, and run on two inputs that differ by a known number
+//! of similar messages. The difference per message is the cost from `read` to `write`, including the runtime. Input and
+//! output are files, so every run reads and writes the same chunks.
+//!
+//! Only user-space instructions are counted. Counts vary by a few instructions between runs because hash keys and clock
+//! values vary. The benchmark fails if a case exceeds its limit, and is skipped if valgrind is missing.
 
 mod callgrind;
 mod cases;
@@ -38,14 +39,14 @@ fn main() -> ExitCode {
     if within { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The number of instructions of one message.
+/// Returns the number of instructions per message.
 fn cost(case: &Case) -> u64 {
     let program = programs::node(case.program);
     let (less, _) = callgrind::instructions(&program, &case.short);
     let (more, output) = callgrind::instructions(&program, &case.long);
     let replies = memchr::memchr_iter(b'\n', &output).count();
     assert!(case.replies.is_none_or(|expected| expected == replies), "{}: {replies} replies", case.name);
-    assert!(!output.windows(14).any(|piece| piece == br#""type":"error""#), "{}: a request was rejected", case.name);
+    assert!(!output.windows(14).any(|bytes| bytes == br#""type":"error""#), "{}: a request was rejected", case.name);
     assert!(more > less, "{}: the messages cost nothing, so they were not handled", case.name);
     (more - less) / case.messages
 }

@@ -1,20 +1,21 @@
-//! Counts by strace and valgrind: the count of a run with messages, less that of a run without.
+//! Counts events with strace and valgrind. Each result is the count for a run with messages minus the count for a run
+//! without messages.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::contender::{BATCH, Contender, NUMBERS, Running, batch, check_one, echo};
+use crate::contender::{BATCH, Contender, MESSAGE_IDS, Running, batch, check_one, echo};
 
-/// The number of round trips.
+/// The number of round trips over which system calls are averaged.
 const ROUND_TRIPS: u64 = 1_000;
 
-/// A program that runs another and counts events.
+/// A tool that runs a program and counts events in it.
 struct Tool {
     program: &'static str,
-    /// Its arguments before the path of the report.
+    /// The arguments that precede the report path.
     arguments: &'static [&'static str],
-    /// The text before or after the sum in the report.
+    /// The text next to the total in the report.
     label: &'static str,
 }
 
@@ -25,7 +26,7 @@ const ALLOCATIONS: Tool =
     Tool { program: "valgrind", arguments: &["--tool=memcheck", "--log-file="], label: "total heap usage: " };
 
 impl Tool {
-    /// The count of a run in which `work` is done; `None` if the tool is not installed.
+    /// Runs `work` against the contender under this tool and returns the count, or `None` if the tool is not installed.
     fn count(&self, contender: &Contender, work: impl FnOnce(&mut Running)) -> Option<u64> {
         Command::new(self.program).arg("--version").output().ok().filter(|output| output.status.success())?;
         let report = Path::new(env!("CARGO_TARGET_TMPDIR")).join("report");
@@ -40,49 +41,49 @@ impl Tool {
         let mut node = contender.start_under(command);
         work(&mut node);
         node.end();
-        let report = fs::read_to_string(&report).expect("it writes a report");
+        let report = fs::read_to_string(&report).expect("the tool writes a report");
         let (before, after) = report.split_once(self.label)?;
         let sum =
             if self.label.ends_with(' ') { after.split_whitespace().next() } else { before.split_whitespace().last() };
         sum?.replace(',', "").parse().ok()
     }
 
-    /// The count per message of a batch.
-    fn per_message_of_a_batch(&self, contender: &Contender) -> Option<f64> {
+    /// Returns the count per message when messages are sent in a batch.
+    fn per_batched_message(&self, contender: &Contender) -> Option<f64> {
         let batch = batch();
         self.per_message(contender, BATCH, |node| {
             node.exchange(batch.as_bytes(), 1, &mut Vec::new());
         })
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "a ratio for people")]
+    #[expect(clippy::cast_precision_loss, reason = "the ratio is only displayed")]
     fn per_message(&self, contender: &Contender, messages: u64, work: impl FnOnce(&mut Running)) -> Option<f64> {
         let (less, more) = (self.count(contender, |_| ())?, self.count(contender, work)?);
         Some(more.saturating_sub(less) as f64 / messages as f64)
     }
 }
 
-/// Instructions per message.
+/// Returns the number of instructions per message.
 pub(crate) fn instructions(contender: &Contender) -> Option<f64> {
-    INSTRUCTIONS.per_message_of_a_batch(contender)
+    INSTRUCTIONS.per_batched_message(contender)
 }
 
-/// Allocations per message.
+/// Returns the number of allocations per message.
 pub(crate) fn allocations(contender: &Contender) -> Option<f64> {
-    ALLOCATIONS.per_message_of_a_batch(contender)
+    ALLOCATIONS.per_batched_message(contender)
 }
 
-/// System calls per message at full speed.
+/// Returns the number of system calls per message at full speed.
 pub(crate) fn syscalls(contender: &Contender) -> Option<f64> {
-    SYSCALLS.per_message_of_a_batch(contender)
+    SYSCALLS.per_batched_message(contender)
 }
 
-/// System calls per round trip.
+/// Returns the number of system calls per round trip.
 pub(crate) fn syscalls_per_round_trip(contender: &Contender) -> Option<f64> {
-    let message = echo(NUMBERS.start);
+    let message = echo(MESSAGE_IDS.start);
     SYSCALLS.per_message(contender, ROUND_TRIPS, |node| {
         for _ in 0..ROUND_TRIPS {
-            check_one(node.request(message.as_bytes()), NUMBERS.start);
+            check_one(node.request(message.as_bytes()), MESSAGE_IDS.start);
         }
     })
 }

@@ -1,9 +1,9 @@
-//! All contenders in turn, in one table: `cargo bench --bench race [-- ROUNDS]`.
+//! Compares all contenders and prints one table: `cargo bench --bench race [-- ROUNDS]`.
 //!
-//! In each round, each contender handles a tenth of a second of messages at full speed, then two thousand round trips,
-//! and then a restart, so that other load on the machine affects all alike. Every reply is checked. Instructions and
-//! allocations are counted by valgrind, system calls by strace; without these the table has dashes. Finally, our node
-//! handles ten million messages in one process.
+//! The contenders take turns, so that other load on the machine affects them equally. In each round, a contender
+//! handles messages at full speed for 100 ms, handles 2,000 round trips, and is restarted. Every reply is checked.
+//! valgrind counts instructions and allocations, and strace counts system calls; the table shows dashes if these tools
+//! are missing. Finally, our node handles ten million messages in one process to measure its peak memory.
 
 #[path = "../suite/contender.rs"]
 mod contender;
@@ -15,22 +15,22 @@ use std::fs;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use contender::{BATCH, Contender, NUMBERS, Running, batch, check_one, contenders, echo};
+use contender::{BATCH, Contender, MESSAGE_IDS, Running, batch, check_one, contenders, echo};
 
 const ROUNDS: usize = 30;
-const FULL_SPEED_FOR: Duration = Duration::from_millis(100);
+const THROUGHPUT_DURATION: Duration = Duration::from_millis(100);
 const ROUND_TRIPS: usize = 2_000;
-const LONG_RUN: u64 = 10_000_000;
+const LONG_RUN_MESSAGES: u64 = 10_000_000;
 
 /// A contender and its measurements.
 struct Racer {
     contender: Contender,
     node: Running,
-    /// Messages per second, by round.
+    /// Throughput in each round, in messages per second.
     rates: Vec<f64>,
     /// The duration of each round trip, in nanoseconds.
     round_trips: Vec<u64>,
-    /// The time from start to `init_ok`, by round.
+    /// The time from process start to `init_ok` in each round.
     starts: Vec<Duration>,
 }
 
@@ -41,11 +41,11 @@ impl Racer {
     }
 
     /// Measures messages per second at full speed.
-    #[expect(clippy::cast_precision_loss, reason = "messages of a tenth of a second")]
+    #[expect(clippy::cast_precision_loss, reason = "the message count for 100 ms is small")]
     fn measure_throughput(&mut self, batch: &[u8]) {
         let (mut batches, mut elapsed) = (0, Duration::ZERO);
         let mut replies = Vec::with_capacity(batch.len() * 2);
-        while elapsed < FULL_SPEED_FOR {
+        while elapsed < THROUGHPUT_DURATION {
             replies.clear();
             elapsed += self.node.exchange(batch, 1, &mut replies);
             batches += 1;
@@ -54,10 +54,10 @@ impl Racer {
         self.rates.push((batches * BATCH) as f64 / elapsed.as_secs_f64());
     }
 
-    /// Measures round trips.
+    /// Measures the latency of round trips.
     #[expect(clippy::disallowed_methods, reason = "benches measure time")]
     fn measure_round_trips(&mut self) {
-        for number in NUMBERS.take(ROUND_TRIPS) {
+        for number in MESSAGE_IDS.take(ROUND_TRIPS) {
             let message = echo(number);
             let before = Instant::now();
             let reply = self.node.request(message.as_bytes());
@@ -110,12 +110,15 @@ fn main() -> ExitCode {
     }
     let ours = &racers[0].contender;
     let size = fs::metadata(&ours.program).expect("it runs").len() / 1000;
-    println!("\nours: {size} KB of program, {} KiB of memory after {LONG_RUN} messages", peak_memory(ours, &batch));
+    println!(
+        "\nours: {size} KB binary, {} KiB of memory after {LONG_RUN_MESSAGES} messages",
+        peak_memory(ours, &batch)
+    );
     ExitCode::SUCCESS
 }
 
 fn quantile<T: PartialOrd + Copy>(values: &mut [T], at: f64) -> T {
-    values.sort_by(|a, b| a.partial_cmp(b).expect("durations and rates have an order"));
+    values.sort_by(|a, b| a.partial_cmp(b).expect("durations and rates are never NaN"));
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
@@ -134,11 +137,11 @@ fn or_dash(count: Option<f64>, digits: usize) -> String {
     count.map_or_else(|| "-".to_owned(), |count| format!("{count:.digits$}"))
 }
 
-/// The peak memory of a long run, in KiB.
+/// Returns the contender's peak memory use during a long run, in KiB.
 fn peak_memory(contender: &Contender, batch: &str) -> String {
     let mut node = contender.start();
     let mut replies = Vec::new();
-    for _ in 0..LONG_RUN / BATCH {
+    for _ in 0..LONG_RUN_MESSAGES / BATCH {
         replies.clear();
         node.exchange(batch.as_bytes(), 1, &mut replies);
     }

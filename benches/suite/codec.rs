@@ -1,7 +1,7 @@
-//! Parsing lines into typed requests and writing values, compared with serde on either parser and untyped values.
+//! Benchmarks parsing requests and writing messages. The baselines are serde with each parser, and untyped values.
 //!
-//! simd-json parses in place and so overwrites its input: the times of contenders that use it, ours among them, include
-//! copying the line into the buffer, which a host does not do.
+//! simd-json parses in place and overwrites its input. The timings of contenders that use it, including ours, therefore
+//! include copying the line into a buffer, which a real host does not do.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 requests! {
-    /// The messages, as a node declares them.
+    /// The request types, declared as a node on our runtime would declare them.
     enum Request<'a> {
         "init" => Init { node_id: &'a str, node_ids: Vec<&'a str> },
         "echo" => Echo { echo: Json<'a> },
@@ -24,7 +24,7 @@ requests! {
     }
 }
 
-/// The same for serde, as most nodes declare them.
+/// The same requests declared with serde, as most other nodes do.
 #[derive(Deserialize)]
 struct Typed {
     src: String,
@@ -49,7 +49,7 @@ enum Payload {
     ReadOk { messages: Vec<u64> },
 }
 
-/// The result of parsing: the length of the sender's id, the `msg_id`, and a checksum of the content.
+/// A summary of a parsed message: the length of the sender's ID, the `msg_id`, and a checksum of the content.
 type Parsed = (usize, u64, u64);
 
 fn length(text: &str) -> u64 {
@@ -111,7 +111,7 @@ fn value(line: &[u8]) -> Parsed {
     (message["src"].as_str().map_or(0, str::len), body["msg_id"].as_u64().unwrap_or_default(), checksum)
 }
 
-/// The messages to parse: name, body, and checksum of the content.
+/// Returns the name, body and expected checksum of each message to parse.
 fn messages() -> Vec<(&'static str, Value, u64)> {
     let nodes: Vec<_> = (0..25).map(|node| format!("n{node}")).collect();
     let topology: BTreeMap<_, _> = nodes.iter().map(|node| (node, &nodes[..4])).collect();
@@ -155,9 +155,9 @@ fn parse(criterion: &mut Criterion) {
     }
 }
 
-/// A message as a node declares it for writing.
+/// An outgoing message.
 #[derive(Serialize)]
-struct Written<'a, B> {
+struct Outgoing<'a, B> {
     src: &'a str,
     dest: &'a str,
     body: B,
@@ -187,19 +187,25 @@ struct Gossip<'a> {
 
 fn write_one(criterion: &mut Criterion, case: &str, message: &impl Serialize) {
     type Writer<'a> = (&'a str, &'a dyn Fn(&mut Vec<u8>));
-    let value = serde_json::to_value(message).expect("it has a JSON form");
+    let value = serde_json::to_value(message).expect("the message serializes");
     let contenders: [Writer<'_>; 4] = [
-        ("ours", &|out| black_box(message).encode(out).expect("it has a JSON form")),
-        ("simd_json_typed", &|out| simd_json::serde::to_writer(out, black_box(message)).expect("it has a JSON form")),
-        ("serde_json_typed", &|out| serde_json::to_writer(out, black_box(message)).expect("it has a JSON form")),
-        ("serde_json_value", &|out| serde_json::to_writer(out, black_box(&value)).expect("it has a JSON form")),
+        ("ours", &|out| black_box(message).encode(out).expect("the message serializes")),
+        ("simd_json_typed", &|out| {
+            simd_json::serde::to_writer(out, black_box(message)).expect("the message serializes")
+        }),
+        ("serde_json_typed", &|out| serde_json::to_writer(out, black_box(message)).expect("the message serializes")),
+        ("serde_json_value", &|out| serde_json::to_writer(out, black_box(&value)).expect("the message serializes")),
     ];
     let mut group = criterion.benchmark_group(format!("codec/write/{case}"));
     let mut out = Vec::new();
     for (contender, write) in contenders {
         out.clear();
         write(&mut out);
-        assert_eq!(serde_json::from_slice::<Value>(&out).expect("it is JSON"), value, "{case} by {contender}");
+        assert_eq!(
+            serde_json::from_slice::<Value>(&out).expect("the output is valid JSON"),
+            value,
+            "{case} by {contender}"
+        );
         group.throughput(Throughput::Bytes(out.len() as u64));
         group.bench_function(contender, |bencher| {
             bencher.iter(|| {
@@ -217,11 +223,11 @@ fn write(criterion: &mut Criterion) {
     let run: Vec<_> = [1, 0, 77].into_iter().chain(1_000_000..1_000_050).collect();
     let (src, dest) = ("n7", "c12");
     let echo = EchoOk { r#type: "echo_ok", in_reply_to: 3, echo: "Please echo 101" };
-    write_one(criterion, "echo_ok", &Written { src, dest, body: echo });
+    write_one(criterion, "echo_ok", &Outgoing { src, dest, body: echo });
     let read = ReadOk { r#type: "read_ok", in_reply_to: 5, messages: &known };
-    write_one(criterion, "read_ok_1000", &Written { src, dest, body: read });
+    write_one(criterion, "read_ok_1000", &Outgoing { src, dest, body: read });
     let gossip = Gossip { r#type: "gossip", at: 1_763_838_000_123_456, age: 523_456, ops: [&run] };
-    write_one(criterion, "gossip_50", &Written { src, dest: "n8", body: gossip });
+    write_one(criterion, "gossip_50", &Outgoing { src, dest: "n8", body: gossip });
 }
 
 pub(crate) fn bench(criterion: &mut Criterion) {

@@ -1,8 +1,8 @@
-//! Echo nodes of several designs as child processes, ours among them, and their input.
+//! Runs our echo node and the competing designs as child processes, and generates their input.
 //!
-//! The others are the separate package `benches/contenders`, built here on first use.
+//! The competing nodes are in the separate package `benches/contenders`, which is built on first use.
 
-#![allow(dead_code, reason = "the suite and the race each use a part")]
+#![allow(dead_code, reason = "the suite and the race each use only some of these items")]
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::PathBuf;
@@ -15,27 +15,27 @@ use serde_json::Value;
 
 use crate::programs;
 
-/// The numbers of the messages of a batch: all have four digits, so that each message has 92 bytes and a newline.
-pub(crate) const NUMBERS: std::ops::Range<u64> = 1_000..9_000;
+/// The message IDs in a batch. All have four digits, so that every message is 92 bytes plus a newline.
+pub(crate) const MESSAGE_IDS: std::ops::Range<u64> = 1_000..9_000;
 
 /// The number of messages in a batch.
-pub(crate) const BATCH: u64 = NUMBERS.end - NUMBERS.start;
+pub(crate) const BATCH: u64 = MESSAGE_IDS.end - MESSAGE_IDS.start;
 
-/// The first message to every node.
+/// The `init` message sent to every node.
 pub(crate) const INIT: &str = concat!(
     r#"{"id":1,"src":"c2","dest":"n0","body":{"type":"init","node_id":"n0","node_ids":["n0"],"msg_id":1}}"#,
     "\n"
 );
 
-/// A node of one design: its name and its executable.
+/// An echo node to benchmark.
 pub(crate) struct Contender {
     pub(crate) name: &'static str,
     pub(crate) program: PathBuf,
-    /// Whether it copies its input instead of replying.
+    /// Whether the program copies its input instead of replying.
     copies: bool,
 }
 
-/// All contenders, ours first; the others are built if necessary.
+/// Returns all contenders, with ours first, building them if necessary.
 pub(crate) fn contenders() -> Vec<Contender> {
     let folder = programs::build("contenders/Cargo.toml", "contenders", "release", &["--examples"]).join("examples");
     let other = |name: &'static str| Contender { name, program: folder.join(name), copies: name == "copier" };
@@ -43,19 +43,19 @@ pub(crate) fn contenders() -> Vec<Contender> {
     vec![ours, other("copier"), other("tape"), other("threads"), other("maelstrom-node")]
 }
 
-/// Message `number` of a batch.
+/// Returns the echo request with ID `number`.
 pub(crate) fn echo(number: u64) -> String {
     let body = format!(r#""type":"echo","echo":"Please {number}","msg_id":{number}"#);
     format!(r#"{{"id":{number},"src":"c2","dest":"n0","body":{{{body}}}}}"#) + "\n"
 }
 
-/// All messages of a batch.
+/// Returns one batch of echo requests.
 pub(crate) fn batch() -> String {
-    NUMBERS.map(echo).collect()
+    MESSAGE_IDS.map(echo).collect()
 }
 
 impl Contender {
-    /// Asserts that `replies` are the replies to one batch; nodes with threads may change their order.
+    /// Asserts that `replies` contains the replies to one batch. Multithreaded nodes may reply in any order.
     pub(crate) fn check(&self, replies: &[u8]) {
         let name = self.name;
         if self.copies {
@@ -73,28 +73,28 @@ impl Contender {
         };
         let mut numbers: Vec<_> = replies.split_inclusive(|byte| *byte == b'\n').map(number).collect();
         numbers.sort_unstable();
-        assert!(numbers.iter().copied().eq(NUMBERS), "{name} replies every message once");
+        assert!(numbers.iter().copied().eq(MESSAGE_IDS), "{name} must reply to every message exactly once");
     }
 
-    /// Starts it.
+    /// Starts the node.
     pub(crate) fn start(&self) -> Running {
         Running::start(Command::new(&self.program))
     }
 
-    /// Starts it as an argument of another program, `under`.
+    /// Starts the node under the wrapper command `under`, such as valgrind.
     pub(crate) fn start_under(&self, mut under: Command) -> Running {
         under.arg(&self.program);
         Running::start(under)
     }
 }
 
-/// A node that has answered `init`.
+/// A running node that has replied to `init`.
 pub(crate) struct Running {
     process: Child,
     input: Option<ChildStdin>,
     output: BufReader<ChildStdout>,
     reply: Vec<u8>,
-    /// The time from its start to the reply to `init`.
+    /// The time from process start to the `init` reply.
     pub(crate) start: Duration,
 }
 
@@ -105,12 +105,12 @@ impl Running {
         let mut process = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            // One of them logs every message there.
+            // One contender logs every message to stderr.
             .stderr(Stdio::null())
             .spawn()
             .unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let input = process.stdin.take();
-        let output = BufReader::with_capacity(1 << 17, process.stdout.take().expect("it is piped"));
+        let output = BufReader::with_capacity(1 << 17, process.stdout.take().expect("stdout is piped"));
         let mut running = Self { process, input, output, reply: Vec::new(), start: Duration::ZERO };
         running.request(INIT.as_bytes());
         running.start = before.elapsed();
@@ -121,19 +121,19 @@ impl Running {
         self.process.id()
     }
 
-    /// Sends a message; returns its reply.
+    /// Sends a message and returns the reply.
     pub(crate) fn request(&mut self, message: &[u8]) -> &[u8] {
-        self.input.as_mut().expect("it is open").write_all(message).expect("the node reads");
+        self.input.as_mut().expect("stdin is still open").write_all(message).expect("the node reads");
         self.reply.clear();
         self.output.read_until(b'\n', &mut self.reply).expect("the node replies");
         &self.reply
     }
 
-    /// Sends this many batches at full speed; appends the replies to `replies`, and returns the time taken.
+    /// Sends `batches` batches at full speed, appends the replies to `replies`, and returns the elapsed time.
     #[expect(clippy::disallowed_methods, reason = "benches measure time")]
     pub(crate) fn exchange(&mut self, batch: &[u8], batches: u64, replies: &mut Vec<u8>) -> Duration {
         let Self { input, output, .. } = self;
-        let input = input.as_mut().expect("it is open");
+        let input = input.as_mut().expect("stdin is still open");
         let before = Instant::now();
         thread::scope(|scope| {
             scope.spawn(|| (0..batches).for_each(|_| input.write_all(batch).expect("the node reads")));
@@ -150,10 +150,10 @@ impl Running {
         before.elapsed()
     }
 
-    /// Closes its input, and waits for it to exit.
+    /// Closes the node's stdin and waits for the node to exit.
     pub(crate) fn end(mut self) {
         self.input = None;
-        self.output.read_to_end(&mut self.reply).expect("its output ends");
+        self.output.read_to_end(&mut self.reply).expect("stdout is readable");
         assert!(self.process.wait().expect("it ends").success());
     }
 }

@@ -1,5 +1,5 @@
-//! A batch of requests through a whole node, from bytes to bytes: a node of this crate against one on `serde_json`
-//! values.
+//! Benchmarks a whole node on a batch of requests, from input bytes to output bytes. The baseline is a node that uses
+//! `serde_json` values.
 //!
 //! Both receive a fresh copy of the batch each time, as if it had just been read.
 
@@ -16,7 +16,7 @@ use crate::bare_node::BareNode;
 /// The number of requests in a batch.
 const BATCH: usize = 64;
 /// The number of values that the broadcast node holds.
-const KNOWN: usize = 1000;
+const STORED_VALUES: usize = 1000;
 
 const INIT: &str =
     concat!(r#"{"src":"c0","dest":"n0","body":{"type":"init","msg_id":1,"node_id":"n0","node_ids":["n0"]}}"#, "\n");
@@ -26,7 +26,7 @@ trait Contender {
     fn replies_to(&mut self, lines: &[u8]) -> &[u8];
 }
 
-/// A node of this crate, without an event loop.
+/// A node on our runtime, driven without an event loop.
 pub(crate) struct Ours<N: Node> {
     pub(crate) node: BareNode<N>,
     replies: Vec<u8>,
@@ -39,7 +39,7 @@ impl<N: Node<Options: Default>> Ours<N> {
 }
 
 impl<N: Node> Ours<N> {
-    /// Its output after it has handled the lines.
+    /// Feeds lines to the node and returns its output.
     pub(crate) fn replies_to(&mut self, lines: &[u8]) -> &[u8] {
         self.node.feed(lines);
         self.replies.clear();
@@ -54,7 +54,7 @@ impl<N: Node> Contender for Ours<N> {
     }
 }
 
-/// A straightforward node.
+/// The baseline: a straightforward node that uses `serde_json` values.
 #[derive(Default)]
 struct Naive {
     known: BTreeSet<u64>,
@@ -107,7 +107,7 @@ fn batch(body: impl Fn(usize) -> String) -> String {
     (1..=BATCH).map(line).collect()
 }
 
-/// The replies' bodies, in order.
+/// Returns the bodies of the replies, in order.
 fn bodies(replies: &[u8]) -> Vec<Value> {
     let body = |line| serde_json::from_slice::<Value>(line).expect("a message")["body"].take();
     replies.split_inclusive(|byte| *byte == b'\n').map(body).collect()
@@ -119,7 +119,7 @@ fn compare(criterion: &mut Criterion, case: &str, batch: &str, mut ours: impl Co
     let ids = |bodies: &[Value]| bodies.iter().filter_map(|body| Some(body.get("id")?.to_string())).collect::<Vec<_>>();
     assert_eq!(ids(&our_bodies).len(), ids(&our_bodies).into_iter().collect::<BTreeSet<_>>().len(), "ids are unique");
     let naive_bodies = bodies(naive.replies_to(batch.as_bytes()));
-    // Each node generates its own ids.
+    // The two nodes generate different IDs.
     let without_ids = |bodies: Vec<Value>| {
         bodies
             .into_iter()
@@ -139,10 +139,10 @@ fn compare(criterion: &mut Criterion, case: &str, batch: &str, mut ours: impl Co
     group.finish();
 }
 
-/// A node after `init` and some broadcasts.
+/// Initializes the node and broadcasts `STORED_VALUES` values to it.
 fn filled<C: Contender>(mut contender: C) -> C {
     contender.replies_to(INIT.as_bytes());
-    for value in 0..KNOWN {
+    for value in 0..STORED_VALUES {
         let body = format!(r#"{{"type":"broadcast","message":{value},"msg_id":{value}}}"#);
         contender.replies_to(format!("{{\"src\":\"c1\",\"dest\":\"n0\",\"body\":{body}}}\n").as_bytes());
     }

@@ -1,6 +1,7 @@
-//! Gossip between whole nodes, from bytes to bytes: merging new and known operations, a hub's round, and a long read.
+//! Benchmarks gossip from input bytes to output bytes: merging new and known operations, a hub's round, and a large
+//! read.
 //!
-//! Replicas that merge restart after 10,000 values, so the times include the growth of their tables.
+//! A merging replica is replaced after 10,000 values, so the timings include growing its tables.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -17,15 +18,15 @@ use super::engine::Ours;
 use crate::bare_node::init;
 
 /// The number of values in a message.
-const CARRIED: u64 = 50;
-/// The number of messages until a replica restarts.
+const VALUES_PER_MESSAGE: u64 = 50;
+/// The number of messages that a replica merges before it is replaced.
 const MESSAGES: u64 = 200;
-/// The number of values that a replica holds by then.
-const HELD: u64 = CARRIED * MESSAGES;
-/// The size of the cluster whose hub sends a round.
+/// The number of values that a replica holds when it is replaced.
+const TOTAL_VALUES: u64 = VALUES_PER_MESSAGE * MESSAGES;
+/// The cluster size in the benchmark of the hub's round.
 const NODES: usize = 25;
 /// The number of new values in a round.
-const NEW: usize = 14;
+const VALUES_PER_ROUND: usize = 14;
 
 const READ: &str = concat!(r#"{"src":"c1","dest":"n0","body":{"type":"read","msg_id":7}}"#, "\n");
 
@@ -35,16 +36,17 @@ fn replica(me: usize, count: usize) -> Ours<Broadcast> {
     replica
 }
 
-/// The messages in which `n1` sends all of its values.
+/// Returns the gossip messages in which `n1` sends all of its values.
 fn messages() -> Vec<String> {
     let message = |number: u64| {
         let age = 1_000_000 + number * 1000;
-        let values: Vec<_> = (number * CARRIED..(number + 1) * CARRIED).map(|value| value.to_string()).collect();
+        let values: Vec<_> =
+            (number * VALUES_PER_MESSAGE..(number + 1) * VALUES_PER_MESSAGE).map(|value| value.to_string()).collect();
         let body = format!(
             r#"{{"type":"gossip","at":{},"age":{age},"log":{:?},"follows":0,"ops":[[1,0,{},{}]]}}"#,
             1_763_838_000_000_500 + age,
-            [number * CARRIED, (number + 1) * CARRIED],
-            number * CARRIED + 1,
+            [number * VALUES_PER_MESSAGE, (number + 1) * VALUES_PER_MESSAGE],
+            number * VALUES_PER_MESSAGE + 1,
             values.join(",")
         );
         format!("{{\"src\":\"n1\",\"dest\":\"n0\",\"body\":{body}}}\n")
@@ -52,11 +54,11 @@ fn messages() -> Vec<String> {
     (0..MESSAGES).map(message).collect()
 }
 
-/// A replica that merges messages of other nodes.
+/// A replica that merges gossip from other nodes.
 trait Merge {
     fn fresh() -> Self;
     fn merge(&mut self, message: &str);
-    fn held(&self) -> usize;
+    fn value_count(&self) -> usize;
 }
 
 impl Merge for Ours<Broadcast> {
@@ -68,7 +70,7 @@ impl Merge for Ours<Broadcast> {
         self.replies_to(message.as_bytes());
     }
 
-    fn held(&self) -> usize {
+    fn value_count(&self) -> usize {
         self.node.node().len()
     }
 }
@@ -85,7 +87,7 @@ impl Merge for HashSet<u64> {
         }
     }
 
-    fn held(&self) -> usize {
+    fn value_count(&self) -> usize {
         self.len()
     }
 }
@@ -100,7 +102,7 @@ fn filled<M: Merge>(messages: &[String]) -> M {
 
 fn merge_new<M: Merge>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str, messages: &[String]) {
     let mut replica = filled::<M>(messages);
-    assert_eq!(replica.held() as u64, HELD);
+    assert_eq!(replica.value_count() as u64, TOTAL_VALUES);
     let mut next_messages = messages.iter();
     group.bench_function(contender, |bencher| {
         bencher.iter(|| {
@@ -117,10 +119,10 @@ fn merge_new<M: Merge>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str
 fn merge_known<M: Merge>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str, messages: &[String]) {
     let mut replica = filled::<M>(messages);
     group.bench_function(contender, |bencher| bencher.iter(|| replica.merge(black_box(&messages[7]))));
-    assert_eq!(replica.held() as u64, HELD);
+    assert_eq!(replica.value_count() as u64, TOTAL_VALUES);
 }
 
-/// A cluster without latency.
+/// A cluster whose messages are delivered instantly.
 struct Cluster {
     nodes: Vec<Ours<Broadcast>>,
     now: Time,
@@ -131,12 +133,12 @@ impl Cluster {
     fn new() -> Self {
         let nodes = (0..NODES).map(|me| replica(me, NODES)).collect();
         let mut cluster = Self { nodes, now: Time::ZERO, broadcasts: 0 };
-        cluster.pass(SETTLE * 10);
+        cluster.advance(SETTLE * 10);
         cluster
     }
 
-    /// Advances the time in steps of a millisecond.
-    fn pass(&mut self, duration: Duration) {
+    /// Advances time in 1 ms steps.
+    fn advance(&mut self, duration: Duration) {
         let end = self.now + duration;
         while self.now < end {
             self.now = self.now + Duration::from_millis(1);
@@ -159,17 +161,17 @@ impl Cluster {
         }
     }
 
-    /// Broadcasts new values at the hub, once its next round is due.
+    /// Waits until the hub's next round is due, then broadcasts new values to the hub.
     fn prepare(&mut self) {
-        self.pass(Duration::from_millis(200));
-        for _ in 0..NEW {
+        self.advance(Duration::from_millis(200));
+        for _ in 0..VALUES_PER_ROUND {
             self.broadcasts += 1;
             let body = format!(r#"{{"type":"broadcast","message":{},"msg_id":1}}"#, self.broadcasts);
             self.nodes[0].replies_to(format!("{{\"src\":\"c1\",\"dest\":\"n0\",\"body\":{body}}}\n").as_bytes());
         }
     }
 
-    /// The messages of the hub's round.
+    /// Runs the hub's round and returns the messages that it sends.
     fn round(&mut self) -> &[u8] {
         let hub = &mut self.nodes[0].node.engine;
         hub.on_deadline(self.now);
@@ -177,10 +179,10 @@ impl Cluster {
     }
 }
 
-/// The same round by `serde_json`.
+/// Writes an equivalent round with `serde_json`.
 fn naive_round(first: usize, out: &mut Vec<u8>) {
     for node in 1..NODES {
-        let values: Vec<_> = (first..first + NEW).collect();
+        let values: Vec<_> = (first..first + VALUES_PER_ROUND).collect();
         let body = json!({"type": "gossip", "first": first, "ops": values});
         let message = json!({"src": "n0", "dest": format!("n{node}"), "body": body});
         serde_json::to_writer(&mut *out, &message).expect("writing to a Vec cannot fail");
@@ -195,7 +197,7 @@ fn values_in(round: &[u8], values: impl Fn(&Value) -> usize) -> usize {
 
 fn round(criterion: &mut Criterion) {
     let cluster = RefCell::new(Cluster::new());
-    let carried = (NODES - 1) * NEW;
+    let carried = (NODES - 1) * VALUES_PER_ROUND;
     for _ in 0..5 {
         cluster.borrow_mut().prepare();
         let runs = |ops: &Value| ops.as_array().map_or(0, Vec::len);
@@ -224,7 +226,7 @@ fn round(criterion: &mut Criterion) {
 fn read(criterion: &mut Criterion, messages: &[String]) {
     let mut ours = filled::<Ours<Broadcast>>(messages);
     let reply = ours.replies_to(READ.as_bytes()).to_vec();
-    let values: Vec<_> = (0..HELD).collect();
+    let values: Vec<_> = (0..TOTAL_VALUES).collect();
     let encode = |out: &mut Vec<u8>| {
         out.clear();
         let body = json!({"type": "read_ok", "in_reply_to": 7, "messages": values});
@@ -235,7 +237,7 @@ fn read(criterion: &mut Criterion, messages: &[String]) {
     encode(&mut copy);
     let parsed = |text: &[u8]| serde_json::from_slice::<Value>(text).expect("a message");
     assert_eq!(parsed(&copy), parsed(&reply));
-    let mut group = criterion.benchmark_group(format!("engine/read_{HELD}"));
+    let mut group = criterion.benchmark_group(format!("engine/read_{TOTAL_VALUES}"));
     group.throughput(Throughput::Bytes(reply.len() as u64));
     group.bench_function("ours", |bencher| bencher.iter(|| ours.replies_to(black_box(READ.as_bytes())).len()));
     group.bench_function("memcpy", |bencher| {
@@ -256,13 +258,13 @@ fn read(criterion: &mut Criterion, messages: &[String]) {
 
 pub(crate) fn bench(criterion: &mut Criterion) {
     let messages = messages();
-    let mut group = criterion.benchmark_group(format!("gossip/merge/new_{CARRIED}"));
-    group.throughput(Throughput::Elements(CARRIED));
+    let mut group = criterion.benchmark_group(format!("gossip/merge/new_{VALUES_PER_MESSAGE}"));
+    group.throughput(Throughput::Elements(VALUES_PER_MESSAGE));
     merge_new::<Ours<Broadcast>>(&mut group, "ours", &messages);
     merge_new::<HashSet<u64>>(&mut group, "serde_json_hash_set", &messages);
     group.finish();
-    let mut group = criterion.benchmark_group(format!("gossip/merge/known_{CARRIED}"));
-    group.throughput(Throughput::Elements(CARRIED));
+    let mut group = criterion.benchmark_group(format!("gossip/merge/known_{VALUES_PER_MESSAGE}"));
+    group.throughput(Throughput::Elements(VALUES_PER_MESSAGE));
     merge_known::<Ours<Broadcast>>(&mut group, "ours", &messages);
     merge_known::<HashSet<u64>>(&mut group, "serde_json_hash_set", &messages);
     group.finish();

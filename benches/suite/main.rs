@@ -1,7 +1,7 @@
-//! Every benchmark, in one binary: `cargo bench --bench suite -- codec` runs one subject.
+//! All criterion benchmarks in one binary. For example, `cargo bench --bench suite -- codec` runs one subject.
 //!
-//! Ids are `subject/case/contender`. Ours is compared with a naive contender; both do the whole job, and their results
-//! are compared before they are timed.
+//! Benchmark IDs have the form `subject/case/contender`. Each case compares our code with a naive baseline. Both do the
+//! complete job, and their results are checked against each other before they are timed.
 
 #[path = "../../tests/bare_node.rs"]
 mod bare_node;

@@ -1,11 +1,11 @@
-//! Child processes behind pipes: throughput, and the time of a round trip. `cargo bench --bench race` measures the same
-//! in turns and prints one table.
+//! Benchmarks the throughput and round-trip time of nodes that run as child processes. `cargo bench --bench race` takes
+//! the same measurements in interleaved rounds and prints one table.
 
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput};
 
-use crate::contender::{BATCH, NUMBERS, batch, check_one, contenders, echo};
+use crate::contender::{BATCH, MESSAGE_IDS, batch, check_one, contenders, echo};
 
 pub(crate) fn bench(criterion: &mut Criterion) {
     let contenders = contenders();
@@ -29,12 +29,12 @@ pub(crate) fn bench(criterion: &mut Criterion) {
     }
     group.finish();
 
-    let message = echo(NUMBERS.start);
+    let message = echo(MESSAGE_IDS.start);
     let mut group = criterion.benchmark_group("pipe/pingpong");
     for contender in &contenders {
         let mut node = contender.start();
         group.bench_function(contender.name, |bencher| {
-            bencher.iter(|| check_one(node.request(message.as_bytes()), NUMBERS.start));
+            bencher.iter(|| check_one(node.request(message.as_bytes()), MESSAGE_IDS.start));
         });
     }
     group.finish();

@@ -1,4 +1,5 @@
-//! The timer wheel against a binary heap: arming, expiring, and both while many other timers wait.
+//! Compares the timer wheel with a binary heap: arming timers, expiring them, and doing both while many others are
+//! pending.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -8,10 +9,10 @@ use criterion::{BatchSize, BenchmarkGroup, Criterion, Throughput};
 use gossip_gloomers::time::Time;
 use gossip_gloomers::wheel::Wheel;
 
-/// Timers that fire in one iteration.
-const FIRED: u32 = 1024;
+/// The number of timers that fire in one iteration.
+const TIMERS_PER_ITERATION: u32 = 1024;
 
-/// A queue of timers; those with equal deadlines must leave in the order of arming.
+/// A timer queue. Timers with equal deadlines must fire in the order in which they were armed.
 trait Timers: Default {
     fn arm(&mut self, at: u64, timer: u32);
     fn next(&self) -> Option<u64>;
@@ -54,7 +55,7 @@ impl Timers for Heap {
     }
 }
 
-/// Timers that are armed again as soon as they fire.
+/// A workload in which each timer is rearmed as soon as it fires.
 #[derive(Default)]
 struct Load<T> {
     timers: T,
@@ -71,16 +72,16 @@ impl<T: Timers> Load<T> {
         load
     }
 
-    /// Arms a timer 1 to 1,049 ms from now, in whole microseconds, like those of nodes.
+    /// Arms a timer for 1 to 1,049 ms from now. The delay is in whole microseconds, like the timers of real nodes.
     fn arm(&mut self, timer: u32) {
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         self.timers.arm(self.now + 1_000_000 + (self.random >> 44) * 1000, timer);
     }
 
-    /// Fires timers in order; returns a hash of the order.
+    /// Fires timers in deadline order, and returns a hash of that order.
     fn run(&mut self) -> u64 {
         let (mut fired, mut hash) = (0, 0_u64);
-        while fired < FIRED {
+        while fired < TIMERS_PER_ITERATION {
             self.now = self.timers.next().expect("every timer is armed again");
             while let Some(timer) = self.timers.pop(self.now) {
                 hash = hash.wrapping_mul(31).wrapping_add(timer.into());
@@ -93,7 +94,7 @@ impl<T: Timers> Load<T> {
 }
 
 impl<T: Timers> Load<T> {
-    /// Fires all timers; returns a hash of the order.
+    /// Fires all timers, and returns a hash of the order in which they fired.
     fn drain(&mut self) -> u64 {
         let mut hash = 0_u64;
         while let Some(at) = self.timers.next() {
@@ -106,24 +107,24 @@ impl<T: Timers> Load<T> {
 }
 
 fn arm<T: Timers>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str) {
-    group.bench_function(contender, |bencher| bencher.iter(|| Load::<T>::new(FIRED)));
+    group.bench_function(contender, |bencher| bencher.iter(|| Load::<T>::new(TIMERS_PER_ITERATION)));
 }
 
 fn expire<T: Timers>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str) {
     group.bench_function(contender, |bencher| {
-        bencher.iter_batched_ref(|| Load::<T>::new(FIRED), Load::drain, BatchSize::SmallInput);
+        bencher.iter_batched_ref(|| Load::<T>::new(TIMERS_PER_ITERATION), Load::drain, BatchSize::SmallInput);
     });
 }
 
 pub(crate) fn bench(criterion: &mut Criterion) {
-    assert_eq!(Load::<Wheel<u32>>::new(FIRED).drain(), Load::<Heap>::new(FIRED).drain());
-    let mut group = criterion.benchmark_group(format!("wheel/arm/{FIRED}"));
-    group.throughput(Throughput::Elements(FIRED.into()));
+    assert_eq!(Load::<Wheel<u32>>::new(TIMERS_PER_ITERATION).drain(), Load::<Heap>::new(TIMERS_PER_ITERATION).drain());
+    let mut group = criterion.benchmark_group(format!("wheel/arm/{TIMERS_PER_ITERATION}"));
+    group.throughput(Throughput::Elements(TIMERS_PER_ITERATION.into()));
     arm::<Wheel<u32>>(&mut group, "ours");
     arm::<Heap>(&mut group, "binary_heap");
     group.finish();
-    let mut group = criterion.benchmark_group(format!("wheel/expire/{FIRED}"));
-    group.throughput(Throughput::Elements(FIRED.into()));
+    let mut group = criterion.benchmark_group(format!("wheel/expire/{TIMERS_PER_ITERATION}"));
+    group.throughput(Throughput::Elements(TIMERS_PER_ITERATION.into()));
     expire::<Wheel<u32>>(&mut group, "ours");
     expire::<Heap>(&mut group, "binary_heap");
     group.finish();
@@ -133,7 +134,7 @@ pub(crate) fn bench(criterion: &mut Criterion) {
             assert_eq!(wheel.run(), heap.run());
         }
         let mut group = criterion.benchmark_group(format!("wheel/churn/{waiting}"));
-        group.throughput(Throughput::Elements(FIRED.into()));
+        group.throughput(Throughput::Elements(TIMERS_PER_ITERATION.into()));
         group.bench_function("ours", |bencher| bencher.iter(|| wheel.run()));
         group.bench_function("binary_heap", |bencher| bencher.iter(|| heap.run()));
         group.finish();

@@ -1,4 +1,4 @@
-//! The cost of the pipes alone: copies every byte.
+//! Copies stdin to stdout, which measures the cost of the pipes alone.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! A node on the crate `maelstrom-node`, which is based on tokio.
+//! An echo node built on the tokio-based `maelstrom-node` crate.
 
 use std::sync::Arc;
 

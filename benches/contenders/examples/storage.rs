@@ -1,10 +1,11 @@
-//! The write-ahead log beside embedded stores: commits of one record, commits of a hundred, and recovery of a million.
+//! Compares our write-ahead log with embedded stores on three tasks: committing one record, committing a hundred
+//! records, and recovering a million records.
 //!
 //! ```console
 //! $ cargo run --release --manifest-path benches/contenders/Cargo.toml --target-dir target/contenders --example storage
 //! ```
 //!
-//! Each commit is on the disk when it returns. The folder is `TMPDIR`, which should be on a disk.
+//! Every commit is durable when it returns. The stores are created in `TMPDIR`, which should be on a real disk.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use fjall::{KeyspaceCreateOptions, PersistMode};
 use gossip_gloomers::storage::{Batch, Storage};
 use redb::{ReadableDatabase as _, ReadableTable as _, TableDefinition};
 
-/// As long as an operation of a log.
+/// A record about the size of one logged operation.
 const RECORD: [u8; 100] = [b'x'; 100];
 const SMALL_COMMITS: u64 = 2_000;
 const LARGE_COMMITS: u64 = 10_000;
@@ -21,13 +22,13 @@ const PER_COMMIT: u64 = 100;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
-/// A store of numbered records.
+/// A store of records with consecutive indices.
 trait Store: Sized {
     const NAME: &'static str;
     fn open(folder: &Path) -> Outcome<Self>;
-    /// Stores as many more records, the first with this number.
+    /// Durably appends `count` records, starting at index `first`.
     fn commit(&mut self, first: u64, count: u64) -> Outcome<()>;
-    /// Reads all records of a folder; returns their number and total length.
+    /// Reads all records in `folder`, and returns their count and total length.
     fn recover(folder: &Path) -> Outcome<(u64, usize)>;
 }
 

@@ -1,6 +1,7 @@
-//! A minimal node on the same libraries: mio and simd-json's tape, without a runtime.
+//! A minimal echo node that uses the same libraries as ours (mio and simd-json's tape) but no runtime.
 //!
-//! It trusts its input: one batch fits the buffer, replies fit the pipe, and every message is an `init` or an `echo`.
+//! It assumes that a batch fits in the buffer, that the replies fit in the pipe, and that every message is an `init` or
+//! an `echo`.
 
 use std::io::{self, Write as _};
 use std::mem;
@@ -15,7 +16,7 @@ use simd_json::{Buffers, INPUT_PADDING, Node, StaticNode, Tape};
 
 const BUFFER: usize = 256 << 10;
 
-/// The parts of a reply.
+/// The request fields needed to write a reply.
 #[derive(Default)]
 struct Request<'a> {
     src: &'a str,

@@ -1,5 +1,5 @@
-//! The best-known design of a node in Rust: a thread reads lines and parses them with serde, a channel passes them to
-//! the main thread, which writes each reply to stdout at once.
+//! The best-known design for a node in Rust. One thread reads lines, parses them with serde and sends them over a
+//! channel to the main thread, which writes each reply to stdout immediately.
 
 use std::io::{self, BufRead as _, Write as _};
 use std::sync::mpsc;
@@ -31,7 +31,7 @@ enum Payload {
     EchoOk { echo: String },
 }
 
-/// The reply to a message.
+/// Returns the reply to `message`, if it needs one.
 fn reply_to(message: Message, number: usize) -> Option<Message> {
     let payload = match message.body.payload {
         Payload::Init { .. } => Payload::InitOk,
