@@ -1,5 +1,5 @@
 name: Test a Maelstrom node
-description: Tests a node in any language as Maelstrom does, in virtual time, and says why it failed
+description: Runs Maelstrom-style tests on a node in any language, in virtual time, and explains failures
 author: gossip-gloomers
 branding:
   icon: radio
@@ -7,30 +7,30 @@ branding:
 
 inputs:
   bin:
-    description: The node's executable, or the folder of the programs for `challenges`
+    description: The node's executable or, for `challenges`, the folder that contains the programs
     required: true
   tests:
     description: >-
-      One test a line: a workload and options of `gloomers test`, or with seeds of `gloomers swarm`, such as `broadcast --node-count 5 --rate 10`, or
-      `challenges`
+      One test per line. Each line is either `challenges` or a workload followed by options, such as
+      `broadcast --node-count 5 --rate 10`. The options go to `gloomers test`, or to `gloomers swarm` if `seeds` is set
     required: true
   arguments:
-    description: Arguments for the node, on one or more lines, quoted as in a shell; nothing is expanded
+    description: Arguments for the node, on one or more lines. Shell quoting applies, but nothing is expanded
     default: ""
   seeds:
-    description: If not 0, this many seeds of `gloomers swarm` for each line instead of one test
+    description: Number of seeds that `gloomers swarm` runs for each line; 0 runs a single test instead
     default: "0"
   shard:
-    description: The part of the seeds that this job runs, such as 3/16; or merge, to summarize the reports of all parts
+    description: This job's share of the seeds, such as 3/16, or `merge` to combine the reports of all shards
     default: 1/1
   real-time:
-    description: Run in real time, as a node needs that uses sockets
+    description: Run in real time, which nodes that use sockets require
     default: "false"
   version:
-    description: The release of gloomers, such as v0.1.0; by default that of the action, which is built if it was not released
+    description: The gloomers release, such as v0.1.0. Defaults to the action's version, built from source if unreleased
     default: ""
   artifact:
-    description: The name of the artifact with reports, histories and logs; none if empty
+    description: Name of the artifact that contains reports, histories and logs. Leave empty to skip the upload
     default: gloomers
 
 runs:
@@ -53,7 +53,7 @@ runs:
         GLOOMERS_SHARD: ${{ inputs.shard }}
         GLOOMERS_REAL_TIME: ${{ inputs.real-time }}
       run: PATH=$HOME/.local/bin:$PATH bash "$ACTION/packaging/action.sh"
-    - name: Keep the reports
+    - name: Upload the reports
       if: always() && inputs.artifact != ''
       uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
       with:

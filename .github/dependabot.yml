@@ -1,4 +1,4 @@
-# Keeps the actions that workflows use current: they are pinned by commit.
+# The workflows pin actions by commit. Dependabot keeps those pins up to date.
 version: 2
 updates:
   - package-ecosystem: github-actions

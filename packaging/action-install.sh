@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs gloomers below ~/.local for the GitHub action: the release $VERSION, or that of this source, which is built if
-# it was not released.
+# Installs gloomers under ~/.local for the GitHub action. Downloads release $VERSION if that is set. Otherwise downloads
+# the version of this checkout, or builds it from source if it has not been released.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 version=${VERSION:-v$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)}
@@ -8,5 +8,5 @@ if repository=$(packaging/repository) && GLOOMERS_RELEASE=$repository/releases/d
     exit
 fi
 [[ -z ${VERSION:-} ]] || exit 1
-echo "There is no release $version: building it"
+echo "Release $version is not available; building it from source"
 cargo install --locked --path . --bin gloomers --root ~/.local

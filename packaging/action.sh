@@ -1,45 +1,46 @@
 #!/usr/bin/env bash
-# What the GitHub action runs: each line of $GLOOMERS_TESTS, with a summary of all and JUnit files beside the reports.
+# The entry point of the GitHub action. Runs each line of $GLOOMERS_TESTS, and writes one summary for all lines and
+# JUnit files next to the reports.
 #
-# Works elsewhere too, with gloomers on the search path; action.yml describes the variables.
+# Also works outside GitHub if gloomers is on PATH. action.yml describes the variables.
 set -uo pipefail
 
-# Prints a workflow command, whose text must stay on one line.
-tell() {
+# Prints a workflow command, escaping its text so that it stays on one line.
+workflow_command() {
     local text=${2//%/%25}
     text=${text//$'\r'/%0D}
     printf '::%s::%s\n' "$1" "${text//$'\n'/%0A}"
 }
 
-# Splits a text into the array `words` as a shell does, with quotes, backslashes and comments, but expands nothing.
-# Sets `continued` if the text ends with a line continuation. Ends the action if a quote is not closed.
+# Splits text into the array `words`. Handles quotes, backslashes and comments like a shell, but expands nothing. Sets
+# `continued` if the text ends with a line continuation. Exits if a quote is not closed.
 split() {
-    local rest=${1//$'\r'/} word='' in_word='' quote='' letter
+    local rest=${1//$'\r'/} word='' in_word='' quote='' char
     words=() continued=''
     while [[ -n $rest ]]; do
-        letter=${rest:0:1}
+        char=${rest:0:1}
         rest=${rest:1}
-        if [[ $letter == "$quote" ]]; then
+        if [[ $char == "$quote" ]]; then
             quote=
-        elif [[ $letter == \\ && -n $rest && (-z $quote || ($quote == \" && $rest == [\"\\\$\`$'\n']*)) ]]; then
+        elif [[ $char == \\ && -n $rest && (-z $quote || ($quote == \" && $rest == [\"\\\$\`$'\n']*)) ]]; then
             [[ $rest == $'\n'* ]] || word+=${rest:0:1} in_word=yes
             [[ $rest != $'\n' ]] || continued=yes
             rest=${rest:1}
         elif [[ -n $quote ]]; then
-            word+=$letter
-        elif [[ $letter == [\"\'] ]]; then
-            quote=$letter in_word=yes
-        elif [[ $letter == [[:space:]] ]]; then
+            word+=$char
+        elif [[ $char == [\"\'] ]]; then
+            quote=$char in_word=yes
+        elif [[ $char == [[:space:]] ]]; then
             [[ -z $in_word ]] || words+=("$word")
             word='' in_word=''
-        elif [[ $letter == \# && -z $in_word ]]; then
+        elif [[ $char == \# && -z $in_word ]]; then
             if [[ $rest == *$'\n'* ]]; then rest=${rest#*$'\n'}; else rest=; fi
         else
-            word+=$letter in_word=yes
+            word+=$char in_word=yes
         fi
     done
     if [[ -n $quote ]]; then
-        tell error "a quote ($quote) is not closed: ${1%$'\n'}"
+        workflow_command error "unclosed quote ($quote) in: ${1%$'\n'}"
         exit 254
     fi
     [[ -z $in_word ]] || words+=("$word")
@@ -51,10 +52,10 @@ common_arguments=(${words[@]+"${words[@]}"})
 seeds=${GLOOMERS_SEEDS:-0}
 shard=${GLOOMERS_SHARD:-1/1}
 clock=(--virtual-time)
-# Programs run in virtual time on Linux only.
+# Only Linux supports virtual time for external programs.
 [[ ${GLOOMERS_REAL_TIME:-false} == false && $(uname -s) == Linux ]] || clock=()
 if [[ $seeds != 0 && ${#clock[@]} -eq 0 ]]; then
-    echo "::error::seeds need virtual time: Linux, and a node without sockets"
+    echo "::error::seeds requires virtual time: use a Linux runner and leave real-time off"
     exit 254
 fi
 
@@ -71,18 +72,18 @@ while IFS= read -r line; do
     done
     [[ ${#words[@]} -gt 0 ]] || continue
     number=$((number + 1))
-    # The words after `--` go to the node, before those that all tests share.
+    # Words after `--` are arguments for the node. They precede the arguments that all tests share.
     arguments=(${common_arguments[@]+"${common_arguments[@]}"})
-    for ((place = 1; place < ${#words[@]}; place++)); do
-        [[ ${words[place]} == -- ]] || continue
-        arguments=("${words[@]:place+1}" ${arguments[@]+"${arguments[@]}"})
-        words=("${words[@]:0:place}")
+    for ((index = 1; index < ${#words[@]}; index++)); do
+        [[ ${words[index]} == -- ]] || continue
+        arguments=("${words[@]:index+1}" ${arguments[@]+"${arguments[@]}"})
+        words=("${words[@]:0:index}")
     done
     if [[ $shard == merge ]]; then
-        # Each shard has left a report for this line, unless the line runs the challenges.
+        # Each shard wrote a report for this line, unless the line runs the challenges.
         [[ ${words[0]} != challenges ]] || continue
         if ! compgen -G "gloomers-$number-*.json" >/dev/null; then
-            tell error "no shard has left a report (gloomers-$number-*.json) to merge: $line"
+            workflow_command error "found no shard reports (gloomers-$number-*.json) to merge for: $line"
             [[ $status -ne 0 ]] || status=254
             continue
         fi
@@ -101,41 +102,42 @@ while IFS= read -r line; do
             --markdown "$summary" --junit "gloomers-$number.xml" --quiet)
     fi
     if [[ ${#arguments[@]} -gt 0 && ${words[0]} == challenges ]]; then
-        echo "::warning::challenges give programs no arguments: write a script that does"
+        echo "::warning::challenges does not pass arguments to programs; use a wrapper script instead"
     elif [[ ${#arguments[@]} -gt 0 ]]; then
         command+=(-- "${arguments[@]}")
     fi
 
-    tell group "${command[*]}"
+    workflow_command group "${command[*]}"
     "${command[@]}" </dev/null | tee "$printed"
-    ended=$?
-    # The options of the first test that failed.
+    exit_code=$?
+    # The options that reproduce the first failed test.
     failure=
     if [[ ${words[0]} == challenges ]]; then
         cat "$printed" >>"$summary"
-        # The second cell is code, in which bars are escaped.
+        # The options are in the table's second cell, formatted as code with `|` escaped.
         # shellcheck disable=SC2016 # the backticks are Markdown
         failure=$(awk -F' [|] ' '$3 == "invalid" && $2 ~ /^`/ { print $2; exit }' "$printed" |
             sed -E 's/^`+ ?//; s/ ?`+$//; s/\\[|]/|/g')
     elif [[ $seeds != 0 && $shard != merge ]]; then
         failure=$(awk 'sub(/^    gloomers test /, "") { found = $0 } /^$/ && found { exit } END { print found }' "$printed")
     fi
-    if [[ $ended -eq 1 && -n $failure ]]; then
-        # Neither the table nor a swarm says why, so the first failure is repeated, that of a swarm as small as it became.
+    if [[ $exit_code -eq 1 && -n $failure ]]; then
+        # Neither the challenges table nor a swarm explains a failure, so replay the first one to get an explanation.
+        # For a swarm, this replays the shrunk test.
         bash -c "gloomers test --quiet --markdown $(printf %q "$summary") $failure"
     fi
     echo "::endgroup::"
-    if [[ $ended -ne 0 ]]; then
-        tell error "gloomers ended with status $ended: $line"
-        [[ $status -ne 0 ]] || status=$ended
+    if [[ $exit_code -ne 0 ]]; then
+        workflow_command error "gloomers exited with status $exit_code: $line"
+        [[ $status -ne 0 ]] || status=$exit_code
     fi
 done <<<"${GLOOMERS_TESTS:-}"
 
 if [[ $number -eq 0 ]]; then
-    echo "::error::there is no test: GLOOMERS_TESTS is empty"
+    echo "::error::no tests to run: GLOOMERS_TESTS is empty"
     status=254
 elif [[ $shard == merge && $merged -eq 0 && $status -eq 0 ]]; then
-    echo "::error::there is no report to merge: challenges leave none"
+    echo "::error::no reports to merge: challenges does not write any"
     status=254
 fi
 exit "$status"

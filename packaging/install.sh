@@ -1,7 +1,8 @@
 #!/bin/sh
-# Installs the newest release of gloomers for Linux and macOS, below $GLOOMERS_PREFIX or ~/.local.
+# Installs the latest gloomers release on Linux or macOS, under $GLOOMERS_PREFIX or ~/.local.
 #
-# GLOOMERS_RELEASE is the address of another release's files. The copy in a release knows its repository.
+# To install another release, set GLOOMERS_RELEASE to the URL of its files. packaging/release fills in `repository` in
+# the published copy of this script.
 set -eu
 
 repository=
@@ -17,27 +18,27 @@ fail() {
     exit 1
 }
 
-[ -n "${GLOOMERS_RELEASE:-$repository}" ] || fail "set GLOOMERS_RELEASE to the address of a release's files"
+[ -n "${GLOOMERS_RELEASE:-$repository}" ] || fail "set GLOOMERS_RELEASE to the URL of a release's files"
 case $(uname -m) in
-x86_64 | amd64) processor=x86_64 ;;
-aarch64 | arm64) processor=aarch64 ;;
-*) fail "there is no package for the processor $(uname -m); with Rust, run: cargo install gossip-gloomers --bin gloomers" ;;
+x86_64 | amd64) arch=x86_64 ;;
+aarch64 | arm64) arch=aarch64 ;;
+*) fail "there is no package for the $(uname -m) architecture; with Rust, run: cargo install gossip-gloomers --bin gloomers" ;;
 esac
 case $(uname -s) in
 Linux)
-    # glibc's ldd names it; that of musl does not.
+    # musl's ldd mentions musl in its version output.
     if ldd --version 2>&1 | grep -qi musl; then system=unknown-linux-musl; else system=unknown-linux-gnu; fi
     ;;
 Darwin) system=apple-darwin ;;
 *) fail "there is no package for $(uname -s); with Rust, run: cargo install gossip-gloomers --bin gloomers" ;;
 esac
-name=gloomers-$processor-$system
+name=gloomers-$arch-$system
 
 command -v curl >/dev/null || fail "this script needs curl"
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
 for file in "$name.tar.gz" "$name.tar.gz.sha256"; do
-    curl -sSfL -o "$folder/$file" "$release/$file" || fail "$release/$file cannot be downloaded"
+    curl -sSfL -o "$folder/$file" "$release/$file" || fail "cannot download $release/$file"
 done
 cd "$folder"
 if command -v sha256sum >/dev/null; then
@@ -47,12 +48,12 @@ else
 fi
 tar -xzf "$name.tar.gz"
 mkdir -p "$prefix/bin" "$prefix/share"
-# An installed program that is running is replaced, not overwritten.
-cp "$name/bin/gloomers" "$prefix/bin/gloomers.$$" || fail "$prefix/bin cannot be written; set GLOOMERS_PREFIX"
+# Copy and then rename, so that a running gloomers binary is not overwritten in place.
+cp "$name/bin/gloomers" "$prefix/bin/gloomers.$$" || fail "cannot write to $prefix/bin; set GLOOMERS_PREFIX"
 mv "$prefix/bin/gloomers.$$" "$prefix/bin/gloomers"
 cp -R "$name/share/." "$prefix/share/"
 echo "installed $("$prefix/bin/gloomers" --version) in $prefix/bin"
 case :$PATH: in
 *:"$prefix/bin":*) ;;
-*) echo "Add it to the search path: export PATH=\"$prefix/bin:\$PATH\"" ;;
+*) echo "Add it to your PATH: export PATH=\"$prefix/bin:\$PATH\"" ;;
 esac

@@ -1,4 +1,4 @@
-# What must hold before a merge: .ci/run.
+# Checks that must pass before a merge. Most of them are in .ci/run.
 name: CI
 on:
   push:
@@ -29,7 +29,7 @@ jobs:
       - run: cargo test --locked
         env:
           TESTS_REQUIRE: chromium built-examples
-  # What docs/containers.md has, on the processor that most Macs have.
+  # Tests the setup in docs/containers.md on ARM, the architecture of most Macs.
   arm:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
@@ -46,7 +46,7 @@ jobs:
           cd target/container
           docker run --rm --security-opt seccomp=unconfined --volume "$PWD:/work" gloomers \
             test -w broadcast --bin ./node --virtual-time --check-determinism --time-limit 5
-  # What needs a second toolchain, or a tool that takes longer to build than to run.
+  # The next two jobs are not in .ci/run: one needs a second toolchain, and the other a tool that is slow to build.
   oldest-rust:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

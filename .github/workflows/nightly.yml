@@ -1,4 +1,4 @@
-# What takes too long for each change: .ci/thorough.
+# Checks that are too slow to run on every change: .ci/thorough and .ci/arm.
 name: Nightly
 on:
   schedule:
@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          fetch-depth: 0 # the last release is compared
+          fetch-depth: 0 # .ci/semver needs the commit of the last release
       - run: .ci/thorough
   emulated-arm:
     runs-on: ubuntu-24.04

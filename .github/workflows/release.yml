@@ -1,4 +1,5 @@
-# A tag v1.2.3 builds the packages of every platform and publishes them: GitHub, crates.io, PyPI, npm.
+# Pushing a tag such as v1.2.3 builds the packages for every platform and publishes them to GitHub, crates.io, PyPI and
+# npm. See .github/RELEASING.md.
 name: Release
 on:
   push:
@@ -28,7 +29,7 @@ jobs:
         run: |
           rustup target add "$TARGET"
           python3 -m venv "$RUNNER_TEMP/venv"
-          # zig links against the oldest C library that the wheel promises.
+          # zig links against the oldest libc version that the wheel claims to support.
           "$RUNNER_TEMP/venv/bin/pip" install 'maturin[zig]>=1.9,<2'
           export PATH="$RUNNER_TEMP/venv/bin:$PATH"
           case $TARGET in
@@ -36,7 +37,7 @@ jobs:
           *-musl) MATURIN_ARGUMENTS='--zig --compatibility musllinux_1_2' packaging/build "$TARGET" ;;
           *) packaging/build "$TARGET" ;;
           esac
-      - name: Try
+      - name: Test the packages
         env:
           TARGET: ${{ matrix.target }}
         run: |
@@ -66,7 +67,7 @@ jobs:
         with:
           path: packages
           merge-multiple: true
-      - name: Sort
+      - name: Prepare the release files
         env:
           TAG: ${{ github.ref_name }}
         run: |
@@ -84,7 +85,7 @@ jobs:
       - name: npm
         run: | # zizmor: ignore[adhoc-packages] npm 11 is the first with trusted publishing
           npm install --global npm@11
-          # The packages of the platforms first: the one that people install depends on them.
+          # Publish the platform packages first, because the main package depends on them.
           for package in ./packages/gloomers-*-*.tgz ./packages/gloomers-[0-9]*.tgz; do
             npm publish --access public "$package"
           done

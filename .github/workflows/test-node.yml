@@ -1,4 +1,4 @@
-# A workflow for other repositories: tests the node that they build, and runs seeds of a swarm on several machines.
+# A reusable workflow that builds and tests a node in another repository. It can shard a swarm across several machines.
 #
 #   jobs:
 #     node:
@@ -24,19 +24,19 @@ on:
         type: string
         required: true
       tests:
-        description: One test a line, as in the action
+        description: One test per line, in the same format as the action's `tests` input
         type: string
         required: true
       seeds:
-        description: How many seeds of a swarm to run of each line; 0 for one test
+        description: Number of swarm seeds to run for each line; 0 runs a single test instead
         type: number
         default: 0
       shards:
-        description: A list of shards as JSON, each of which is a job
+        description: A JSON list of shards, each of which runs as a separate job
         type: string
         default: '["1/1"]'
       version:
-        description: The release of gloomers; by default that of this workflow
+        description: The gloomers release. Defaults to the version of this workflow
         type: string
         default: ""
       arguments:
@@ -44,11 +44,11 @@ on:
         type: string
         default: ""
       real-time:
-        description: Run in real time, as a node needs that uses sockets
+        description: Run in real time, which nodes that use sockets require
         type: boolean
         default: false
       artifact:
-        description: How the names of the artifacts begin; another one for each call in a workflow
+        description: Prefix of the artifact names. Use a different prefix for each call within a workflow
         type: string
         default: gloomers
 permissions:
@@ -69,13 +69,13 @@ jobs:
         env:
           BUILD: ${{ inputs.build }}
         run: bash -c "$BUILD"
-      - name: A name for the artifact
+      - name: Choose the artifact name
         id: name
         env:
           NAME: ${{ inputs.artifact }}
           SHARD: ${{ matrix.shard }}
         run: echo "artifact=$NAME-${SHARD//\//-of-}" >>"$GITHUB_OUTPUT"
-      - uses: $/ # the action beside this very file
+      - uses: $/ # the action from the same repository and commit as this file
         with:
           bin: ${{ inputs.bin }}
           tests: ${{ inputs.tests }}
@@ -85,7 +85,7 @@ jobs:
           arguments: ${{ inputs.arguments }}
           real-time: ${{ inputs.real-time }}
           artifact: ${{ steps.name.outputs.artifact }}
-  # The reports of all shards as one, in the summary.
+  # Combines the reports of all shards in the job summary.
   merge:
     needs: test
     if: always() && inputs.seeds > 0

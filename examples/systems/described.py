@@ -59,7 +59,7 @@ class Described(adapter.Server):
         super().__init__(name, names)
         self.host = name
         if name not in pathlib.Path("/etc/hosts").read_text("utf-8").split():
-            sys.exit(f"{FILE} needs --virtual-time, where each node has an address of its own")
+            sys.exit(f"{FILE} requires --virtual-time, which gives each node its own IP address")
 
     def command(self):
         peer = string.Template(DESCRIBED.get("peer", "$NODE"))

@@ -24,7 +24,7 @@ const here = dirname(fileURLToPath(import.meta.url));
 const [version, folder, ...what] = process.argv.slice(2);
 const [platform, program] = what.length === 2 ? what : [];
 if (platform ? !PLATFORMS[platform] : what.length !== 1) {
-  console.error(`usage: build.mjs VERSION FOLDER MAN|PLATFORM PROGRAM, PLATFORM one of ${Object.keys(PLATFORMS).join(", ")}`);
+  console.error(`usage: build.mjs VERSION FOLDER MAN|PLATFORM PROGRAM, where PLATFORM is one of ${Object.keys(PLATFORMS).join(", ")}`);
   process.exit(254);
 }
 
@@ -40,7 +40,7 @@ let manifest;
 if (platform) {
   manifest = {
     name: `@gloomers/${platform}`,
-    description: `The program of the package gloomers, for ${platform}`,
+    description: `The gloomers binary for ${platform}`,
     ...common,
     ...PLATFORMS[platform],
     files: ["gloomers"],
@@ -52,7 +52,7 @@ if (platform) {
   cpSync(what[0], join(contents, "man"), { recursive: true });
   manifest = {
     name: "gloomers",
-    description: "Tests nodes of distributed systems as Maelstrom does, in any language, and says why one failed",
+    description: "Maelstrom-style testing for distributed systems in any language, with explanations of failures",
     keywords: ["maelstrom", "gossip-glomers", "jepsen", "distributed-systems", "testing"],
     ...common,
     bin: { gloomers: "gloomers.js" },

@@ -22,8 +22,8 @@ function program() {
 const path = program();
 if (path === undefined) {
   console.error(
-    `gloomers has no package ${platformPackage()}, or it was not installed. Install without --omit=optional; if there is ` +
-      "none for this platform, build it: cargo install gossip-gloomers --bin gloomers",
+    `The package ${platformPackage()} is not installed. Reinstall gloomers without --omit=optional. If there is ` +
+      "no package for this platform, build from source: cargo install gossip-gloomers --bin gloomers",
   );
   process.exit(254);
 }
@@ -34,7 +34,7 @@ for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) {
   process.on(signal, () => (signal === "SIGINT" && process.stdin.isTTY) || child.kill(signal));
 }
 child.on("error", (error) => {
-  console.error(`${path} cannot be started: ${error.message}`);
+  console.error(`cannot start ${path}: ${error.message}`);
   process.exit(255);
 });
 child.on("exit", (code, signal) => {
