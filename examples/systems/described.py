@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
-"""A server that speaks HTTP or RESP as a node of lin-kv, described by the TOML file that is the first argument.
+"""Runs an HTTP or RESP server as a lin-kv node. The first argument is a TOML file that describes the server.
 
-docs/your-own-system.md has its keys. Needs Python 3.11.
+See docs/your-own-system.md for the file's keys. Requires Python 3.11.
 """
 
 import base64
