@@ -38,14 +38,17 @@ pub enum Status {
     Dead(String),
 }
 
+/// This platform cannot run programs in virtual time.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "--virtual-time with --bin needs Linux on x86-64 or 64-bit ARM (a container works too); omit either \
+     --virtual-time or --bin"
+)]
+pub struct TracingUnsupported;
+
 /// Checks that this platform can run programs in virtual time.
-pub fn can_trace() -> Result<(), String> {
-    if traced::IS_POSSIBLE {
-        return Ok(());
-    }
-    Err("--virtual-time with --bin needs Linux on x86-64 or 64-bit ARM (a container works too); omit either \
-         --virtual-time or --bin"
-        .into())
+pub const fn can_trace() -> Result<(), TracingUnsupported> {
+    if traced::IS_POSSIBLE { Ok(()) } else { Err(TracingUnsupported) }
 }
 
 /// The reason why a test must stop early.

@@ -31,13 +31,6 @@ pub struct NewerVersion {
     newest: u64,
 }
 
-/// Lets the scenario parser, whose errors are strings, use `?`.
-impl From<NewerVersion> for String {
-    fn from(error: NewerVersion) -> Self {
-        error.to_string()
-    }
-}
-
 impl<const NEWEST: u64> Serialize for Version<NEWEST> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_u64(NEWEST)

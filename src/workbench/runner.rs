@@ -82,7 +82,9 @@ fn run_until_aborted(
     watch: &mut dyn Watch,
 ) -> Result<Outcome, TestError> {
     let mut workload = config.workload.begin(&config.workload_options());
-    workload.fits(config.nodes.len(), config.concurrency).map_err(TestError::InvalidConfig)?;
+    workload
+        .fits(config.nodes.len(), config.concurrency)
+        .map_err(|error| TestError::InvalidConfig(error.to_string()))?;
     let mut network = Network::new(config.conditions(), config.seed);
     let delays = |stream_id| Delays::new(config.jitter, config.seed, stream_id);
     network.delay(delays(4));

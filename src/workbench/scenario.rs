@@ -8,6 +8,7 @@
 //! do = "cut n0 n3 | n1 n2 n4"
 //! ```
 
+mod error;
 mod lines;
 
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,7 @@ use crate::services::Services;
 use crate::terminal::Filter;
 use gossip_gloomers_runtime::time::Duration;
 
+pub use error::{ActionError, ScenarioError};
 pub use lines::lines;
 
 /// The syntax of all actions, for error messages and the prompt's help.
@@ -62,7 +64,7 @@ pub enum Action {
         /// The message's position among all messages on this link, counted from 1. `None` means the next message.
         number: Option<u32>,
         /// The fault to apply to the message.
-        mishap: MessageFault,
+        message_fault: MessageFault,
     },
     /// Sets the probability that a message between servers is dropped from now on.
     Loss(f64),
@@ -107,20 +109,17 @@ struct FileStep {
 
 impl Scenario {
     /// Parses a scenario file for a test with these nodes. Also returns a warning if the file has unknown keys.
-    pub fn parse(text: &str, nodes: &[String]) -> Result<(Self, Option<String>), String> {
-        let in_words = |error: toml::de::Error| error.to_string().trim_end().to_owned();
-        let given: serde_json::Value = toml::from_str(text).map_err(in_words)?;
+    pub fn parse(text: &str, nodes: &[String]) -> Result<(Self, Option<String>), ScenarioError> {
+        let given: serde_json::Value = toml::from_str(text)?;
         // Check the version first, because a later version may have a different structure.
         given.get("version").and_then(serde_json::Value::as_u64).map(Version::<VERSION>::check).transpose()?;
-        let file: File = toml::from_str(text).map_err(in_words)?;
+        let file: File = toml::from_str(text)?;
         let ignored = format::ignored(&given, &file);
-        let step = |(number, FileStep { at, action: text }): (usize, FileStep)| {
-            let described = |why| format!("step {number}: {why}");
-            let at = duration(&at).ok_or_else(|| described(not_a_duration(&at)))?;
-            let action = Action::parse(&text, nodes).map_err(described)?;
-            Ok(ScenarioStep { at, text, action })
+        let step = |FileStep { at, action: text }| {
+            Ok(ScenarioStep { at: duration(&at)?, action: Action::parse(&text, nodes)?, text })
         };
-        let steps = (1..).zip(file.step).map(step).collect::<Result<Vec<_>, String>>()?;
+        let numbered = |(number, fields)| step(fields).map_err(|error| ScenarioError::Step { number, error });
+        let steps = (1..).zip(file.step).map(numbered).collect::<Result<Vec<_>, _>>()?;
         Ok((Self::of(steps), ignored))
     }
 
@@ -161,23 +160,19 @@ impl Scenario {
 
 impl Action {
     /// Parses one action for a test with these nodes. [`ACTIONS`] lists the syntax.
-    pub fn parse(line: &str, nodes: &[String]) -> Result<Self, String> {
+    pub fn parse(line: &str, nodes: &[String]) -> Result<Self, ActionError> {
         let line = line.trim();
         let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         let rest = rest.trim();
         let some = || match named(rest, nodes) {
             Ok(named) if named.is_empty() => {
-                Err(format!("{word} needs the names of nodes, such as {word} {}", nodes[0]))
+                Err(ActionError::usage("one or more nodes", format!("{word} {}", nodes[0])))
             }
             named => named,
         };
         let begins = |fault, effect| NemesisAction { turn: Turn::Begins(fault), wanted: Value::Nil, effect };
         let ends = |fault: Fault| {
-            if rest.is_empty() {
-                Ok(fault.end())
-            } else {
-                Err(format!("{word} stands alone: it ends the fault everywhere"))
-            }
+            if rest.is_empty() { Ok(fault.end()) } else { Err(ActionError::UnexpectedArguments(word.to_owned())) }
         };
         let fault = match word {
             "cut" => {
@@ -188,12 +183,12 @@ impl Action {
             "pause" => begins(Fault::Pause, Effect::Pause(some()?)),
             "slow" => {
                 let (node, lag) = node_and(rest, nodes, "slow", "200ms")?;
-                begins(Fault::Slow, Effect::Slow(vec![(node, duration(lag).ok_or_else(|| not_a_duration(lag))?)]))
+                begins(Fault::Slow, Effect::Slow(vec![(node, duration(lag)?)]))
             }
             "skew" => {
                 let (node, how) = node_and(rest, nodes, "skew", "1.05")?;
                 let (rate, ahead) = how.split_once('+').unwrap_or((how, "0s"));
-                let ahead = duration(ahead).ok_or_else(|| not_a_duration(ahead))?;
+                let ahead = duration(ahead)?;
                 let skew = Skew { faster_ppm: deviation(rate.trim())?, ahead };
                 begins(Fault::Skew, Effect::Skew(vec![(node, skew)]))
             }
@@ -205,21 +200,19 @@ impl Action {
             "lose" => return message(rest, nodes, MessageFault::Lost),
             "repeat" => return message(rest, nodes, MessageFault::Repeated),
             "delay" => {
-                let usage = "delay needs a message and how long it takes, such as delay n0 > n1 59 by 200ms";
-                let (which, time) = rest.split_once(" by ").ok_or(usage)?;
-                return message(which, nodes, MessageFault::Takes(duration(time).ok_or_else(|| not_a_duration(time))?));
+                let usage = || ActionError::usage("a message and a latency", "delay n0 > n1 59 by 200ms");
+                let (which, time) = rest.split_once(" by ").ok_or_else(usage)?;
+                return message(which, nodes, MessageFault::Takes(duration(time)?));
             }
             "loss" => {
                 let share = rest.parse().ok().filter(|share| (0.0..=1.0).contains(share));
-                return share
-                    .map(Self::Loss)
-                    .ok_or_else(|| format!("{rest:?} is not a share from 0 to 1, such as 0.1"));
+                return share.map(Self::Loss).ok_or_else(|| ActionError::Probability(rest.to_owned()));
             }
             "send" => {
                 let (node, body) = node_and(rest, nodes, "send", "{\"type\": \"read\"}")?;
                 return Ok(Self::Send { node, body: request(body)? });
             }
-            _ => return Err(format!("unknown command {word:?}; what can be done:\n{ACTIONS}")),
+            _ => return Err(ActionError::UnknownCommand(word.to_owned())),
         };
         Ok(Self::Fault(fault))
     }
@@ -234,10 +227,10 @@ impl Action {
 }
 
 /// Resolves node names to indices, sorted and without duplicates.
-fn named(names: &str, nodes: &[String]) -> Result<Vec<usize>, String> {
+fn named(names: &str, nodes: &[String]) -> Result<Vec<usize>, ActionError> {
     let index = |name: &str| {
         let place = nodes.iter().position(|node| node == name);
-        place.ok_or_else(|| format!("there is no node {name:?}; there are {}", nodes.join(", ")))
+        place.ok_or_else(|| ActionError::UnknownNode { name: name.to_owned(), known: nodes.to_vec() })
     };
     let mut indices = names.split_whitespace().map(index).collect::<Result<Vec<_>, _>>()?;
     indices.sort_unstable();
@@ -246,15 +239,15 @@ fn named(names: &str, nodes: &[String]) -> Result<Vec<usize>, String> {
 }
 
 /// Splits the arguments of the action `word` into a node and the remaining text.
-fn node_and<'a>(rest: &'a str, nodes: &[String], word: &str, example: &str) -> Result<(usize, &'a str), String> {
-    let usage = || format!("{word} needs a node and what it is told, such as {word} {} {example}", nodes[0]);
+fn node_and<'a>(rest: &'a str, nodes: &[String], word: &str, example: &str) -> Result<(usize, &'a str), ActionError> {
+    let usage = || ActionError::usage("a node and a value", format!("{word} {} {example}", nodes[0]));
     let (name, what) = rest.split_once(char::is_whitespace).ok_or_else(usage)?;
     Ok((*named(name, nodes)?.first().ok_or_else(usage)?, what.trim()))
 }
 
 /// Parses a reference to a message, such as `n0 > n1 59`. The number is optional.
-fn message(which: &str, nodes: &[String], mishap: MessageFault) -> Result<Action, String> {
-    let usage = || "this needs a sender and a receiver, such as n0 > n1, and perhaps a number".to_owned();
+fn message(which: &str, nodes: &[String], message_fault: MessageFault) -> Result<Action, ActionError> {
+    let usage = || ActionError::usage("a sender, a receiver and an optional message number", "n0 > n1 59");
     let (from, to) = which.split_once('>').ok_or_else(usage)?;
     let (to, number) = to.trim().split_once(char::is_whitespace).unwrap_or((to, ""));
     let index = |name: &str| match Services::NAMES.iter().position(|service| *service == name.trim()) {
@@ -264,19 +257,22 @@ fn message(which: &str, nodes: &[String], mishap: MessageFault) -> Result<Action
     let number = match number.trim() {
         "" => None,
         text => Some(
-            text.parse().ok().filter(|number| *number > 0).ok_or_else(|| format!("{text:?} is not a number from 1"))?,
+            text.parse()
+                .ok()
+                .filter(|number| *number > 0)
+                .ok_or_else(|| ActionError::MessageNumber(text.to_owned()))?,
         ),
     };
-    Ok(Action::Message { ends: [index(from)?, index(to)?], number, mishap })
+    Ok(Action::Message { ends: [index(from)?, index(to)?], number, message_fault })
 }
 
 /// Parses a partition, such as `n0 n3 | n1`, or one-way partitions, such as `n0 > n1 n2, n3 > n0`.
-fn cut(sides: &str, nodes: &[String]) -> Result<(Fault, Grudges), String> {
+fn cut(sides: &str, nodes: &[String]) -> Result<(Fault, Grudges), ActionError> {
     if let Some((first, others)) = sides.split_once(',') {
         let (fault, mut grudges) = cut(first, nodes)?;
         let (other, more) = cut(others, nodes)?;
         if (fault, other) != (Fault::OneWay, Fault::OneWay) {
-            return Err("only cuts in one direction can be listed, such as cut n0 > n1, n2 > n0".into());
+            return Err(ActionError::usage("only one-way partitions in a list", "cut n0 > n1, n2 > n0"));
         }
         for (refused, more) in grudges.iter_mut().zip(more) {
             refused.extend(more);
@@ -290,10 +286,10 @@ fn cut(sides: &str, nodes: &[String]) -> Result<(Fault, Grudges), String> {
     let groups = sides.split(mark).map(|side| named(side, nodes)).collect::<Result<Vec<_>, _>>()?;
     let is_right = groups.len() == 2 || fault == Fault::Partition && groups.len() > 2;
     if !is_right || groups.iter().any(Vec::is_empty) {
-        return Err("cut needs nodes on both sides, such as cut n0 n3 | n1, or cut n0 > n1 for one direction".into());
+        return Err(ActionError::usage("nodes on both sides of | (or > for one direction)", "cut n0 n3 | n1"));
     }
     if let Some(both) = (0..nodes.len()).find(|node| groups.iter().filter(|group| group.contains(node)).count() > 1) {
-        return Err(format!("{} is on two sides of the cut", nodes[both]));
+        return Err(ActionError::NodeOnTwoSides(nodes[both].clone()));
     }
     for (place, group) in groups.iter().enumerate() {
         let is_refused = |other: usize| if fault == Fault::OneWay { other < place } else { other != place };
@@ -308,42 +304,39 @@ fn cut(sides: &str, nodes: &[String]) -> Result<(Fault, Grudges), String> {
 
 /// Parses a clock rate and returns its deviation from 1, in parts per million.
 #[expect(clippy::cast_possible_truncation, reason = "the value is at most MAX_PPM")]
-fn deviation(rate: &str) -> Result<i32, String> {
+fn deviation(rate: &str) -> Result<i32, ActionError> {
     let ppm = rate.parse::<f64>().map_or(f64::NAN, |rate| (rate - 1.0) * 1e6);
-    if ppm.abs() <= MAX_PPM { Ok(ppm.round() as i32) } else { Err(format!("{rate:?} is not a rate from 0.5 to 1.5")) }
+    if ppm.abs() <= MAX_PPM { Ok(ppm.round() as i32) } else { Err(ActionError::ClockRate(rate.to_owned())) }
 }
 
 /// Validates the body of a request that a client is to send.
-fn request(body: &str) -> Result<String, String> {
-    let (members, rest) =
-        json::members_and_rest(body).map_err(|error| format!("{body} is not a JSON object: {error}"))?;
+fn request(body: &str) -> Result<String, ActionError> {
+    let (members, rest) = json::members_and_rest(body)
+        .map_err(|error| ActionError::Json { body: body.to_owned(), error: error.to_string() })?;
     if !rest.trim().is_empty() {
-        return Err(format!("after the request there is more: {}", rest.trim()));
+        return Err(ActionError::TrailingText(rest.trim().to_owned()));
     }
     if !members.iter().any(|(key, _)| key == "type") {
-        return Err(format!("{body} has no \"type\", by which a node knows what is asked"));
+        return Err(ActionError::MissingType(body.to_owned()));
     }
     if members.iter().any(|(key, _)| key == "msg_id") {
-        return Err("leave out \"msg_id\": the client that sends it counts its requests".into());
+        return Err(ActionError::ExplicitMessageId);
     }
     Ok(body[..body.len() - rest.len()].to_owned())
 }
 
 /// Parses a duration such as `1.62s`, `100ms` or `250us`. The unit is required, because some of Maelstrom's options use
 /// seconds and others use milliseconds.
-pub fn duration(text: &str) -> Option<Duration> {
-    let units = [("ms", 1e-3), ("us", 1e-6), ("s", 1.0)];
-    let (number, unit) = units.iter().find_map(|(unit, size)| Some((text.trim().strip_suffix(unit)?, size)))?;
-    let number = number.trim().parse::<f64>().ok().filter(|number| number.is_finite())?;
-    Duration::try_from_secs_f64(number * unit).ok()
-}
-
-/// Returns the error message for text that [`duration`] rejects.
-pub fn not_a_duration(text: &str) -> String {
-    match text {
-        "" => "a time is missing, such as 1.62s, 100ms or 250us".to_owned(),
-        _ => format!("{text:?} is not a time: write 1.62s, 100ms or 250us"),
+pub fn duration(text: &str) -> Result<Duration, ActionError> {
+    if text.is_empty() {
+        return Err(ActionError::MissingDuration);
     }
+    let parse = |(unit, seconds): (&str, f64)| {
+        let number: f64 = text.trim().strip_suffix(unit)?.trim().parse().ok()?;
+        Duration::try_from_secs_f64(number * seconds).ok()
+    };
+    let units = [("ms", 1e-3), ("us", 1e-6), ("s", 1.0)];
+    units.into_iter().find_map(parse).ok_or_else(|| ActionError::Duration(text.to_owned()))
 }
 
 /// Formats a duration to the nanosecond, in the syntax that [`duration`] parses.

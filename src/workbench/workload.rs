@@ -28,7 +28,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use topology::Topology;
 
 pub use convergence_probe::ConvergenceProbe;
-pub use descriptor::{Agreement, Data, Descriptor, LossOnKill, SwarmRules, WorkloadKind};
+pub use descriptor::{Agreement, Data, Descriptor, LossOnKill, SwarmRules, UnknownWorkload, WorkloadKind};
 
 /// An operation for a client thread to perform.
 #[derive(Debug, Clone, PartialEq)]
@@ -74,6 +74,15 @@ pub enum FinalStep {
     Over,
 }
 
+/// The reason why a workload cannot run with the requested numbers of nodes and client threads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum SizeError {
+    #[error("lin-kv supports at most {max} nodes, not {nodes}")]
+    TooManyNodes { nodes: usize, max: usize },
+    #[error("lin-kv needs {per_key} clients per key, but has {threads} in total; use --concurrency 2n, 4n, 6n, ...")]
+    Concurrency { threads: usize, per_key: usize },
+}
+
 /// A workload: its operations, their requests, and the meaning of replies.
 pub trait Workload {
     /// Returns the next operation of the main phase and the free thread that performs it, or `None` if no free thread
@@ -101,7 +110,7 @@ pub trait Workload {
     }
 
     /// Sets the numbers of nodes and client threads, or rejects them. Called before any other method.
-    fn fits(&mut self, _nodes: usize, _threads: usize) -> Result<(), String> {
+    fn fits(&mut self, _nodes: usize, _threads: usize) -> Result<(), SizeError> {
         Ok(())
     }
 

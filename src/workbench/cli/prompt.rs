@@ -7,7 +7,7 @@ use super::output::wrap_message;
 use crate::quote::one_line;
 use crate::report::screen::Screen;
 use crate::runner::{Moment, Resume, TestConfig};
-use crate::scenario::{ACTIONS, Action, Scenario, ScenarioStep, duration, in_words, not_a_duration};
+use crate::scenario::{ACTIONS, Action, Scenario, ScenarioStep, duration, in_words};
 
 /// The maximum number of messages in a list.
 const MAX_MESSAGES: usize = 20;
@@ -127,11 +127,8 @@ impl Prompt {
             }
             ("step", "") => Some(Resume::Step),
             ("run", time) => {
-                let until = duration(time).map(|time| moment.at.saturating_add(time));
-                if until.is_none() {
-                    print_error(out, not_a_duration(time));
-                }
-                until.map(|until| Resume::Until(Some(until)))
+                let time = duration(time).inspect_err(|error| print_error(out, error)).ok()?;
+                Some(Resume::Until(Some(moment.at.saturating_add(time))))
             }
             ("continue", "") => Some(Resume::Until(None)),
             ("quit", "") => Some(Resume::End),

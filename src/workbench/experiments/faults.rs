@@ -28,7 +28,7 @@ impl InjectedFault {
     /// Describes this fault as it occurred in a run with these `incidents`. With fewer faults, the message with the
     /// same sequence number often has a different type and time. Returns `None` if the run had no such message.
     pub(super) fn as_observed(&self, incidents: &[Incident], nodes: &[String]) -> Option<Self> {
-        let Action::Message { number: Some(_), mishap: message_fault, .. } = self.steps[0].action else {
+        let Action::Message { number: Some(_), message_fault, .. } = self.steps[0].action else {
             return Some(self.clone());
         };
         let receiver_indices = receiver_indices(nodes);
@@ -42,8 +42,7 @@ impl InjectedFault {
     /// Returns the same fault for the message `by` positions later on the same link, or `None` if this fault does not
     /// target a single message.
     pub(super) fn shifted(&self, by: i32, nodes: &[String]) -> Option<Self> {
-        let [ScenarioStep { at, action: Action::Message { ends, number, mishap: message_fault }, .. }] = self.steps[..]
-        else {
+        let [ScenarioStep { at, action: Action::Message { ends, number, message_fault }, .. }] = self.steps[..] else {
             return None;
         };
         let name = |end: usize| nodes.iter().map(String::as_str).chain(Services::NAMES).nth(end);
@@ -103,7 +102,7 @@ impl Incident {
         let (receiver_indices, mut latencies) =
             (receiver_indices(&config.nodes), Latencies::new(config.latency, config.seed));
         let planned = config.scenario.steps().iter().filter_map(|step| match step.action {
-            Action::Message { ends, number: Some(number), mishap: MessageFault::Takes(time) } => {
+            Action::Message { ends, number: Some(number), message_fault: MessageFault::Takes(time) } => {
                 Some(((ends, number), time))
             }
             Action::Message { .. } | Action::Fault(_) | Action::Loss(_) | Action::Send { .. } => None,
@@ -183,7 +182,7 @@ fn step(
         MessageFault::Repeated => format!("repeat {src} > {dest} {number}"),
         MessageFault::Takes(time) => format!("delay {src} > {dest} {number} by {}", in_words(time)),
     };
-    ScenarioStep { at, text, action: Action::Message { ends, number: Some(number), mishap: message_fault } }
+    ScenarioStep { at, text, action: Action::Message { ends, number: Some(number), message_fault } }
 }
 
 /// Maps the name of each node and service to its index.

@@ -72,7 +72,7 @@ fn a_scenario_replays_the_faults_of_a_run_exactly() {
 /// Returns the link and sequence number of each message that the scenario drops.
 fn lost(config: &TestConfig) -> Vec<([usize; 2], u32)> {
     let lost = |step: &crate::scenario::ScenarioStep| {
-        let Action::Message { ends, number, mishap: message_fault } = step.action else { return None };
+        let Action::Message { ends, number, message_fault } = step.action else { return None };
         Some((ends, number?)).filter(|_| message_fault == MessageFault::Lost)
     };
     config.scenario.steps().iter().filter_map(lost).collect()
@@ -174,7 +174,9 @@ fn a_failure_that_needs_a_late_message_is_traced_to_it() {
         let trace = Trace::of(&outcome(config), config);
         let delays = single_messages(&[], &trace.delays, &config.nodes);
         let is_late = |fault: &InjectedFault| {
-            let Action::Message { mishap: MessageFault::Takes(time), .. } = fault.steps[0].action else { return false };
+            let Action::Message { message_fault: MessageFault::Takes(time), .. } = fault.steps[0].action else {
+                return false;
+            };
             time.as_millis() > 50
         };
         trial(delays.iter().any(is_late), trace)

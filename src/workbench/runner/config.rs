@@ -307,7 +307,7 @@ impl TestConfig {
         let Latency { shape, mean_ms } = self.latency;
         let no_latency = (mean_ms == 0 && shape != Shape::Constant).then_some(Problem::NoLatency);
         let fits = self.workload.begin(&self.workload_options()).fits(self.nodes.len(), self.concurrency);
-        no_latency.into_iter().chain(fits.err().map(Problem::Conflict)).collect()
+        no_latency.into_iter().chain(fits.err().map(|error| Problem::Conflict(error.to_string()))).collect()
     }
 }
 

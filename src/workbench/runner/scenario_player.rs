@@ -74,8 +74,8 @@ impl Test<'_> {
     /// Schedules the faults that select a message by its sequence number, which counts from the start of the test.
     pub(super) fn plan_messages(&mut self) {
         for step in self.config.scenario.steps() {
-            if let Action::Message { ends, number: Some(number), mishap } = step.action {
-                self.router.network.plan(ends, Some(number), mishap);
+            if let Action::Message { ends, number: Some(number), message_fault } = step.action {
+                self.router.network.plan(ends, Some(number), message_fault);
             }
         }
     }
@@ -87,9 +87,9 @@ impl Test<'_> {
             self.scenario.done += 1;
             match action {
                 Action::Fault(action) => self.inject(action)?,
-                Action::Message { ends, number, mishap } => {
+                Action::Message { ends, number, message_fault } => {
                     self.log.fault_free.on_message(self.elapsed());
-                    self.router.network.plan(ends, number, mishap);
+                    self.router.network.plan(ends, number, message_fault);
                 }
                 Action::Loss(share) => self.set_message_loss(share),
                 Action::Send { node, body } => {

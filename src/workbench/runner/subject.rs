@@ -110,7 +110,7 @@ impl TestConfig {
         }
         let launch = self.launch(host)?;
         if self.virtual_time {
-            can_trace().map_err(TestError::InvalidConfig)?;
+            can_trace().map_err(|error| TestError::InvalidConfig(error.to_string()))?;
             return Ok(Box::new(TracedCluster::new(launch, self.nodes.clone(), self.seed).map_err(Halt::Io)?));
         }
         let interrupts = host.interrupts.expect("a test in real time has signal handlers");

@@ -53,20 +53,20 @@ fn every_fault_can_be_started_and_ended() {
 
 #[test]
 fn a_single_message_can_be_dropped_duplicated_or_delayed() {
-    for (line, ends, number, mishap) in [
+    for (line, ends, number, message_fault) in [
         ("lose n0 > n1 59", [0, 1], Some(59), MessageFault::Lost),
         ("repeat n3>n2", [3, 2], None, MessageFault::Repeated),
         ("lose lin-kv > n2 1", [4, 2], Some(1), MessageFault::Lost),
         ("delay n0 > n1 7 by 200ms", [0, 1], Some(7), MessageFault::Takes(Duration::from_millis(200))),
         ("delay n0 > n1 by 0s", [0, 1], None, MessageFault::Takes(Duration::ZERO)),
     ] {
-        assert_eq!(Action::parse(line, &nodes()), Ok(Action::Message { ends, number, mishap }), "{line}");
+        assert_eq!(Action::parse(line, &nodes()), Ok(Action::Message { ends, number, message_fault }), "{line}");
     }
     assert_eq!(Action::parse("loss 0.25", &nodes()), Ok(Action::Loss(0.25)));
     for (line, told) in
-        [("delay n0 > n1 7", "how long it takes"), ("loss 2", "from 0 to 1"), ("loss NaN", "from 0 to 1")]
+        [("delay n0 > n1 7", "a message and a latency"), ("loss 2", "from 0 to 1"), ("loss NaN", "from 0 to 1")]
     {
-        assert!(Action::parse(line, &nodes()).is_err_and(|error| error.contains(told)), "{line}");
+        assert!(Action::parse(line, &nodes()).is_err_and(|error| error.to_string().contains(told)), "{line}");
     }
 }
 
@@ -74,28 +74,28 @@ fn a_single_message_can_be_dropped_duplicated_or_delayed() {
 fn an_invalid_action_gets_a_specific_error() {
     for (line, why) in [
         ("", "unknown command \"\""),
-        ("explode n1", "unknown command \"explode\"; what can be done:"),
-        ("kill", "kill needs the names of nodes, such as kill n0"),
-        ("kill n9", "there is no node \"n9\"; there are n0, n1, n2, n3"),
-        ("heal n1", "heal stands alone"),
+        ("explode n1", "unknown command \"explode\"; the commands are:"),
+        ("kill", "expected one or more nodes, such as `kill n0`"),
+        ("kill n9", "there is no node \"n9\"; the nodes are n0, n1, n2, n3"),
+        ("heal n1", "heal takes no arguments"),
         ("cut n0", "nodes on both sides"),
         ("cut n0 |", "nodes on both sides"),
         ("cut n0 | n1 n0", "n0 is on two sides"),
         ("cut n0 > n1 > n2", "nodes on both sides"),
-        ("slow n1", "slow needs a node and what it is told"),
+        ("slow n1", "expected a node and a value, such as `slow n0 200ms`"),
         ("slow n1 soon", "\"soon\" is not a time"),
-        ("skew n1 3", "not a rate from 0.5 to 1.5"),
-        ("cut n0 > n1, n2 | n3", "only cuts in one direction can be listed"),
-        ("lose n0", "needs a sender and a receiver"),
+        ("skew n1 3", "not a clock rate from 0.5 to 1.5"),
+        ("cut n0 > n1, n2 | n3", "only one-way partitions in a list"),
+        ("lose n0", "expected a sender, a receiver"),
         ("lose n0 > n9", "there is no node \"n9\""),
-        ("lose n0 > n1 0", "\"0\" is not a number from 1"),
-        ("send n1", "send needs a node"),
+        ("lose n0 > n1 0", "\"0\" is not a message number"),
+        ("send n1", "expected a node and a value"),
         ("send n1 read", "is not a JSON object"),
         ("send n1 {}", "has no \"type\""),
-        (r#"send n1 {"type":"read"} x"#, "there is more: x"),
-        (r#"send n1 {"type":"read","msg_id":1}"#, "leave out \"msg_id\""),
+        (r#"send n1 {"type":"read"} x"#, "text after the request: x"),
+        (r#"send n1 {"type":"read","msg_id":1}"#, "omit \"msg_id\""),
     ] {
-        let error = Action::parse(line, &nodes()).expect_err(line);
+        let error = Action::parse(line, &nodes()).expect_err(line).to_string();
         assert!(error.contains(why), "{line}: {error}");
     }
 }
@@ -125,10 +125,10 @@ fn an_error_in_a_file_names_its_location() {
         ("[[step]]\nat = \"1s\"\n", "do"),
         ("[[step]]\nat = \"1s\"\ndo = \"kill n9\"\n", "step 1: there is no node \"n9\""),
         ("[[step]]\nat = \"soon\"\ndo = \"heal\"\n", "step 1: \"soon\" is not a time"),
-        ("version = 2\n[[step]]\nat = 1\n", "written by a later version of gloomers (format 2; this one reads 1)"),
+        ("version = 2\n[[step]]\nat = 1\n", "written by a later version of gloomers (format 2;"),
         ("hello", "line 1"),
     ] {
-        let error = Scenario::parse(text, &nodes()).expect_err(text);
+        let error = Scenario::parse(text, &nodes()).expect_err(text).to_string();
         assert!(error.contains(why), "{text}: {error}");
     }
 }
@@ -145,15 +145,15 @@ fn unknown_keys_are_ignored_with_a_warning() {
 #[test]
 fn a_duration_needs_a_unit() {
     for (text, ns) in [("1.62s", 1_620_000_000), ("100ms", 100_000_000), ("250us", 250_000)] {
-        assert_eq!(duration(text), Some(Duration::from_nanos(ns)), "{text}");
+        assert_eq!(duration(text), Ok(Duration::from_nanos(ns)), "{text}");
     }
-    assert!(["", "s", "3", "-1s", "1m", "inf", "NaN"].into_iter().all(|text| duration(text).is_none()));
+    assert!(["", "s", "3", "-1s", "1m", "inf", "NaN"].into_iter().all(|text| duration(text).is_err()));
 }
 
 #[test]
 fn a_duration_is_formatted_to_the_nanosecond_without_trailing_zeros() {
     for (ns, text) in [(0, "0s"), (1_582_196_000, "1.582196s"), (1, "0.000000001s"), (60_000_000_000, "60s")] {
         assert_eq!(in_words(Duration::from_nanos(ns)), text);
-        assert_eq!(duration(text), Some(Duration::from_nanos(ns)), "{text}");
+        assert_eq!(duration(text), Ok(Duration::from_nanos(ns)), "{text}");
     }
 }

@@ -136,6 +136,11 @@ pub enum Agreement {
     Complete,
 }
 
+/// No workload has this name. The message is the one that Maelstrom prints.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("Failed to validate \"--workload {0}\": Must be one of {known}", known = WorkloadKind::names())]
+pub struct UnknownWorkload(String);
+
 /// Identifies a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -194,11 +199,12 @@ impl WorkloadKind {
     }
 
     /// Looks up a workload by its name on the command line.
-    pub(crate) fn named(name: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
-            let known = Self::ALL.map(Self::name).join(", ");
-            format!("Failed to validate \"--workload {name}\": Must be one of {known}")
-        })
+    pub(crate) fn named(name: &str) -> Result<Self, UnknownWorkload> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| UnknownWorkload(name.to_owned()))
+    }
+
+    fn names() -> String {
+        Self::ALL.map(Self::name).join(", ")
     }
 
     /// Returns the workload's name on the command line.

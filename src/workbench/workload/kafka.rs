@@ -16,8 +16,8 @@ use super::micro_ops::{MicroOp, MicroOps};
 use super::roles::Role;
 use super::shape::{count, each, item, verb};
 use super::{
-    ClientAction, ConvergenceProbe, Data, Descriptor, FinalStep, Invocation, LossOnKill, SwarmRules, Workload,
-    WorkloadOptions, field,
+    ClientAction, ConvergenceProbe, Data, Descriptor, FinalStep, Invocation, LossOnKill, SizeError, SwarmRules,
+    Workload, WorkloadOptions, field,
 };
 use crate::check::kafka::{self, commits};
 use crate::edn::Value;
@@ -222,7 +222,7 @@ impl Workload for Kafka {
         std::mem::take(&mut self.consumer(thread).marks)
     }
 
-    fn fits(&mut self, nodes: usize, _threads: usize) -> Result<(), String> {
+    fn fits(&mut self, nodes: usize, _threads: usize) -> Result<(), SizeError> {
         self.nodes = nodes;
         Ok(())
     }

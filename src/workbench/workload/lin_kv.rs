@@ -10,7 +10,9 @@ use rand::seq::IndexedRandom as _;
 
 use super::roles::Role;
 use super::shape::{count, item};
-use super::{ClientAction, Data, Descriptor, Invocation, LossOnKill, SwarmRules, Workload, WorkloadOptions, field};
+use super::{
+    ClientAction, Data, Descriptor, Invocation, LossOnKill, SizeError, SwarmRules, Workload, WorkloadOptions, field,
+};
 use crate::check::linearizable;
 use crate::edn::Value;
 use crate::generator::Threads;
@@ -76,16 +78,13 @@ impl LinKv {
 }
 
 impl Workload for LinKv {
-    fn fits(&mut self, nodes: usize, threads: usize) -> Result<(), String> {
+    fn fits(&mut self, nodes: usize, threads: usize) -> Result<(), SizeError> {
         let size = 2 * nodes;
         if size > MAX_PROCESSES {
-            return Err(format!("lin-kv can be run on at most {} nodes, not on {nodes}", MAX_PROCESSES / 2));
+            return Err(SizeError::TooManyNodes { nodes, max: MAX_PROCESSES / 2 });
         }
         if threads < size || !threads.is_multiple_of(size) {
-            return Err(format!(
-                "With {threads} worker threads, lin-kv cannot run a key with {size} threads concurrently; \
-                 choose a --concurrency of 2n, 4n, 6n, ..."
-            ));
+            return Err(SizeError::Concurrency { threads, per_key: size });
         }
         self.nodes = nodes;
         self.groups = (0..threads / size).map(|_| self.fresh()).collect();

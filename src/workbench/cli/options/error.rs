@@ -5,7 +5,9 @@ use std::io;
 
 use crate::quote::one_line;
 use crate::runner::requirement;
+use crate::scenario::{ActionError, ScenarioError};
 use crate::swarm::ShardError;
+use crate::workload::UnknownWorkload;
 
 /// The reason why an option's value is invalid. The message follows the option and its value, as in Maelstrom.
 ///
@@ -31,6 +33,10 @@ pub(in crate::cli) enum ValueError {
     Shard(#[from] ShardError),
     #[error("Cannot read the file: {0}")]
     Unreadable(#[from] io::Error),
+    #[error(transparent)]
+    Scenario(#[from] ScenarioError),
+    #[error(transparent)]
+    Time(#[from] ActionError),
     /// The message of the parser that the value was passed to.
     #[error("{0}")]
     Parser(String),
@@ -48,8 +54,8 @@ pub(in crate::cli) enum ArgumentError {
     /// Uses Maelstrom's wording.
     #[error("Failed to validate \"--{option} {}\": {reason}", one_line(.text))]
     InvalidValue { option: &'static str, text: String, reason: ValueError },
-    #[error("{message}{hint}")]
-    UnknownWorkload { message: String, hint: String },
+    #[error("{error}{hint}")]
+    UnknownWorkload { error: UnknownWorkload, hint: String },
     /// A workload or an executable was given as a positional argument.
     #[error("Unexpected argument {argument}; did you mean {option} {argument}?")]
     MissingOption { option: &'static str, argument: String },
@@ -61,10 +67,6 @@ pub(in crate::cli) enum ArgumentError {
 impl ArgumentError {
     pub(in crate::cli) fn invalid(option: &'static str, text: &str, reason: ValueError) -> Self {
         Self::InvalidValue { option, text: text.to_owned(), reason }
-    }
-
-    pub(super) fn unknown_workload(error: impl Display, hint: String) -> Self {
-        Self::UnknownWorkload { message: error.to_string(), hint }
     }
 
     pub(super) fn rejected_by_node(error: impl Display) -> Self {

@@ -289,15 +289,13 @@ fn read_stepping<'a>(
     let TestConfig { scenario, nodes, virtual_time, .. } = config;
     let mut ignored = None;
     reader.set(scenario, "scenario", faults.scenario.as_ref(), |file| {
-        let (scenario, unknown) = Scenario::parse(&text_file::read(file)?, nodes).map_err(ValueError::parser)?;
+        let (scenario, unknown) = Scenario::parse(&text_file::read(file)?, nodes)?;
         ignored = unknown.map(|unknown| format!("{file}: {unknown}"));
         Ok(scenario)
     });
     reader.notes.extend(ignored);
     let mut until = time.interactive.then_some(Duration::ZERO);
-    reader.set(&mut until, "until", time.until.as_ref(), |text| {
-        scenario::duration(text).map(Some).ok_or_else(|| ValueError::parser(scenario::not_a_duration(text)))
-    });
+    reader.set(&mut until, "until", time.until.as_ref(), |text| Ok(Some(scenario::duration(text)?)));
     if until.is_some() && !*virtual_time {
         let error = "--until and --interactive require --virtual-time: a real-time test cannot be paused";
         reader.errors.push(error.to_owned());
@@ -309,7 +307,7 @@ fn read_stepping<'a>(
 /// arguments.
 fn node_problem(workload: WorkloadKind, arguments: &TestArguments) -> Option<String> {
     match (&arguments.subject.bin, arguments.time.virtual_time) {
-        (Some(_), true) => can_trace().err().map(|error| ValueError::parser(error).to_string()),
+        (Some(_), true) => can_trace().err().map(|error| error.to_string()),
         (Some(_), false) => None,
         (None, _) => check_builtin_arguments(workload, &arguments.arguments).err().map(|error| error.to_string()),
     }
@@ -431,5 +429,5 @@ fn consistency_models(text: &str) -> Result<Vec<String>, ValueError> {
 /// Looks up a workload by name. The error suggests a similar name.
 pub(in crate::cli) fn workload_named(name: &str) -> Result<WorkloadKind, ArgumentError> {
     let hint = || did_you_mean(name, &WorkloadKind::ALL.map(WorkloadKind::name));
-    WorkloadKind::named(name).map_err(|error| ArgumentError::unknown_workload(error, hint()))
+    WorkloadKind::named(name).map_err(|error| ArgumentError::UnknownWorkload { error, hint: hint() })
 }
