@@ -1,4 +1,4 @@
-//! The command line of `gloomers`: its output and exit codes.
+//! Tests the output and exit codes of the `gloomers` binary.
 
 mod action;
 pub(crate) mod cause;
@@ -15,31 +15,32 @@ use std::process::Command;
 
 use gossip_gloomers::simulation::Workload;
 
-/// Runs the command in a folder; returns its exit status and what it printed, stdout and stderr.
+/// Runs `gloomers` in `folder` and returns its exit code and its stdout followed by its stderr.
 fn gloomers(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
-    let output = command.args(arguments).current_dir(folder).output().expect("it starts");
+    let output = command.args(arguments).current_dir(folder).output().expect("gloomers starts");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Writes an executable shell script.
 fn script(path: &Path, lines: &str) {
-    // A child process writes it: a file that this process has open while another test forks could not be executed.
+    // Write the file from a child process. If this process had it open for writing while another test forked, executing
+    // it would fail with ETXTBSY.
     let write = "printf '#!/bin/sh\\n%s\\n' \"$2\" >\"$1\" && chmod +x \"$1\"";
     assert!(Command::new("sh").args(["-c", write, "sh"]).arg(path).arg(lines).status().expect("a shell").success());
 }
 
-/// As [`gloomers`], and asserts that it writes no files.
+/// Runs `gloomers` in an empty folder and asserts that it creates no files.
 fn without_files(line: &str) -> (Option<i32>, String) {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let output = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
-    assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0, "{line}: nothing was started");
+    assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0, "{line}: no files should be created");
     output
 }
 
 #[test]
-fn every_command_rejects_a_typographic_dash_by_name() {
+fn every_command_rejects_and_names_a_typographic_dash() {
     for line in
         ["test", "check", "analyze", "explain", "challenges", "swarm", "node echo", "tset", "man", "completions"]
     {
@@ -85,45 +86,48 @@ fn help_and_version_exit_with_0() {
     assert_eq!(help("analyze"), help("check"));
 }
 
-/// What a command prints with `--help`.
+/// Returns the output of `gloomers COMMAND --help`.
 fn help(command: &str) -> String {
     let (status, text) = without_files(&format!("{command} --help"));
     assert!(status == Some(0) && text.contains("Usage: gloomers "), "{command}: {text}");
     text
 }
 
-/// `GOLDEN=write cargo test --test workbench command_line` writes the page anew.
+/// Regenerate docs/options.md with `GOLDEN=write cargo test --test workbench command_line`.
 #[test]
-fn the_book_has_the_options_of_every_command() {
+fn the_documented_options_match_the_help_of_every_command() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/options.md");
     let commands = ["test", "explain", "check", "challenges", "swarm", "swarm merge", "node", "completions", "man"];
     let sections = commands.map(|command| format!("\n## gloomers {command}\n\n```text\n{}```\n", help(command)));
-    let page = format!("# Options\n\nWhat `--help` prints for each command.\n{}", sections.concat());
+    let expected = format!("# Options\n\nWhat `--help` prints for each command.\n{}", sections.concat());
     if std::env::var_os("GOLDEN").is_some_and(|value| value == "write") {
-        std::fs::write(path, &page).expect("writable");
+        std::fs::write(path, &expected).expect("the file is writable");
     }
-    assert!(std::fs::read_to_string(path).is_ok_and(|text| text == page), "{path} is out of date: GOLDEN=write");
+    assert!(std::fs::read_to_string(path).is_ok_and(|text| text == expected), "{path} is stale; set GOLDEN=write");
 }
 
 #[test]
-fn checking_a_stored_history_gives_the_verdict_of_its_run_unless_nothing_succeeded() {
-    let hostile = "--nemesis partition,kill,pause --nemesis-interval 2";
+fn checking_a_stored_history_gives_the_original_verdict_unless_no_operation_succeeded() {
+    let faults = "--nemesis partition,kill,pause --nemesis-interval 2";
     for workload in Workload::ALL.map(Workload::name) {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary folder");
         let line = format!(
             "test -w {workload} --virtual-time --seed 5 --node-count 3 --concurrency 2n --time-limit 10 --rate 20 \
-             {hostile}"
+             {faults}"
         );
-        let (ran, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
-        let (checked, again) = gloomers(folder.path(), &["check", "store/latest", "-w", workload]);
-        let expected = if text.contains(" 0 ok, ") { Some(2) } else { ran };
-        assert!(checked == expected && matches!(ran, Some(0..=2)), "gloomers {line}:\n{text}\n{again}");
+        let (test_status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
+        let (check_status, check_output) = gloomers(folder.path(), &["check", "store/latest", "-w", workload]);
+        let expected = if text.contains(" 0 ok, ") { Some(2) } else { test_status };
+        assert!(
+            check_status == expected && matches!(test_status, Some(0..=2)),
+            "gloomers {line}:\n{text}\n{check_output}"
+        );
     }
 }
 
 #[test]
-fn a_broadcast_that_loses_nothing_is_explained_by_its_slowest_value() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn explain_shows_the_slowest_value_of_a_valid_broadcast_run() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let line = "test -w broadcast --virtual-time --seed 1 --node-count 5 --time-limit 3 --rate 20 --latency 100";
     let (status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
     assert_eq!(status, Some(0), "{text}");
@@ -134,11 +138,11 @@ fn a_broadcast_that_loses_nothing_is_explained_by_its_slowest_value() {
 }
 
 #[test]
-fn a_test_that_could_not_begin_is_explained_by_its_error() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn explain_shows_the_error_of_a_test_that_could_not_start() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let explain = || gloomers(folder.path(), &["explain"]).1;
     for is_first in [true, false] {
-        // It ends before it answers anything.
+        // `/bin/true` exits without replying to `init`.
         let (status, text) =
             gloomers(folder.path(), &["test", "-w", "echo", "--time-limit", "1", "--bin", "/bin/true"]);
         assert_eq!(status, Some(255), "{text}");

@@ -1,4 +1,4 @@
-//! `packaging/action.sh`, which the GitHub action runs.
+//! Tests `packaging/action.sh`, the script behind the GitHub action.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::script;
 
-/// Runs the action in a folder with `gloomers` in `programs`; returns the exit status and the output.
+/// Runs the action in `folder`, with `programs` first on the `PATH`. Returns its exit code and output.
 fn action(folder: &Path, programs: &Path, inputs: &[(&str, &str)]) -> (Option<i32>, String) {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
     let mut bash = Command::new("bash");
@@ -17,9 +17,9 @@ fn action(folder: &Path, programs: &Path, inputs: &[(&str, &str)]) -> (Option<i3
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-/// Runs the action with a `gloomers` that records its arguments; also returns those, a line for each call.
-fn recorded(inputs: &[(&str, &str)]) -> (Option<i32>, String, String) {
-    let folder = tempfile::tempdir().expect("a folder");
+/// Runs the action with a stub `gloomers`. Returns the exit code, the output, and one line of arguments per call.
+fn record_calls(inputs: &[(&str, &str)]) -> (Option<i32>, String, String) {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     script(&folder.path().join("gloomers"), "printf '[%s]' \"$@\" >>calls; echo >>calls");
     let (status, text) = action(folder.path(), folder.path(), inputs);
     (status, text, fs::read_to_string(folder.path().join("calls")).unwrap_or_default())
@@ -34,16 +34,16 @@ fn arguments_are_split_as_in_a_shell_but_not_expanded() {
         ("$HOME * `id` \"$(id)\" ;", "[$HOME][*][`id`][$(id)][;]"),
         ("'a\n::error::b'", "[a\n::error::b]"),
     ] {
-        let (status, text, calls) = recorded(&[("TESTS", "echo"), ("ARGUMENTS", arguments)]);
+        let (status, text, calls) = record_calls(&[("TESTS", "echo"), ("ARGUMENTS", arguments)]);
         assert!(status == Some(0) && calls.ends_with(&format!("[--]{expected}\n")), "{arguments}: {calls}{text}");
         assert!(!text.contains("\n::error::"), "{text}");
     }
 }
 
 #[test]
-fn a_test_may_have_quotes_a_comment_and_arguments_for_the_node() {
+fn a_test_line_may_contain_quotes_a_comment_and_node_arguments() {
     let tests = "# it's a list\r\necho --nodes 'a b' # it's one\r\n\r\nkafka -- --own\r\n";
-    let (status, text, calls) = recorded(&[("TESTS", tests), ("ARGUMENTS", "--all")]);
+    let (status, text, calls) = record_calls(&[("TESTS", tests), ("ARGUMENTS", "--all")]);
     let calls: Vec<_> = calls.lines().collect();
     assert!(status == Some(0) && calls.len() == 2, "{calls:?}{text}");
     assert!(calls[0].starts_with("[test][-w][echo][--nodes][a b][--bin][./node]"), "{calls:?}");
@@ -51,31 +51,31 @@ fn a_test_may_have_quotes_a_comment_and_arguments_for_the_node() {
 }
 
 #[test]
-fn a_backslash_continues_a_test_unless_it_is_escaped_or_in_a_comment() {
+fn a_backslash_continues_a_line_unless_it_is_escaped_or_in_a_comment() {
     let tests = "echo \\\r\n  --rate 1\\\n0 # a \\\nkafka a\\\\\ng-set \\";
-    let (status, text, calls) = recorded(&[("TESTS", tests)]);
+    let (status, text, calls) = record_calls(&[("TESTS", tests)]);
     let starts: Vec<_> = calls.lines().filter_map(|call| call.split("[--bin]").next()).collect();
     assert_eq!(status, Some(0), "{text}");
     assert_eq!(starts, ["[test][-w][echo][--rate][10]", "[test][-w][kafka][a\\]", "[test][-w][g-set]"]);
 }
 
 #[test]
-fn an_open_quote_and_a_merge_of_no_reports_fail() {
+fn an_unclosed_quote_and_a_merge_without_reports_are_errors() {
     for inputs in [
         [("TESTS", "echo"), ("ARGUMENTS", "it's")],
         [("TESTS", "echo \"a"), ("ARGUMENTS", "")],
         [("TESTS", "echo"), ("SHARD", "merge")],
         [("TESTS", "challenges"), ("SHARD", "merge")],
     ] {
-        let (status, text, calls) = recorded(&inputs);
+        let (status, text, calls) = record_calls(&inputs);
         assert!(status == Some(254) && text.starts_with("::error::") && calls.is_empty(), "{inputs:?}: {text}");
     }
 }
 
 #[test]
 #[cfg(target_os = "linux")]
-fn the_first_failure_is_repeated_whatever_the_path_of_the_program_is() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn the_first_failure_is_replayed_even_if_the_program_path_has_special_characters() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let programs = Path::new(env!("CARGO_BIN_EXE_gloomers")).parent().expect("a folder");
     let name = "a | `b` 'c' $(d)\n    gloomers test";
     fs::create_dir(folder.path().join(name)).expect("a folder");
@@ -89,6 +89,6 @@ fn the_first_failure_is_repeated_whatever_the_path_of_the_program_is() {
         }
         let summary = fs::read_to_string(folder.path().join("summary.md")).expect("a summary");
         assert!(status == Some(1) && summary.contains("\n- **workload**: "), "{text}\n{summary}");
-        fs::remove_file(folder.path().join("summary.md")).expect("removed");
+        fs::remove_file(folder.path().join("summary.md")).expect("the summary exists");
     }
 }

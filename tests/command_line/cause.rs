@@ -1,4 +1,4 @@
-//! What a failed test needs in order to fail, and the command that repeats it.
+//! Tests the search for the faults that cause a failure, and the command that reproduces the failure.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::gloomers;
 
-/// Built-in nodes without disks forget what they have acknowledged when a majority of them is killed.
+/// A failing test: with `--durable=false`, built-in nodes lose acknowledged writes when a majority is killed.
 const FAILURE: &str = "test -w lin-kv --node-count 3 --concurrency 2n --rate 30 --time-limit 10 --nemesis kill,pause \
                        --nemesis-interval 1 --durable=false --virtual-time --quiet --seed 7";
 
@@ -21,12 +21,12 @@ fn results(folder: &Path) -> Value {
 }
 
 #[test]
-fn a_failed_test_says_what_it_needs_and_its_command_fails_for_that_alone() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (status, page) = run(folder.path(), FAILURE);
+fn a_failed_test_reports_its_minimal_cause_and_a_command_that_reproduces_it() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let (status, output) = run(folder.path(), FAILURE);
     let cause =
         "\ncause: it takes one thing; without it, the same test is valid\n   0.60 s  kill n0 n2, until 3.03 s\n";
-    assert!(status == Some(1) && page.contains(cause), "{page}");
+    assert!(status == Some(1) && output.contains(cause), "{output}");
     let cause = &results(folder.path())["gloomers"]["cause"];
     assert_eq!((&cause["needs"][0]["what"], &cause["smallest"]), (&"kill n0 n2, until 3.03 s".into(), &true.into()));
     let (_, explained) = run(folder.path(), "explain");
@@ -34,49 +34,49 @@ fn a_failed_test_says_what_it_needs_and_its_command_fails_for_that_alone() {
     let (_, command) = explained.split_once("\ngloomers ").expect("a command");
     let command = command.lines().next().expect("a line");
     assert_eq!(cause["command"], format!("gloomers {command}"));
-    let html = std::fs::read_to_string(folder.path().join("store/latest/report.html")).expect("a page");
+    let html = std::fs::read_to_string(folder.path().join("store/latest/report.html")).expect("an HTML report");
     assert!(html.contains(command) && run(folder.path(), "explain --json").1.contains(command));
     let all: Vec<Value> = serde_json::from_str(&run(folder.path(), "explain --json").1).expect("JSON");
     let last = all.last().expect("the cause");
     assert_eq!((&last["command"], last["steps"][0]["time_us"].is_i64()), (&cause["command"], true), "{last}");
-    let (status, page) = run(folder.path(), &format!("{command} --quiet"));
-    assert!(status == Some(1) && page.contains("without it, the same test is valid"), "{command}: {page}");
-    let (command, _) = command.split_once(" --scenario").expect("it has one");
+    let (status, output) = run(folder.path(), &format!("{command} --quiet"));
+    assert!(status == Some(1) && output.contains("without it, the same test is valid"), "{command}: {output}");
+    let (command, _) = command.split_once(" --scenario").expect("the command has a scenario");
     assert_eq!(run(folder.path(), &format!("{command} --quiet")).0, Some(0), "{command}");
 }
 
 #[test]
 fn the_determinism_check_includes_the_cause() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (status, page) = run(folder.path(), &format!("{FAILURE} --check-determinism"));
-    assert_eq!(status, Some(1), "3 would be a difference: {page}");
-    assert!(results(folder.path())["gloomers"]["cause"]["command"].is_string(), "{page}");
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let (status, output) = run(folder.path(), &format!("{FAILURE} --check-determinism"));
+    assert_eq!(status, Some(1), "exit code 3 means that the two runs differed: {output}");
+    assert!(results(folder.path())["gloomers"]["cause"]["command"].is_string(), "{output}");
 }
 
 #[test]
 #[cfg(target_os = "linux")]
-#[expect(clippy::disallowed_methods, reason = "the affinity of a thread of its own does not affect other tests")]
-fn the_results_with_their_cause_are_the_same_on_one_core_and_on_all() {
+#[expect(clippy::disallowed_methods, reason = "a dedicated thread's affinity does not affect other tests")]
+fn the_results_and_the_cause_do_not_depend_on_the_number_of_cores() {
     use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
-    let json = || run(tempfile::tempdir().expect("a folder").path(), &format!("{FAILURE} --json")).1;
+    let json = || run(tempfile::tempdir().expect("a temporary folder").path(), &format!("{FAILURE} --json")).1;
     let on_one_core = std::thread::spawn(move || {
-        let allowed = sched_getaffinity(None).expect("this thread's processors");
+        let allowed = sched_getaffinity(None).expect("the affinity is readable");
         let mut one = CpuSet::new();
-        one.set((0..CpuSet::MAX_CPU).find(|cpu| allowed.is_set(*cpu)).expect("it runs somewhere"));
+        one.set((0..CpuSet::MAX_CPU).find(|cpu| allowed.is_set(*cpu)).expect("at least one CPU is allowed"));
         // The child process inherits the affinity of this thread.
         sched_setaffinity(None, &one).expect("a thread may restrict itself");
         json()
     });
     let on_all = json();
     assert!(on_all.contains("\"cause\":"), "{on_all}");
-    assert_eq!(on_one_core.join().expect("it ends"), on_all);
+    assert_eq!(on_one_core.join().expect("the thread does not panic"), on_all);
 }
 
-/// Of these, built-in nodes without disks lose what they have acknowledged, or answer nobody.
+/// Workloads in which killed built-in nodes without durable storage lose acknowledged data or stop replying.
 const WORKLOADS: [&str; 8] =
     ["broadcast", "g-set", "g-counter", "pn-counter", "kafka", "lin-kv", "txn-list-append", "txn-rw-register"];
 
-/// A test of built-in nodes that often fails.
+/// Returns the command line for a test of built-in nodes that fails for many seeds.
 pub(crate) fn of_builtin(seed: usize) -> String {
     format!(
         "test -w {} --node-count 3 --rate 20 --time-limit 6 --nemesis kill,pause --nemesis-interval 1 --loss 0.05 \
@@ -85,64 +85,70 @@ pub(crate) fn of_builtin(seed: usize) -> String {
     )
 }
 
-/// Runs what is said of the cause of a test, and returns what kind of cause it is; `None` if the test does not fail.
-fn cause_holds(line: &str) -> Option<&'static str> {
-    let folder = tempfile::tempdir().expect("a folder");
+/// Runs a test and verifies the reported cause by replaying it. Returns the kind of cause, or `None` if the test does
+/// not fail.
+fn verify_cause(line: &str) -> Option<&'static str> {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let (status, json) = run(folder.path(), &format!("{line} --json"));
     status.filter(|status| [1, 255].contains(status))?;
     let cause = serde_json::from_str::<Value>(&json).expect(&json)["gloomers"]["cause"].take();
-    let Some(command) = cause["command"].as_str() else { return Some(NONE) };
+    let Some(command) = cause["command"].as_str() else { return Some(NO_CAUSE) };
     let command = command.strip_prefix("gloomers ").expect("a command");
-    let said = std::fs::read_to_string(folder.path().join("store/latest/cause.toml")).expect("a scenario");
+    let scenario = std::fs::read_to_string(folder.path().join("store/latest/cause.toml")).expect("a scenario");
     let outcome = |command: &str| run(folder.path(), &format!("{command} --quiet --experiments 0")).0;
     assert_eq!(outcome(command), status, "{line}: {cause}");
     let Some((command, _)) = command.split_once(" --scenario") else { return Some("no fault") };
-    if !said.contains("the same test is valid\n") {
-        return Some(if cause["smallest"] == true { "enough; less may fail otherwise" } else { "enough; unfinished" });
+    if !scenario.contains("the same test is valid\n") {
+        return Some(if cause["smallest"] == true {
+            "sufficient; subsets may fail differently"
+        } else {
+            "sufficient; search stopped early"
+        });
     }
     let needs = cause["needs"].as_array().expect("a list");
-    for left_out in 0..needs.len() {
-        let needs = needs.iter().enumerate().filter(|(place, _)| *place != left_out);
+    for omitted in 0..needs.len() {
+        let needs = needs.iter().enumerate().filter(|(index, _)| *index != omitted);
         let steps = needs.flat_map(|(_, need)| need["steps"].as_array().expect("steps"));
         let steps: Vec<_> = steps.map(|step| format!("[[step]]\nat = {}\ndo = {}\n", step["at"], step["do"])).collect();
-        std::fs::write(folder.path().join("some.toml"), steps.concat()).expect("writable");
-        assert_eq!(outcome(&format!("{command} --scenario some.toml")), Some(0), "{line}: without {left_out}: {cause}");
+        std::fs::write(folder.path().join("some.toml"), steps.concat()).expect("the file is writable");
+        assert_eq!(outcome(&format!("{command} --scenario some.toml")), Some(0), "{line}: without {omitted}: {cause}");
     }
-    Some("smallest")
+    Some("minimal")
 }
 
-const NONE: &str = "none claimed";
+const NO_CAUSE: &str = "no cause reported";
 
-/// An oracle: a test fails with its cause, and is valid without any one of its parts. `SEEDS`, or else `count`, says
-/// for how many of these tests that fail.
+/// Asserts that each failing test is reproduced by its reported cause, and that a minimal cause needs all its faults.
+///
+/// Checks the first `count` failing tests. The `SEEDS` environment variable overrides `count`.
 pub(crate) fn causes_hold(count: usize, tests: impl Iterator<Item = String>) {
     let count = std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().expect("SEEDS is a number"));
-    let mut kinds = BTreeMap::from([(NONE, 0)]);
-    for kind in tests.filter_map(|line| cause_holds(&line)).take(count) {
+    let mut kinds = BTreeMap::from([(NO_CAUSE, 0)]);
+    for kind in tests.filter_map(|line| verify_cause(&line)).take(count) {
         *kinds.entry(kind).or_default() += 1;
     }
-    eprintln!("the causes of {count} failures hold: {kinds:?}");
-    assert!(2 * kinds[NONE] <= count, "{kinds:?}");
+    eprintln!("verified the causes of {count} failures: {kinds:?}");
+    assert!(2 * kinds[NO_CAUSE] <= count, "{kinds:?}");
 }
 
 #[test]
-fn every_cause_is_enough_and_each_of_its_parts_is_needed() {
+fn every_cause_reproduces_its_failure_and_needs_all_its_faults() {
     causes_hold(8, (1..).map(of_builtin));
 }
 
 #[test]
-fn a_search_that_ends_before_it_has_found_anything_says_so() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (_, page) = run(folder.path(), &format!("{FAILURE} --experiments 1"));
-    assert!(page.contains("cause: not found") && page.contains("it had to end after 1 run."), "{page}");
+fn a_search_that_runs_out_of_experiments_reports_that_it_found_no_cause() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let (_, output) = run(folder.path(), &format!("{FAILURE} --experiments 1"));
+    assert!(output.contains("cause: not found") && output.contains("it had to end after 1 run."), "{output}");
     assert_eq!(results(folder.path())["gloomers"]["cause"], Value::Null);
 }
 
 #[test]
-fn without_experiments_nothing_is_said_of_the_cause() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (status, page) = run(folder.path(), &format!("{FAILURE} --experiments 0"));
-    assert!(status == Some(1) && !page.contains("cause:"), "{page}");
+fn no_cause_is_reported_without_experiments() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let (status, output) = run(folder.path(), &format!("{FAILURE} --experiments 0"));
+    assert!(status == Some(1) && !output.contains("cause:"), "{output}");
     assert_eq!(results(folder.path())["gloomers"]["cause"], Value::Null);
     assert_eq!(run(folder.path(), &format!("{FAILURE} --experiments some")).0, Some(254));
 }

@@ -1,4 +1,4 @@
-//! Checks of stored histories from the command line.
+//! End-to-end tests of `gloomers check`.
 
 mod input;
 
@@ -9,13 +9,14 @@ use super::gloomers;
 
 const BAD_ARGUMENTS: i32 = 254;
 
-/// Checks a history with these operations; `HISTORY` in the arguments stands for its file.
+/// Writes `ops` to a history file and checks it. In `arguments`, `HISTORY` stands for the file and `FOLDER` for the
+/// folder that contains it.
 fn run(ops: &[&str], arguments: &str) -> (i32, String) {
-    let store = tempfile::tempdir().expect("a folder");
+    let store = tempfile::tempdir().expect("a temporary folder");
     fs::write(store.path().join("history.edn"), ops.join("\n")).expect("a file");
     let line = format!("check {}", arguments.replace("HISTORY", "history.edn").replace("FOLDER", "."));
     let (status, text) = gloomers(store.path(), &line.split_whitespace().collect::<Vec<_>>());
-    (status.expect("no signal"), text)
+    (status.expect("gloomers is not killed by a signal"), text)
 }
 
 const WRITE: [&str; 2] = [
@@ -39,20 +40,20 @@ const INVENTED: [&str; 4] = [
 ];
 
 #[test]
-fn a_valid_history_ends_with_0_and_maelstroms_closing_line() {
+fn a_valid_history_exits_with_0_and_prints_maelstroms_closing_line() {
     for arguments in ["HISTORY -w lin-kv", "-w lin-kv FOLDER"] {
-        let (status, page) = run(&[WRITE, READ].concat(), arguments);
-        assert_eq!(status, 0, "{page}");
-        assert!(page.trim_end().ends_with("Everything looks good! ヽ(‘ー`)ノ"), "{page}");
-        assert!(!page.contains(":net"), "a history does not contain the number of messages: {page}");
+        let (status, output) = run(&[WRITE, READ].concat(), arguments);
+        assert_eq!(status, 0, "{output}");
+        assert!(output.trim_end().ends_with("Everything looks good! ヽ(‘ー`)ノ"), "{output}");
+        assert!(!output.contains(":net"), "a history has no message counts to report: {output}");
     }
 }
 
 #[test]
-fn an_invalid_history_ends_with_1_and_a_drawing_of_the_violation() {
-    let (status, page) = run(&[WRITE, MISREAD].concat(), "HISTORY -w lin-kv");
+fn an_invalid_history_exits_with_1_and_prints_a_diagram_of_the_anomaly() {
+    let (status, output) = run(&[WRITE, MISREAD].concat(), "HISTORY -w lin-kv");
     assert_eq!(status, 1);
-    assert!(page.contains("1 read → 3"), "{page}");
+    assert!(output.contains("1 read → 3"), "{output}");
 }
 
 /// A broadcast that is never read.
@@ -62,36 +63,39 @@ const UNREAD: [&str; 2] = [
 ];
 
 #[test]
-fn an_undecided_history_ends_with_2() {
-    let (status, page) = run(&UNREAD, "HISTORY -w broadcast");
-    assert_eq!(status, 2, "{page}");
+fn an_unknown_verdict_exits_with_2() {
+    let (status, output) = run(&UNREAD, "HISTORY -w broadcast");
+    assert_eq!(status, 2, "{output}");
 }
 
 #[test]
-fn an_empty_history_and_one_of_another_workload_end_with_254_and_why() {
+fn an_empty_history_or_the_wrong_workload_exits_with_254_and_a_reason() {
     for strict in ["", " --strict"] {
-        for (ops, why) in [(&[][..], "nothing to judge"), (&UNREAD[..], "it may be one of broadcast")] {
-            let (status, page) = run(ops, &format!("HISTORY -w lin-kv{strict}"));
-            assert_eq!((status, page.lines().count()), (BAD_ARGUMENTS, 1), "{page}");
-            assert!(page.contains(why), "{page}");
+        for (ops, expected) in [(&[][..], "nothing to judge"), (&UNREAD[..], "it may be one of broadcast")] {
+            let (status, output) = run(ops, &format!("HISTORY -w lin-kv{strict}"));
+            assert_eq!((status, output.lines().count()), (BAD_ARGUMENTS, 1), "{output}");
+            assert!(output.contains(expected), "{output}");
         }
     }
-    let (status, page) = run(&[], "HISTORY -w lin-kv --json");
-    let document: serde_json::Value = serde_json::from_str(&page).expect("JSON");
-    assert!(status == BAD_ARGUMENTS && document["error"].as_str().is_some_and(|why| why.contains("nothing to judge")));
+    let (status, output) = run(&[], "HISTORY -w lin-kv --json");
+    let document: serde_json::Value = serde_json::from_str(&output).expect("JSON");
+    assert!(
+        status == BAD_ARGUMENTS
+            && document["error"].as_str().is_some_and(|expected| expected.contains("nothing to judge"))
+    );
 }
 
 #[test]
-fn operations_that_do_not_pair_end_with_2_and_why_also_in_a_strict_check() {
+fn unpaired_operations_exit_with_2_and_a_reason_even_in_a_strict_check() {
     let stray = &WRITE[1..];
     let busy = [WRITE[0], "{:index 1, :time 2, :type :invoke, :process 0, :f :write, :value [0 4]}"];
     let end = "{:index 2, :time 3, :type :ok, :process 0, :f :write, :value [0 4]}";
     let busy = [&busy[..], &[end]].concat();
     for strict in ["", " --strict"] {
-        for (ops, why) in [(stray, "no operation under way"), (&busy[..], "is not over")] {
-            let (status, page) = run(ops, &format!("HISTORY -w lin-kv{strict}"));
-            assert_eq!(status, 2, "{page}");
-            assert!(page.contains(why), "{page}");
+        for (ops, expected) in [(stray, "no operation under way"), (&busy[..], "is not over")] {
+            let (status, output) = run(ops, &format!("HISTORY -w lin-kv{strict}"));
+            assert_eq!(status, 2, "{output}");
+            assert!(output.contains(expected), "{output}");
         }
     }
 }
@@ -99,16 +103,16 @@ fn operations_that_do_not_pair_end_with_2_and_why_also_in_a_strict_check() {
 #[test]
 fn the_extended_verdict_counts_only_if_strict() {
     let arguments = "HISTORY -w txn-rw-register --consistency-models strict-serializable";
-    let (status, page) = run(&INVENTED, arguments);
-    assert_eq!(status, 0, "{page}");
-    assert!(page.contains("a read saw what nobody ever wrote; Maelstrom does not count this"), "{page}");
-    let (status, page) = run(&INVENTED, &format!("{arguments} --strict"));
-    assert_eq!(status, 1, "{page}");
-    assert!(page.contains("read key 1 as 9, but nobody ever wrote 9 to it"), "{page}");
+    let (status, output) = run(&INVENTED, arguments);
+    assert_eq!(status, 0, "{output}");
+    assert!(output.contains("a read saw what nobody ever wrote; Maelstrom does not count this"), "{output}");
+    let (status, output) = run(&INVENTED, &format!("{arguments} --strict"));
+    assert_eq!(status, 1, "{output}");
+    assert!(output.contains("read key 1 as 9, but nobody ever wrote 9 to it"), "{output}");
 }
 
 #[test]
-fn a_search_ends_at_the_time_limit_and_reports_its_progress() {
+fn the_linearizability_search_stops_at_the_timeout_and_reports_its_progress() {
     let writes: Vec<_> = ["invoke", "ok"]
         .into_iter()
         .flat_map(|kind| (0..14).map(move |n| format!("{{:type :{kind}, :process {n}, :f :write, :value [7 {n}]}}")))
@@ -117,56 +121,56 @@ fn a_search_ends_at_the_time_limit_and_reports_its_progress() {
         ["{:type :invoke, :process 0, :f :read, :value [7 nil]}", "{:type :ok, :process 0, :f :read, :value [7 0]}"];
     let writes: Vec<_> = writes.iter().map(String::as_str).chain(read).collect();
     assert_eq!(run(&writes, "HISTORY -w lin-kv").0, 0);
-    let (status, page) = run(&writes, "HISTORY -w lin-kv --check-timeout 0");
-    assert_eq!(status, 2, "{page}");
-    assert!(page.contains("1 of 1 keys could not be decided: key 7: no answer within the time limit"), "{page}");
+    let (status, output) = run(&writes, "HISTORY -w lin-kv --check-timeout 0");
+    assert_eq!(status, 2, "{output}");
+    assert!(output.contains("1 of 1 keys could not be decided: key 7: no answer within the time limit"), "{output}");
     assert_eq!(run(&writes, "HISTORY -w lin-kv --check-timeout soon").0, BAD_ARGUMENTS);
 }
 
 #[test]
 fn results_are_printed_as_json_if_asked() {
-    let (status, page) = run(&[WRITE, READ].concat(), "HISTORY -w lin-kv --json");
+    let (status, output) = run(&[WRITE, READ].concat(), "HISTORY -w lin-kv --json");
     assert_eq!(status, 0);
-    assert!(page.starts_with("{\"perf\":") && page.trim_end().ends_with("\"valid\":true}"), "{page}");
+    assert!(output.starts_with("{\"perf\":") && output.trim_end().ends_with("\"valid\":true}"), "{output}");
 }
 
 #[test]
-fn bad_arguments_and_files_that_are_no_history_end_with_254() {
+fn bad_arguments_and_unreadable_histories_exit_with_254() {
     let typo = "HISTORY -w echo --consistency-models serialisable";
     for arguments in ["", "HISTORY", "HISTORY -w ecko", "HISTORY -w echo --availability much", typo] {
         assert_eq!(run(&WRITE, arguments).0, BAD_ARGUMENTS, "{arguments}");
     }
     assert_eq!(run(&WRITE, "--help").0, 0);
     assert_eq!(run(&["{:type :ok"], "HISTORY -w echo").0, BAD_ARGUMENTS);
-    let (status, page) = run(&[], "/nonexistent/history.edn -w echo");
-    assert_eq!((status, page.lines().count()), (BAD_ARGUMENTS, 1), "{page}");
-    assert!(page.contains("/nonexistent/history.edn"), "{page}");
+    let (status, output) = run(&[], "/nonexistent/history.edn -w echo");
+    assert_eq!((status, output.lines().count()), (BAD_ARGUMENTS, 1), "{output}");
+    assert!(output.contains("/nonexistent/history.edn"), "{output}");
 }
 
-/// Checks files with these contents.
-fn judged(name: &str, bytes: &[u8], workload: &str) -> (i32, String) {
-    let store = tempfile::tempdir().expect("a folder");
+/// Writes `bytes` to a file called `name` and checks it. Files named `history.*` are found through their folder.
+fn check_file(name: &str, bytes: &[u8], workload: &str) -> (i32, String) {
+    let store = tempfile::tempdir().expect("a temporary folder");
     fs::write(store.path().join(name), bytes).expect("a file");
-    let given = if name.starts_with("history.") { "." } else { name };
-    let (status, page) = gloomers(store.path(), &["check", given, "-w", workload]);
-    (status.expect("no signal"), page)
+    let argument = if name.starts_with("history.") { "." } else { name };
+    let (status, output) = gloomers(store.path(), &["check", argument, "-w", workload]);
+    (status.expect("gloomers is not killed by a signal"), output)
 }
 
 fn gzip(text: &str) -> Vec<u8> {
-    let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
-    packed.write_all(text.as_bytes()).expect("memory");
-    packed.finish().expect("memory")
+    let mut compressed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+    compressed.write_all(text.as_bytes()).expect("writing to a Vec cannot fail");
+    compressed.finish().expect("writing to a Vec cannot fail")
 }
 
 #[test]
-fn a_history_is_judged_in_every_form_that_people_have() {
+fn histories_are_accepted_in_all_common_formats() {
     let edn = [WRITE, MISREAD].concat().join("\n");
     let json = "[{\"type\": \"invoke\", \"process\": 0, \"f\": \"read\", \"value\": [0, null]},
                  {\"type\": \"ok\", \"process\": 0, \"f\": \"read\", \"value\": [0, 3]}]";
     let txt = "0\t:invoke\t:read\t[0 nil]\n0\t:ok\t:read\t[0 3]\n";
     let single = "({:process \"a\", :type :invoke, :f :read} {:process \"a\", :type :ok, :f :read, :value 3})";
     let anonymous = "{:type :invoke, :f :read, :value nil}\n{:type :ok, :f :read, :value 3}";
-    let back = edn.replace(":time 4", ":time 0");
+    let backwards = edn.replace(":time 4", ":time 0");
     let utf16 = |unit: fn(u16) -> [u8; 2]| format!("\u{feff}{edn}").encode_utf16().flat_map(unit).collect::<Vec<_>>();
     for (name, bytes) in [
         ("lines.edn", edn.clone().into_bytes()),
@@ -174,32 +178,32 @@ fn a_history_is_judged_in_every_form_that_people_have() {
         ("little.edn", utf16(u16::to_le_bytes)),
         ("big.edn", utf16(u16::to_be_bytes)),
         ("vector.edn", format!("[{edn}]").into_bytes()),
-        ("back.edn", back.into_bytes()),
+        ("back.edn", backwards.into_bytes()),
         ("single.edn", single.into()),
         ("anonymous.edn", anonymous.into()),
         ("history.edn.gz", gzip(&edn)),
         ("history.json", json.into()),
         ("history.txt", txt.into()),
     ] {
-        let (status, page) = judged(name, &bytes, "lin-kv");
-        assert!(status == 1 && page.contains("read → 3"), "{name}: {status} {page}");
+        let (status, output) = check_file(name, &bytes, "lin-kv");
+        assert!(status == 1 && output.contains("read → 3"), "{name}: {status} {output}");
     }
-    // As in the manual of Elle: completions alone, without :f.
-    let circle = "[{:process 0, :type :ok, :value [[:append 1 1] [:r 2 [1]]]}
+    // The format used in Elle's manual: only completions, and no `:f`.
+    let cycle = "[{:process 0, :type :ok, :value [[:append 1 1] [:r 2 [1]]]}
                    {:process 1, :type :ok, :value [[:append 1 2] [:append 2 1]]}
                    {:process 2, :type :ok, :value [[:r 1 [1 2]]]}]";
-    let (status, page) = judged("elle.edn", circle.as_bytes(), "txn-list-append");
-    assert!(status == 1 && page.contains("1 × G1c"), "{status} {page}");
+    let (status, output) = check_file("elle.edn", cycle.as_bytes(), "txn-list-append");
+    assert!(status == 1 && output.contains("1 × G1c"), "{status} {output}");
 }
 
 #[test]
-fn a_file_that_cannot_be_judged_is_refused_with_its_form_and_the_line() {
+fn the_error_for_an_unreadable_file_names_its_format_or_the_bad_line() {
     let edn = WRITE.join("\n");
-    let packed = gzip(&edn);
-    for (name, bytes, why) in [
+    let compressed = gzip(&edn);
+    for (name, bytes, expected) in [
         (
             "cut.edn.gz",
-            &packed[..packed.len() - 12],
+            &compressed[..compressed.len() - 12],
             "line 2 of the history cannot be read: the packed file is cut short",
         ),
         ("cut.edn", &edn.as_bytes()[..edn.len() - 9], "line 2, column "),
@@ -209,19 +213,22 @@ fn a_file_that_cannot_be_judged_is_refused_with_its_form_and_the_line() {
         ("latin.edn", b"{:type :info, :process :nemesis, :f :\xe9t\xe9}", "line 1 of the history cannot be read"),
         ("empty.edn", b"", "nothing to judge"),
     ] {
-        let (status, page) = judged(name, bytes, "lin-kv");
-        assert!(status == BAD_ARGUMENTS && page.contains(why) && page.lines().count() == 1, "{name}: {status} {page}");
+        let (status, output) = check_file(name, bytes, "lin-kv");
+        assert!(
+            status == BAD_ARGUMENTS && output.contains(expected) && output.lines().count() == 1,
+            "{name}: {status} {output}"
+        );
     }
 }
 
 #[test]
-fn a_transaction_that_reads_what_it_writes_later_is_told_first() {
+fn a_transaction_that_reads_its_own_later_write_is_reported_first() {
     let ops = [
         "{:type :invoke, :process 0, :f :txn, :value [[:r 7 nil] [:w 7 4]]}",
         "{:type :invoke, :process 1, :f :txn, :value [[:r 7 nil] [:w 7 5]]}",
         "{:type :ok, :process 0, :f :txn, :value [[:r 7 4] [:w 7 4]]}",
         "{:type :ok, :process 1, :f :txn, :value [[:r 7 4] [:w 7 5]]}",
     ];
-    let (_, page) = run(&ops, "HISTORY -w txn-rw-register");
-    assert!(page.trim_start().starts_with("G1c: ") && !page.contains("precedes the 4"), "{page}");
+    let (_, output) = run(&ops, "HISTORY -w txn-rw-register");
+    assert!(output.trim_start().starts_with("G1c: ") && !output.contains("precedes the 4"), "{output}");
 }

@@ -1,4 +1,4 @@
-//! The command lines and the stored files of earlier releases still work.
+//! Checks that command lines and stored files from earlier releases still work.
 
 use std::fs;
 use std::path::Path;
@@ -11,8 +11,8 @@ use super::gloomers;
 const EARLIER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/earlier");
 
 #[test]
-fn every_command_line_of_a_release_keeps_its_exit_status() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn command_lines_from_earlier_releases_keep_their_exit_codes() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     for (name, text) in [("nodes.txt", "a\nb\n"), ("kill.toml", "[[step]]\nat = '1s'\ndo = 'kill n1'\n")] {
         fs::write(folder.path().join(name), text).expect("the folder is writable");
     }
@@ -31,9 +31,9 @@ fn every_command_line_of_a_release_keeps_its_exit_status() {
 }
 
 #[test]
-fn the_run_folder_of_each_release_is_checked_and_explained() {
-    let folder = tempfile::tempdir().expect("a folder");
-    // Only the stored messages and the stored cause contain these details.
+fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    // These details can only come from the stored message journal and the stored cause.
     for (release, lost, details) in [
         ("37cb4ea", 4, &["message 43", "[n0 n1 | n2]"][..]),
         ("dc6be48", 3, &["message 25", "the 2nd message from n2 to n0 (gossip) is lost", "/cause.toml"]),
@@ -51,7 +51,7 @@ fn the_run_folder_of_each_release_is_checked_and_explained() {
 
 #[test]
 fn the_scenarios_of_dc6be48_inject_their_faults() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary folder");
     for (file, faults) in [("split.toml", &[":start-partition", ":kill"][..]), ("run/cause.toml", &[":kill"])] {
         let scenario = format!("{EARLIER}/dc6be48/{file}");
         let line = "test -w broadcast --virtual-time --seed 3 --node-count 3 --rate 10 --time-limit 2 --latency 50 \
@@ -66,7 +66,7 @@ fn the_scenarios_of_dc6be48_inject_their_faults() {
 
 #[test]
 fn the_shard_reports_of_dc6be48_are_merged_with_all_their_failures() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/dc6be48/shard-{shard}.json"));
     let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second, "--json", "all.json"]);
     assert_eq!(status, Some(1), "{text}");
@@ -75,7 +75,7 @@ fn the_shard_reports_of_dc6be48_are_merged_with_all_their_failures() {
 
 #[test]
 fn a_swarm_runs_the_seeds_in_a_corpus_of_dc6be48() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary folder");
     fs::copy(format!("{EARLIER}/dc6be48/corpus"), folder.path().join("corpus")).expect("the folder is writable");
     let line = "swarm -w broadcast --quiet --time-limit 2 --node-count 2-3 --first-seed 100 --seeds 1 --corpus corpus \
                 --json all.json -- --max-staleness 3600s";

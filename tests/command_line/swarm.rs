@@ -1,4 +1,4 @@
-//! Swarms that are divided into shards, limited, and begin with a corpus.
+//! Tests `gloomers swarm`: sharding, stop conditions and the corpus of failing seeds.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -7,26 +7,28 @@ use std::process::{Command, Stdio};
 
 use super::gloomers;
 
-/// Options of a swarm of which most seeds fail: nothing is replicated before the final reads.
+/// Options for a swarm in which most seeds fail once replication is disabled (see [`swarm`]).
 const FAILING: &str = "-w broadcast --jobs 2 --quiet --time-limit 2 --node-count 2-3";
 
-/// Runs a swarm; returns its exit status and what it printed. Without replication if it is to fail.
+/// Runs a swarm and returns its exit code and output.
+///
+/// If `fails` is set, the nodes replicate nothing before the final reads.
 fn swarm(folder: &Path, line: &str, fails: bool) -> (i32, String) {
     let words = ["swarm"].into_iter().chain(line.split_whitespace());
     let words: Vec<_> = words.chain(["--", "--max-staleness", "3600s"].into_iter().filter(|_| fails)).collect();
     let (status, text) = gloomers(folder, &words);
-    (status.expect("no signal"), text)
+    (status.expect("gloomers is not killed by a signal"), text)
 }
 
-/// The report without the line that is about a file or a machine.
+/// Returns the lines of a report, except those that depend on the machine's speed or on the sharding.
 fn lines(text: &str) -> Vec<&str> {
     text.lines().filter(|line| !line.starts_with("took  ") && !line.starts_with("seeds  ")).collect()
 }
 
-/// The reports of shards, merged, are that of the whole swarm, but for the failures that only one of them shrank.
+/// No seed fails here. With failures the reports may differ, because each shard shrinks its own failures.
 #[test]
-fn merged_shards_are_the_whole_swarm() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn merging_all_shards_gives_the_report_of_the_unsharded_swarm() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let (whole, report) = swarm(folder.path(), "-w g-set --seeds 9 --jobs 2 --quiet", false);
     for shard in 1..=3 {
         let line = format!("-w g-set --seeds 9 --jobs 2 --quiet --shard {shard}/3 --json {shard}.json");
@@ -43,15 +45,15 @@ fn merged_shards_are_the_whole_swarm() {
 }
 
 #[test]
-fn what_cannot_be_merged_is_named() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn merge_reports_missing_shards_and_unusable_files() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     for (shard, workload) in [("1/3", "echo"), ("2/3", "echo"), ("3/3", "g-set")] {
         let file = shard.replace('/', "-");
         let line = format!("-w {workload} --seeds 3 --quiet --shard {shard} --json {file}");
         assert_eq!(swarm(folder.path(), &line, false).0, 0);
     }
     fs::write(folder.path().join("text"), "hello").expect("a file");
-    for (files, status, why) in [
+    for (files, status, expected) in [
         ("1-3 2-3", 2, "incomplete      shard 3 of 3 (interrupted or missing)\n"),
         ("1-3", 2, "incomplete      shard 2, 3 of 3 (interrupted or missing)\n"),
         ("1-3 1-3", 254, "1-3 cannot be merged: shard 1 is in another file as well"),
@@ -59,20 +61,20 @@ fn what_cannot_be_merged_is_named() {
         ("1-3 text", 254, "text cannot be merged: it cannot be read as a report of `gloomers swarm --json`"),
         ("nothing", 254, "nothing cannot be merged: No such file"),
     ] {
-        let (got, text) = swarm(folder.path(), &format!("merge {files}"), false);
-        assert!(got == status && text.contains(why), "{files}: {got}, {text}");
+        let (actual, text) = swarm(folder.path(), &format!("merge {files}"), false);
+        assert!(actual == status && text.contains(expected), "{files}: {actual}, {text}");
     }
 }
 
 #[test]
-fn a_swarm_ends_at_a_failure_and_the_next_begins_with_its_seed() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let line = format!("{FAILING} --seeds 500 --first-seed 40 --until-failure --corpus seeds --markdown summary.md");
     let (status, text) = swarm(folder.path(), &line, true);
     assert_eq!(status, 1, "{text}");
     let corpus = fs::read_to_string(folder.path().join("seeds")).expect("a corpus");
-    let (headline, seeds) = corpus.split_once('\n').expect("two lines");
-    assert_eq!(headline, "# gloomers corpus, version 1");
+    let (header, seeds) = corpus.split_once('\n').expect("two lines");
+    assert_eq!(header, "# gloomers corpus, version 1");
     let failed = seeds.lines().map(|line| line.split(' ').nth(1).expect("a seed")).collect::<Vec<_>>();
     assert!((1..=10).contains(&failed.len()) && seeds.starts_with("broadcast 4"), "{corpus}");
     let summary = fs::read_to_string(folder.path().join("summary.md")).expect("a summary");
@@ -81,33 +83,33 @@ fn a_swarm_ends_at_a_failure_and_the_next_begins_with_its_seed() {
     let next = format!("{FAILING} --seeds 1 --first-seed 7000 --until-failure --jobs 1 --corpus seeds");
     let (status, text) = swarm(folder.path(), &next, true);
     assert!(status == 1 && text.contains(&format!("seed {:<11}", failed[0])), "{text}");
-    assert_eq!(fs::read_to_string(folder.path().join("seeds")).expect("a corpus"), corpus, "no seed twice");
+    assert_eq!(fs::read_to_string(folder.path().join("seeds")).expect("a corpus"), corpus, "a seed was added twice");
 }
 
 #[test]
-fn a_failure_is_shown_when_it_is_found() {
+fn a_failure_is_printed_as_soon_as_it_is_found() {
     let line = format!("swarm {FAILING} --time-budget 60s -- --max-staleness 3600s").replace(" --quiet", "");
     let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
     let command = command.args(line.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut swarm = command.spawn().expect("it starts");
+    let mut swarm = command.spawn().expect("gloomers starts");
     let mut lines = BufReader::new(swarm.stderr.take().expect("a pipe")).lines().map_while(Result::ok);
     let shown = [lines.next(), lines.next()].map(Option::unwrap_or_default);
-    let is_running = swarm.try_wait().expect("our child").is_none();
-    swarm.kill().and_then(|()| swarm.wait()).expect("our child");
+    let is_running = swarm.try_wait().expect("the swarm is our child process").is_none();
+    swarm.kill().and_then(|()| swarm.wait()).expect("the swarm is our child process");
     assert!(is_running && shown[0].starts_with("seed ") && shown[1].starts_with("    gloomers test "), "{shown:?}");
 }
 
 #[test]
-fn a_swarm_ends_when_its_time_is_over() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn a_swarm_stops_when_its_time_budget_is_spent() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let (status, text) = swarm(folder.path(), "-w echo --time-budget 200ms --quiet", false);
     assert_eq!(status, 0, "{text}");
     assert!(text.contains("failures        0\n"), "{text}");
 }
 
 #[test]
-fn a_task_without_a_number_has_no_shard() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn automatic_sharding_fails_without_a_job_index() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let (status, text) = swarm(folder.path(), "-w echo --shard auto/4", false);
     assert!(status == 254 && text.contains("JOB_COMPLETION_INDEX"), "{text}");
 }

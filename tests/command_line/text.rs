@@ -1,5 +1,7 @@
-//! Text stays text: whatever a node writes or a user names cannot forge a line, an escape, a command or markup, and
-//! a file reads the same however an editor saved it.
+//! Tests the handling of untrusted text.
+//!
+//! Node output and user-supplied names must not be able to inject lines, terminal escapes, CI commands or markup into
+//! our output. Input files must parse the same in every common encoding and line-ending style.
 
 use std::fs;
 use std::path::Path;
@@ -10,24 +12,24 @@ use tempfile::TempDir;
 use super::gloomers;
 use crate::skip::skip;
 
-/// Line ends, terminal escapes, workflow commands, markup and shell syntax. It has no slash or comma, so that it can
-/// also name a file and a node.
+/// A string with line breaks, terminal escapes, GitHub workflow commands, markup and shell syntax. It contains no slash
+/// or comma, so it is also usable as a file name and as a node name.
 const HOSTILE: &str =
     "a\x1b[32m\u{9b}2J\u{202e}\rFORGED\nFORGED valid\n::error::x ##[error]x <h1>[x](y)|`'\"$(exit 9)```\n::stop::";
 
-/// A folder with `hostile_text.py`, in a subfolder whose name is hostile too.
-struct Bench {
+/// A temporary folder with a link to the node `hostile_text.py`, in a subfolder named [`HOSTILE`].
+struct Fixture {
     folder: TempDir,
     node: String,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Option<Self> {
         if !Command::new("python3").arg("--version").output().is_ok_and(|output| output.status.success()) {
             skip("hostile text", "python3");
             return None;
         }
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary folder");
         let probe = ["test", "-w", "echo", "--virtual-time", "--bin", "/usr/bin/true"];
         let (status, text) = gloomers(folder.path(), &probe);
         if status == Some(254) || text.contains("does not let one process control another") {
@@ -41,23 +43,24 @@ impl Bench {
         Some(Self { folder, node })
     }
 
-    /// Runs `gloomers` with the words of `line` and then `more`, checks its output, and returns the status and stdout.
+    /// Runs `gloomers` with the words of `line` followed by `more`, and asserts that nothing was injected into its
+    /// output. Returns the exit code and stdout.
     fn run(&self, line: &str, more: &[&str]) -> (i32, String) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
         command.args(line.split_whitespace()).args(more).env("HOSTILE", HOSTILE).current_dir(&self.folder);
-        let output = command.output().expect("it starts");
+        let output = command.output().expect("gloomers starts");
         let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));
         for text in [&stdout, &stderr] {
             assert_plain(text, &format!("gloomers {line} {more:?}"));
         }
-        (output.status.code().expect("it ends by itself"), stdout)
+        (output.status.code().expect("gloomers is not killed by a signal"), stdout)
     }
 
     fn read(&self, file: &str) -> String {
         fs::read_to_string(self.folder.path().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
     }
 
-    /// Checks the files that `--markdown summary.md --junit junit.xml` wrote.
+    /// Asserts that nothing was injected into the files written by `--markdown summary.md --junit junit.xml`.
     fn assert_reports_are_inert(&self) {
         let markdown = self.read("summary.md");
         assert_no_forged_line(&markdown, "summary.md");
@@ -66,7 +69,8 @@ impl Bench {
         assert!(!junit.contains("<h1>") && !junit.contains(['\x1b', '\u{9b}', '\r']), "{junit}");
     }
 
-    /// Runs a failing test with every kind of output, then the commands that read the stored run.
+    /// Runs a failing test with all outputs enabled, then every command that reads the stored run, and asserts that
+    /// nothing was injected. `place` tells the node where to put the hostile text.
     fn assert_inert(&self, workload: &str, place: &str, options: &[&str]) {
         let line = format!(
             "test -w {workload} --virtual-time --seed 1 --time-limit 8 --rate 4 --experiments 3 --verbose --strict \
@@ -74,7 +78,7 @@ impl Bench {
         );
         let nodes = if options.contains(&"--nodes") { &[][..] } else { &["--node-count", "2"] };
         let (status, text) = self.run(&line, &[nodes, options, &["--bin", &self.node, "--", place]].concat());
-        // The first line has the path of the node.
+        // The hostile text must appear somewhere other than in the node's path, or the test proves nothing.
         let has_text = text.lines().skip(1).any(|line| !line.contains("node.py") && line.contains("FORGED"));
         assert!(![0, 254].contains(&status) && has_text, "{workload}, {place}: {status}\n{text}");
         self.assert_reports_are_inert();
@@ -89,13 +93,13 @@ impl Bench {
         if let Ok(cause) = fs::read_to_string(current.join("cause.toml")) {
             assert_no_forged_line(&cause, "cause.toml");
         }
-        for page in [current.join("report.html"), current.with_file_name("index.html")] {
-            assert!(!fs::read_to_string(page).unwrap_or_default().contains("<h1>[x]"));
+        for html in [current.join("report.html"), current.with_file_name("index.html")] {
+            assert!(!fs::read_to_string(html).unwrap_or_default().contains("<h1>[x]"));
         }
     }
 }
 
-/// Asserts that the text has no control characters, and that [`HOSTILE`] does not begin a line.
+/// Asserts that `text` contains no control characters, and that no part of [`HOSTILE`] starts a line.
 fn assert_no_forged_line(text: &str, source: &str) {
     for line in text.split('\n') {
         let has_control = line.chars().any(|c| c.is_control() && c != '\t' || c == '\u{202e}');
@@ -103,14 +107,15 @@ fn assert_no_forged_line(text: &str, source: &str) {
     }
 }
 
-/// Asserts that a terminal or a CI runner only displays the text.
+/// Asserts that `text` contains nothing that a terminal or a CI runner would interpret.
 fn assert_plain(text: &str, source: &str) {
     assert_no_forged_line(text, source);
     let command = text.lines().find(|line| line.trim_start().starts_with("::") || line.contains("##["));
     assert_eq!(command, None, "{source}");
 }
 
-/// Asserts that the markup of [`HOSTILE`] is escaped or inside code, and that each table row has the header's cells.
+/// Asserts that the markup in [`HOSTILE`] is escaped or inside code, and that every table row has as many cells as its
+/// header.
 fn assert_no_markup(markdown: &str) {
     let (mut fence, mut columns) = (None, None);
     for line in markdown.lines() {
@@ -144,29 +149,33 @@ fn assert_inline_text(text: &str) {
 
 #[test]
 fn a_node_cannot_forge_output_with_keys_and_values() {
-    let Some(bench) = Bench::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     for workload in ["echo", "unique-ids", "broadcast", "kafka", "lin-kv", "txn-list-append"] {
-        bench.assert_inert(workload, "values", &[]);
+        fixture.assert_inert(workload, "values", &[]);
     }
 }
 
 #[test]
 fn a_node_cannot_forge_output_by_breaking_the_protocol() {
-    let Some(bench) = Bench::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     for place in ["replies", "init", "src", "dest", "stdout", "crash"] {
-        bench.assert_inert("echo", place, &[]);
+        fixture.assert_inert("echo", place, &[]);
     }
 }
 
 #[test]
 fn names_and_paths_cannot_forge_output() {
-    let Some(bench) = Bench::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     let nodes = format!("{HOSTILE},n0");
     for (workload, place) in [("broadcast", "values"), ("echo", "crash"), ("echo", "init")] {
-        bench.assert_inert(workload, place, &["--nodes", &nodes, "--nemesis", "partition", "--nemesis-interval", "1"]);
+        fixture.assert_inert(
+            workload,
+            place,
+            &["--nodes", &nodes, "--nemesis", "partition", "--nemesis-interval", "1"],
+        );
     }
-    bench.run("test -w broadcast --virtual-time --until 2s --latency 500 --nodes", &[&nodes]);
-    bench.run("test -w echo --virtual-time --until 2s --bin", &[&bench.node, "--", "replies"]);
+    fixture.run("test -w broadcast --virtual-time --until 2s --latency 500 --nodes", &[&nodes]);
+    fixture.run("test -w echo --virtual-time --until 2s --bin", &[&fixture.node, "--", "replies"]);
     let missing = format!("{HOSTILE}/missing/{HOSTILE}");
     for line in [
         "",
@@ -188,58 +197,58 @@ fn names_and_paths_cannot_forge_output() {
         "test -w echo --virtual-time --time-limit 1 --junit",
         "test -w echo --virtual-time --time-limit 1 --json --markdown",
     ] {
-        bench.run(line, &[&missing]);
+        fixture.run(line, &[&missing]);
     }
 }
 
 #[test]
 fn a_node_cannot_forge_the_output_of_a_swarm() {
-    let Some(bench) = Bench::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     let files = "--markdown summary.md --junit junit.xml";
     for (seed, (workload, place)) in [("echo", "values"), ("echo", "crash"), ("echo", "stdout")].iter().enumerate() {
         let line = format!(
             "swarm -w {workload} --first-seed {seed} --seeds 1 --node-count 1 --time-limit 2 --nemesis none {files} \
              --corpus corpus --json shard.json --bin"
         );
-        let (status, text) = bench.run(&line, &[&bench.node, "--", place]);
+        let (status, text) = fixture.run(&line, &[&fixture.node, "--", place]);
         assert_eq!(status, 1, "{text}");
-        bench.assert_reports_are_inert();
-        assert_eq!(bench.run(&format!("swarm merge shard.json {files}"), &[]).0, 1);
-        bench.assert_reports_are_inert();
+        fixture.assert_reports_are_inert();
+        assert_eq!(fixture.run(&format!("swarm merge shard.json {files}"), &[]).0, 1);
+        fixture.assert_reports_are_inert();
     }
-    let corpus = bench.read("corpus");
+    let corpus = fixture.read("corpus");
     assert_no_forged_line(&corpus, "the corpus");
-    assert_eq!(corpus.lines().count(), 4, "a header and three seeds: {corpus}");
+    assert_eq!(corpus.lines().count(), 4, "expected a header and three seeds: {corpus}");
 }
 
 #[test]
 fn a_node_cannot_forge_the_tables_of_challenges() {
-    let Some(bench) = Bench::new() else { return };
-    let programs = bench.folder.path().join(HOSTILE);
-    fs::write(programs.join(HOSTILE), "not a program").expect("written");
-    fs::create_dir(bench.folder.path().join("other")).expect("a folder");
+    let Some(fixture) = Fixture::new() else { return };
+    let programs = fixture.folder.path().join(HOSTILE);
+    fs::write(programs.join(HOSTILE), "not a program").expect("the file is writable");
+    fs::create_dir(fixture.folder.path().join("other")).expect("a folder");
     for (name, place) in [("echo", "crash"), ("unique-ids", "init")] {
         super::script(&programs.join(name), &format!("exec \"${{0%/*}}/node.py\" {place}"));
     }
     for folders in [&[HOSTILE][..], &[HOSTILE, "other"]] {
-        bench.run("challenges --only 1,2 --bin-dir", folders);
-        let (status, table) = bench.run("challenges --only 1,2 --markdown --junit junit.xml --bin-dir", folders);
+        fixture.run("challenges --only 1,2 --bin-dir", folders);
+        let (status, table) = fixture.run("challenges --only 1,2 --markdown --junit junit.xml --bin-dir", folders);
         assert!(status == 255 && table.contains("FORGED"), "{table}");
-        fs::write(bench.folder.path().join("summary.md"), table).expect("written");
-        bench.assert_reports_are_inert();
+        fs::write(fixture.folder.path().join("summary.md"), table).expect("the file is writable");
+        fixture.assert_reports_are_inert();
     }
 }
 
-/// The text as different editors save it.
-fn saved(text: &str) -> [Vec<u8>; 5] {
+/// Encodes `text` with the line endings and encodings that different editors use.
+fn encodings(text: &str) -> [Vec<u8>; 5] {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf_16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     [text.into(), text.trim_end().into(), text.replace('\n', "\r").into(), windows.into(), utf_16]
 }
 
 #[test]
-fn every_file_that_users_edit_reads_the_same_however_it_was_saved() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn input_files_parse_the_same_in_every_encoding_and_line_ending_style() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let run = |line: &str| gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
     let swarm = "swarm -w echo --seeds 1 --time-limit 1 --quiet";
     assert_eq!(run(&format!("{swarm} --json shard.json")).0, Some(0));
@@ -252,41 +261,41 @@ fn every_file_that_users_edit_reads_the_same_however_it_was_saved() {
         ("swarm merge", &shard),
         ("challenges --only 1 --manifest", "# programs\nkafka = true\nbroadcast = true\n"),
     ] {
-        let outputs = saved(text).map(|bytes| {
-            fs::write(folder.path().join("file"), bytes).expect("written");
-            let (status, page) = run(&format!("{line} file"));
-            (status, page.lines().filter(|line| !line.starts_with("took")).collect::<Vec<_>>().join("\n"))
+        let outputs = encodings(text).map(|bytes| {
+            fs::write(folder.path().join("file"), bytes).expect("the file is writable");
+            let (status, output) = run(&format!("{line} file"));
+            (status, output.lines().filter(|line| !line.starts_with("took")).collect::<Vec<_>>().join("\n"))
         });
         assert!(outputs[0].0 != Some(254) && outputs.iter().all(|other| *other == outputs[0]), "{line}: {outputs:#?}");
-        fs::write(folder.path().join("file"), b"\n# caf\xe9\n").expect("written");
-        let (status, page) = run(&format!("{line} file"));
-        assert!(status == Some(254) && page.contains("line 2 is not text"), "{line}: {page}");
+        fs::write(folder.path().join("file"), b"\n# caf\xe9\n").expect("the file is writable");
+        let (status, output) = run(&format!("{line} file"));
+        assert!(status == Some(254) && output.contains("line 2 is not text"), "{line}: {output}");
     }
 }
 
 #[test]
-fn a_swarm_appends_to_a_corpus_without_a_last_newline() {
-    let Some(bench) = Bench::new() else { return };
-    fs::write(bench.folder.path().join("corpus"), "kafka 12").expect("written");
+fn a_swarm_appends_to_a_corpus_without_a_trailing_newline() {
+    let Some(fixture) = Fixture::new() else { return };
+    fs::write(fixture.folder.path().join("corpus"), "kafka 12").expect("the file is writable");
     let line = "swarm -w echo --first-seed 5 --seeds 1 --node-count 1 --time-limit 1 --corpus corpus --bin";
-    assert_eq!(bench.run(line, &[&bench.node, "--", "crash"]).0, 1);
-    assert!(bench.read("corpus").starts_with("kafka 12\necho 5 # "), "{}", bench.read("corpus"));
+    assert_eq!(fixture.run(line, &[&fixture.node, "--", "crash"]).0, 1);
+    assert!(fixture.read("corpus").starts_with("kafka 12\necho 5 # "), "{}", fixture.read("corpus"));
 }
 
 #[test]
-fn the_page_does_not_link_to_a_journal_that_could_not_be_written() {
+fn the_report_does_not_link_to_a_journal_that_could_not_be_written() {
     const JOURNAL: &str = "\"messages.jsonl.zst\"";
-    let folder = tempfile::tempdir().expect("a folder");
-    let page = || fs::read_to_string(folder.path().join("store/latest/report.html")).expect("a page");
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let html = || fs::read_to_string(folder.path().join("store/latest/report.html")).expect("an HTML report");
     let test = ["test", "-w", "echo", "--nodes", "a/b", "--time-limit", "1", "--rate", "50"];
     gloomers(folder.path(), &[&test[..], &["--virtual-time"]].concat());
-    assert!(page().contains(JOURNAL));
-    // The node puts a folder in the journal's place.
+    assert!(html().contains(JOURNAL));
+    // The node creates a folder at the journal's path, so that writing the journal fails.
     let node = folder.path().join("node");
     let (root, program) = (folder.path().display(), Path::new(env!("CARGO_BIN_EXE_gloomers")).display());
     super::script(&node, &format!("mkdir '{root}'/store/current/{JOURNAL}; exec '{program}' node echo"));
     gloomers(folder.path(), &[&test[..], &["--bin", "./node"]].concat());
-    assert!(!page().contains(JOURNAL) && page().contains("\"node-logs/a_b.log\""));
+    assert!(!html().contains(JOURNAL) && html().contains("\"node-logs/a_b.log\""));
     let (status, error) = gloomers(folder.path(), &["explain"]);
     assert!(status == Some(254) && error.contains("could not write it"), "{error}");
 }
