@@ -1,4 +1,4 @@
-//! The pages of a run in a real Chromium: its report, and the list of runs. Without a Chromium the tests are skipped.
+//! Tests the HTML report and the run index in a real Chromium. The tests are skipped if Chromium is not installed.
 
 mod browser;
 mod index;
@@ -15,19 +15,19 @@ use std::process::{Command, Stdio};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-/// A folder with the store of tests in virtual time.
-struct Ran {
+/// A temporary folder whose `store` subfolder holds one or more runs in virtual time.
+struct Store {
     folder: TempDir,
 }
 
-impl Ran {
-    fn of(options: &str) -> Self {
-        let ran = Self { folder: tempfile::tempdir().expect("a folder") };
-        ran.test(options);
-        ran
+impl Store {
+    fn with_run(options: &str) -> Self {
+        let store = Self { folder: tempfile::tempdir().expect("a temporary folder") };
+        store.test(options);
+        store
     }
 
-    /// Runs a further test there.
+    /// Runs a test and adds its results to the store.
     fn test(&self, options: &str) {
         let output = self.command(options).output().expect("gloomers runs");
         assert!(self.folder.path().join("store/latest").exists(), "{}", String::from_utf8_lossy(&output.stdout));
@@ -50,7 +50,7 @@ impl Ran {
     }
 }
 
-/// Prints a line, also if the test succeeds.
-fn say(text: &str) {
+/// Prints a line directly to stderr, so that the test harness shows it even if the test passes.
+fn print_uncaptured(text: &str) {
     writeln!(std::io::stderr(), "{text}").ok();
 }

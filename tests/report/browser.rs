@@ -1,4 +1,4 @@
-//! A headless Chromium, remote-controlled over its debugging protocol.
+//! Drives a headless Chromium through the Chrome DevTools Protocol.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
@@ -10,20 +10,20 @@ use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 
-/// The names under which it may be installed.
+/// Executable names under which Chromium may be installed.
 const NAMES: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
-/// How long anything may take.
+/// Maximum time to wait for a message from the browser.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs the browser with its two pipes, and removes its profile when it has ended.
-const RUN: &str = r#"
+/// Shell script that runs the browser with the protocol's pipes on descriptors 3 and 4, and then removes its profile.
+const LAUNCH_SCRIPT: &str = r#"
     profile=$(mktemp -d)
     "$@" --user-data-dir="$profile" 3<&0 4>&1 </dev/null >/dev/null 2>&1
     rm -rf "$profile"
 "#;
 
-/// The browser of all tests, if one is installed: to start it takes longer than most of them. It ends when the pipe to
-/// it is closed, at the latest with this program.
+/// The browser process, if one is installed. All tests share it, because starting it takes longer than most tests. It
+/// exits when its input pipe closes, which happens at the latest when the test binary exits.
 static PROCESS: LazyLock<Option<Mutex<Process>>> =
     LazyLock::new(|| NAMES.iter().find_map(|name| Process::start(name)).map(Mutex::new));
 
@@ -37,7 +37,16 @@ impl Process {
     fn start(name: &str) -> Option<Self> {
         let mut command = Command::new("sh");
         // The sandbox does not work as root, as in containers; the pages are trusted.
-        command.args(["-c", RUN, "sh", name, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"]);
+        command.args([
+            "-c",
+            LAUNCH_SCRIPT,
+            "sh",
+            name,
+            "--headless",
+            "--no-sandbox",
+            "--disable-gpu",
+            "--disable-dev-shm-usage",
+        ]);
         command.args(["--no-first-run", "--remote-debugging-pipe", "--window-size=1400,1000", "about:blank"]);
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;
         let (sender, messages) = channel();
@@ -46,12 +55,12 @@ impl Process {
             move || lines.map_while(|line| sender.send(serde_json::from_slice(&line).ok()?).ok()).for_each(drop);
         thread::Builder::new().spawn(forward).expect("a thread");
         let mut browser = Self { calls: process.stdin.take().expect("a pipe"), messages, last_id: 0 };
-        // On some systems, a program of that name only prints how to install the browser.
+        // Check that it responds: on some systems the executable is a stub that only prints installation instructions.
         let id = browser.send(json!({ "method": "Browser.getVersion" }))?;
         (browser.messages.recv_timeout(TIMEOUT).ok()?["id"] == id).then_some(browser)
     }
 
-    /// Sends a call, and returns the id of its response; `None` if nobody listens.
+    /// Sends a call and returns its ID, or `None` if the browser has exited.
     fn send(&mut self, mut call: Json) -> Option<u64> {
         self.last_id += 1;
         call["id"] = json!(self.last_id);
@@ -60,7 +69,7 @@ impl Process {
     }
 }
 
-/// A page in the browser, which is for nobody else as long.
+/// A browser tab. It holds the lock on the browser process, so only one test uses the browser at a time.
 pub(crate) struct Browser {
     process: MutexGuard<'static, Process>,
     target: Json,
@@ -89,7 +98,7 @@ impl Browser {
         if self.session.is_string() {
             call["sessionId"] = self.session.clone();
         }
-        let id = self.process.send(call).expect("it listens");
+        let id = self.process.send(call).expect("the browser is running");
         loop {
             let response = self.read();
             if response["id"] == id {
@@ -100,10 +109,10 @@ impl Browser {
         }
     }
 
-    /// The next response, or event of this page.
+    /// Returns the next response or the next event for this tab. Skips events for other tabs.
     fn read(&mut self) -> Json {
         loop {
-            let message = self.process.messages.recv_timeout(TIMEOUT).expect("it answers in time");
+            let message = self.process.messages.recv_timeout(TIMEOUT).expect("the browser responds in time");
             if message.get("id").is_some() || message["sessionId"] == self.session {
                 return message;
             }
@@ -128,7 +137,7 @@ impl Browser {
         }
     }
 
-    /// The value of an expression in the page.
+    /// Evaluates a JavaScript expression in the page and returns its value, awaiting it if it is a promise.
     pub(crate) fn evaluate(&mut self, expression: &str) -> Json {
         let params = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
         let response = self.call("Runtime.evaluate", &params);
@@ -136,37 +145,38 @@ impl Browser {
         response["result"]["value"].clone()
     }
 
-    /// The text of an element.
+    /// Returns the text content of the first element that matches `selector`.
     pub(crate) fn text(&mut self, selector: &str) -> String {
         text(&self.evaluate(&format!("document.querySelector({}).textContent", json!(selector))))
     }
 
     /// Sets the download folder.
-    pub(crate) fn save_in(&mut self, folder: &Path) {
+    pub(crate) fn set_download_folder(&mut self, folder: &Path) {
         let params = json!({ "behavior": "allow", "downloadPath": folder });
         self.call("Browser.setDownloadBehavior", &params);
     }
 
-    /// Clicks at the position `[x, y]` that an expression returns.
-    pub(crate) fn click(&mut self, place: &str) {
-        let place = self.evaluate(place);
+    /// Clicks at the position `[x, y]` that the JavaScript expression `position` evaluates to.
+    pub(crate) fn click(&mut self, position: &str) {
+        let position = self.evaluate(position);
         for kind in ["mouseMoved", "mousePressed", "mouseReleased"] {
             let button = if kind == "mouseMoved" { "none" } else { "left" };
-            let params = json!({ "type": kind, "x": place[0], "y": place[1], "button": button, "clickCount": 1 });
+            let params = json!({ "type": kind, "x": position[0], "y": position[1], "button": button, "clickCount": 1 });
             self.call("Input.dispatchMouseEvent", &params);
         }
     }
 
-    /// Turns the mouse wheel at such a position.
-    pub(crate) fn wheel(&mut self, place: &str, by: i32) {
-        let place = self.evaluate(place);
-        let params = json!({ "type": "mouseWheel", "x": place[0], "y": place[1], "deltaX": 0, "deltaY": by });
+    /// Turns the mouse wheel at `position`, which is an expression as in [`Self::click`].
+    pub(crate) fn wheel(&mut self, position: &str, delta_y: i32) {
+        let position = self.evaluate(position);
+        let params =
+            json!({ "type": "mouseWheel", "x": position[0], "y": position[1], "deltaX": 0, "deltaY": delta_y });
         self.call("Input.dispatchMouseEvent", &params);
     }
 
     /// Presses a key.
     pub(crate) fn key(&mut self, key: &str) {
-        // Without its code Tab does not move the focus, and without its text Enter does not press a button.
+        // Tab needs its key code to move the focus, and Enter needs its text to activate a button.
         let (code, text) = match key {
             "Tab" => (9, ""),
             "Enter" => (13, "\r"),
@@ -185,14 +195,14 @@ impl Browser {
     }
 
     /// Emulates the preferred color scheme, `light` or `dark`.
-    pub(crate) fn prefer(&mut self, scheme: &str) {
+    pub(crate) fn set_color_scheme(&mut self, scheme: &str) {
         let feature = json!({ "name": "prefers-color-scheme", "value": scheme });
         self.call("Emulation.setEmulatedMedia", &json!({ "features": [feature] }));
     }
 
-    /// Exceptions, errors and warnings of pages so far.
+    /// Returns the exceptions, errors and warnings that this tab has reported so far.
     pub(crate) fn errors(&mut self) -> Vec<String> {
-        // All events before the response to this have been read by then.
+        // A round trip ensures that all earlier events have been read.
         self.evaluate("0");
         let is_error = |event: &&Json| match event["method"].as_str() {
             Some("Runtime.exceptionThrown") => true,
@@ -206,11 +216,11 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // The answer is one of the events that the next page ignores.
+        // There is no need to wait for the response: the next tab reads and ignores it.
         self.process.send(json!({ "method": "Target.closeTarget", "params": { "targetId": self.target } }));
     }
 }
 
 fn text(value: &Json) -> String {
-    value.as_str().unwrap_or_else(|| panic!("{value} is no text")).to_owned()
+    value.as_str().unwrap_or_else(|| panic!("{value} is not a string")).to_owned()
 }

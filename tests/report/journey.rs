@@ -1,28 +1,28 @@
-//! From the verdict to the journey of the value that was lost, by pointer and by keyboard.
+//! Tests navigation in the report, by mouse and by keyboard, from the verdict to the messages that carry a lost value.
 
 use serde_json::{Value as Json, json};
 
-use crate::report::Ran;
+use crate::report::Store;
 use crate::report::browser::Browser;
-use crate::report::page::{assert_no_errors, middle_of, opened, settle};
+use crate::report::page::{assert_no_errors, center_of, open_report, settle};
 use crate::skip::skip;
 
-/// The failure of `docs/debugging.md`, without jitter so that its times do not depend on the timing model.
+/// The failing test from `docs/debugging.md`. Jitter is off so that its timestamps do not depend on the timing model.
 const FAILURE: &str = "-w broadcast --bin PROGRAM --seed 1 --jitter none \
                        --node-count 5 --rate 10 --time-limit 10 --latency 100 \
                        --nemesis partition --nemesis-interval 3";
 
-fn failed() -> Option<Ran> {
+fn failed_run() -> Option<Store> {
     if cfg!(not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))) {
         skip("the report of a program in virtual time", "Linux");
         return None;
     }
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/broadcast_once.py");
-    Some(Ran::of(&FAILURE.replace("PROGRAM", program)))
+    Some(Store::with_run(&FAILURE.replace("PROGRAM", program)))
 }
 
-/// How many pixels of the diagram are of a color of the style sheet.
-fn pixels_of(browser: &mut Browser, color: &str) -> u64 {
+/// Counts the pixels in the diagram that have the given style sheet color.
+fn count_pixels(browser: &mut Browser, color: &str) -> u64 {
     let count = browser.evaluate(&format!(
         "(() => {{ const canvas = find('diagram'); \
          const copy = make('canvas', {{ width: canvas.width, height: canvas.height }}); \
@@ -37,14 +37,14 @@ fn pixels_of(browser: &mut Browser, color: &str) -> u64 {
 
 #[test]
 fn two_clicks_lead_from_the_verdict_to_the_journey_of_the_lost_value() {
-    let Some(ran) = failed() else { return };
-    let Some(mut browser) = opened(&ran) else { return };
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(&store) else { return };
     settle(&mut browser);
     assert_eq!(browser.text("#verdict"), "invalid");
-    browser.click(&middle_of("#verdict"));
-    let top = browser.evaluate("find('remarks').getBoundingClientRect().top").as_f64().expect("a place");
+    browser.click(&center_of("#verdict"));
+    let top = browser.evaluate("find('remarks').getBoundingClientRect().top").as_f64().expect("a position");
     assert!((-1.0..500.0).contains(&top), "{top}");
-    browser.click(&middle_of("#explanations li:first-child a"));
+    browser.click(&center_of("#explanations li:first-child a"));
     settle(&mut browser);
     let title = browser.text("#journey h3");
     assert!(title.starts_with("12 was acknowledged, but"), "{title}");
@@ -52,46 +52,46 @@ fn two_clicks_lead_from_the_verdict_to_the_journey_of_the_lost_value() {
     assert!(steps.contains("Value 12 was acknowledged by n3 at 2.77 s (operation 45)."), "{steps}");
     assert!(browser.text("#journey ul").contains("no retry after a drop"));
     let shown = browser.evaluate("find('diagram').getBoundingClientRect().top < innerHeight");
-    assert_eq!(shown, true, "the diagram is in view");
-    // Its messages are those of the explanation, and carry the value; the message to n0 was dropped by the partition.
-    let in_color = browser.evaluate("[...diagram.journey.messages].map((i) => messages.id[i])");
-    assert!(in_color.as_array().expect("numbers").contains(&json!(111)), "{in_color}");
+    assert_eq!(shown, true, "the diagram should be in view");
+    // The highlighted messages come from the explanation. They include message 111 to n0, which the partition dropped.
+    let highlighted = browser.evaluate("[...diagram.journey.messages].map((i) => messages.id[i])");
+    assert!(highlighted.as_array().expect("message IDs").contains(&json!(111)), "{highlighted}");
     let fate = browser.evaluate("fateInWords(messages.byId.get(111))");
     assert_eq!(fate, "dropped: cut [n0 n1 n2 | n3 n4]");
-    assert!(pixels_of(&mut browser, "bad") > 50, "the reason is written in the diagram");
-    // All others are grey until the journey is closed.
-    let grey = "diagram.inView().every((i) => lineColour(i) === colour('faint'))";
-    assert_eq!((browser.evaluate(grey), pixels_of(&mut browser, "faint") > 0), (json!(true), true));
-    browser.click(&middle_of("#close-journey"));
+    assert!(count_pixels(&mut browser, "bad") > 50, "the diagram should show why the message was dropped");
+    // All other messages are gray until the journey is closed.
+    let gray = "diagram.inView().every((i) => lineColour(i) === colour('faint'))";
+    assert_eq!((browser.evaluate(gray), count_pixels(&mut browser, "faint") > 0), (json!(true), true));
+    browser.click(&center_of("#close-journey"));
     settle(&mut browser);
-    assert_eq!((browser.evaluate(grey), pixels_of(&mut browser, "faint")), (json!(false), 0));
+    assert_eq!((browser.evaluate(gray), count_pixels(&mut browser, "faint")), (json!(false), 0));
     assert_no_errors(&mut browser);
 }
 
 #[test]
-fn a_page_opens_on_what_went_wrong_first_and_lists_each_cause_once() {
-    let Some(ran) = failed() else { return };
-    let Some(mut browser) = opened(&ran) else { return };
+fn a_report_opens_on_the_first_anomaly_and_lists_each_cause_once() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(&store) else { return };
     let first = browser.evaluate("report.explanations[0].title");
     assert_eq!((json!(browser.text("#explanations a")), json!(browser.text("#journey h3"))), (first.clone(), first));
-    assert!(pixels_of(&mut browser, "bad") > 50, "the diagram shows why");
+    assert!(count_pixels(&mut browser, "bad") > 50, "the diagram should highlight the cause");
     let next = "find('remarks').nextElementSibling.id";
     assert_eq!(browser.evaluate(next), "diagram-section");
     let causes = browser.evaluate("document.querySelectorAll('#explanations > li').length").as_u64().expect("a count");
     let all = browser.evaluate("document.querySelectorAll('#explanations a').length").as_u64().expect("a count");
     assert!(causes < all, "{causes} of {all}");
-    let like_it = browser.evaluate(
+    let similar = browser.evaluate(
         "[...document.querySelectorAll('#explanations summary')].map(({ textContent }) => parseInt(textContent))\
          .reduce((sum, count) => sum + count)",
     );
-    assert_eq!((like_it.as_u64(), &json!(all)), (Some(all - causes), &browser.evaluate("report.explanations.length")));
+    assert_eq!((similar.as_u64(), &json!(all)), (Some(all - causes), &browser.evaluate("report.explanations.length")));
     assert_no_errors(&mut browser);
 }
 
 #[test]
-fn values_messages_and_operations_are_found() {
-    let Some(ran) = failed() else { return };
-    let Some(mut browser) = opened(&ran) else { return };
+fn search_finds_values_messages_and_operations() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(&store) else { return };
     let found = |browser: &mut Browser, by: &str, text: &str| {
         browser.evaluate(&format!("search('{by}', '{text}')"));
         browser.text("#found")
@@ -106,21 +106,21 @@ fn values_messages_and_operations_are_found() {
     assert_eq!(browser.evaluate("messages.id[diagram.selected]"), 111);
     let operation = found(&mut browser, "operation", "25");
     assert!(operation.starts_with("broadcast ok"), "{operation}");
-    assert_eq!(browser.evaluate("diagram.journey.messages.size"), 2, "its request and the reply");
+    assert_eq!(browser.evaluate("diagram.journey.messages.size"), 2, "expected the request and its reply");
     assert_eq!(found(&mut browser, "value", "123456"), "No message carries 123456.");
-    assert_eq!(browser.evaluate("diagram.journey"), Json::Null, "what was found before is not taken for it");
+    assert_eq!(browser.evaluate("diagram.journey"), Json::Null, "a failed search should clear the previous result");
     assert_no_errors(&mut browser);
 }
 
 #[test]
-fn points_and_bars_lead_to_the_diagram() {
-    let Some(ran) = failed() else { return };
-    let Some(mut browser) = opened(&ran) else { return };
+fn chart_points_and_bars_link_to_the_diagram() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(&store) else { return };
     for (chart, title) in [("latency", "operation"), ("staleness", "messages with")] {
         browser.evaluate(&format!("find('{chart}').focus()"));
         browser.key("ArrowRight");
         let spoken = browser.text("#spoken");
-        assert!(!spoken.is_empty(), "{chart} is spoken");
+        assert!(!spoken.is_empty(), "{chart} should announce the selection to screen readers");
         browser.key("Enter");
         browser.evaluate("bodies().then(() => new Promise((done) => setTimeout(done, 100)))");
         let shown = browser.text("#journey h3");
@@ -131,9 +131,9 @@ fn points_and_bars_lead_to_the_diagram() {
 }
 
 #[test]
-fn the_keyboard_reaches_everything() {
-    let Some(ran) = failed() else { return };
-    let Some(mut browser) = opened(&ran) else { return };
+fn every_control_is_reachable_by_keyboard() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(&store) else { return };
     browser.evaluate("scrollTo(0, 0)");
     let mut reached = Vec::new();
     for _ in 0..120 {
@@ -144,24 +144,25 @@ fn the_keyboard_reaches_everything() {
         );
         reached.push(focus.as_str().expect("a name").to_owned());
     }
-    for wanted in
+    for target in
         ["verdict", "files", "explanations", "latency", "staleness", "wanted", "zoom-in", "diagram", "timeline"]
     {
-        assert!(reached.iter().any(|name| name == wanted), "{wanted}: {reached:?}");
+        assert!(reached.iter().any(|name| name == target), "{target}: {reached:?}");
     }
     browser.evaluate("document.querySelector('#explanations a').focus()");
     browser.key("Enter");
     settle(&mut browser);
     let focus = browser.evaluate("document.activeElement === document.querySelector('#journey h3')");
-    assert_eq!(focus, true, "a screen reader goes on where the journey begins");
+    assert_eq!(focus, true, "the focus should move to the journey's heading");
     browser.evaluate("find('diagram').focus()");
     browser.key("n");
     assert_ne!(browser.evaluate("diagram.selected"), -1);
-    // Zooming keeps the selected message where it is.
-    let place = "(messages.sent[diagram.selected] + messages.took[diagram.selected] / 2 - diagram.from) / diagram.span";
-    let before = browser.evaluate(place).as_f64().expect("a share");
+    // Zooming keeps the selected message at the same position on screen.
+    let position =
+        "(messages.sent[diagram.selected] + messages.took[diagram.selected] / 2 - diagram.from) / diagram.span";
+    let before = browser.evaluate(position).as_f64().expect("a fraction");
     browser.key("+");
-    let after = browser.evaluate(place).as_f64().expect("a share");
+    let after = browser.evaluate(position).as_f64().expect("a fraction");
     assert!((before - after).abs() < 0.05, "{before} {after}");
     let nameless = "[...document.querySelectorAll('canvas, button, input, select, a')].filter((element) => \
                     !element.getAttribute('aria-label') && !element.textContent.trim())\
@@ -172,8 +173,8 @@ fn the_keyboard_reaches_everything() {
 
 #[test]
 fn a_narrow_window_shows_everything_without_scrolling_sideways() {
-    let Some(ran) = failed() else { return };
-    let Some(mut browser) = opened(&ran) else { return };
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(&store) else { return };
     browser.resize(390, 844);
     browser.evaluate("document.querySelector('#explanations a').click()");
     settle(&mut browser);
@@ -187,10 +188,10 @@ fn a_narrow_window_shows_everything_without_scrolling_sideways() {
 }
 
 #[test]
-fn paper_is_light_and_complete() {
-    let Some(ran) = failed() else { return };
-    let Some(mut browser) = opened(&ran) else { return };
-    browser.prefer("dark");
+fn printing_uses_the_light_theme_and_redraws_the_diagram() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(&store) else { return };
+    browser.set_color_scheme("dark");
     settle(&mut browser);
     browser.evaluate("document.querySelector('#explanations a').click()");
     let ink = |browser: &mut Browser| {
@@ -198,9 +199,9 @@ fn paper_is_light_and_complete() {
     };
     let dark = ink(&mut browser);
     browser.evaluate("dispatchEvent(new Event('beforeprint'))");
-    let paper = ink(&mut browser);
-    assert_ne!(paper[0], dark[0]);
-    assert!(pixels_of(&mut browser, "bad") > 50, "the diagram is drawn at once, in the colors of paper");
+    let printed = ink(&mut browser);
+    assert_ne!(printed[0], dark[0]);
+    assert!(count_pixels(&mut browser, "bad") > 50, "the diagram should be redrawn immediately in the print colors");
     browser.evaluate("dispatchEvent(new Event('afterprint'))");
     assert_eq!(ink(&mut browser)[0], dark[0]);
     assert_no_errors(&mut browser);

@@ -1,30 +1,30 @@
-//! `report.html` in a browser.
+//! Tests `report.html` in a browser.
 
 use serde_json::json;
 
 use crate::report::browser::Browser;
-use crate::report::{Ran, say};
+use crate::report::{Store, print_uncaptured};
 use crate::skip::skip;
 
-/// Upper bound on the loading time of a page for 25 nodes and 20 s; usually it takes a fifth, but the machine may be
-/// busy.
-const OPENS_IN_MS: f64 = 3_000.0;
+/// Maximum load time in milliseconds for the report of [`CHALLENGE_3D`]. Loading usually takes a fifth of this; the
+/// margin is for busy machines.
+const MAX_LOAD_MS: f64 = 3_000.0;
 
 const CHALLENGE_3D: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100 --seed 1";
 
-/// A browser that has opened the report of a run; `None` if there is no browser.
-pub(crate) fn opened(ran: &Ran) -> Option<Browser> {
+/// Opens the report of the latest run in a browser. Returns `None` if no browser is installed.
+pub(crate) fn open_report(store: &Store) -> Option<Browser> {
     let Some(mut browser) = Browser::start() else {
         skip("browser tests", "chromium");
         return None;
     };
-    browser.open(&format!("file://{}", ran.latest().join("report.html").display()));
+    browser.open(&format!("file://{}", store.latest().join("report.html").display()));
     browser.evaluate("loaded");
     settle(&mut browser);
     Some(browser)
 }
 
-/// Waits until all lines are drawn, and the rows of clients after them.
+/// Waits until the diagram has drawn all message lines and the client timeline has been redrawn.
 pub(crate) fn settle(browser: &mut Browser) {
     browser.evaluate(
         "(async () => { do await new Promise(requestAnimationFrame); while (diagram.waiting); \
@@ -36,8 +36,8 @@ pub(crate) fn assert_no_errors(browser: &mut Browser) {
     assert_eq!(browser.errors(), [""; 0]);
 }
 
-/// The position of the middle of an element, which is scrolled into view.
-pub(crate) fn middle_of(selector: &str) -> String {
+/// Returns a JavaScript expression that scrolls an element into view and evaluates to the position of its center.
+pub(crate) fn center_of(selector: &str) -> String {
     let selector = json!(selector);
     format!(
         "(() => {{ const e = document.querySelector({selector}); e.scrollIntoView({{ block: 'center' }}); \
@@ -47,13 +47,13 @@ pub(crate) fn middle_of(selector: &str) -> String {
 
 #[test]
 fn a_report_opens_quickly_and_its_metrics_equal_the_results() {
-    let ran = Ran::of(CHALLENGE_3D);
-    let Some(mut browser) = opened(&ran) else { return };
-    let opened = browser.evaluate("performance.getEntriesByType('navigation')[0].loadEventEnd");
-    let opened = opened.as_f64().expect("a time");
-    say(&format!("it opened in {opened:.0} ms"));
-    assert!(opened < OPENS_IN_MS, "{opened} ms");
-    let results = ran.results();
+    let store = Store::with_run(CHALLENGE_3D);
+    let Some(mut browser) = open_report(&store) else { return };
+    let load_ms = browser.evaluate("performance.getEntriesByType('navigation')[0].loadEventEnd");
+    let load_ms = load_ms.as_f64().expect("a time");
+    print_uncaptured(&format!("the report loaded in {load_ms:.0} ms"));
+    assert!(load_ms < MAX_LOAD_MS, "{load_ms} ms");
+    let results = store.results();
     for (figure, pointer) in [
         ("ok-count", "/stats/ok-count"),
         ("fail-count", "/stats/fail-count"),
@@ -72,9 +72,9 @@ fn a_report_opens_quickly_and_its_metrics_equal_the_results() {
     assert_eq!(browser.text("#verdict"), "valid");
     assert_eq!(browser.text("#limits tbody tr:first-child td:last-child"), "met");
     let drawn = browser.evaluate("report.operations.start_us.length");
-    assert_eq!(Some(&drawn), results.pointer("/stats/count"), "every operation is drawn");
+    assert_eq!(Some(&drawn), results.pointer("/stats/count"), "every operation should be drawn");
     let sent = browser.evaluate("report.links.cells.reduce((sum, cell) => sum + cell[2], 0)");
-    assert_eq!(Some(&sent), results.pointer("/net/all/msg-count"), "the matrix has every message");
+    assert_eq!(Some(&sent), results.pointer("/net/all/msg-count"), "the matrix should count every message");
     let stale = browser.evaluate("report.staleness_ms.length");
     assert_eq!(Some(&stale), results.pointer("/workload/stable-count"));
     assert_no_errors(&mut browser);
@@ -82,8 +82,8 @@ fn a_report_opens_quickly_and_its_metrics_equal_the_results() {
 
 #[test]
 fn a_click_on_a_message_shows_its_body() {
-    let ran = Ran::of(CHALLENGE_3D);
-    let Some(mut browser) = opened(&ran) else { return };
+    let store = Store::with_run(CHALLENGE_3D);
+    let Some(mut browser) = open_report(&store) else { return };
     browser.evaluate("find('diagram').scrollIntoView({ block: 'center' })");
     browser.evaluate("new Promise(requestAnimationFrame)");
     browser.click(
@@ -97,23 +97,25 @@ fn a_click_on_a_message_shows_its_body() {
         "(({ names, src, dest }, i) => `${names[src[i]]} → ${names[dest[i]]}: gossip`)(messages, diagram.selected)",
     );
     assert_eq!(title, browser.text("#message h3"));
-    let shown: serde_json::Value = serde_json::from_str(&browser.text("#message pre")).expect("a whole body");
+    let shown: serde_json::Value =
+        serde_json::from_str(&browser.text("#message pre")).expect("the body is not truncated");
     let body = browser.evaluate("bodyOf(diagram.selected).then(JSON.parse)");
     assert_eq!((&shown, &shown["type"]), (&body, &json!("gossip")));
-    // The next message by keyboard: the diagram has the focus.
+    // The click focused the diagram, so "n" selects the next message.
     browser.key("n");
     assert_ne!(browser.evaluate("diagram.selected"), selected);
     assert_no_errors(&mut browser);
 }
 
 #[test]
-fn long_bodies_that_share_pieces_are_as_they_were_sent() {
-    let ran =
-        Ran::of("-w g-set --node-count 4 --time-limit 6 --rate 3000 --nemesis partition --nemesis-interval 4 --seed 1");
-    let Some(mut browser) = opened(&ran) else { return };
-    let file = std::fs::File::open(ran.latest().join("messages.jsonl.zst")).expect("a journal");
+fn long_bodies_that_share_chunks_are_restored_exactly() {
+    let store = Store::with_run(
+        "-w g-set --node-count 4 --time-limit 6 --rate 3000 --nemesis partition --nemesis-interval 4 --seed 1",
+    );
+    let Some(mut browser) = open_report(&store) else { return };
+    let file = std::fs::File::open(store.latest().join("messages.jsonl.zst")).expect("a journal");
     let journal =
-        std::io::read_to_string(ruzstd::decoding::StreamingDecoder::new(file).expect("packed")).expect("text");
+        std::io::read_to_string(ruzstd::decoding::StreamingDecoder::new(file).expect("a zstd stream")).expect("UTF-8");
     let long = journal.lines().skip(1).filter(|line| line.len() > 10_000 && !line.contains("\"list\":"));
     let long: Vec<serde_json::Value> = long.map(|line| serde_json::from_str(line).expect("JSON")).collect();
     assert!(long.len() > 2, "{}", long.len());
@@ -124,45 +126,45 @@ fn long_bodies_that_share_pieces_are_as_they_were_sent() {
 }
 
 #[test]
-fn a_long_body_is_whole_says_that_it_is_shortened_and_is_found_by_its_last_value() {
-    let ran = Ran::of("-w g-set --node-count 2 --time-limit 10 --rate 600 --latency 10 --seed 1");
-    let Some(mut browser) = opened(&ran) else { return };
-    // The last answer to a read, which has every value that was added.
+fn a_long_body_is_shown_truncated_but_can_be_expanded_and_searched() {
+    let store = Store::with_run("-w g-set --node-count 2 --time-limit 10 --rate 600 --latency 10 --seed 1");
+    let Some(mut browser) = open_report(&store) else { return };
+    // The reply to the last read contains every value that was added.
     let last = "messages.kind.lastIndexOf(messages.types.indexOf('read_ok'))";
     let values = browser.evaluate(&format!("bodyOf({last}).then((body) => JSON.parse(body).value)"));
     let mut values: Vec<u64> = serde_json::from_value(values).expect("numbers");
     values.sort_unstable();
-    let added = ran.results().pointer("/stats/by-f/add/ok-count").and_then(serde_json::Value::as_u64);
+    let added = store.results().pointer("/stats/by-f/add/ok-count").and_then(serde_json::Value::as_u64);
     assert_eq!(Some(values.len() as u64), added);
     assert!(values.iter().copied().eq(0..values.len() as u64), "{values:?}");
 
     browser.evaluate(&format!("diagram.select({last})"));
     settle(&mut browser);
     let shown = |browser: &mut Browser| browser.text("#message pre").len();
-    let begun = shown(&mut browser);
+    let truncated_len = shown(&mut browser);
     let more = browser.text("#message button");
     assert!(more.starts_with("show ") && more.ends_with(" more characters"), "{more}");
-    browser.click(&middle_of("#message button"));
-    assert!(shown(&mut browser) > begun);
+    browser.click(&center_of("#message button"));
+    assert!(shown(&mut browser) > truncated_len);
     assert_eq!(browser.evaluate("document.querySelector('#message button').hidden"), true);
 
-    let wanted = values.len() - 1;
-    browser.evaluate(&format!("search('value', '{wanted}')"));
+    let target = values.len() - 1;
+    browser.evaluate(&format!("search('value', '{target}')"));
     let found = browser.evaluate("diagram.journey.messages.size");
     let carries = format!(
         "Promise.all([...messages.src.keys()].map(bodyOf)).then((all) => \
          all.filter((body) => JSON.stringify(Object.entries(JSON.parse(body)).filter(([key]) => \
-         !ENVELOPE.includes(key))).match(/(?<![\\d.]){wanted}(?![\\d.])/)).length)"
+         !ENVELOPE.includes(key))).match(/(?<![\\d.]){target}(?![\\d.])/)).length)"
     );
-    assert_eq!(found, browser.evaluate(&carries), "in the middle of long lists, too");
-    assert!(found.as_u64().is_some_and(|count| count >= 4), "the request, gossip, and two reads: {found}");
+    assert_eq!(found, browser.evaluate(&carries), "values inside long lists should be found too");
+    assert!(found.as_u64().is_some_and(|count| count >= 4), "expected the request, gossip and two reads: {found}");
     assert_no_errors(&mut browser);
 }
 
 #[test]
-fn charts_without_content_are_left_out() {
-    let ran = Ran::of("-w echo --node-count 1 --time-limit 2 --rate 20");
-    let Some(mut browser) = opened(&ran) else { return };
+fn empty_charts_are_omitted() {
+    let store = Store::with_run("-w echo --node-count 1 --time-limit 2 --rate 20");
+    let Some(mut browser) = open_report(&store) else { return };
     let drawn =
         "[...document.querySelectorAll('canvas')].filter(({ clientWidth }) => clientWidth > 0).map(({ id }) => id)";
     assert_eq!(browser.evaluate(drawn), json!(["overview", "diagram", "timeline", "rate"]));
@@ -170,49 +172,50 @@ fn charts_without_content_are_left_out() {
 }
 
 #[test]
-fn the_diagram_zooms_and_is_filtered_by_type_and_node() {
-    let ran = Ran::of(
+fn the_diagram_can_be_zoomed_and_filtered_by_type_and_node() {
+    let store = Store::with_run(
         "-w broadcast --node-count 5 --time-limit 10 --rate 20 --latency 20 --seed 2 \
          --nemesis partition --nemesis-interval 2",
     );
-    let Some(mut browser) = opened(&ran) else { return };
+    let Some(mut browser) = open_report(&store) else { return };
     let width = |browser: &mut Browser| browser.evaluate("diagram.to - diagram.from").as_f64().expect("a time");
-    browser.click(&middle_of("#zoom-all"));
+    browser.click(&center_of("#zoom-all"));
     let whole = width(&mut browser);
-    browser.click(&middle_of("#zoom-in"));
+    browser.click(&center_of("#zoom-in"));
     assert!((width(&mut browser) - whole / 2.0).abs() < 1.0);
-    browser.click(&middle_of("#diagram"));
-    browser.wheel(&middle_of("#diagram"), -500);
+    browser.click(&center_of("#diagram"));
+    browser.wheel(&center_of("#diagram"), -500);
     browser.evaluate("new Promise((done) => setTimeout(done, 200))");
-    assert!(width(&mut browser) < whole / 3.0, "the wheel zooms once the diagram has the focus");
+    assert!(width(&mut browser) < whole / 3.0, "the wheel should zoom once the diagram has the focus");
 
-    browser.click(&middle_of("#zoom-all"));
+    browser.click(&center_of("#zoom-all"));
     let everything = browser.evaluate("diagram.chosen.length").as_u64().expect("a count");
-    browser.click(&middle_of("#with-clients"));
+    browser.click(&center_of("#with-clients"));
     let with_clients = browser.evaluate("diagram.chosen.length").as_u64().expect("a count");
     assert!(with_clients > everything, "{with_clients} > {everything}");
-    browser.click(&middle_of("#types button:first-child"));
-    let of_type = "diagram.chosen.every((i) => messages.kind[i] === messages.byFrequency[0])";
-    assert_eq!(browser.evaluate(of_type), true);
-    browser.click(&middle_of("#nodes button:nth-child(3)"));
-    let of_node = "diagram.chosen.length > 0 && diagram.chosen.every(\
+    browser.click(&center_of("#types button:first-child"));
+    let only_that_type = "diagram.chosen.every((i) => messages.kind[i] === messages.byFrequency[0])";
+    assert_eq!(browser.evaluate(only_that_type), true);
+    browser.click(&center_of("#nodes button:nth-child(3)"));
+    let only_that_node = "diagram.chosen.length > 0 && diagram.chosen.every(\
          (i) => [messages.src[i], messages.dest[i]].some((name) => messages.names[name] === 'n1'))";
-    assert_eq!(browser.evaluate(of_node), true);
+    assert_eq!(browser.evaluate(only_that_node), true);
     assert_eq!(browser.evaluate("report.faults.length > 0"), true);
     assert_no_errors(&mut browser);
 }
 
 #[test]
-fn the_operations_of_each_client_are_shown_over_the_time_of_the_diagram() {
-    let ran = Ran::of("-w broadcast --node-count 5 --concurrency 10 --time-limit 10 --rate 20 --latency 20 --seed 2");
-    let Some(mut browser) = opened(&ran) else { return };
+fn the_client_timeline_follows_the_time_range_of_the_diagram() {
+    let store =
+        Store::with_run("-w broadcast --node-count 5 --concurrency 10 --time-limit 10 --rate 20 --latency 20 --seed 2");
+    let Some(mut browser) = open_report(&store) else { return };
     assert_eq!(browser.evaluate("timeline.rows"), 10);
-    browser.click(&middle_of("#zoom-all"));
+    browser.click(&center_of("#zoom-all"));
     let all = browser.evaluate("report.operations.start_us.length");
     assert_eq!(browser.evaluate("timeline.inView().length"), all);
     // An operation is found at the position of its bar, also after zooming.
-    browser.click(&middle_of("#zoom-in"));
-    browser.click(&middle_of("#zoom-in"));
+    browser.click(&center_of("#zoom-in"));
+    browser.click(&center_of("#zoom-in"));
     let found = "timeline.inView().every((i) => (([x, y, width, height]) => \
                  timeline.row(timeline.hit(x + width / 2, y + height / 2)) === timeline.row(i))(timeline.bar(i)))";
     assert_eq!(browser.evaluate(found), true);
@@ -223,12 +226,12 @@ fn the_operations_of_each_client_are_shown_over_the_time_of_the_diagram() {
 
 #[test]
 fn a_report_follows_the_preferred_color_scheme() {
-    let ran = Ran::of("-w echo --node-count 1 --time-limit 2 --rate 20");
-    let Some(mut browser) = opened(&ran) else { return };
-    let mut paper = |scheme: &str| {
-        browser.prefer(scheme);
+    let store = Store::with_run("-w echo --node-count 1 --time-limit 2 --rate 20");
+    let Some(mut browser) = open_report(&store) else { return };
+    let mut background = |scheme: &str| {
+        browser.set_color_scheme(scheme);
         browser.evaluate("getComputedStyle(document.body).backgroundColor")
     };
-    assert_ne!(paper("light"), paper("dark"));
+    assert_ne!(background("light"), background("dark"));
     assert_no_errors(&mut browser);
 }

@@ -1,4 +1,4 @@
-//! Charts of the report as SVG files.
+//! Tests the export of the report's charts as SVG files.
 
 use std::fs;
 use std::path::Path;
@@ -6,39 +6,39 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::report::Ran;
-use crate::report::page::{assert_no_errors, middle_of, opened, settle};
+use crate::report::Store;
+use crate::report::page::{assert_no_errors, center_of, open_report, settle};
 
-/// Upper bound on the time until a download is complete.
-const SAVED_BY: Duration = Duration::from_secs(30);
+/// Maximum time to wait for a download.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The text of a file, as soon as it is complete.
-#[expect(clippy::disallowed_methods, reason = "it polls for a download")]
-fn saved(file: &Path) -> String {
-    let begun = Instant::now();
+/// Waits until an SVG file has been downloaded completely, and returns its contents.
+#[expect(clippy::disallowed_methods, reason = "the test has to poll for the download")]
+fn await_download(file: &Path) -> String {
+    let start = Instant::now();
     loop {
         if let Ok(text) = fs::read_to_string(file)
             && text.ends_with("</svg>")
         {
             return text;
         }
-        assert!(begun.elapsed() < SAVED_BY, "{} is not saved", file.display());
+        assert!(start.elapsed() < DOWNLOAD_TIMEOUT, "{} was not downloaded in time", file.display());
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
 #[test]
 fn each_chart_can_be_saved_as_an_equivalent_svg_file() {
-    let ran = Ran::of(
+    let store = Store::with_run(
         "-w broadcast --node-count 5 --time-limit 10 --rate 20 --latency 20 --loss 0.05 --seed 2 \
          --nemesis partition --nemesis-interval 2",
     );
-    let Some(mut browser) = opened(&ran) else { return };
-    let folder = tempfile::tempdir().expect("a folder");
-    browser.save_in(folder.path());
+    let Some(mut browser) = open_report(&store) else { return };
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    browser.set_download_folder(folder.path());
     let before = browser.evaluate("[...document.querySelectorAll('canvas')].map((canvas) => canvas.toDataURL())");
     let operations = browser.evaluate("report.operations.start_us.length").as_u64().expect("a count");
-    // The chart, and the minimum number of shapes and one of the texts in its file.
+    // Each entry is a chart, the minimum number of shapes in its file, and a label that the file must contain.
     let charts = [
         ("latency", operations, "milliseconds"),
         ("quantiles", 4, "median"),
@@ -49,9 +49,9 @@ fn each_chart_can_be_saved_as_an_equivalent_svg_file() {
         ("timeline", 20, "client 0"),
     ];
     for (chart, shapes, word) in charts {
-        browser.click(&middle_of(&format!("[data-chart={chart}]")));
-        let text = saved(&folder.path().join(format!("broadcast-{chart}.svg")));
-        // Parsed as a document.
+        browser.click(&center_of(&format!("[data-chart={chart}]")));
+        let text = await_download(&folder.path().join(format!("broadcast-{chart}.svg")));
+        // Use the browser's parser, which also checks that the file is well-formed.
         let read = "new DOMParser().parseFromString(TEXT, 'image/svg+xml')".replace("TEXT", &json!(text).to_string());
         let found = browser.evaluate(&format!(
             "(({{ documentElement: root }}) => ({{ root: root.nodeName, \
@@ -70,6 +70,6 @@ fn each_chart_can_be_saved_as_an_equivalent_svg_file() {
     assert_eq!(browser.evaluate("document.querySelectorAll('canvas:not(#overview)').length"), charts.len());
     settle(&mut browser);
     let after = browser.evaluate("[...document.querySelectorAll('canvas')].map((canvas) => canvas.toDataURL())");
-    assert!(before == after, "what is on the screen stays");
+    assert!(before == after, "exporting should not change the charts on screen");
     assert_no_errors(&mut browser);
 }
