@@ -1,6 +1,8 @@
-//! Every workload on its smallest cluster, with the concurrency that it needs, and when operations are invoked.
-//! The two that need a majority would stop in a partition, so they have one node.
+//! Helpers for tests that check when operations are invoked during the main phase.
 
+/// Options that run each workload on a minimal cluster, with the concurrency that it requires.
+///
+/// `lin-kv` and `txn-list-append` get a single node, because they need a majority and would stall in a partition.
 pub(crate) const WORKLOADS: [&str; 10] = [
     "-w echo --node-count 1",
     "-w unique-ids --node-count 1",
@@ -14,7 +16,7 @@ pub(crate) const WORKLOADS: [&str; 10] = [
     "-w txn-rw-register --node-count 2 --concurrency 2n",
 ];
 
-/// When clients began operations before `end_s`, in seconds.
+/// Returns the times, in seconds, of all invocations in `history` that precede `end_s`.
 pub(crate) fn begun_s(history: &str, end_s: f64) -> Vec<f64> {
     let invocations = history.lines().filter(|line| line.contains(":type :invoke"));
     let times = invocations.map(|line| {

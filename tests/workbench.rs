@@ -1,4 +1,4 @@
-//! The workbench: the command `gloomers`, its verdicts and reports, and programs in virtual time.
+//! Integration tests of the workbench: the `gloomers` command, its verdicts and reports, and programs in virtual time.
 
 mod challenges;
 mod command_line;
