@@ -92,13 +92,38 @@ fn graph() -> Graph {
     graph
 }
 
-#[test]
-#[expect(clippy::print_stdout, reason = "the test prints the graph on request")]
-fn the_module_graph_has_no_cycle() {
-    let mut graph = graph();
-    for (half, other) in [(0, 1), (1, 0)] {
-        graph.get_mut(ALLOWED_CYCLE[half]).expect("both modules are in the graph").remove(ALLOWED_CYCLE[other]);
+/// Returns the dependencies among a module's own file and its direct submodules.
+fn file_graph(module: &str) -> Graph {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(module);
+    let parent = folder.with_extension("rs");
+    let files = sources().into_iter().filter(|(_, file, _)| *file == parent || file.parent() == Some(&folder));
+    let stem = |file: &Path| file.file_stem().expect("a file name").to_string_lossy().into_owned();
+    let files: BTreeMap<_, _> = files.map(|(_, file, code)| (stem(&file), code)).collect();
+    let parent = stem(&parent);
+    let is_separator = |c: char| !c.is_alphanumeric() && c != '_';
+    let mut graph = Graph::new();
+    for (name, code) in &files {
+        let dependencies = graph.entry(name.clone()).or_default();
+        if *name == parent {
+            let prefixes = code.split(|c| c != ':' && is_separator(c)).filter_map(|path| path.split_once("::"));
+            dependencies.extend(prefixes.map(|(first, _)| first.to_owned()).filter(|first| files.contains_key(first)));
+        }
+        for rest in code.split("super::").skip(1).filter(|_| *name != parent) {
+            let group = rest.strip_prefix('{').and_then(|rest| rest.split('}').next());
+            for path in group.map_or(vec![rest], |group| group.split(',').map(str::trim).collect()) {
+                // Anything that is not a sibling module is an item of the parent.
+                let first = path.split(is_separator).next().filter(|first| !first.is_empty());
+                dependencies
+                    .extend(first.map(|first| if files.contains_key(first) { first } else { &parent }.to_owned()));
+            }
+        }
     }
+    graph
+}
+
+/// Prints the graph in topological order, and panics if it has a cycle.
+#[expect(clippy::print_stdout, reason = "the tests print the graph on request")]
+fn assert_acyclic(mut graph: Graph) {
     let mut done = BTreeSet::new();
     while !graph.is_empty() {
         let ready =
@@ -114,6 +139,29 @@ fn the_module_graph_has_no_cycle() {
         println!("{module:<22} {}", dependencies.into_iter().collect::<Vec<_>>().join(" "));
         done.insert(module);
     }
+}
+
+#[test]
+fn the_module_graph_has_no_cycle() {
+    let mut graph = graph();
+    for (half, other) in [(0, 1), (1, 0)] {
+        graph.get_mut(ALLOWED_CYCLE[half]).expect("both modules are in the graph").remove(ALLOWED_CYCLE[other]);
+    }
+    assert_acyclic(graph);
+}
+
+#[test]
+fn the_gossip_files_have_no_import_cycle() {
+    assert_acyclic(file_graph("runtime/gossip"));
+}
+
+/// The imports of `ptrace.rs` itself are exempt: it defines `Tracer`, whose fields have types from submodules that also
+/// add methods to `Tracer`.
+#[test]
+fn the_ptrace_submodules_have_no_import_cycle() {
+    let mut graph = file_graph("tracer/ptrace");
+    graph.get_mut("ptrace").expect("the parent file is in the graph").clear();
+    assert_acyclic(graph);
 }
 
 /// A `match` on the workload elsewhere would be one more place to change when a workload is added. Only the workload's
