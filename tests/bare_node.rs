@@ -59,7 +59,7 @@ impl<N: Node> BareNode<N> {
     }
 
     /// Advances the clock by `duration`, stopping at each deadline to handle it and call `then`.
-    pub(crate) fn pass(&mut self, duration: Duration, mut then: impl FnMut(&mut Self)) {
+    pub(crate) fn advance(&mut self, duration: Duration, mut then: impl FnMut(&mut Self)) {
         let end = self.now + duration;
         while let Some(due) = self.engine.next_deadline().filter(|due| *due <= end) {
             self.now = self.now.max(due);
@@ -70,7 +70,7 @@ impl<N: Node> BareNode<N> {
     }
 
     /// Sets the clock to `now` in one step, and then handles all deadlines that are due.
-    pub(crate) fn jump(&mut self, now: Time) {
+    pub(crate) fn jump_to(&mut self, now: Time) {
         self.now = now;
         while self.engine.next_deadline().is_some_and(|due| due <= now) {
             self.engine.on_deadline(now);

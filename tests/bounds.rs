@@ -66,7 +66,7 @@ fn check<N: Node<Options: Default>>(value: &Value, write: impl Fn(&str) -> Strin
     let (_, before) = pair.request(1, read);
     let sent = value.text();
     let (kind, body) = pair.request(0, &write(&sent));
-    pair.pass(Duration::from_secs(3));
+    pair.advance(Duration::from_secs(3));
     if is_rejection(&kind, &body) {
         assert!(
             find(&body, b"16 MiB").or_else(|| find(&body, b"100 deep")).is_some(),

@@ -159,7 +159,7 @@ fn neither_init_nor_a_peer_message_settles_a_node() {
     assert_eq!(kinds(&host.deliver(&from_peer(r#""type":"ping","msg_id":4"#))), []);
     assert_eq!(kinds(&host.deliver(&init("c1", "n0", &["n0", "n1", "n2"]))), [("c1", "init_ok")]);
     assert_eq!(kinds(&host.deliver(&from_peer(r#""type":"call","service":true,"ms":900,"msg_id":5"#))), []);
-    assert_eq!(kinds(&host.pass(SETTLE.saturating_sub(Duration::from_nanos(1)))), []);
+    assert_eq!(kinds(&host.advance(SETTLE.saturating_sub(Duration::from_nanos(1)))), []);
     assert_eq!(settled(&host), 0);
 }
 
@@ -168,8 +168,8 @@ fn without_a_client_a_node_settles_after_a_timeout_and_sends_held_messages_first
     let mut host = unsettled();
     host.deliver(&from_peer(r#""type":"send","peer":2,"text":"more""#));
     host.deliver(&from_peer(r#""type":"call","service":true,"ms":900,"msg_id":5"#));
-    assert_eq!(kinds(&host.pass(SETTLE.saturating_sub(Duration::from_nanos(1)))), []);
-    let sent = host.pass(Duration::from_nanos(1));
+    assert_eq!(kinds(&host.advance(SETTLE.saturating_sub(Duration::from_nanos(1)))), []);
+    let sent = host.advance(Duration::from_nanos(1));
     let held = [("n1", "hello"), ("n2", "hello"), ("n2", "sent"), ("lin-kv", "question")];
     assert_eq!(kinds(&sent), [held.as_slice(), &[("n1", "settled"), ("n2", "settled")]].concat());
     let sent = host.deliver(&from_client(1, r#""type":"send","peer":1,"text":"\"\n""#));
@@ -200,15 +200,19 @@ fn a_node_settles_exactly_once() {
     let mut with_client = unsettled();
     with_client.deliver(&from_client(1, r#""type":"ping""#));
     assert_eq!(settled(&with_client), 1);
-    assert_eq!(kinds(&with_client.pass(SETTLE * 2)), [], "the settle timer must do nothing once the node has settled");
+    assert_eq!(
+        kinds(&with_client.advance(SETTLE * 2)),
+        [],
+        "the settle timer must do nothing once the node has settled"
+    );
     let mut without_client = unsettled();
-    without_client.pass(SETTLE);
+    without_client.advance(SETTLE);
     assert_eq!(settled(&without_client), 1);
     for host in [&mut with_client, &mut without_client] {
         host.deliver(&from_client(2, r#""type":"ping""#));
         host.deliver(&init("c5", "n0", &["n0", "n1"]));
         host.deliver(&from_client(3, r#""type":"ping""#));
-        assert_eq!(kinds(&host.pass(SETTLE * 2)), []);
+        assert_eq!(kinds(&host.advance(SETTLE * 2)), []);
         assert_eq!(settled(host), 1);
     }
 }
@@ -222,7 +226,7 @@ fn a_second_init_is_acknowledged_and_changes_nothing() {
     assert_eq!(sent[0].src, "n0");
     let sent = host.deliver(&from_client(2, r#""type":"ping""#));
     assert_eq!((sent[0].src.as_str(), sent[0].integer("pings")), ("n0", Some(2)));
-    assert_eq!(kinds(&host.pass(SETTLE * 2)), [], "the node must not restart");
+    assert_eq!(kinds(&host.advance(SETTLE * 2)), [], "the node must not restart");
 }
 
 #[test]
@@ -338,7 +342,7 @@ fn a_reply_may_be_deferred_as_long_as_the_client_waits() {
     host.deliver(&from_client(1, &format!(r#""type":"wait","ms":{}"#, within + 1)));
     host.deliver(&from_client(2, &format!(r#""type":"wait","ms":{within}"#)));
     host.deliver(&from_client(3, r#""type":"wait","ms":5"#));
-    let sent = host.pass(Duration::from_secs(10));
+    let sent = host.advance(Duration::from_secs(10));
     assert_eq!(sent.iter().map(|reply| reply.integer("in_reply_to")).collect::<Vec<_>>(), [Some(3), Some(2)]);
     assert_eq!(host.engine.counters().late_replies, 1);
 }
@@ -347,7 +351,7 @@ fn a_reply_may_be_deferred_as_long_as_the_client_waits() {
 fn a_request_that_arrives_as_a_timer_fires_is_not_considered_stale() {
     let mut host = Host::<TestNode>::started();
     host.deliver(&from_client(1, r#""type":"arm","delays_ms":[20000]"#));
-    host.pass(Duration::from_secs(20));
+    host.advance(Duration::from_secs(20));
     assert_eq!(fired(&host), [0]);
     assert_eq!(kinds(&host.deliver(&from_client(2, r#""type":"ping""#))), [("c9", "ping_ok")]);
 }
@@ -357,10 +361,10 @@ fn input_read_after_a_pause_is_timestamped_with_the_previous_poll() {
     for (pause, replies) in [(REPLY_WITHIN, 1), (REPLY_WITHIN + Duration::from_nanos(1), 0)] {
         let mut host = Host::<TestNode>::started();
         host.deliver(&from_client(1, r#""type":"arm","delays_ms":[20000]"#));
-        host.pass(MAX_WAIT * 2);
+        host.advance(MAX_WAIT * 2);
         host.now = host.now + pause;
         assert_eq!(host.deliver(&from_client(2, r#""type":"ping""#)).len(), replies, "after {pause:?}");
-        host.pass(MAX_WAIT * 2);
+        host.advance(MAX_WAIT * 2);
         assert_eq!(kinds(&host.deliver(&from_client(3, r#""type":"ping""#))), [("c9", "ping_ok")]);
     }
 }
@@ -369,7 +373,7 @@ fn input_read_after_a_pause_is_timestamped_with_the_previous_poll() {
 fn replies_to_peers_are_never_withheld() {
     let mut host = Host::<TestNode>::started();
     host.deliver(&line("n2", "n0", r#"{"type":"wait","ms":60000,"msg_id":8}"#));
-    assert_eq!(kinds(&host.pass(Duration::from_secs(61))), [("n2", "wait_ok")]);
+    assert_eq!(kinds(&host.advance(Duration::from_secs(61))), [("n2", "wait_ok")]);
     assert_eq!(host.engine.counters().late_replies, 0);
 }
 
@@ -397,7 +401,7 @@ fn a_response_is_matched_with_its_call() {
     assert_eq!((sent[0].integer("in_reply_to"), &sent[0].body["outcome"]), (Some(1), &json!("read_ok Some(4)")));
     assert_eq!(host.deliver(&line("lin-kv", "n0", &reply)), [], "a second response is dropped");
     assert_eq!(host.engine.counters().late_responses, 1);
-    assert_eq!(host.pass(Duration::from_secs(2)), [], "a completed call does not expire");
+    assert_eq!(host.advance(Duration::from_secs(2)), [], "a completed call does not expire");
 }
 
 #[test]
@@ -416,8 +420,8 @@ fn a_call_without_a_response_expires_and_a_later_response_is_dropped() {
     let mut host = Host::<TestNode>::started();
     let sent = host.deliver(&from_client(1, r#""type":"call","service":false,"ms":900"#));
     let number = sent[0].integer("msg_id").expect("a call has a msg_id");
-    assert_eq!(host.pass(Duration::from_millis(899)), []);
-    assert_eq!(host.pass(Duration::from_millis(1))[0].body["outcome"], json!("expired"));
+    assert_eq!(host.advance(Duration::from_millis(899)), []);
+    assert_eq!(host.advance(Duration::from_millis(1))[0].body["outcome"], json!("expired"));
     let late = line("n1", "n0", &format!(r#"{{"type":"ok","in_reply_to":{number}}}"#));
     assert_eq!(host.deliver(&late), []);
     assert_eq!(host.engine.counters().late_responses, 1);
@@ -429,12 +433,12 @@ fn calls_over_the_limit_fail_without_being_sent() {
     let sent = host.deliver(&from_client(1, &format!(r#""type":"many_calls","calls":{}"#, MAX_CALLS + 3)));
     assert_eq!(sent.len(), MAX_CALLS + 1);
     assert_eq!(host.engine.counters().rejected_calls, 3);
-    assert_eq!(host.pass(Duration::ZERO), []);
+    assert_eq!(host.advance(Duration::ZERO), []);
     assert_eq!(
         host.engine.node().expect("the node is initialized").outcomes,
         ["error 11 too many calls are pending"; 3]
     );
-    host.pass(Duration::from_secs(2));
+    host.advance(Duration::from_secs(2));
     assert_eq!(host.engine.node().expect("the node is initialized").outcomes.len(), MAX_CALLS + 3);
 }
 
@@ -443,9 +447,9 @@ fn timers_fire_in_deadline_order_with_ties_in_arming_order() {
     let mut host = Host::<TestNode>::started();
     host.deliver(&from_client(1, r#""type":"arm","delays_ms":[30,10,20,10,0,30,10]"#));
     assert!(fired(&host).is_empty(), "timers must not fire before the end of the input batch");
-    host.pass(Duration::from_millis(19));
+    host.advance(Duration::from_millis(19));
     assert_eq!(fired(&host), [4, 1, 3, 6]);
-    host.pass(Duration::from_millis(11));
+    host.advance(Duration::from_millis(11));
     assert_eq!(fired(&host), [4, 1, 3, 6, 2, 0, 5]);
 }
 
@@ -482,6 +486,6 @@ fn node_ids_may_contain_any_characters() {
     let sent = host.deliver(&init("c0", "c\\\"1", &["née", "c\\\"1", "b b"]));
     assert_eq!((sent[0].src.as_str(), sent[0].dest.as_str()), ("c\"1", "c0"));
     let greeted = [("née", "hello"), ("b b", "hello"), ("née", "settled"), ("b b", "settled")];
-    assert_eq!(kinds(&host.pass(SETTLE)), greeted);
+    assert_eq!(kinds(&host.advance(SETTLE)), greeted);
     assert_eq!(kinds(&host.deliver(&line("b b", "x", r#"{"type":"ping","msg_id":1}"#))), [("b b", "ping_ok")]);
 }

@@ -83,7 +83,7 @@ fn commit(fixture: &mut Fixture) -> SentMessage {
 
 /// Lets the compare-and-set time out, and returns the write that the node sends next.
 fn expire(fixture: &mut Fixture) -> Vec<SentMessage> {
-    let mut sent = fixture.host.pass(DEFAULT_POLICY.timeout);
+    let mut sent = fixture.host.advance(DEFAULT_POLICY.timeout);
     sent.retain(|request| request.kind() != "cas");
     assert!(sent.len() == 1 && sent[0].kind() == "write", "{sent:?}");
     sent
@@ -93,7 +93,7 @@ fn expire(fixture: &mut Fixture) -> Vec<SentMessage> {
 fn an_add_is_acknowledged_only_after_it_is_stored() {
     let mut fixture = Fixture::new(Value::Null);
     let cas = commit(&mut fixture);
-    assert_eq!(fixture.host.pass(Duration::from_millis(100)), []);
+    assert_eq!(fixture.host.advance(Duration::from_millis(100)), []);
     assert_eq!(fixture.serve(&[cas]), ["add_ok"]);
     assert_eq!(fixture.sum(), 5);
 }

@@ -42,7 +42,7 @@ impl<N: Node<Options: Default>> Host<N> {
         let mut host = Self::new();
         let sent = host.deliver(&init("c0", "n0", &["n0", "n1", "n2"]));
         assert_eq!(sent.len(), 1, "{sent:?}");
-        host.pass(SETTLE);
+        host.advance(SETTLE);
         host
     }
 }
@@ -60,9 +60,9 @@ impl<N: Node> Host<N> {
     }
 
     /// Advances the clock by `duration`, firing timers, and returns the messages that the node sent.
-    pub(crate) fn pass(&mut self, duration: Duration) -> Vec<SentMessage> {
+    pub(crate) fn advance(&mut self, duration: Duration) -> Vec<SentMessage> {
         let mut sent = Vec::new();
-        self.0.pass(duration, |node| sent.extend(protocol::messages(&std::mem::take(node.output()))));
+        self.0.advance(duration, |node| sent.extend(protocol::messages(&std::mem::take(node.output()))));
         sent
     }
 

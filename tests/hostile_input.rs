@@ -44,7 +44,7 @@ impl<N: Node<Options: Default>> NodeUnderTest<N> {
 
     fn feed(&mut self, lines: &[u8]) -> Vec<SentMessage> {
         let mut sent = self.host.deliver_bytes(lines);
-        sent.extend(self.host.pass(Duration::from_millis(3)));
+        sent.extend(self.host.advance(Duration::from_millis(3)));
         assert_addressed(&sent);
         sent
     }
@@ -80,7 +80,7 @@ fn assert_survived(parts: &[Vec<u8>]) {
         broadcast.feed(part);
         broadcast.assert_responsive();
     }
-    broadcast.host.pass(Duration::from_secs(60));
+    broadcast.host.advance(Duration::from_secs(60));
     broadcast.assert_responsive();
 }
 
@@ -115,7 +115,7 @@ fn very_long_strings_are_echoed_intact() {
     for filler in ["x", "\\n", "\u{e9}", "\\u00e9"] {
         let giant = filler.repeat(10_000_000 / filler.len());
         let sent = echo.feed(line("c1", "n0", &format!(r#"{{"type":"echo","msg_id":1,"echo":"{giant}"}}"#)).as_bytes());
-        let expected: String = serde_json::from_str(&format!("\"{giant}\"")).expect("a string");
+        let expected: String = serde_json::from_str(&format!("\"{giant}\"")).expect("the text is a valid JSON string");
         assert_eq!(sent[0].body["echo"].as_str().map(str::len), Some(expected.len()));
         assert!(sent[0].body["echo"] == *expected);
         echo.assert_responsive();
@@ -138,7 +138,7 @@ fn values_are_echoed_unchanged() {
     ] {
         let sent = echo.feed(line("c1", "n0", &format!(r#"{{"type":"echo","msg_id":1,"echo":{value}}}"#)).as_bytes());
         let number = |value: &Value| value.to_string().parse::<f64>().ok();
-        let expected: Value = serde_json::from_str(value).expect("a value");
+        let expected: Value = serde_json::from_str(value).expect("the value is valid JSON");
         let echoed = &sent[0].body["echo"];
         assert!(
             *echoed == expected || number(echoed).is_some_and(|echoed| Some(echoed) == number(&expected)),
@@ -190,11 +190,11 @@ proptest! {
                 let body = format!(r#"{{"type":"broadcast","message":{number},"msg_id":1}}"#);
                 node.feed(line("c3", "n0", &body).as_bytes());
             }
-            let sent = node.host.pass(Duration::from_millis(pause_ms));
+            let sent = node.host.advance(Duration::from_millis(pause_ms));
             assert_addressed(&sent);
         }
         node.assert_responsive();
-        node.host.pass(Duration::from_secs(20));
+        node.host.advance(Duration::from_secs(20));
         node.assert_responsive();
     }
 }

@@ -119,7 +119,7 @@ fn requests_have_the_format_that_the_services_expect() {
     let written = |body: &str| {
         let (_, mut call) = start_call(body);
         call.body.remove("msg_id").expect("a call has a msg_id");
-        (call.dest, serde_json::to_value(call.body).expect("JSON"))
+        (call.dest, serde_json::to_value(call.body).expect("the value is valid JSON"))
     };
     assert_eq!(written(READ), ("lin-kv".into(), json!({"type": "read", "key": "k"})));
     let value = json!({"any": [1, null, "x"]});
@@ -157,13 +157,13 @@ fn definite_failures_are_distinguished_from_indefinite_ones() {
 fn an_idempotent_request_is_retransmitted_with_the_same_id_until_it_expires() {
     for request in [READ, NEW_CAS] {
         let (mut host, call) = start_call(request);
-        let again = host.pass(DEFAULT_POLICY.timeout.saturating_sub(Duration::from_millis(1)));
+        let again = host.advance(DEFAULT_POLICY.timeout.saturating_sub(Duration::from_millis(1)));
         assert!((2..=3).contains(&again.len()), "{again:?}");
         assert!(again.iter().all(|again| *again == call), "{again:?}");
         assert_eq!(outcomes(&host), [""; 0]);
-        host.pass(Duration::from_millis(1));
+        host.advance(Duration::from_millis(1));
         assert_eq!(outcomes(&host), ["Err(Indefinite)"]);
-        assert_eq!(host.pass(Duration::from_secs(60)), [], "an expired call is not retransmitted");
+        assert_eq!(host.advance(Duration::from_secs(60)), [], "an expired call is not retransmitted");
         reply(&mut host, &call, r#""type":"cas_ok""#);
         assert_eq!(outcomes(&host).len(), 1, "each call must complete only once");
     }
@@ -173,13 +173,13 @@ fn an_idempotent_request_is_retransmitted_with_the_same_id_until_it_expires() {
 fn a_non_idempotent_request_is_retried_only_after_a_definite_error() {
     for request in [WRITE, CAS] {
         let (mut host, call) = start_call(request);
-        assert_eq!(host.pass(Duration::from_secs(60)), []);
+        assert_eq!(host.advance(Duration::from_secs(60)), []);
         assert_eq!(outcomes(&host), ["Err(Indefinite)"]);
         let (mut host, refused) = start_call(request);
         assert_eq!(refused, call);
         reply(&mut host, &refused, BUSY);
         assert_eq!(outcomes(&host), [""; 0], "the call must stay pending until it is retried");
-        assert_eq!(host.pass(Duration::from_millis(1600)), [call]);
+        assert_eq!(host.advance(Duration::from_millis(1600)), [call]);
         let done = if request == WRITE { "write_ok" } else { "cas_ok" };
         reply(&mut host, &refused, &format!(r#""type":"{done}""#));
         assert!(outcomes(&host)[0].starts_with("Ok("), "{:?}", outcomes(&host));
@@ -189,11 +189,11 @@ fn a_non_idempotent_request_is_retried_only_after_a_definite_error() {
 #[test]
 fn an_error_after_an_attempt_without_response_is_indefinite() {
     let (mut host, call) = start_call(NEW_CAS);
-    assert!(!host.pass(Duration::from_secs(2)).is_empty(), "the request must be retransmitted");
+    assert!(!host.advance(Duration::from_secs(2)).is_empty(), "the request must be retransmitted");
     reply(&mut host, &call, REFUSED);
     assert_eq!(outcomes(&host), ["Err(Indefinite)"], "the first attempt may have caused the error");
     let (mut host, call) = start_call(READ);
-    assert!(!host.pass(Duration::from_secs(2)).is_empty(), "the request must be retransmitted");
+    assert!(!host.advance(Duration::from_secs(2)).is_empty(), "the request must be retransmitted");
     reply(&mut host, &call, r#""type":"error","code":20"#);
     assert_eq!(outcomes(&host), ["Ok(None)"], "a read has no effect");
 }
@@ -203,7 +203,7 @@ fn a_call_returns_a_definite_error_if_every_attempt_did() {
     let (mut host, call) = start_call(CAS);
     for _ in 0..8 {
         reply(&mut host, &call, BUSY);
-        host.pass(Duration::from_millis(500));
+        host.advance(Duration::from_millis(500));
     }
     assert_eq!(outcomes(&host), ["Err(Definite(ErrorCode(11)))"]);
 }
@@ -237,9 +237,9 @@ fn a_call_timeout_reaches_the_client_even_if_the_timer_fires_late() {
     let ms = Duration::from_millis;
     for late in [0, 1, 50, 99] {
         let mut host = Host::<Forwarder>::started();
-        host.pass(MAX_WAIT.saturating_sub(ms(1)));
+        host.advance(MAX_WAIT.saturating_sub(ms(1)));
         host.deliver(&line("c1", "n0", r#"{"type":"read","store":"lin-kv","msg_id":2}"#));
-        let mut sent = host.pass(DEFAULT_POLICY.timeout.saturating_sub(ms(1)));
+        let mut sent = host.advance(DEFAULT_POLICY.timeout.saturating_sub(ms(1)));
         host.now = host.now + ms(1 + late);
         let now = host.now;
         host.engine.on_deadline(now);

@@ -37,8 +37,8 @@ impl<N: Node<Options: Default>> Warm<N> {
         let body = format!(r#"{{"type":"init","msg_id":1,"node_id":"n0","node_ids":[{nodes}]}}"#);
         warm.feed(&format!(r#"{{"id":0,"src":"c0","dest":"n0","body":{body}}}"#));
         // Wait long enough for the node to notice that its peers do not respond.
-        warm.pass(SETTLE);
-        warm.pass(SETTLE * 4);
+        warm.advance(SETTLE);
+        warm.advance(SETTLE * 4);
         warm
     }
 
@@ -52,8 +52,8 @@ impl<N: Node<Options: Default>> Warm<N> {
         self.take();
     }
 
-    fn pass(&mut self, duration: Duration) {
-        self.node.jump(self.node.now + duration);
+    fn advance(&mut self, duration: Duration) {
+        self.node.jump_to(self.node.now + duration);
         self.take();
     }
 
@@ -105,7 +105,7 @@ impl<N: Node<Options: Default>> Warm<N> {
             let before = warm.sent;
             warm.feed(&line);
             // Fire due timers, as the event loop does at the end of each iteration.
-            warm.pass(Duration::ZERO);
+            warm.advance(Duration::ZERO);
             assert!(warm.sent > before, "every request must get a reply");
         };
         for number in 0..1000 {
@@ -227,7 +227,7 @@ fn ten_thousand_polls_and_repeated_commits_allocate_nothing() {
         let body = format!(r#""type":"send","key":"{}","msg":{number},"msg_id":1"#, number % 5);
         node.feed(&format!(r#"{{"src":"c1","dest":"n0","body":{{{body}}}}}"#));
     }
-    node.pass(SETTLE);
+    node.advance(SETTLE);
     let bodies = [
         r#""type":"poll","offsets":{"1":0,"3":150,"none":0}"#,
         r#""type":"commit_offsets","offsets":{"1":20,"3":7}"#,
@@ -253,7 +253,7 @@ fn gossip<N: Node<Options: Default>>(
     write!(line, r#","at":{at},"age":{age},"log":[0,{number}],"follows":0,"ops":[[1,0,{first},{ops}]]}}}}"#)
         .expect("writing to a String cannot fail");
     node.feed(line);
-    node.pass(Duration::from_millis(1));
+    node.advance(Duration::from_millis(1));
 }
 
 fn cost_of_merging_known_operations<N: Node<Options: Default>>() -> u64 {
@@ -324,7 +324,7 @@ fn cost_of_service_calls<N: Node<Options: Default>>(body: fn(&mut String, usize)
             node.serve(&mut response);
             assert!(String::from_utf8_lossy(&node.last).contains(r#""dest":"c1""#), "every request must get a reply");
             node.last.clear();
-            node.pass(Duration::from_millis(10));
+            node.advance(Duration::from_millis(10));
             node.serve(&mut response);
         }
     };
@@ -374,8 +374,8 @@ impl<N: Node<Options: Default>> Replicas<N> {
     }
 
     /// Advances the clock, and then delivers messages until none are left.
-    fn pass(&mut self, duration: Duration) {
-        self.nodes.iter_mut().for_each(|node| node.jump(node.now + duration));
+    fn advance(&mut self, duration: Duration) {
+        self.nodes.iter_mut().for_each(|node| node.jump_to(node.now + duration));
         while self.nodes.iter_mut().any(|node| !node.output().is_empty()) {
             for from in 0..self.nodes.len() {
                 self.lines.clear();
@@ -388,7 +388,7 @@ impl<N: Node<Options: Default>> Replicas<N> {
                         let node = &mut self.nodes[dest];
                         node.feed(line.as_bytes());
                         // Fire due timers, as the event loop does at the end of each iteration.
-                        node.jump(node.now);
+                        node.jump_to(node.now);
                     }
                 }
             }
@@ -399,7 +399,7 @@ impl<N: Node<Options: Default>> Replicas<N> {
 #[test]
 fn raft_replication_allocates_only_for_log_growth_and_snapshots() {
     let mut replicas = Replicas::<LinKv>::new();
-    (0..40).for_each(|_| replicas.pass(Duration::from_millis(100)));
+    (0..40).for_each(|_| replicas.advance(Duration::from_millis(100)));
     let mut line = String::with_capacity(1 << 12);
     let mut write = |numbers: std::ops::Range<usize>| {
         for number in numbers {
@@ -408,7 +408,7 @@ fn raft_replication_allocates_only_for_log_growth_and_snapshots() {
             let body = format_args!(r#""type":"write","key":{},"value":{number},"msg_id":1"#, number % 10);
             writeln!(line, r#"{{"src":"c1","dest":"n1","body":{{{body}}}}}"#).expect("writing to a String");
             replicas.nodes[1].feed(line.as_bytes());
-            replicas.pass(Duration::from_millis(1));
+            replicas.advance(Duration::from_millis(1));
             assert!(replicas.messages > before, "the write must be replicated");
         }
     };

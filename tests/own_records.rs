@@ -41,7 +41,7 @@ impl State for Count {
     }
 
     fn restore(&mut self, text: &str) {
-        self.0 = text.parse().expect("a number");
+        self.0 = text.parse().expect("a snapshot is an integer");
     }
 }
 
@@ -114,7 +114,7 @@ fn assert_survives_restarts(seed: u64) {
         for line in lines {
             node.feed(line.as_bytes());
             storage.commit(node.engine.unsaved().expect("the engine is durable")).expect("commit the batch");
-            node.pass(Duration::from_secs(1), |node| {
+            node.advance(Duration::from_secs(1), |node| {
                 storage.commit(node.engine.unsaved().expect("the engine is durable")).expect("commit the batch");
             });
         }

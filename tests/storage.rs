@@ -48,14 +48,14 @@ impl Process {
 
     fn line(&mut self) -> String {
         let mut line = String::new();
-        self.stdout.read_line(&mut line).expect("a line");
+        self.stdout.read_line(&mut line).expect("read a line");
         line
     }
 
     /// Requests a new ID and returns it.
     fn generate(&mut self) -> String {
         let reply = self.request(r#""type":"generate""#);
-        reply.split("\"id\":\"").nth(1).and_then(|rest| rest.split('"').next()).expect("an id").to_owned()
+        reply.split("\"id\":\"").nth(1).and_then(|rest| rest.split('"').next()).expect("the reply has an ID").to_owned()
     }
 
     fn initialized(program: &str, directory: &Path) -> Self {
@@ -74,15 +74,16 @@ impl Process {
         drop(self.stdin);
         assert!(!self.child.wait().expect("the process exits").success());
         let mut text = String::new();
-        self.child.stderr.take().expect("a pipe is available").read_to_string(&mut text).expect("text");
+        self.child.stderr.take().expect("a pipe is available").read_to_string(&mut text).expect("read stderr");
         text
     }
 }
 
 fn only_file(directory: &Path, kind: &str) -> PathBuf {
-    let files = fs::read_dir(directory).expect("list the directory").map(|entry| entry.expect("an entry").path());
+    let files =
+        fs::read_dir(directory).expect("list the directory").map(|entry| entry.expect("read a directory entry").path());
     let mut files = files.filter(|path| path.extension().is_some_and(|extension| extension == kind));
-    let file = files.next().expect("the file is accessible");
+    let file = files.next().expect("a file of this kind exists");
     assert!(files.next().is_none(), "expected exactly one {kind} file");
     file
 }
@@ -96,7 +97,7 @@ fn ids_do_not_repeat_after_a_kill() {
         let mut process = Process::initialized(UNIQUE_IDS, &directory);
         let ids = [process.generate(), process.generate()];
         process.kill();
-        let start = starts(&ids[0]).next().expect("a number");
+        let start = starts(&ids[0]).next().expect("the ID has a start counter");
         assert_eq!(ids, [format!("n1-s{start}-0"), format!("n1-s{start}-1")]);
         assert_eq!(start, expected.unwrap_or(start), "the start counter must increase by 1 regardless of the clock");
         expected = Some(start + 1);
@@ -265,7 +266,7 @@ fn small_disk(directory: &Path, script: &str) -> Option<Command> {
 fn a_full_disk_stops_the_node_without_losing_acknowledged_writes() {
     let folder = tempfile::tempdir().expect("create a folder");
     // Delay the reader, so that the stdout pipe is also full when the disk fills up.
-    let script = "for life in 1 2; do \"$NODE\" --data-dir \"$DISK/n1\" <\"$DISK.$life\" | (sleep 0.5; cat); done";
+    let script = "for start in 1 2; do \"$NODE\" --data-dir \"$DISK/n1\" <\"$DISK.$start\" | (sleep 0.5; cat); done";
     let disk = folder.path().join("disk");
     fs::create_dir(&disk).expect("create a folder");
     let Some(mut shell) = small_disk(&disk, script) else {
@@ -275,8 +276,8 @@ fn a_full_disk_stops_the_node_without_losing_acknowledged_writes() {
     // Each value takes about 1 KiB.
     let values = (0..2_000).map(|value| request(&format!(r#""type":"broadcast","message":"{value:01000}""#)));
     let inputs = [request(INIT) + &values.collect::<String>(), request(INIT) + &request(r#""type":"read""#)];
-    for (life, input) in (1..).zip(inputs) {
-        fs::write(disk.with_extension(life.to_string()), input).expect("the file is accessible");
+    for (start, input) in (1..).zip(inputs) {
+        fs::write(disk.with_extension(start.to_string()), input).expect("the file is accessible");
     }
     shell.env("NODE", env!("CARGO_BIN_EXE_broadcast")).env("DISK", &disk);
     let output = shell.output().expect("the command runs");
@@ -291,7 +292,7 @@ fn a_full_disk_stops_the_node_without_losing_acknowledged_writes() {
         stdout.contains(r#""type":"error","#) && stdout.contains(r#""code":13"#),
         "writes that were not stored must get error 13"
     );
-    let read = stdout.lines().find(|line| line.contains("read_ok")).expect("a reply");
+    let read = stdout.lines().find(|line| line.contains("read_ok")).expect("the read gets a reply");
     let lost: Vec<_> = (0..acknowledged).filter(|value| !read.contains(&format!("\"{value:01000}\""))).collect();
     assert!(lost.is_empty(), "lost {lost:?} of {acknowledged} acknowledged values");
 }
@@ -324,7 +325,7 @@ fn each_iteration_syncs_once_before_it_replies() {
     }
     drop(process.stdin);
     process.child.wait().expect("the process exits");
-    let trace = fs::read_to_string(trace).expect("a trace");
+    let trace = fs::read_to_string(trace).expect("read the trace");
     let iterations: Vec<&str> = trace.split("epoll_wait(").filter(|calls| calls.contains("broadcast_ok")).collect();
     assert!(iterations.len() >= 100, "{}", iterations.len());
     for calls in iterations {
@@ -353,8 +354,8 @@ fn a_corrupt_file_stops_the_node_and_is_named_in_the_error() {
     let folder = tempfile::tempdir().expect("create a folder");
     Process::initialized(UNIQUE_IDS, folder.path()).kill();
     let snapshot = only_file(folder.path(), "snapshot");
-    let mut bytes = fs::read(&snapshot).expect("a snapshot");
-    *bytes.last_mut().expect("bytes") ^= 1;
+    let mut bytes = fs::read(&snapshot).expect("read the snapshot");
+    *bytes.last_mut().expect("the snapshot is not empty") ^= 1;
     fs::write(&snapshot, bytes).expect("the temporary folder is writable");
     let error = Process::start(UNIQUE_IDS, folder.path()).failure();
     assert!(error.contains(&format!("{} is damaged at byte 12", snapshot.display())), "{error}");
@@ -396,7 +397,7 @@ fn nodes_keep_their_disks_when_they_are_killed_in_virtual_time() {
             continue;
         }
         assert!(stdout.contains("Everything looks good"), "{bin}: {stdout}");
-        let history = fs::read_to_string(folder.path().join("store/latest/history.edn")).expect("a history");
+        let history = fs::read_to_string(folder.path().join("store/latest/history.edn")).expect("read the history");
         let starts: BTreeSet<_> = starts(&history).collect();
         assert!(starts.iter().any(|start| starts.contains(&(start + 1))), "{bin}: {starts:?}");
     }

@@ -21,7 +21,7 @@ fn transactions_that_exceed_one_message_are_split_over_several() {
     for key in 0..6 {
         pair.send(1, &format!(r#""type":"txn","txn":[["append",{key},{}]]"#, large("x")));
     }
-    pair.pass(std::time::Duration::from_secs(3));
+    pair.advance(std::time::Duration::from_secs(3));
     let replies = pair.replies();
     assert_eq!(replies.len(), 6);
     assert!(replies.iter().all(|reply| find(reply, b"\"txn_ok\"").is_some()));
@@ -77,7 +77,7 @@ fn messages_that_exceed_one_poll_are_returned_by_the_next() {
         let key = ["a", "b"][number % 2];
         assert_eq!(pair.request(0, &format!(r#""type":"send","key":"{key}","msg":{}"#, large("x"))).0, "send_ok");
     }
-    pair.pass(std::time::Duration::from_secs(5));
+    pair.advance(std::time::Duration::from_secs(5));
     let (mut a, mut b, mut seen) = (0, 0, 0);
     for _ in 0..6 {
         let (kind, body) = pair.request(1, &format!(r#""type":"poll","offsets":{{"a":{a},"b":{b},"a":{a}}}"#));
@@ -86,7 +86,10 @@ fn messages_that_exceed_one_poll_are_returned_by_the_next() {
         for (part, next) in [(part_a, &mut a), (part_b, &mut b)] {
             for at in find_iter(part, b",\"xx") {
                 let digits = part[..at].iter().rposition(|byte| *byte == b'[').map_or(0, |start| start + 1)..at;
-                let offset: u64 = std::str::from_utf8(&part[digits]).expect("digits").parse().expect("an offset");
+                let offset: u64 = std::str::from_utf8(&part[digits])
+                    .expect("digits are valid UTF-8")
+                    .parse()
+                    .expect("an offset is an integer");
                 assert!(offset >= *next, "messages must be returned once and in order");
                 *next = offset + 1;
                 seen += 1;
@@ -102,7 +105,7 @@ fn reading_an_oversized_set_fails_and_the_node_keeps_running() {
     for letter in ["a", "b", "c", "d", "e"] {
         assert_eq!(pair.request(0, &format!(r#""type":"broadcast","message":{}"#, large(letter))).0, "broadcast_ok");
     }
-    pair.pass(std::time::Duration::from_secs(5));
+    pair.advance(std::time::Duration::from_secs(5));
     for node in [0, 1] {
         let (kind, body) = pair.request(node, r#""type":"read""#);
         assert!(is_rejection(&kind, &body) && find(&body, MAX_LINE.to_string().as_bytes()).is_some(), "{kind}");

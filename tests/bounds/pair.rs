@@ -42,7 +42,7 @@ pub(crate) fn read<R>(line: &[u8], handle: impl FnOnce(&Message<'_>) -> R) -> R 
 /// Normalizes a JSON value by parsing and serializing it.
 pub(crate) fn normalize(value: &str) -> Vec<u8> {
     let line = format!(r#"{{"src":"a","dest":"b","body":{{"v":{value}}}}}"#);
-    read(line.as_bytes(), |message| text(message.body.get("v").expect("a value")))
+    read(line.as_bytes(), |message| text(message.body.get("v").expect("the body has a value")))
 }
 
 impl<N: Node<Options: Default>> Pair<N> {
@@ -53,7 +53,7 @@ impl<N: Node<Options: Default>> Pair<N> {
         for me in 0..2 {
             pair.request(me, &format!(r#""type":"init","node_id":"n{me}","node_ids":["n0","n1"]"#));
         }
-        pair.pass(Duration::from_secs(3));
+        pair.advance(Duration::from_secs(3));
         pair
     }
 
@@ -72,7 +72,7 @@ impl<N: Node<Options: Default>> Pair<N> {
             if !self.replies.is_empty() {
                 break;
             }
-            self.pass(Duration::from_millis(10));
+            self.advance(Duration::from_millis(10));
         }
         let replies = self.replies();
         assert_eq!(replies.len(), 1, "{fields:.300}");
@@ -85,7 +85,7 @@ impl<N: Node<Options: Default>> Pair<N> {
     }
 
     /// Advances the clock, firing timers and delivering the resulting messages.
-    pub(crate) fn pass(&mut self, duration: Duration) {
+    pub(crate) fn advance(&mut self, duration: Duration) {
         let end = self.now + duration;
         let next = |node: &BareNode<N>| node.engine.next_deadline();
         while let Some(due) = self.nodes.iter().filter_map(next).min().filter(|due| *due <= end) {
@@ -132,7 +132,7 @@ impl<N: Node<Options: Default>> Pair<N> {
         let table = &mut self.lin_kv;
         read(line, |message| {
             let get = |name| message.body.get(name).map(text);
-            let key = get("key").expect("a key");
+            let key = get("key").expect("the request has a key");
             let before = table.get(&key);
             let response = match message.kind {
                 "read" => match before {
@@ -144,12 +144,12 @@ impl<N: Node<Options: Default>> Pair<N> {
                     br#""type":"error","code":20"#.to_vec()
                 }
                 kind => {
-                    table.insert(key, get(if kind == "cas" { "to" } else { "value" }).expect("a value"));
+                    table.insert(key, get(if kind == "cas" { "to" } else { "value" }).expect("the body has a value"));
                     format!(r#""type":"{kind}_ok""#).into_bytes()
                 }
             };
             let head = format!(r#"{{"src":"lin-kv","dest":"{}","body":{{"#, message.src);
-            let tail = format!(r#","in_reply_to":{}}}}}"#, message.msg_id.expect("a number"));
+            let tail = format!(r#","in_reply_to":{}}}}}"#, message.msg_id.expect("a call has a msg_id"));
             (message.src.to_owned(), [head.as_bytes(), response.as_slice(), tail.as_bytes()].concat())
         })
     }

@@ -18,18 +18,18 @@ impl Pair {
         for (host, me) in pair.0.iter_mut().zip(["n0", "n1"]) {
             host.deliver(&init("c0", me, &["n0", "n1", "n2"]));
         }
-        pair.pass(SETTLE);
+        pair.advance(SETTLE);
         pair
     }
 
     /// Advances the clock, delivering messages between the two nodes. Returns the number of messages delivered.
-    fn pass(&mut self, duration: Duration) -> usize {
+    fn advance(&mut self, duration: Duration) -> usize {
         let mut count = 0;
         for _ in 0..duration.as_millis() {
             let step = Duration::from_millis(1);
             for at in 0..2 {
                 let other = ["n1", "n0"][at];
-                for message in self.0[at].pass(step).iter().filter(|message| message.dest == other) {
+                for message in self.0[at].advance(step).iter().filter(|message| message.dest == other) {
                     count += 1;
                     self.deliver(1 - at, message);
                 }
@@ -69,20 +69,20 @@ fn a_nested_value_is_replicated_up_to_the_depth_limit_and_rejected_beyond_it() {
     let (deep, deeper) = (nested(REQUEST.depth), nested(REQUEST.depth + 1));
     assert_eq!(pair.broadcast(&deep), "broadcast_ok");
     assert_eq!(pair.broadcast(&deeper), "error");
-    pair.pass(Duration::from_secs(2));
+    pair.advance(Duration::from_secs(2));
     assert_eq!(pair.read(), format!("[{deep}]"));
 }
 
 #[test]
 fn an_absurd_period_in_a_message_does_not_silence_a_follower() {
     let mut pair = Pair::new();
-    pair.pass(Duration::from_secs(1));
+    pair.advance(Duration::from_secs(1));
     let forever = "\"next\":[18446744073709551615,18446744073709551615]";
     let from_hub = format!(r#"{{"type":"gossip","at":1763838009000000,"age":9000000,"follows":0,{forever}}}"#);
     pair.0[1].deliver(&line("n0", "n1", &from_hub));
     let sent = pair.0[1].deliver(&line("c1", "n1", r#"{"type":"broadcast","message":7,"msg_id":1}"#));
     assert_eq!(sent[0].kind(), "broadcast_ok");
-    pair.pass(Duration::from_secs(5));
+    pair.advance(Duration::from_secs(5));
     let sent = pair.0[0].deliver(&line("c2", "n0", r#"{"type":"read","msg_id":1}"#));
     assert_eq!(sent[0].body["messages"].to_string(), "[7]");
 }
@@ -93,8 +93,8 @@ fn an_invalid_incarnation_does_not_cause_endless_gossip() {
     let ops =
         r#"{"type":"gossip","at":1763838009000000,"age":9000000,"follows":0,"ops":[[2,9223372036854775807,1,777]]}"#;
     pair.0[0].deliver(&line("n2", "n0", ops));
-    pair.pass(Duration::from_secs(10));
-    let sent = pair.pass(Duration::from_secs(10));
+    pair.advance(Duration::from_secs(10));
+    let sent = pair.advance(Duration::from_secs(10));
     assert!(sent <= 2, "idle nodes should exchange only a liveness check, but sent {sent} messages");
 }
 
@@ -104,8 +104,8 @@ fn an_impossible_log_range_or_digest_does_not_cause_endless_gossip() {
         let mut pair = Pair::new();
         let body = format!(r#"{{"type":"gossip","at":1763838000001000,"age":1000,"follows":0,{odd}}}"#);
         pair.0[0].deliver(&line("n1", "n0", &body));
-        pair.pass(Duration::from_secs(30));
-        let sent = pair.pass(Duration::from_secs(10));
+        pair.advance(Duration::from_secs(30));
+        let sent = pair.advance(Duration::from_secs(10));
         assert!(sent <= 2, "{sent} messages were sent after {odd}");
     }
 }
@@ -119,7 +119,7 @@ fn operations_after_a_gap_are_forwarded_even_at_the_maximum_nesting_depth() {
         r#"{{"type":"gossip","at":1763838009000000,"age":9000000,"log":[0,2],"ops":[[2,0,2,{deepest}],[2,0,4,7]]}}"#
     );
     pair.0[0].deliver(&line("n2", "n0", &ops));
-    pair.pass(Duration::from_secs(20));
+    pair.advance(Duration::from_secs(20));
     assert_eq!(pair.0[1].engine.counters().unreadable, 0);
     assert_eq!(pair.read(), format!("[{deepest},7]"));
 }

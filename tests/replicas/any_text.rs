@@ -65,12 +65,12 @@ fn an_operation_that_is_not_json_becomes_a_string_at_every_node() {
     }
     for _ in 0..300 {
         for message in std::mem::take(&mut sent).into_iter().filter(|message| message.dest.starts_with('n')) {
-            let body = serde_json::to_string(&message.body).expect("JSON");
+            let body = serde_json::to_string(&message.body).expect("the value is valid JSON");
             let to = usize::from(message.dest == "n1");
             sent.extend(nodes[to].deliver(&line(&message.src, &message.dest, &body)));
         }
         for node in &mut nodes {
-            sent.extend(node.pass(Duration::from_millis(10)));
+            sent.extend(node.advance(Duration::from_millis(10)));
         }
     }
     for node in &nodes {

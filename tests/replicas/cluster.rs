@@ -54,7 +54,7 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     /// Creates a cluster with default options and runs it for two seconds.
     pub(crate) fn of(nodes: usize, latency: Duration, rng: Rng) -> Self {
         let mut cluster = Self::starting(nodes, latency, N::Options::default(), rng);
-        cluster.pass(Duration::from_secs(2));
+        cluster.advance(Duration::from_secs(2));
         cluster
     }
 
@@ -111,7 +111,7 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     }
 
     /// Advances the clock, firing timers and delivering messages.
-    pub(crate) fn pass(&mut self, duration: Duration) {
+    pub(crate) fn advance(&mut self, duration: Duration) {
         let end = self.now + duration;
         loop {
             let due =
@@ -191,14 +191,14 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
             if reply.is_some() || self.now >= end {
                 return reply;
             }
-            self.pass(Duration::from_millis(1));
+            self.advance(Duration::from_millis(1));
         }
     }
 }
 
 /// Executes a compare-and-set with `create_if_not_exists`, and returns the response line.
 fn swap(lin_kv: &mut BTreeMap<String, Value>, node: usize, body: &Value) -> String {
-    let key = body["key"].as_str().expect("a key").to_owned();
+    let key = body["key"].as_str().expect("the request has a key").to_owned();
     let value = lin_kv.entry(key).or_insert_with(|| body["from"].clone());
     let done = *value == body["from"];
     if done {

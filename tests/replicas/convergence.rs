@@ -50,11 +50,11 @@ fn bound(cluster: &Cluster, plan: FaultPlan) -> Duration {
 fn assert_converges(seed: u64, plan: FaultPlan) {
     let plan = plan.random_subset(&mut Rng::new(!seed));
     let mut cluster = fault_plan::cluster(seed, plan, FAULT_DURATION);
-    cluster.pass(FAULT_DURATION);
+    cluster.advance(FAULT_DURATION);
     let bound = bound(&cluster, plan);
     let is_over =
         |cluster: &Cluster| cluster.oracle.have_converged(cluster.running()) && !cluster.has_operations_in_transit();
-    let converged = cluster.pass_until(bound, is_over);
+    let converged = cluster.advance_until(bound, is_over);
     let missing: Vec<_> = cluster.running().map(|node| (node, cluster.oracle.missing(node))).collect();
     assert!(converged, "{bound:?} after the heal, nodes are missing {missing:?}\n{plan:?}, {:?}", cluster.network);
     for node in cluster.running() {

@@ -105,7 +105,10 @@ pub(crate) fn read(text: &[u8]) -> Output {
     let incarnation = body.at - body.age;
     let entry = |list: &[i64]| {
         assert!(list.len() >= 3, "expected a node, an incarnation and a sequence number: {list:?}");
-        ((to_u32(list[0]), incarnation.checked_add_signed(list[1]).expect("an incarnation")), to_u32(list[2]))
+        (
+            (to_u32(list[0]), incarnation.checked_add_signed(list[1]).expect("the incarnation is in range")),
+            to_u32(list[2]),
+        )
     };
     let held = |list: &Vec<i64>| {
         let (origin, next) = entry(list);

@@ -64,11 +64,12 @@ impl Scope {
             for (node, after) in [1, self.nodes - 1].into_iter().zip(APPENDED) {
                 cluster.schedule(after, Action::Append(node));
             }
-            cluster.pass(self.fault_duration);
+            cluster.advance(self.fault_duration);
             let messages = cluster.oracle.messages;
             cluster.schedule(Duration::ZERO, Action::Heal);
-            cluster.pass(Duration::from_millis(1));
-            let converged = cluster.pass_until(REPAIR_TIME, |cluster| cluster.oracle.have_converged(cluster.running()));
+            cluster.advance(Duration::from_millis(1));
+            let converged =
+                cluster.advance_until(REPAIR_TIME, |cluster| cluster.oracle.have_converged(cluster.running()));
             assert!(
                 converged,
                 "after {REPAIR_TIME:?} the nodes are missing {:?}",

@@ -74,11 +74,11 @@ fn replication_works_even_if_the_node_does_not_forward_on_settled() {
             sent.extend(nodes[to].deliver(&line(
                 &message.src,
                 &message.dest,
-                &serde_json::to_string(&message.body).expect("JSON"),
+                &serde_json::to_string(&message.body).expect("the value is valid JSON"),
             )));
         }
         for node in &mut nodes {
-            sent.extend(node.pass(Duration::from_millis(10)));
+            sent.extend(node.advance(Duration::from_millis(10)));
         }
     }
     let totals = nodes.each_ref().map(|node| node.engine.node().expect("the node is initialized").0.view().0);

@@ -31,7 +31,7 @@ fn settled(nodes: usize, rng: &mut Rng) -> Cluster {
     for _ in 0..nodes {
         cluster.schedule(rng.up_to(Duration::from_secs(4)), Action::Append(rng.index(nodes)));
     }
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     cluster
 }
 
@@ -39,12 +39,12 @@ fn settled(nodes: usize, rng: &mut Rng) -> Cluster {
 /// propagation times in `times`.
 fn assert_propagates(cluster: &mut Cluster, side: &[usize], rng: &mut Rng, times: &mut Vec<Duration>) {
     for _ in 0..8 {
-        cluster.pass(rng.up_to(Duration::from_millis(400)));
+        cluster.advance(rng.up_to(Duration::from_millis(400)));
         let origin = rng.one_of(side);
         let id = cluster.append(origin);
         let start = cluster.now;
         let is_everywhere =
-            cluster.pass_until(MAX_PROPAGATION, |cluster| side.iter().all(|node| cluster.holds(*node, id)));
+            cluster.advance_until(MAX_PROPAGATION, |cluster| side.iter().all(|node| cluster.holds(*node, id)));
         let missing: Vec<_> = side.iter().filter(|node| !cluster.holds(**node, id)).collect();
         assert!(
             is_everywhere,
@@ -87,7 +87,7 @@ fn partition_hub(seed: u64, alone: bool, times: &mut Times) {
     // Append an operation on each side, so that the nodes notice the missing acknowledgements.
     cluster.schedule(Duration::from_millis(1), Action::Append(rest[0]));
     cluster.schedule(Duration::from_millis(1), Action::Append(0));
-    cluster.pass(FAILOVER_TIME);
+    cluster.advance(FAILOVER_TIME);
     for side in [&minority, &rest] {
         assert_propagates(&mut cluster, side, &mut rng, &mut times.during);
         let lowest = *side.iter().min().expect("a side is not empty");
@@ -95,7 +95,7 @@ fn partition_hub(seed: u64, alone: bool, times: &mut Times) {
     }
 
     cluster.schedule(Duration::ZERO, Action::Heal);
-    cluster.pass(MERGE_TIME);
+    cluster.advance(MERGE_TIME);
     assert_propagates(&mut cluster, &all, &mut rng, &mut times.after);
     assert_eq!(hubs(&cluster, &all), BTreeSet::from([Some(0)]));
 }
@@ -121,9 +121,9 @@ fn an_idle_follower_detects_an_unreachable_hub() {
         let mut cluster = settled(5, &mut rng);
         let links = [(0, 4), (4, 0)].into_iter().take(1 + rng.index(2)).collect();
         cluster.schedule(Duration::ZERO, Action::Partition(links));
-        cluster.pass(Duration::from_secs(1));
+        cluster.advance(Duration::from_secs(1));
         let id = cluster.append(1 + rng.index(3));
-        assert!(cluster.pass_until(IDLE_FAILOVER_TIME, |cluster| cluster.holds(4, id)));
+        assert!(cluster.advance_until(IDLE_FAILOVER_TIME, |cluster| cluster.holds(4, id)));
     });
 }
 
@@ -132,16 +132,16 @@ fn an_idle_follower_detects_an_unreachable_hub_a_second_time() {
     let direct = Settings { max_staleness: Some(Duration::ZERO) };
     for pause in (1..=20).map(|number| Duration::from_millis(400) * number) {
         let mut cluster = Cluster::new(5, Network::constant(Duration::from_millis(100)), direct, Rng::new(1));
-        cluster.pass(Duration::from_secs(2));
+        cluster.advance(Duration::from_secs(2));
         cluster.append(1);
         // n1 is waiting for an acknowledgement, and may act as the hub until n0 resumes.
         cluster.schedule(Duration::from_secs(1), Action::Pause(0));
         cluster.schedule(Duration::from_secs(1) + pause, Action::Resume(0));
-        cluster.pass(pause + Duration::from_secs(10));
+        cluster.advance(pause + Duration::from_secs(10));
         cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::from([(0, 1)])));
-        cluster.pass(Duration::from_millis(10));
+        cluster.advance(Duration::from_millis(10));
         let id = cluster.append(0);
-        assert!(cluster.pass_until(IDLE_FAILOVER_TIME, |cluster| cluster.holds(1, id)), "after {pause:?}");
+        assert!(cluster.advance_until(IDLE_FAILOVER_TIME, |cluster| cluster.holds(1, id)), "after {pause:?}");
     }
 }
 
@@ -153,7 +153,7 @@ fn a_node_that_cannot_send_still_receives_a_long_log_in_chunks() {
         cluster.schedule(Duration::ZERO, Action::Append(1));
     }
     let last = cluster.append(1);
-    assert!(cluster.pass_until(Duration::from_secs(30), |cluster| cluster.holds(2, last)));
+    assert!(cluster.advance_until(Duration::from_secs(30), |cluster| cluster.holds(2, last)));
 }
 
 #[test]

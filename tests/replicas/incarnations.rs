@@ -25,10 +25,10 @@ fn append_all(cluster: &mut Cluster, node: usize) {
     for _ in 0..OPERATIONS {
         cluster.schedule(Duration::ZERO, Action::Append(node));
     }
-    let converged = cluster.pass_until(SETTLED, |cluster| cluster.oracle.have_converged(cluster.running()));
+    let converged = cluster.advance_until(SETTLED, |cluster| cluster.oracle.have_converged(cluster.running()));
     let missing: Vec<_> = (0..NODES).map(|node| cluster.oracle.missing(node)).collect();
     assert!(converged, "n{node}: {missing:?}");
-    cluster.pass(SETTLED);
+    cluster.advance(SETTLED);
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_new_incarnation_is_replicated_from_its_first_operation() {
         let max_staleness = rng.one_of(&[None, Some(Duration::ZERO), Some(Duration::from_secs(1))]);
         let node = rng.index(NODES);
         let mut cluster = Cluster::new(NODES, network, Settings { max_staleness }, rng);
-        cluster.pass(SETTLE * 2);
+        cluster.advance(SETTLE * 2);
         for incarnation in 1..=3 {
             append_all(&mut cluster, node);
             assert_eq!(cluster.oracle.appended(), incarnation * OPERATIONS);
@@ -55,7 +55,7 @@ fn a_new_incarnation_is_replicated_from_its_first_operation() {
             }
             cluster.schedule(Duration::ZERO, Action::Kill(node));
             cluster.schedule(Duration::from_millis(1), Action::Start(node));
-            cluster.pass(Duration::from_millis(2));
+            cluster.advance(Duration::from_millis(2));
         }
     });
 }
@@ -83,23 +83,23 @@ fn an_acknowledgement_for_a_previous_incarnation_with_a_later_clock_is_ignored()
     let network = Network::constant(Duration::from_millis(10));
     let mut cluster = Cluster::new(2, network, Settings::default(), Rng::new(1));
     cluster.append(0);
-    cluster.pass(Duration::from_secs(20));
+    cluster.advance(Duration::from_secs(20));
     cluster.schedule(Duration::ZERO, Action::Kill(0));
     cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::from([(0, 1)])));
     // Set n0's clock back, so that its new start time falls within its previous lifetime. n1 cannot receive its
     // messages.
     cluster.skew[0] -= Duration::from_secs(4);
     cluster.schedule(Duration::ZERO, Action::Start(0));
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     let id = cluster.append(0);
     for _ in 0..1_000 {
         // Both nodes have operations to send, and n1 echoes the last timestamp that it received from n0.
         cluster.append(0);
         cluster.append(1);
-        cluster.pass(Duration::from_millis(10));
+        cluster.advance(Duration::from_millis(10));
     }
     cluster.schedule(Duration::ZERO, Action::Heal);
-    assert!(cluster.pass_until(SETTLED, |cluster| cluster.holds(1, id)));
+    assert!(cluster.advance_until(SETTLED, |cluster| cluster.holds(1, id)));
 }
 
 #[test]
@@ -107,19 +107,19 @@ fn a_restarted_node_asks_another_peer_if_the_first_does_not_reply() {
     let direct = Settings { max_staleness: Some(Duration::ZERO) };
     let mut cluster = Cluster::new(3, Network::constant(Duration::from_millis(100)), direct, Rng::new(1));
     let id = cluster.append(0);
-    cluster.pass(Duration::from_millis(3_400));
+    cluster.advance(Duration::from_millis(3_400));
     cluster.schedule(Duration::ZERO, Action::Kill(0));
     cluster.schedule(Duration::from_secs(3), Action::Start(0));
-    cluster.pass(Duration::from_millis(3_550));
+    cluster.advance(Duration::from_millis(3_550));
     cluster.append(2);
     // n0 learns from n1 that it is missing operations, and then stops receiving messages from n1.
-    cluster.pass(Duration::from_millis(400));
+    cluster.advance(Duration::from_millis(400));
     cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::from([(1, 0), (1, 2)])));
-    cluster.pass(Duration::from_millis(10));
+    cluster.advance(Duration::from_millis(10));
     cluster.append(1);
-    cluster.pass(Duration::from_millis(600));
+    cluster.advance(Duration::from_millis(600));
     cluster.append(2);
-    assert!(cluster.pass_until(SETTLED * 2, |cluster| cluster.holds(0, id)));
+    assert!(cluster.advance_until(SETTLED * 2, |cluster| cluster.holds(0, id)));
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn with_a_disk_incarnations_increase_even_if_the_clock_is_set_back() {
         let config = EngineConfig { incarnation: clock, seed: 7, options: Settings::default() };
         let mut node = BareNode::<RecordingNode>::of(Engine::durable(config, stored));
         node.feed(init(0, 2).as_bytes());
-        node.pass(SETTLE * 2, |_| {});
+        node.advance(SETTLE * 2, |_| {});
         storage.commit(node.engine.unsaved().expect("the engine is durable")).expect("commit the batch");
         let incarnation = node.node().log.me().incarnation;
         assert!(incarnation > last, "{incarnation} after {last}");
@@ -147,7 +147,7 @@ fn a_hub_whose_clock_was_set_back_is_followed_again() {
     let work = |cluster: &mut Cluster| {
         for _ in 0..20 {
             cluster.append(1);
-            cluster.pass(Duration::from_secs(1));
+            cluster.advance(Duration::from_secs(1));
         }
     };
     work(&mut cluster);

@@ -25,7 +25,7 @@ fn assert_spread(cluster: &mut Cluster, nodes: usize, duration: Duration, within
             let origin = rng.index(nodes);
             in_transit.insert(cluster.append(origin), cluster.now);
         }
-        cluster.pass(STEP);
+        cluster.advance(STEP);
         in_transit.retain(|id, appended| {
             let age = cluster.now.since(*appended);
             let is_everywhere = (0..nodes).all(|node| cluster.holds(node, *id));
@@ -43,7 +43,7 @@ fn operations_that_miss_their_round_do_not_wait_for_the_next() {
         let network = Network::constant(LATENCY);
         let mut cluster = Cluster::new(nodes, network, Settings::default(), Rng::new(!seed));
         let at_best = PERIOD + 2 * LATENCY + LEEWAY;
-        cluster.pass(Duration::from_secs(2));
+        cluster.advance(Duration::from_secs(2));
         let settling = Duration::from_secs(2) + rng.up_to(PERIOD);
         assert_spread(&mut cluster, nodes, settling, 2 * at_best, &mut rng);
         let delay = Duration::from_millis(1) + rng.up_to(Duration::from_millis(60));
@@ -57,10 +57,10 @@ fn a_burst_after_an_idle_period_does_not_postpone_the_round() {
     let bound = Duration::from_millis(600);
     let settings = Settings { max_staleness: Some(bound) };
     let mut cluster = Cluster::new(5, Network::constant(LATENCY), settings, Rng::new(1));
-    cluster.pass(Duration::from_secs(10));
+    cluster.advance(Duration::from_secs(10));
     let first = cluster.append(1);
     for count in 0..bound.as_millis() {
-        cluster.pass(Duration::from_millis(1));
+        cluster.advance(Duration::from_millis(1));
         cluster.append(1 + usize::from(count % 2 == 0));
     }
     assert!((0..5).all(|node| cluster.holds(node, first)));

@@ -27,7 +27,10 @@ impl Consumer {
         for key in KEYS {
             let read = self.read.entry(key).or_default();
             for pair in reply["msgs"][key].as_array().into_iter().flatten() {
-                let pair = (pair[0].as_u64().expect("an offset"), pair[1].as_u64().expect("a message"));
+                let pair = (
+                    pair[0].as_u64().expect("an offset is an integer"),
+                    pair[1].as_u64().expect("a message is an integer"),
+                );
                 assert!(read.last().is_none_or(|last| last.0 < pair.0), "{pair:?} after {:?}", read.last());
                 read.push(pair);
             }
@@ -53,7 +56,7 @@ fn check_logs(seed: u64, fault: Fault) {
     let mut consumers: Vec<_> = (0..nodes).map(|node| Consumer { node, read: BTreeMap::new() }).collect();
     let mut sent: BTreeMap<&str, BTreeSet<(u64, u64)>> = BTreeMap::new();
     for message in 0..150 {
-        cluster.pass(rng.up_to(Duration::from_millis(60)));
+        cluster.advance(rng.up_to(Duration::from_millis(60)));
         match fault {
             Fault::Partitions if rng.percent(4) => cluster.partition(&mut rng),
             Fault::Losses if rng.percent(20) => cluster.drop_next(|_| true),
@@ -66,7 +69,7 @@ fn check_logs(seed: u64, fault: Fault) {
         if rng.percent(60) {
             let key = rng.one_of(&KEYS);
             let reply = cluster.request(node, json!({"type": "send", "key": key, "msg": message}));
-            let offset = reply["offset"].as_u64().expect("an offset");
+            let offset = reply["offset"].as_u64().expect("an offset is an integer");
             assert!(
                 sent.entry(key).or_default().insert((offset, message)),
                 "offset {offset} of {key} was assigned twice"
@@ -76,7 +79,7 @@ fn check_logs(seed: u64, fault: Fault) {
         }
     }
     cluster.blocked.clear();
-    cluster.pass(Duration::from_secs(12));
+    cluster.advance(Duration::from_secs(12));
     for consumer in &mut consumers {
         consumer.poll(&mut cluster);
         for key in KEYS {
@@ -116,7 +119,7 @@ fn in_direct_mode_every_node_returns_all_messages() {
     for message in 0..9 {
         cluster.request(message % 3, json!({"type": "send", "key": "0", "msg": message}));
     }
-    cluster.pass(Duration::from_secs(8));
+    cluster.advance(Duration::from_secs(8));
     for node in 0..3 {
         let reply = cluster.request(node, json!({"type": "poll", "offsets": {"0": 0}}));
         assert_eq!(reply["msgs"]["0"].as_array().map(Vec::len), Some(9), "n{node}: {reply}");
@@ -131,10 +134,10 @@ fn a_restarted_node_assigns_no_offset_twice() {
         let mut offsets = BTreeSet::new();
         for message in 0..40 {
             let reply = cluster.request(rng.index(3), json!({"type": "send", "key": "0", "msg": message}));
-            assert!(offsets.insert(reply["offset"].as_u64().expect("an offset")), "{reply}");
+            assert!(offsets.insert(reply["offset"].as_u64().expect("an offset is an integer")), "{reply}");
             if message % 10 == 9 {
                 // Wait until every message has been replicated, so that the restart loses none.
-                cluster.pass(Duration::from_secs(1));
+                cluster.advance(Duration::from_secs(1));
                 cluster.restart(rng.index(3));
             }
         }
@@ -151,13 +154,13 @@ fn a_restarted_node_assigns_no_offset_before_it_has_caught_up_with_every_peer() 
         let mut offsets = BTreeSet::new();
         for message in 0..5 {
             let reply = cluster.request(node, json!({"type": "send", "key": "0", "msg": message}));
-            offsets.insert(reply["offset"].as_u64().expect("an offset"));
+            offsets.insert(reply["offset"].as_u64().expect("an offset is an integer"));
         }
-        cluster.pass(Duration::from_secs(1));
+        cluster.advance(Duration::from_secs(1));
         // Make one peer unreachable, or all peers if the random choice is the node itself.
         let is_partitioned = |other: &usize| *other != node && (unreachable == node || unreachable == *other);
-        let cut = (0..nodes).filter(is_partitioned).flat_map(|other| [(node, other), (other, node)]);
-        cluster.blocked = cut.collect();
+        let links = (0..nodes).filter(is_partitioned).flat_map(|other| [(node, other), (other, node)]);
+        cluster.blocked = links.collect();
         cluster.restart(node);
         cluster.send(node, json!({"type": "send", "key": "0", "msg": 7}));
         if unreachable == node || nodes == 2 {
@@ -169,7 +172,7 @@ fn a_restarted_node_assigns_no_offset_before_it_has_caught_up_with_every_peer() 
         }
         cluster.blocked.clear();
         let reply = cluster.request(node, json!({"type": "send", "key": "0", "msg": 8}));
-        let offset = reply["offset"].as_u64().expect("an offset");
+        let offset = reply["offset"].as_u64().expect("an offset is an integer");
         assert!(offset > *offsets.last().expect("the collection is not empty"), "{offset} after {offsets:?}");
     });
 }
@@ -180,10 +183,10 @@ fn a_restarted_node_returns_messages_that_became_stable_before_lin_kv_replied() 
     for message in 0..5 {
         cluster.request(0, json!({"type": "send", "key": "0", "msg": message}));
     }
-    cluster.pass(Duration::from_secs(2));
+    cluster.advance(Duration::from_secs(2));
     cluster.lin_kv_delay = Duration::from_secs(1);
     cluster.restart(2);
-    cluster.pass(Duration::from_secs(5));
+    cluster.advance(Duration::from_secs(5));
     let poll = json!({"type": "poll", "offsets": {"0": 0}});
     let expected = cluster.request(0, poll.clone());
     assert_eq!(expected["msgs"]["0"].as_array().map(Vec::len), Some(5));
@@ -198,7 +201,7 @@ fn an_offset_that_only_an_unreachable_node_knows_is_not_assigned_again() {
         |node: usize| (0..3).filter(move |other| *other != node).flat_map(move |other| [(node, other), (other, node)]);
     cluster.blocked = alone(1).collect();
     let known = cluster.request(0, json!({"type": "send", "key": "0", "msg": 1}))["offset"].as_u64();
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     // Only n0 and n2 have the offset now, and n0 cannot reach n2 after it restarts.
     cluster.blocked = alone(2).collect();
     cluster.restart(0);
@@ -226,7 +229,7 @@ fn committed_offsets_never_decrease_and_reach_all_nodes() {
         let reply = cluster.request(1, json!({"type": "commit_offsets", "offsets": {"0": offset, "1": 2}}));
         assert_eq!(reply["type"], "commit_offsets_ok");
     }
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     let reply = cluster.request(2, json!({"type": "list_committed_offsets", "keys": ["0", "1", "2"]}));
     assert_eq!(reply["offsets"], json!({"0": 5, "1": 2}));
 }
@@ -238,11 +241,11 @@ fn a_partitioned_node_learns_which_messages_are_stable_after_the_heal() {
         for node in 0..3 {
             cluster.request(node, json!({"type": "send", "key": "7", "msg": node}));
         }
-        cluster.pass(Duration::from_millis(start_ms));
+        cluster.advance(Duration::from_millis(start_ms));
         cluster.blocked = [(0, 2), (1, 2)].into();
-        cluster.pass(Duration::from_secs(10));
+        cluster.advance(Duration::from_secs(10));
         cluster.blocked.clear();
-        cluster.pass(Duration::from_secs(3));
+        cluster.advance(Duration::from_secs(3));
         let polled = cluster.request(2, json!({"type": "poll", "offsets": {"7": 0}}));
         let messages = polled["msgs"]["7"].as_array().map_or(0, Vec::len);
         assert_eq!(messages, 3, "partitioned after {start_ms} ms: {polled}");

@@ -23,16 +23,16 @@ fn check_log(seed: u64, should_drop: impl FnMut(&Value) -> bool + 'static) -> No
     let latency = Duration::from_millis(rng.one_of(&[0, 10, 100]));
     let mut cluster = NodeCluster::<Kafka>::starting(nodes, latency, Settings::default(), Rng::new(!seed));
     cluster.drop_next(should_drop);
-    cluster.pass(rng.up_to(Duration::from_secs(2)));
+    cluster.advance(rng.up_to(Duration::from_secs(2)));
     for message in 0..=rng.below(4) {
         cluster.send(rng.index(nodes), json!({"type": "send", "key": "0", "msg": message}));
-        cluster.pass(rng.up_to(Duration::from_secs(1)));
+        cluster.advance(rng.up_to(Duration::from_secs(1)));
     }
-    cluster.pass(REPAIR_TIME);
+    cluster.advance(REPAIR_TIME);
     let polls: Vec<_> =
         (0..nodes).map(|node| cluster.request(node, json!({"type": "poll", "offsets": {"0": 0}}))).collect();
-    let lacks = polls.iter().position(|poll| *poll != polls[0]);
-    assert_eq!(lacks, None, "n0 returned {}, all polls: {polls:?}, dropped: {:?}", polls[0], cluster.dropped);
+    let differing = polls.iter().position(|poll| *poll != polls[0]);
+    assert_eq!(differing, None, "n0 returned {}, all polls: {polls:?}, dropped: {:?}", polls[0], cluster.dropped);
     assert!(polls[0]["msgs"]["0"].is_array(), "n0 returned no messages, dropped: {:?}", cluster.dropped);
     cluster
 }
@@ -82,17 +82,17 @@ fn heal(seed: u64, should_drop: impl FnMut(&Value) -> bool + 'static) -> NodeClu
     for node in 0..nodes {
         cluster.request(node, json!({"type": "broadcast", "message": node}));
     }
-    cluster.pass(REPAIR_TIME + rng.up_to(Duration::from_secs(2)));
+    cluster.advance(REPAIR_TIME + rng.up_to(Duration::from_secs(2)));
     cluster.blocked.clear();
     cluster.drop_next(should_drop);
-    cluster.pass(REPAIR_TIME);
+    cluster.advance(REPAIR_TIME);
     cluster.drop_next(|_| false);
     for origin in 0..nodes {
         cluster.request(origin, json!({"type": "broadcast", "message": 100 + origin}));
-        cluster.pass(latency);
+        cluster.advance(latency);
         for node in 0..nodes {
             let read = cluster.request(node, json!({"type": "read"}));
-            let values = read["messages"].as_array().expect("a list");
+            let values = read["messages"].as_array().expect("the reply contains a list");
             let has_it = values.contains(&json!(100 + origin));
             assert!(has_it, "n{node} is missing the value from n{origin}: {values:?}, dropped: {:?}", cluster.dropped);
         }
@@ -118,9 +118,9 @@ fn a_node_that_does_not_respond_is_sent_at_most_a_hundred_kilobytes_a_second() {
         node.feed(format!(r#"{{"src":"c1","dest":"n0","body":{body}}}"#).as_bytes());
     }
     // Skip the first minute, because the node retries more often while it still considers the peer reachable.
-    node.pass(MINUTE, |_| {});
+    node.advance(MINUTE, |_| {});
     node.output().clear();
-    node.pass(MINUTE, |_| {});
+    node.advance(MINUTE, |_| {});
     let sent = node.output().len();
     assert!((3_000_000..7_000_000).contains(&sent), "{sent} bytes in a minute");
 }

@@ -22,7 +22,7 @@ fn messages(seed: u64, me: usize) -> (usize, Vec<Packet>) {
     let duration = Duration::from_secs(4);
     let mut cluster = fault_plan::cluster(seed, FaultPlan::ALL.random_subset(&mut Rng::new(!seed)), duration);
     cluster.arrived = Some(Vec::new());
-    cluster.pass(duration * 2);
+    cluster.advance(duration * 2);
     let mut all = cluster.arrived.take().expect("deliveries were recorded");
     let mut last = BTreeMap::new();
     for packet in &all {
@@ -39,7 +39,7 @@ fn merge<'a>(me: usize, nodes: usize, batches: impl Iterator<Item = Vec<&'a Pack
     node.now = Time::from_millis(1);
     node.feed(init(me, nodes).as_bytes());
     for batch in batches {
-        node.jump(node.now + Duration::from_millis(7));
+        node.jump_to(node.now + Duration::from_millis(7));
         node.feed(&batch.iter().flat_map(|packet| &packet.line).copied().collect::<Vec<_>>());
     }
     node.node().entries().clone()
@@ -75,16 +75,19 @@ fn merging_is_unaffected_by_reordering_batching_and_duplication() {
 #[test]
 fn a_value_added_at_several_nodes_is_read_once() {
     let mut cluster = NodeCluster::<Broadcast>::of(3, Duration::from_millis(10), Rng::new(1));
-    for value in ["5", "\"a long string\"", "[5]", "6"].map(|text| serde_json::from_str::<Value>(text).expect("JSON")) {
+    for value in ["5", "\"a long string\"", "[5]", "6"]
+        .map(|text| serde_json::from_str::<Value>(text).expect("the value is valid JSON"))
+    {
         for node in 0..3 {
             cluster.send(node, json!({"type": "broadcast", "message": value}));
         }
     }
     cluster.request(1, json!({"type": "broadcast", "message": 7}));
-    cluster.pass(Duration::from_secs(2));
+    cluster.advance(Duration::from_secs(2));
     for node in 0..3 {
         let read = cluster.request(node, json!({"type": "read"}));
-        let mut texts: Vec<_> = read["messages"].as_array().expect("a list").iter().map(Value::to_string).collect();
+        let mut texts: Vec<_> =
+            read["messages"].as_array().expect("the reply contains a list").iter().map(Value::to_string).collect();
         texts.sort();
         assert_eq!(texts, ["\"a long string\"", "5", "6", "7", "[5]"], "n{node}");
     }

@@ -172,7 +172,7 @@ impl Cluster {
     /// Appends an operation at a running node and returns the operation's ID.
     pub(crate) fn append(&mut self, node: usize) -> OpId {
         self.schedule(Duration::ZERO, Action::Append(node));
-        self.pass(Duration::from_micros(1));
+        self.advance(Duration::from_micros(1));
         let entries = self.recording(node).expect("the node is running").entries();
         *entries.keys().rfind(|id| id.0 as usize == node).expect("the operation was appended")
     }
@@ -193,12 +193,12 @@ impl Cluster {
     }
 
     /// Advances the clock, processing events and timers.
-    pub(crate) fn pass(&mut self, duration: Duration) {
-        self.pass_until(duration, |_| false);
+    pub(crate) fn advance(&mut self, duration: Duration) {
+        self.advance_until(duration, |_| false);
     }
 
     /// Advances the clock until the condition holds, for at most `duration`. Returns whether the condition holds.
-    pub(crate) fn pass_until(&mut self, duration: Duration, condition: impl Fn(&Self) -> bool) -> bool {
+    pub(crate) fn advance_until(&mut self, duration: Duration, condition: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + duration;
         loop {
             if condition(self) {
@@ -227,9 +227,9 @@ impl Cluster {
 
     /// Asserts that a converged, idle cluster soon sends only a few messages.
     pub(crate) fn assert_quiet(&mut self) {
-        self.pass(Duration::from_secs(10));
+        self.advance(Duration::from_secs(10));
         let before = self.oracle.messages;
-        self.pass(Duration::from_secs(5));
+        self.advance(Duration::from_secs(5));
         let (messages, nodes) = (self.oracle.messages - before, self.processes.len());
         assert!(messages <= 10 * nodes, "{messages} messages between {nodes} converged nodes");
     }

@@ -64,9 +64,9 @@ impl Oracle {
 
     /// Marks operations as lost if only this replica held them. A message still in transit may recover them later.
     pub(crate) fn on_kill(&mut self, node: usize) {
-        let dead = std::mem::take(&mut self.replicas[node]);
+        let killed = std::mem::take(&mut self.replicas[node]);
         let held = |id: &OpId| self.replicas.iter().any(|replica| replica.held.contains(id));
-        self.lost.extend(dead.held.into_iter().filter(|id| !held(id)));
+        self.lost.extend(killed.held.into_iter().filter(|id| !held(id)));
     }
 
     pub(crate) fn on_append(&mut self, node: usize, operation: i64) {
@@ -146,8 +146,8 @@ impl Oracle {
 
     /// Returns the IDs of the surviving operations that a replica is missing.
     pub(crate) fn missing(&self, node: usize) -> Vec<OpId> {
-        let lacks = |id: &&OpId| !self.lost.contains(*id) && !self.replicas[node].held.contains(*id);
-        self.appended.keys().filter(lacks).copied().collect()
+        let is_missing = |id: &&OpId| !self.lost.contains(*id) && !self.replicas[node].held.contains(*id);
+        self.appended.keys().filter(is_missing).copied().collect()
     }
 }
 

@@ -20,7 +20,7 @@ fn average(test_name: &'static str, plan: FaultPlan) -> f64 {
     let (mut carried, mut needed, mut redundant, mut messages) = (0, 0, 0, 0);
     each_seed(test_name, 500, |seed| {
         let mut cluster = fault_plan::cluster(seed, plan, DURATION);
-        cluster.pass(DURATION * 2);
+        cluster.advance(DURATION * 2);
         carried += cluster.oracle.carried;
         redundant += cluster.oracle.redundant;
         messages += cluster.oracle.messages;
@@ -52,10 +52,10 @@ fn in_direct_mode_an_operation_costs_one_message_per_peer_from_any_origin() {
         let network = Network::constant(LATENCY);
         let settings = Settings { max_staleness: Some(Duration::ZERO) };
         let mut cluster = Cluster::new(5, network, settings, Rng::new(1));
-        cluster.pass(DURATION);
+        cluster.advance(DURATION);
         let before = cluster.oracle.messages;
         cluster.append(node);
-        cluster.pass(LATENCY);
+        cluster.advance(LATENCY);
         assert_eq!(cluster.oracle.messages - before, 4, "n{node}");
     }
 }

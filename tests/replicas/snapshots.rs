@@ -23,12 +23,12 @@ fn a_lagging_node_receives_a_large_snapshot_even_if_chunks_are_dropped() {
         }
         cluster.blocked.clear();
         for _ in 0..40 {
-            cluster.pass(Duration::from_millis(100));
+            cluster.advance(Duration::from_millis(100));
             if rng.percent(30) {
                 cluster.drop_next(|body| body.to_string().len() > 10_000);
             }
         }
-        cluster.pass(Duration::from_secs(10));
+        cluster.advance(Duration::from_secs(10));
         for key in 0..40 {
             let reply = cluster.request(2, json!({"type": "read", "key": key}));
             assert_eq!(reply["value"].as_str().map(str::len), Some(value(key).len()), "{key}");

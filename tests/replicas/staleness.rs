@@ -33,9 +33,9 @@ fn run(max_staleness: Duration, seed: u64) -> (f64, Duration) {
     let mut cluster = Cluster::new(NODES, network, settings, Rng::new(!seed));
     let mut in_transit: BTreeMap<OpId, Time> = BTreeMap::new();
     let mut longest = Duration::ZERO;
-    cluster.pass(SETTLE);
+    cluster.advance(SETTLE);
     for _ in 0..BROADCASTS {
-        cluster.pass(rng.up_to(Duration::from_millis(40)));
+        cluster.advance(rng.up_to(Duration::from_millis(40)));
         in_transit.insert(cluster.append(rng.index(NODES)), cluster.now);
         in_transit.retain(|id, appended| {
             let is_everywhere = (0..NODES).all(|node| cluster.holds(node, *id));
@@ -45,7 +45,7 @@ fn run(max_staleness: Duration, seed: u64) -> (f64, Duration) {
             !is_everywhere
         });
     }
-    cluster.pass(max_staleness);
+    cluster.advance(max_staleness);
     // Count now, before the nodes acknowledge the last round.
     let messages = f64::from(u32::try_from(cluster.oracle.messages).expect("the count fits in u32"));
     assert!(in_transit.keys().all(|id| (0..NODES).all(|node| cluster.holds(node, *id))), "seed {seed}");

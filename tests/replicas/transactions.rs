@@ -13,7 +13,7 @@ const KEYS: [u64; 4] = [0, 1, 2, 3];
 fn read_all(cluster: &mut NodeCluster<Txn>, node: usize) -> Vec<Value> {
     let steps: Vec<_> = KEYS.iter().map(|key| json!(["r", key, null])).collect();
     let reply = cluster.request(node, json!({"type": "txn", "txn": steps}));
-    reply["txn"].as_array().expect("a list").iter().map(|step| step[2].clone()).collect()
+    reply["txn"].as_array().expect("the reply contains a list").iter().map(|step| step[2].clone()).collect()
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn no_read_is_fractured_and_replicas_are_equal_after_a_heal() {
         let latency = Duration::from_millis(rng.one_of(&[0, 5, 100]));
         let mut cluster = NodeCluster::<Txn>::of(nodes, latency, Rng::new(!seed));
         for number in 0..120 {
-            cluster.pass(rng.up_to(Duration::from_millis(50)));
+            cluster.advance(rng.up_to(Duration::from_millis(50)));
             if rng.percent(5) {
                 cluster.partition(&mut rng);
             }
@@ -62,7 +62,7 @@ fn no_read_is_fractured_and_replicas_are_equal_after_a_heal() {
             assert!(values.iter().all(|value| *value == values[0]), "n{node} sees part of a transaction: {values:?}");
         }
         cluster.blocked.clear();
-        cluster.pass(Duration::from_secs(10));
+        cluster.advance(Duration::from_secs(10));
         let all: Vec<_> = (0..nodes).map(|node| read_all(&mut cluster, node)).collect();
         assert!(all.iter().all(|values| *values == all[0]), "{all:?}");
     });
@@ -74,10 +74,10 @@ fn a_restarted_node_overwrites_its_earlier_writes() {
     for value in 0..20 {
         assert_eq!(cluster.request(1, json!({"type": "txn", "txn": [["w", 0, value]]}))["type"], "txn_ok");
     }
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     cluster.restart(1);
     cluster.request(1, json!({"type": "txn", "txn": [["w", 0, "new"]]}));
-    cluster.pass(Duration::from_secs(2));
+    cluster.advance(Duration::from_secs(2));
     for node in 0..3 {
         assert_eq!(read_all(&mut cluster, node)[0], json!("new"), "n{node}");
     }
@@ -90,7 +90,7 @@ fn every_add_counts_once_at_every_node() {
         let mut cluster = NodeCluster::<PnCounter>::of(3, Duration::from_millis(20), Rng::new(!seed));
         let mut sum = 0;
         for _ in 0..60 {
-            cluster.pass(rng.up_to(Duration::from_millis(60)));
+            cluster.advance(rng.up_to(Duration::from_millis(60)));
             if rng.percent(10) {
                 let apart = rng.index(3);
                 cluster.blocked = (0..3).flat_map(|other| [(apart, other), (other, apart)]).collect();
@@ -100,7 +100,7 @@ fn every_add_counts_once_at_every_node() {
             cluster.request(rng.index(3), json!({"type": "add", "delta": delta}));
         }
         cluster.blocked.clear();
-        cluster.pass(Duration::from_secs(10));
+        cluster.advance(Duration::from_secs(10));
         for node in 0..3 {
             assert_eq!(cluster.request(node, json!({"type": "read"}))["value"], json!(sum), "n{node}");
         }
