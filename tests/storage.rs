@@ -163,7 +163,7 @@ fn other_node_kinds_reject_data_from_an_earlier_version_without_modifying_it() {
             process.request(INIT);
             let error = process.failure();
             assert!(
-                error.contains("a node of another kind has stored something in it"),
+                error.contains("it contains data from a different kind of node"),
                 "{other} on data from {owner}: {error}"
             );
         }
@@ -194,7 +194,7 @@ fn data_from_a_newer_version_is_not_reported_as_corrupt() {
         fs::write(&file, bytes).expect("the temporary folder is writable");
         let error = Process::start(UNIQUE_IDS, folder.path()).failure();
         assert!(
-            error.contains("a later version of gossip-gloomers has written it") && !error.contains("damaged"),
+            error.contains("it was written by a newer version of gossip-gloomers") && !error.contains("damaged"),
             "{error}"
         );
         fs::write(&file, before).expect("the temporary folder is writable");
@@ -218,7 +218,7 @@ fn a_directory_owned_by_another_node_is_rejected_and_left_unchanged() {
         let reply = other.request(&init);
         assert!(!reply.contains("init_ok"), "{reply}");
         let error = other.failure();
-        let expected = format!("it belongs to \"broadcast node n1 of n1\", and this is \"{name}\"");
+        let expected = format!("it belongs to \"broadcast node n1 of n1\", but this node is \"{name}\"");
         assert!(error.contains(&expected), "{error}");
     }
     let reply = Process::initialized(broadcast, folder.path()).request(r#""type":"read""#);
@@ -345,7 +345,7 @@ fn a_directory_in_use_is_refused() {
     let folder = tempfile::tempdir().expect("create a folder");
     let first = Process::initialized(UNIQUE_IDS, folder.path());
     let error = Process::start(UNIQUE_IDS, folder.path()).failure();
-    assert!(error.contains("another process uses "), "{error}");
+    assert!(error.contains("another process is using "), "{error}");
     first.kill();
 }
 
