@@ -392,7 +392,7 @@ fn nodes_keep_their_disks_when_they_are_killed_in_virtual_time() {
     for bin in [String::new(), format!("--bin {UNIQUE_IDS}")] {
         let options = format!("--virtual-time --seed 1 --time-limit 30 --nemesis-interval 1 {bin}");
         let stdout = unique_ids(folder.path(), &options);
-        if stdout.contains("does not let one process control another") {
+        if stdout.contains("does not allow tracing processes") {
             skip("a durable program in virtual time", "ptrace");
             continue;
         }
@@ -422,6 +422,6 @@ fn durable_is_rejected_for_a_built_in_node_that_stores_nothing() {
         let output = Command::new(env!("CARGO_BIN_EXE_gloomers")).args([command, "-w", "echo", "--durable"]).output();
         let output = output.expect("the command runs");
         assert_eq!(output.status.code(), Some(254));
-        assert!(String::from_utf8_lossy(&output.stdout).contains("the built-in node of echo stores nothing"));
+        assert!(String::from_utf8_lossy(&output.stdout).contains("the built-in echo node has no persistent state"));
     }
 }
