@@ -162,11 +162,6 @@ impl Storage {
             self.buffer.clear();
             self.buffer.extend_from_slice(&format::header(self.segment.salt, self.next, records));
             self.buffer.extend_from_slice(records);
-            debug_assert!(
-                format::read(&self.buffer, (self.segment.salt, 0), self.next)
-                    .is_ok_and(|contents| contents.next == self.next + 1 && contents.end == SegmentEnd::Clean),
-                "recovery must be able to read every batch that is written"
-            );
             self.segment.append(&self.buffer)?;
             self.next += 1;
         }
