@@ -28,7 +28,7 @@ impl<N: Node> fmt::Debug for BareNode<N> {
 
 impl<N: Node> BareNode<N> {
     /// Creates a node that has not received `init` yet.
-    pub(crate) fn with(options: N::Options) -> Self {
+    pub(crate) fn with_options(options: N::Options) -> Self {
         Self::incarnation(EPOCH, 7, options)
     }
 

@@ -32,7 +32,7 @@ impl<N: Node> DerefMut for Host<N> {
 impl<N: Node<Options: Default>> Host<N> {
     /// Creates a node that has not received `init` yet.
     pub(crate) fn new() -> Self {
-        let mut node = BareNode::with(N::Options::default());
+        let mut node = BareNode::with_options(N::Options::default());
         node.now = Time::from_millis(1000);
         Self(node)
     }

@@ -10,7 +10,7 @@ mod replication;
 use std::time::Duration;
 
 use crate::host::{Host, init, line};
-use crate::protocol::{self, Participants, SentMessage, answers, messages};
+use crate::protocol::{self, Participants, SentMessage, is_valid_reply, messages};
 use corpus::corpus;
 use generators::{gossip, json, request, source};
 use gossip_gloomers::node::Node;
@@ -27,7 +27,7 @@ fn assert_addressed(sent: &[SentMessage]) {
             participants.add(&message.dest);
         }
     }
-    participants.assert_know("n0", sent);
+    participants.assert_addressed("n0", sent);
 }
 
 /// A node, together with a valid request that it must reply to after any input.
@@ -56,7 +56,7 @@ impl<N: Node<Options: Default>> NodeUnderTest<N> {
         let body = format!(r#"{{"msg_id":{},{}}}"#, self.request_count, self.valid);
         let request: Value = serde_json::from_str(&body).expect("the request is valid JSON");
         let sent = self.host.deliver(&line("c99", "n0", &body));
-        assert!(sent.len() == 1 && sent[0].dest == "c99" && answers(&request, &sent[0]), "{sent:?}");
+        assert!(sent.len() == 1 && sent[0].dest == "c99" && is_valid_reply(&request, &sent[0]), "{sent:?}");
     }
 }
 
@@ -223,7 +223,7 @@ fn node_processes_survive_the_whole_corpus_in_one_burst() {
         );
         let request: Value = serde_json::from_str(body).expect("the request is valid JSON");
         let replies: Vec<_> = sent.iter().filter(|message| message.dest == "c99").collect();
-        assert!(replies.len() == 1 && answers(&request, replies[0]), "{replies:?}");
+        assert!(replies.len() == 1 && is_valid_reply(&request, replies[0]), "{replies:?}");
     }
 }
 

@@ -32,7 +32,7 @@ impl<N: Node<Options: Default>> Warm<N> {
     }
 
     fn with_nodes(nodes: &str) -> Self {
-        let node = BareNode::with(N::Options::default());
+        let node = BareNode::with_options(N::Options::default());
         let mut warm = Self { node, sent: 0, last: Vec::with_capacity(1 << 20) };
         let body = format!(r#"{{"type":"init","msg_id":1,"node_id":"n0","node_ids":[{nodes}]}}"#);
         warm.feed(&format!(r#"{{"id":0,"src":"c0","dest":"n0","body":{body}}}"#));
@@ -366,7 +366,7 @@ struct Replicas<N: Node> {
 impl<N: Node<Options: Default>> Replicas<N> {
     fn new() -> Self {
         let nodes = [0, 1, 2].map(|index| {
-            let mut node = BareNode::with(N::Options::default());
+            let mut node = BareNode::with_options(N::Options::default());
             node.feed(init(index, 3).as_bytes());
             node
         });

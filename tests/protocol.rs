@@ -114,7 +114,7 @@ impl Participants {
 
     /// # Panics
     /// If a message is not from `me`, or has an unknown destination.
-    pub(crate) fn assert_know(&self, me: &str, messages: &[SentMessage]) {
+    pub(crate) fn assert_addressed(&self, me: &str, messages: &[SentMessage]) {
         for message in messages {
             assert_eq!(message.src, me, "{message:?}");
             assert!(self.0.contains(&message.dest), "unknown destination {:?}: {message:?}", message.dest);
@@ -123,7 +123,7 @@ impl Participants {
 }
 
 /// Returns whether `reply` is a valid reply to `request`: it has the right type and fields, and no other fields.
-pub(crate) fn answers(request: &Value, reply: &SentMessage) -> bool {
+pub(crate) fn is_valid_reply(request: &Value, reply: &SentMessage) -> bool {
     let field = |key: &str| reply.body.get(key);
     let is_list = |key: &str| field(key).is_some_and(Value::is_array);
     let is_object = |key: &str| field(key).is_some_and(Value::is_object);

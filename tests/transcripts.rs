@@ -8,7 +8,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::sync::mpsc;
 use std::thread;
 
-use crate::protocol::{self, Participants, SentMessage, answers, message};
+use crate::protocol::{self, Participants, SentMessage, is_valid_reply, message};
 use crate::recordings::{Run, runs};
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::SeedableRng as _;
@@ -58,12 +58,12 @@ fn replay(run: &Run, me: &str) {
     assert!(!requests.is_empty());
 
     drive_node(program(run.workload()), &lines, |sent| {
-        participants.assert_know(me, std::slice::from_ref(sent));
+        participants.assert_addressed(me, std::slice::from_ref(sent));
         if sent.dest.starts_with('c') {
             let id = sent.integer("in_reply_to").expect("a reply has in_reply_to");
             let request = requests.remove(&(sent.dest.clone(), id));
             let request = request.unwrap_or_else(|| panic!("there is no request for {sent:?}"));
-            assert!(answers(&request, sent), "{sent:?} is not a valid reply to {request}");
+            assert!(is_valid_reply(&request, sent), "{sent:?} is not a valid reply to {request}");
         }
         !requests.is_empty()
     });

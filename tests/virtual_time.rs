@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::main_phase::{WORKLOADS, begun_s};
+use crate::main_phase::{WORKLOADS, invocation_times_s};
 
 /// The files to compare.
 const FILES: [&str; 7] =
@@ -57,7 +57,7 @@ fn clients_continue_until_the_time_limit_under_any_nemesis() {
         for seed in 1..=4 {
             let options = format!("{workload} --time-limit {limit_s} --rate {rate} --nemesis partition");
             let (_, files) = run(&options, seed);
-            let invoked = begun_s(&String::from_utf8_lossy(&files[0]), limit_s + 1.0);
+            let invoked = invocation_times_s(&String::from_utf8_lossy(&files[0]), limit_s + 1.0);
             let last = invoked.iter().copied().fold(0.0, f64::max);
             let replay = format!("gloomers test --virtual-time --seed {seed} {options}");
             assert!(last > limit_s - 2.0 / rate - 0.1, "the last operation was invoked at {last} s: {replay}");

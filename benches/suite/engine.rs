@@ -34,7 +34,7 @@ pub(crate) struct Ours<N: Node> {
 
 impl<N: Node<Options: Default>> Ours<N> {
     pub(crate) fn new() -> Self {
-        Self { node: BareNode::with(N::Options::default()), replies: Vec::new() }
+        Self { node: BareNode::with_options(N::Options::default()), replies: Vec::new() }
     }
 }
 

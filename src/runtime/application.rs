@@ -225,7 +225,7 @@ impl<V: gossip::View + Debug> Log for gossip::Replicated<V> {
     where
         N: Node<Timer = Self::Tick, Options = Self::Settings>,
     {
-        out.keep_all();
+        out.disable_compaction();
         Self::new(context, context.options, state)
     }
 

@@ -270,7 +270,7 @@ impl<N: Node> StateMachine for Engine<N> {
                 out.reply_to(dest, Some((*in_reply_to)?)).filter(|to| to.peer().is_none())
             });
             if let Some(client) = client {
-                out.reply_unstored(client);
+                out.reply_storage_failed(client);
             }
         }
         if let Some(node) = node {

@@ -42,7 +42,7 @@ use replica::Replica;
 use timing::whole_micros;
 use view::apply;
 
-use crate::node::options::duration;
+use crate::node::options::parse_duration_option;
 use crate::node::{Node, NodeContext, Options, ReplyTo};
 use crate::operation::seal;
 use crate::outbox::Outbox;
@@ -62,7 +62,7 @@ pub struct Settings {
 
 impl Options for Settings {
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
-        Ok(Self { max_staleness: duration("--max-staleness", MAX_STALENESS, arguments)? })
+        Ok(Self { max_staleness: parse_duration_option("--max-staleness", MAX_STALENESS, arguments)? })
     }
 }
 
@@ -125,7 +125,7 @@ impl<V: View> Replicated<V> {
     /// Starts replication. Call this from [`Node::on_settled`]. Otherwise it starts with the first operation or
     /// message.
     pub fn on_settled<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
-        out.keep_all();
+        out.disable_compaction();
         let mut record = Vec::new();
         write(&mut record, (self.me(), START, &[]));
         out.persist(&record);

@@ -155,7 +155,7 @@ impl<N: Node> Outbox<N> {
     }
 
     /// Disables compaction. From now on, the node's snapshots are stored as ordinary records.
-    pub(crate) fn keep_all(&mut self) {
+    pub(crate) fn disable_compaction(&mut self) {
         if let Some(unsaved) = &mut self.unsaved {
             unsaved.demote_snapshot();
             self.snapshots = SnapshotOwner::Disabled;
@@ -164,7 +164,7 @@ impl<N: Node> Outbox<N> {
 
     /// Hands compaction over to the node's replicated log. The node's own records, both those in `stored` and all later
     /// ones, are retained so that the log can write them again with each snapshot.
-    pub(crate) fn keep_records(&mut self, mut stored: Vec<Vec<u8>>) {
+    pub(crate) fn delegate_compaction(&mut self, mut stored: Vec<Vec<u8>>) {
         if let Some(unsaved) = &mut self.unsaved {
             unsaved.demote_snapshot();
             stored.extend(unsaved.records().map(<[u8]>::to_vec));
@@ -173,7 +173,7 @@ impl<N: Node> Outbox<N> {
     }
 
     /// Like [`unsaved`](Self::unsaved), but also returns the node's own retained records.
-    pub(crate) fn unsaved_and_kept(&mut self) -> Option<(&mut Batch, &[Vec<u8>])> {
+    pub(crate) fn unsaved_and_retained(&mut self) -> Option<(&mut Batch, &[Vec<u8>])> {
         let kept = if let SnapshotOwner::ReplicatedLog(kept) = &self.snapshots { &kept[..] } else { &[] };
         Some((self.unsaved.as_mut()?, kept))
     }
@@ -340,7 +340,7 @@ impl<N: Node> Outbox<N> {
 
     /// Replies with an indefinite error because the node's storage has failed.
     #[cold]
-    pub(crate) fn reply_unstored(&mut self, to: ReplyTo) {
+    pub(crate) fn reply_storage_failed(&mut self, to: ReplyTo) {
         self.reply_error(to, ErrorCode::CRASH, "the node cannot store anything any more, and ends");
     }
 

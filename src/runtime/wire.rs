@@ -16,7 +16,7 @@ mod text;
 mod value;
 mod writer;
 
-pub(crate) use bound::MAX_RECEIVED;
+pub(crate) use bound::MAX_RECEIVED_OPERATION;
 pub use bound::{Bound, MAX_LINE, MAX_REPLY, REPLY_TOO_LARGE, REQUEST, TooLarge};
 pub use decode::{Decode, DecodeError, Field, Requests, missing};
 pub use deserialize::Malformed;

@@ -32,12 +32,12 @@ impl Clock {
 
     /// Returns the earliest true time at which the clock reads `time`. `time` must not precede the last rate change.
     #[must_use]
-    pub fn when(&self, time: Time) -> Time {
+    pub fn true_time_of(&self, time: Time) -> Time {
         self.since + scaled(time.since(self.local), TRUE_RATE, self.rate, true)
     }
 
     /// Sets the drift to `faster_ppm` parts per million, starting at `now`. The rate is clamped to stay positive.
-    pub fn run(&mut self, now: Time, faster_ppm: i32) {
+    pub fn set_drift(&mut self, now: Time, faster_ppm: i32) {
         (self.local, self.since) = (self.at(now), now);
         self.rate = TRUE_RATE.saturating_add_signed(faster_ppm.into()).max(1);
     }
@@ -60,17 +60,17 @@ mod tests {
     #[test]
     fn an_accurate_clock_reads_true_time() {
         let now = Time::from_nanos(1_234_567_891);
-        assert_eq!((Clock::ACCURATE.at(now), Clock::ACCURATE.when(now)), (now, now));
+        assert_eq!((Clock::ACCURATE.at(now), Clock::ACCURATE.true_time_of(now)), (now, now));
     }
 
     #[test]
     fn a_clock_keeps_its_offset_when_its_drift_ends() {
         let mut clock = Clock::ACCURATE;
-        clock.run(Time::from_millis(1_000), 50_000);
+        clock.set_drift(Time::from_millis(1_000), 50_000);
         assert_eq!(clock.at(Time::from_millis(2_000)), Time::from_millis(2_050));
-        clock.run(Time::from_millis(2_000), 0);
+        clock.set_drift(Time::from_millis(2_000), 0);
         assert_eq!(clock.at(Time::from_millis(3_000)), Time::from_millis(3_050));
-        assert_eq!(clock.when(Time::from_millis(3_050)), Time::from_millis(3_000));
+        assert_eq!(clock.true_time_of(Time::from_millis(3_050)), Time::from_millis(3_000));
     }
 
     proptest! {
@@ -79,9 +79,9 @@ mod tests {
             faster_ppm in -50_000_i32..50_000, since in 0..1_000_000_u64, later in 0..10_000_000_000_u64,
         ) {
             let mut clock = Clock::ACCURATE;
-            clock.run(Time::from_nanos(since), faster_ppm);
+            clock.set_drift(Time::from_nanos(since), faster_ppm);
             let time = clock.at(Time::from_nanos(since)) + Duration::from_nanos(later);
-            let when = clock.when(time);
+            let when = clock.true_time_of(time);
             prop_assert!(clock.at(when) >= time);
             prop_assert!(later == 0 || clock.at(when - Duration::from_nanos(1)) < time);
         }

@@ -20,6 +20,6 @@ mod ptrace;
 mod skip;
 
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use network::{DrawDelay, Fate, Links, Transfer};
+pub use network::{DelaySampler, Links, Transfer, TransferOutcome};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use ptrace::{Pace, Status, Tracer, block_stops, explain_refusal, prepare, prepare_with_disk, prepare_with_pace};
+pub use ptrace::{Pace, Status, Tracer, block_sigchld, explain_refusal, prepare, prepare_with_disk, prepare_with_pace};

@@ -38,7 +38,7 @@ pub(crate) use datagrams::decode_sender;
 pub(crate) use socket::{ConnectionId, Cookie, Socket, SocketLocation};
 
 /// Returns a new random delay on each call.
-pub type DrawDelay = Box<dyn FnMut() -> Duration>;
+pub type DelaySampler = Box<dyn FnMut() -> Duration>;
 
 /// The links between nodes.
 pub trait Links {
@@ -46,7 +46,7 @@ pub trait Links {
     fn latency(&mut self, from: usize, to: usize) -> Option<Duration>;
 
     /// Returns whether a partition currently blocks traffic from `from` to `to`.
-    fn is_cut(&self, from: usize, to: usize) -> bool;
+    fn is_partitioned(&self, from: usize, to: usize) -> bool;
 }
 
 /// Data that one node has sent to another.
@@ -63,18 +63,18 @@ pub struct Transfer {
     /// The time at which the data was sent.
     pub sent: Time,
     /// Whether and when the data arrives.
-    pub fate: Fate,
+    pub fate: TransferOutcome,
 }
 
 /// The outcome of a [`Transfer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum TransferOutcome {
     /// The data arrives at this time.
     Arrives(Time),
     /// A partition dropped the data.
-    Cut,
+    Partitioned,
     /// The data was dropped for another reason, such as packet loss.
-    Lost,
+    Dropped,
 }
 
 /// The maximum number of transfers recorded, which is more than the report page can show. Later ones are not recorded.
@@ -183,7 +183,7 @@ impl Network {
     }
 
     /// Sets the source of the time that each packet spends in the network stacks.
-    pub(crate) fn set_packet_delay(&mut self, delay: DrawDelay) {
+    pub(crate) fn set_packet_delay(&mut self, delay: DelaySampler) {
         self.paths.stack_delay = delay;
     }
 
@@ -281,9 +281,9 @@ impl Network {
             return;
         }
         let fate = match arrives {
-            Some(at) => Fate::Arrives(at),
-            None if self.paths.links.is_cut(from, to) => Fate::Cut,
-            None => Fate::Lost,
+            Some(at) => TransferOutcome::Arrives(at),
+            None if self.paths.links.is_partitioned(from, to) => TransferOutcome::Partitioned,
+            None => TransferOutcome::Dropped,
         };
         self.transfers.push(Transfer { from, to, port, bytes, sent, fate });
     }

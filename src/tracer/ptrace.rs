@@ -41,7 +41,7 @@ mod work;
 
 pub use nodes::{Status, explain_refusal, prepare, prepare_with_disk, prepare_with_pace};
 pub use pace::Pace;
-pub use system::block_stops;
+pub use system::block_sigchld;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
@@ -80,7 +80,7 @@ const YIELDS_BEFORE_RECHECK: u32 = 64;
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 struct NodeState {
     paused: bool,
-    /// Whether the node's program is still starting up. See [`Tracer::end_start_up`].
+    /// Whether the node's program is still starting up. See [`Tracer::end_startup`].
     is_starting: bool,
     /// What has happened since the node's blocked threads were last rechecked.
     wake_reason: WakeReason,
@@ -277,7 +277,7 @@ impl Tracer {
     }
 
     /// Runs threads until all of them are blocked. Returns early if a busy thread had to be preempted; in that case
-    /// time has advanced and [`Tracer::is_anyone_ready`] is true.
+    /// time has advanced and [`Tracer::has_ready_threads`] is true.
     ///
     /// # Errors
     ///
@@ -298,7 +298,7 @@ impl Tracer {
                 }
             }
             // A thread that was blocked on a full socket buffer runs before the others.
-            if self.exchange()? && (self.await_untracked()? || self.is_anyone_ready()) {
+            if self.exchange()? && (self.await_untracked()? || self.has_ready_threads()) {
                 continue;
             }
             if !self.recheck()? && !self.await_untracked()? && !self.detect_outside_kills()? {
@@ -325,8 +325,8 @@ impl Tracer {
 
     /// Returns whether any thread is ready to run.
     #[must_use]
-    pub fn is_anyone_ready(&self) -> bool {
-        self.schedule.is_anyone_ready()
+    pub fn has_ready_threads(&self) -> bool {
+        self.schedule.has_ready_threads()
     }
 
     fn run_thread(&mut self, thread: ThreadId) -> io::Result<()> {

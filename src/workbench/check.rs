@@ -52,7 +52,7 @@ mod verdict;
 use thiserror::Error;
 
 pub use availability::Availability;
-pub use budget::Budget;
+pub use budget::SearchBudget;
 pub use caveat::{Caveat, ModelGap};
 use verdict::in_words;
 pub use verdict::{CheckReport, Paragraph, Quantiles, Verdict, Violation};
@@ -64,13 +64,13 @@ use crate::quote::quote;
 
 /// Settings shared by all checkers.
 #[derive(Debug, Clone, Default)]
-pub struct Options {
+pub struct CheckerOptions {
     /// The fraction of operations that must succeed, or `None` for no requirement.
     pub availability: Option<Availability>,
     /// Names of the consistency models that transactions must satisfy; empty means Maelstrom's default.
     pub consistency_models: Vec<String>,
     /// Limits the searches that can take exponential time.
-    pub budget: Budget,
+    pub budget: SearchBudget,
     /// Values sent in requests that the history does not record (see [`sent_values`]). Reading such a value is not an
     /// anomaly.
     pub sent: Vec<Value>,

@@ -24,19 +24,19 @@ use std::sync::atomic::AtomicBool;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
 use crate::cli::options::{
-    Options, Rejection, TestArguments, did_you_mean, heading, parse, suggest_command, workloads,
+    Rejection, TestArguments, TestOptions, did_you_mean, heading, parse, suggest_command, workloads,
 };
 use crate::cli::output::{HANGING_INDENT, ReportWriter, warn, wrap_message};
 use crate::cli::progress::TestProgress;
 use crate::cluster::Halt;
 use crate::cluster::crash_output::excerpt;
-use crate::cluster::processes::Interrupts;
+use crate::cluster::processes::SignalHandlers;
 use crate::judge::Judgement;
 use crate::quote::one_line;
-use crate::report::finish::{BROKEN, Failed, INTERRUPTED, VALID, finish, report_broken};
+use crate::report::finish::{BROKEN, FailedTest, INTERRUPTED, VALID, finish, report_broken};
 use crate::report::screen::{Color, Screen};
 use crate::report::store::{ERROR, ROOT, RunFolder};
-use crate::runner::{Host, Outcome, Subject, TestConfig, TestError, execute};
+use crate::runner::{HostResources, NodeSource, Outcome, TestConfig, TestError, execute};
 use crate::terminal::{self, write_line};
 use crate::workload::WorkloadKind;
 
@@ -238,7 +238,7 @@ fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
     for note in options.notes.iter().filter(|_| !options.report.json) {
         output.print(note)?;
     }
-    let interrupts = Interrupts::new()?;
+    let interrupts = SignalHandlers::new()?;
     let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
     for number in 0..options.test_count {
         options.config.seed = first.wrapping_add(number);
@@ -258,13 +258,13 @@ fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
 /// Runs a test a second time and compares the two runs. Returns `status`, the exit status of the first run, unless the
 /// runs differ or the second one does not finish.
 fn check_determinism(
-    options: &Options,
-    interrupts: &Interrupts,
+    options: &TestOptions,
+    interrupts: &SignalHandlers,
     first: &RunFolder,
     status: u8,
     output: &mut Output<'_>,
 ) -> io::Result<u8> {
-    let mut again = Output { writer: &mut io::sink(), screen: Screen::File, store: output.store };
+    let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
     let (status_again, second) = run_test(options, interrupts, &mut again)?;
     let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
     let difference = determinism::compare([first.folder(), second.folder()])?;
@@ -284,14 +284,14 @@ fn check_determinism(
 
 /// Runs a test and prints its report. Returns the exit status, and the run folder if the test was started.
 fn run_test(
-    options: &Options,
-    interrupts: &Interrupts,
+    options: &TestOptions,
+    interrupts: &SignalHandlers,
     output: &mut Output<'_>,
 ) -> io::Result<(u8, Option<RunFolder>)> {
-    let Options { config, report, .. } = options;
+    let TestOptions { config, report, .. } = options;
     if !report.json {
-        let color = if config.subject == Subject::Builtin { Color::Yellow } else { Color::Plain };
-        print_tested(&output.screen.paint(color, &config.tested()), output.writer)?;
+        let color = if config.subject == NodeSource::Builtin { Color::Yellow } else { Color::Plain };
+        print_tested(&output.screen.paint(color, &config.describe_nodes()), output.writer)?;
         writeln!(output.writer, "{:<LABEL_WIDTH$}{}", "seed", config.seed)?;
         output.writer.flush()?;
     }
@@ -302,7 +302,7 @@ fn run_test(
     let mut store = create_store(output, config);
     let status = match run_in_folder(options, &store, interrupts) {
         Ok(outcome) => {
-            let find = |failed: &Failed<'_>| experiments::cause(options, interrupts, failed);
+            let find = |failed: &FailedTest<'_>| experiments::cause(options, interrupts, failed);
             let status = finish(outcome, config, report, &mut store, (output.writer, output.screen), &find)?.status;
             // Ctrl-C skips the remaining experiments, so a second run would differ for that reason alone.
             if options.check_determinism && interrupts.catch().is_raised() { INTERRUPTED } else { status }
@@ -337,7 +337,11 @@ fn print_tested(tested: &str, out: &mut dyn Write) -> io::Result<()> {
 }
 
 /// Reports, in every requested format, why a test ended without a verdict.
-fn report_aborted(Options { config, report, .. }: &Options, reason: &str, output: &mut Output<'_>) -> io::Result<()> {
+fn report_aborted(
+    TestOptions { config, report, .. }: &TestOptions,
+    reason: &str,
+    output: &mut Output<'_>,
+) -> io::Result<()> {
     report_broken(config, report, (reason, None), &[], output.writer)?;
     if report.json { Ok(()) } else { output.print(reason) }
 }
@@ -363,16 +367,16 @@ fn print_failure(failure: &TestError, store: &RunFolder, output: &mut Output<'_>
 /// Creates the run folder, and warns immediately if that fails.
 fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
     let store = RunFolder::create(output.store, config.workload.name());
-    for why in store.missing() {
+    for why in store.write_errors() {
         warn(why);
     }
     store
 }
 
 /// Runs a test and shows its progress. The nodes' logs and data go into the run folder.
-fn run_in_folder(options: &Options, store: &RunFolder, interrupts: &Interrupts) -> Result<Outcome, TestError> {
+fn run_in_folder(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
     let (logs, data) = (Some(store.node_logs()), Some(store.path("data")));
-    let host = Host { logs, data, log_stderr: options.log_stderr, interrupts: Some(interrupts) };
+    let host = HostResources { logs, data, log_stderr: options.log_stderr, interrupts: Some(interrupts) };
     let mut progress = TestProgress::new(options);
     if options.config.virtual_time {
         // A cluster that runs in real time handles Ctrl-C itself.

@@ -4,7 +4,7 @@
 //! Characters, and number formats that no checker needs (ratios, decimals, hexadecimal), are kept as symbols so that
 //! they print as they were read.
 
-mod growth;
+mod delta;
 mod ints;
 mod json;
 mod lists;
@@ -14,9 +14,9 @@ mod write;
 
 use std::borrow::Cow;
 
-pub use growth::Growth;
+pub use delta::DeltaEncoder;
 pub use ints::Ints;
-pub use lists::{Lists, Separator};
+pub use lists::{ListCache, Separator};
 pub use order::{Identity, Incomparable};
 pub use read::{ReadError, Reader, read};
 pub use write::pretty;

@@ -40,17 +40,17 @@ use std::mem::{Discriminant, discriminant};
 use serde::Serialize;
 
 pub use cost::cost;
-pub use crashes::in_one_line as deaths_in_one_line;
-pub use evidence::{Evidence, Setting};
+pub use crashes::summarize_crashes;
+pub use evidence::{Evidence, RunInfo};
 pub use facts::{
     BatchValue, Fold, IdParts, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp,
     ServiceCall, Transaction, TypeCount, Weight, Witness,
 };
-pub use faults::{Cut, Faults, Outage, Stop};
+pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use hints::Hint;
 pub use remarks::{BadWrite, Remark};
 pub use stuck::silent_nodes;
-pub use text::Line;
+pub use text::ReportLine;
 pub use topic::Topic;
 
 use crate::check::echo::EchoReport;
@@ -78,7 +78,7 @@ pub struct Explanation {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// The steps, in reading order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<ExplanationStep>,
     /// Common bugs that match the evidence.
     #[serde(serialize_with = "hints::serialize")]
     pub hints: Vec<Hint>,
@@ -95,7 +95,7 @@ pub struct Explanation {
 
 /// One step of an explanation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Step {
+pub struct ExplanationStep {
     /// The machine-readable claim.
     #[serde(flatten)]
     pub claim: Claim,
@@ -157,7 +157,7 @@ fn fate_name<S: serde::Serializer>(fate: &Option<Fate>, serializer: S) -> Result
 
 impl Explanation {
     /// Creates an explanation that has no hints and is not about a particular value.
-    pub const fn new(topic: Topic, title: String, steps: Vec<Step>) -> Self {
+    pub const fn new(topic: Topic, title: String, steps: Vec<ExplanationStep>) -> Self {
         Self {
             topic,
             title,
@@ -173,10 +173,11 @@ impl Explanation {
 
     /// Returns whether both explanations have the same cause, in which case a report shows only one of them.
     #[must_use]
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub fn has_same_cause(&self, other: &Self) -> bool {
         let symptom = |it: &Self| it.symptom.replace(|letter: char| letter.is_ascii_digit(), "");
         // Values that are lost for the same reason still take different paths.
-        let shape = |it: &Self| it.value.is_none().then(|| it.steps.iter().map(Step::shape).collect::<Vec<_>>());
+        let shape =
+            |it: &Self| it.value.is_none().then(|| it.steps.iter().map(ExplanationStep::shape).collect::<Vec<_>>());
         self.topic == other.topic
             && self.hints.iter().map(discriminant).eq(other.hints.iter().map(discriminant))
             && symptom(self) == symptom(other)
@@ -184,12 +185,12 @@ impl Explanation {
     }
 
     /// Converts a checker's description of an anomaly, which is based on the history alone.
-    pub fn of_paragraph(Paragraph { anomaly, title, details, .. }: Paragraph) -> Self {
+    pub fn from_paragraph(Paragraph { anomaly, title, details, .. }: Paragraph) -> Self {
         Self { listing: details, ..Self::new(Topic::Anomaly(anomaly), title, Vec::new()) }
     }
 }
 
-impl Step {
+impl ExplanationStep {
     fn of(claim: Claim, sentence: String) -> Self {
         Self { claim, time_us: None, node: None, op: None, messages: Vec::new(), sentence }
     }
@@ -260,25 +261,25 @@ impl Step {
 
 impl Remark {
     /// Returns a step that states this fact.
-    fn step(self) -> Step {
+    fn step(self) -> ExplanationStep {
         let sentence = self.sentence();
-        Step::of(Claim::Remark { fact: Box::new(self) }, sentence)
+        ExplanationStep::of(Claim::Remark { fact: Box::new(self) }, sentence)
     }
 }
 
 /// Returns a step such as `n1 acknowledged broadcast 4 (operation 57).`
-fn outcome_step(node: &str, op: &Op, argument: &str) -> Step {
+fn outcome_step(node: &str, op: &Op, argument: &str) -> ExplanationStep {
     let verb = match op.kind {
         OpKind::Ok => "acknowledged",
         OpKind::Fail => "rejected",
         OpKind::Info => "gave no definite reply to",
         OpKind::Invoke => "was asked to",
     };
-    Step::operation(op, node, format!("{node} {verb} {} {argument} (operation {}).", op.f, op.index))
+    ExplanationStep::operation(op, node, format!("{node} {verb} {} {argument} (operation {}).", op.f, op.index))
 }
 
 /// Returns a hint if the steps involve several nodes that must agree but never communicated.
-fn no_communication_hint(evidence: &Evidence<'_>, steps: &[Step]) -> Option<Hint> {
+fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<Hint> {
     let mut nodes = steps.iter().filter_map(|step| step.node.as_ref());
     let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
     let is_silent = evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty();
@@ -372,25 +373,25 @@ impl Question {
 
 /// The explained anomalies of a run, most important first.
 #[derive(Debug, Default)]
-pub struct Cases {
+pub struct ExplainedAnomalies {
     /// Explanations of the first anomalies, at most `MAX_EXPLAINED`.
     pub explanations: Vec<Explanation>,
     /// The number of further anomalies that were not explained.
-    pub left: usize,
+    pub omitted: usize,
     /// The number of leading explanations that decide Maelstrom's verdict, or may be the cause of one that does.
     pub decisive: usize,
     /// The number of explanations after the decisive ones that decide the verdict only with `--strict`.
     pub strict: usize,
     /// Whether the workload's checker found an anomaly.
-    pub have_values: bool,
+    pub has_workload_anomalies: bool,
 }
 
-impl Cases {
+impl ExplainedAnomalies {
     /// Explains the problems visible in the journal and the anomalies in the checker's report. If a node crashed, the
     /// test has no verdict and the report is ignored.
     #[must_use]
     pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
-        let report = report.filter(|_| evidence.journal.deaths().is_empty());
+        let report = report.filter(|_| evidence.journal.crashes().is_empty());
         let of_values =
             report.and_then(|report| Self::of_values(evidence, report)).filter(|it| !it.explanations.is_empty());
         let mut cases = of_values.or_else(|| report.map(Self::of_history)).unwrap_or_default();
@@ -401,9 +402,9 @@ impl Cases {
         let mut explanations: Vec<_> = of_nodes.chain(cases.explanations).chain(decisive).collect();
         let (decisive, strict) = (explanations.len(), uncounted.len());
         explanations.extend(uncounted.into_iter().chain(others));
-        let left = cases.left + explanations.len().saturating_sub(MAX_EXPLAINED);
+        let left = cases.omitted + explanations.len().saturating_sub(MAX_EXPLAINED);
         explanations.truncate(MAX_EXPLAINED);
-        Self { explanations, left, decisive, strict, have_values: cases.have_values }
+        Self { explanations, omitted: left, decisive, strict, has_workload_anomalies: cases.has_workload_anomalies }
     }
 
     /// Explains a history that fails Maelstrom's check or a strict one, without using its messages.
@@ -411,7 +412,7 @@ impl Cases {
         let counts = report.verdict() != Verdict::True;
         let has_failed = counts || report.extended_verdict() == Some(Verdict::False);
         let paragraphs = if has_failed { report.paragraphs() } else { Vec::new() };
-        let cases = Self::first(paragraphs, |paragraph| Some(Explanation::of_paragraph(paragraph)));
+        let cases = Self::first(paragraphs, |paragraph| Some(Explanation::from_paragraph(paragraph)));
         Self { decisive: if counts { cases.decisive } else { 0 }, ..cases }
     }
 
@@ -419,7 +420,7 @@ impl Cases {
     fn of_values(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
         Some(match evidence.setting.workload.descriptor().data {
             Data::Nothing => Self::first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {
-                let steps = requests::operation(evidence, wrong.answered?)?.steps;
+                let steps = requests::operation(evidence, wrong.reply_index?)?.steps;
                 Some(Explanation::new(Topic::WrongEcho, wrong.sentence(), steps))
             }),
             Data::Ids => ids::cases(evidence, report.downcast_ref()?),
@@ -436,7 +437,7 @@ impl Cases {
         let mut all = all.into_iter();
         let explanations: Vec<_> = all.by_ref().filter_map(explain).take(MAX_EXPLAINED).collect();
         let decisive = explanations.len();
-        Self { explanations, left: all.count(), decisive, strict: 0, have_values: decisive > 0 }
+        Self { explanations, omitted: all.count(), decisive, strict: 0, has_workload_anomalies: decisive > 0 }
     }
 }
 

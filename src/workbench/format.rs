@@ -45,7 +45,7 @@ impl<'de, const NEWEST: u64> Deserialize<'de> for Version<NEWEST> {
 
 /// Returns a note that lists the keys in `file` that are missing from `read`, its deserialized form. Returns `None` if
 /// there are no such keys.
-pub fn ignored(file: &Value, read: &impl Serialize) -> Option<String> {
+pub fn unknown_keys_note(file: &Value, read: &impl Serialize) -> Option<String> {
     let mut keys = Vec::new();
     collect(file, &serde_json::to_value(read).ok()?, "", &mut keys);
     (!keys.is_empty()).then(|| format!("ignoring keys unknown to this version of gloomers: {}", keys.join(", ")))
@@ -105,8 +105,8 @@ mod tests {
     fn unknown_keys_are_reported_with_their_paths() {
         let file = json!({ "version": 2, "steps": [{ "at": 1 }, { "at": 2, "by": "n1" }], "title": 1 });
         let read: File = serde_json::from_value(file.clone()).expect("the known keys are valid");
-        let sentence = ignored(&file, &read).expect("two keys are unknown");
+        let sentence = unknown_keys_note(&file, &read).expect("two keys are unknown");
         assert!(sentence.ends_with(": steps.2.by, title"), "{sentence}");
-        assert_eq!(ignored(&json!({ "steps": [] }), &File { version: Version, steps: Vec::new() }), None);
+        assert_eq!(unknown_keys_note(&json!({ "steps": [] }), &File { version: Version, steps: Vec::new() }), None);
     }
 }

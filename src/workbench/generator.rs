@@ -33,7 +33,7 @@ impl Stagger {
 
 /// The next step of the main phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub enum PhaseStep {
     /// Invoke a client operation.
     Client,
     /// Invoke the next operation of the nemesis stream with this index.
@@ -70,24 +70,26 @@ impl MainPhase {
     ///
     /// The phase ends when no operation is due before the deadline and none is outstanding. Outstanding operations
     /// matter because a busy thread may become free before the deadline and invoke another operation.
-    pub fn next(&self, now: Time, threads: &Threads, nemesis_free: bool, rng: &mut ChaCha8Rng) -> Step {
+    pub fn next(&self, now: Time, threads: &Threads, nemesis_free: bool, rng: &mut ChaCha8Rng) -> PhaseStep {
         let client = self.client_due().filter(|_| threads.any_free()).map(|due| due.max(now));
         let nemesis = if nemesis_free { self.first_of_nemesis(now, rng) } else { None };
         let offer = match (client, nemesis) {
-            (Some(client), Some((at, stream))) if client == at && rng.random() => Some((at, Step::Nemesis(stream))),
-            (Some(client), Some((at, stream))) if at < client => Some((at, Step::Nemesis(stream))),
-            (Some(client), _) => Some((client, Step::Client)),
-            (None, Some((at, stream))) => Some((at, Step::Nemesis(stream))),
+            (Some(client), Some((at, stream))) if client == at && rng.random() => {
+                Some((at, PhaseStep::Nemesis(stream)))
+            }
+            (Some(client), Some((at, stream))) if at < client => Some((at, PhaseStep::Nemesis(stream))),
+            (Some(client), _) => Some((client, PhaseStep::Client)),
+            (None, Some((at, stream))) => Some((at, PhaseStep::Nemesis(stream))),
             (None, None) => None,
         };
         let deadline = self.began.map(|began| began + self.limit);
         let in_time = |at: &Time| deadline.is_none_or(|deadline| *at < deadline);
         match offer.filter(|(at, _)| in_time(at)) {
-            Some((at, _)) if at > now => Step::Wait(Some(at)),
+            Some((at, _)) if at > now => PhaseStep::Wait(Some(at)),
             Some((_, step)) => step,
-            None if self.clients.is_none() && in_time(&now) => Step::Wait(deadline),
-            None if threads.all_free() && nemesis_free => Step::Over,
-            None => Step::Wait(None),
+            None if self.clients.is_none() && in_time(&now) => PhaseStep::Wait(deadline),
+            None if threads.all_free() && nemesis_free => PhaseStep::Over,
+            None => PhaseStep::Wait(None),
         }
     }
 
@@ -111,12 +113,12 @@ impl MainPhase {
     }
 
     /// Records that the step that [`MainPhase::next`] returned was taken at `now`.
-    pub fn dispatched(&mut self, step: Step, now: Time, rng: &mut ChaCha8Rng) {
+    pub fn dispatched(&mut self, step: PhaseStep, now: Time, rng: &mut ChaCha8Rng) {
         self.began.get_or_insert(now);
         let stagger = match step {
-            Step::Client => self.clients.as_mut(),
-            Step::Nemesis(stream) => self.nemesis.get_mut(stream),
-            Step::Wait(_) | Step::Over => return,
+            PhaseStep::Client => self.clients.as_mut(),
+            PhaseStep::Nemesis(stream) => self.nemesis.get_mut(stream),
+            PhaseStep::Wait(_) | PhaseStep::Over => return,
         };
         if let Some(stagger) = stagger {
             stagger.dispatched(now, rng);
@@ -226,11 +228,11 @@ mod tests {
             });
             let step = phase.next(now, &threads, true, &mut rng);
             match step {
-                Step::Over => {
+                PhaseStep::Over => {
                     assert!(threads.all_free(), "nothing is outstanding");
                     return played;
                 }
-                Step::Wait(until) => {
+                PhaseStep::Wait(until) => {
                     let completion = busy.iter().map(|(until, _)| *until).min();
                     let next = until
                         .into_iter()
@@ -239,7 +241,7 @@ mod tests {
                         .expect("a wait has a deadline or an outstanding operation");
                     now = next + slack.mul_f64(rng.random());
                 }
-                Step::Client => {
+                PhaseStep::Client => {
                     let thread = threads.round_robin().expect("a thread is free");
                     let took = hold(&mut rng);
                     threads.begin(thread);
@@ -247,7 +249,7 @@ mod tests {
                     played.longest = played.longest.max(took);
                     played.clients.push(now);
                 }
-                Step::Nemesis(_) => played.nemesis.push(now),
+                PhaseStep::Nemesis(_) => played.nemesis.push(now),
             }
             phase.dispatched(step, now, &mut rng);
         }
@@ -357,9 +359,9 @@ mod tests {
         let phase = MainPhase::new(0.0, (2, LIMIT), LIMIT, Time::ZERO);
         let mut rng = ChaCha8Rng::seed_from_u64(7);
         let threads = Threads::new(1);
-        assert_eq!(phase.next(Time::ZERO, &threads, false, &mut rng), Step::Wait(Some(Time::ZERO + LIMIT)));
+        assert_eq!(phase.next(Time::ZERO, &threads, false, &mut rng), PhaseStep::Wait(Some(Time::ZERO + LIMIT)));
         let first: Vec<_> = (0..20).map(|_| phase.next(Time::ZERO, &threads, true, &mut rng)).collect();
-        assert!(first.contains(&Step::Nemesis(0)) && first.contains(&Step::Nemesis(1)), "{first:?}");
+        assert!(first.contains(&PhaseStep::Nemesis(0)) && first.contains(&PhaseStep::Nemesis(1)), "{first:?}");
     }
 
     #[test]
@@ -367,8 +369,8 @@ mod tests {
         let mut phase = MainPhase::new(0.0, NO_NEMESIS, LIMIT, Time::from_millis(3));
         let mut rng = ChaCha8Rng::seed_from_u64(7);
         let (threads, end) = (Threads::new(1), Time::from_millis(20_003));
-        assert_eq!(phase.next(Time::from_millis(3), &threads, true, &mut rng), Step::Wait(Some(end)));
-        assert_eq!(phase.next(end, &threads, true, &mut rng), Step::Over);
+        assert_eq!(phase.next(Time::from_millis(3), &threads, true, &mut rng), PhaseStep::Wait(Some(end)));
+        assert_eq!(phase.next(end, &threads, true, &mut rng), PhaseStep::Over);
         assert!(play_alone(&mut phase, Duration::ZERO).clients.is_empty());
     }
 

@@ -16,7 +16,7 @@ mod stored;
 #[cfg(test)]
 pub mod testing;
 
-use crate::check::{Budget, Options, Verdict, sent_values};
+use crate::check::{CheckerOptions, SearchBudget, Verdict, sent_values};
 use crate::edn::Value;
 use crate::runner::{Outcome, TestConfig, TestError};
 
@@ -50,7 +50,7 @@ pub struct Assessment {
 }
 
 /// Judges a test by the rules in its configuration. `budget` limits the checkers' searches.
-pub fn judge(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Judgement {
+pub fn judge(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Judgement {
     match Failure::of_crashes(&outcome.crashes) {
         Some(failure) => Judgement::Broken(failure),
         None => Judgement::Checked(Box::new(assess(outcome, config, budget))),
@@ -59,10 +59,16 @@ pub fn judge(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Judgemen
 
 /// Checks the history of a test even if nodes crashed. The test kit needs this because its report always includes
 /// results.
-pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessment {
+pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Assessment {
     let sent = sent_values(outcome.extended.sent.iter().map(String::as_str));
     let consistency_models = config.consistency_models.clone();
-    let options = Options { availability: config.availability, consistency_models, budget, sent, ..Options::default() };
+    let options = CheckerOptions {
+        availability: config.availability,
+        consistency_models,
+        budget,
+        sent,
+        ..CheckerOptions::default()
+    };
     let (history, layout) = (&outcome.history, Layout::of(config));
     let excused = check_after_kills(config.workload, history, &options, config.excuses_kills().then_some(layout));
     let mut extended = outcome.extended.clone();
@@ -87,7 +93,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: Budget) -> Assessm
         excuses::apply(&mut checks, outcome, config, &results);
     }
     let mut assessment = Assessment::new(results, checks, config.rules.is_strict);
-    if config.rules.is_strict && outcome.cut_short.as_ref().is_some_and(TestError::is_requested) {
+    if config.rules.is_strict && outcome.aborted_by.as_ref().is_some_and(TestError::is_requested) {
         // Faults were not healed and operations are missing, so a value that appears lost may only be delayed.
         assessment.verdict = Verdict::Unknown;
     }

@@ -1,8 +1,8 @@
 //! The nemesis, which decides when to inject and heal faults (protocol §11).
 //!
 //! Each kind of fault is a stream of operations that alternately start and stop it. Kills and pauses share one stream,
-//! which picks one of the two at random each time. The nemesis only makes decisions: the runner applies each [`Effect`]
-//! and records the result.
+//! which picks one of the two at random each time. The nemesis only makes decisions: the runner applies each
+//! [`FaultEffect`] and records the result.
 
 mod partition;
 mod target;
@@ -21,9 +21,9 @@ pub(super) use timing_faults::{lag_value, skew_value};
 
 /// The effect of a nemesis operation on the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Effect {
+pub enum FaultEffect {
     /// The network is partitioned: each node drops messages from the senders listed at its index.
-    Cut(Grudges),
+    Partition(Grudges),
     /// All partitions are healed.
     Heal,
     /// These nodes are paused.
@@ -33,7 +33,7 @@ pub enum Effect {
     /// These nodes are killed.
     Kill(Vec<usize>),
     /// All killed nodes are restarted.
-    Start,
+    Restart,
     /// Each of these nodes handles its input and timers with the given lag.
     Slow(Vec<(usize, Duration)>),
     /// All nodes return to normal speed.
@@ -48,11 +48,11 @@ pub enum Effect {
 #[derive(Debug, Clone, PartialEq)]
 pub struct NemesisAction {
     /// The fault that the operation starts or stops, which determines its name in the history.
-    pub turn: Turn,
+    pub transition: FaultTransition,
     /// The value recorded in the history when the operation is invoked.
-    pub wanted: Value,
+    pub invocation_value: Value,
     /// The effect on the cluster.
-    pub effect: Effect,
+    pub effect: FaultEffect,
 }
 
 /// A kind of fault that the nemesis can inject.
@@ -123,14 +123,14 @@ impl Fault {
 
 /// The start or the end of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Turn {
+pub enum FaultTransition {
     /// The fault is injected.
     Begins(Fault),
     /// The fault is healed.
     Ends(Fault),
 }
 
-impl Turn {
+impl FaultTransition {
     /// Parses the name of a nemesis operation in the history.
     pub fn of(f: &str) -> Option<Self> {
         let turns = Fault::ALL.into_iter().flat_map(|fault| [Self::Begins(fault), Self::Ends(fault)]);
@@ -202,36 +202,44 @@ impl Nemesis {
 
 impl Fault {
     fn begin(self, count: usize, rng: &mut ChaCha8Rng) -> NemesisAction {
-        let turn = Turn::Begins(self);
+        let turn = FaultTransition::Begins(self);
         if self.cuts() {
             let partition = if self == Self::OneWay { Partition::random_one_way(rng) } else { Partition::random(rng) };
             let wanted = Value::keyword(partition.name());
-            return NemesisAction { turn, wanted, effect: Effect::Cut(partition.grudges(count, rng)) };
+            return NemesisAction {
+                transition: turn,
+                invocation_value: wanted,
+                effect: FaultEffect::Partition(partition.grudges(count, rng)),
+            };
         }
         let target = Target::random(rng);
         let victims = target.victims(count, rng);
         let effect = match self {
-            Self::Slow => Effect::Slow(timing_faults::lags(victims, rng)),
-            Self::Skew => Effect::Skew(timing_faults::skews(victims, rng)),
-            Self::Kill => Effect::Kill(victims),
-            Self::Pause => Effect::Pause(victims),
+            Self::Slow => FaultEffect::Slow(timing_faults::lags(victims, rng)),
+            Self::Skew => FaultEffect::Skew(timing_faults::skews(victims, rng)),
+            Self::Kill => FaultEffect::Kill(victims),
+            Self::Pause => FaultEffect::Pause(victims),
             Self::Partition | Self::OneWay => unreachable!("partitions are handled above"),
         };
-        NemesisAction { turn, wanted: target.to_value(), effect }
+        NemesisAction { transition: turn, invocation_value: target.to_value(), effect }
     }
 
     /// Returns the operation that heals this fault on all nodes.
     #[must_use]
     pub fn end(self) -> NemesisAction {
-        let turn = Turn::Ends(self);
+        let turn = FaultTransition::Ends(self);
         let effect = match self {
-            Self::Partition | Self::OneWay => Effect::Heal,
-            Self::Pause => Effect::Resume,
-            Self::Kill => Effect::Start,
-            Self::Slow => Effect::EndSlow,
-            Self::Skew => Effect::EndSkew,
+            Self::Partition | Self::OneWay => FaultEffect::Heal,
+            Self::Pause => FaultEffect::Resume,
+            Self::Kill => FaultEffect::Restart,
+            Self::Slow => FaultEffect::EndSlow,
+            Self::Skew => FaultEffect::EndSkew,
         };
-        NemesisAction { turn, wanted: if self.cuts() { Value::Nil } else { Value::keyword("all") }, effect }
+        NemesisAction {
+            transition: turn,
+            invocation_value: if self.cuts() { Value::Nil } else { Value::keyword("all") },
+            effect,
+        }
     }
 }
 
@@ -256,29 +264,38 @@ mod tests {
     }
 
     fn names(actions: &[NemesisAction]) -> Vec<&str> {
-        actions.iter().map(|action| action.turn.name()).collect()
+        actions.iter().map(|action| action.transition.name()).collect()
     }
 
     #[test]
     fn operation_names_round_trip() {
         let mut rng = ChaCha8Rng::seed_from_u64(5);
         for fault in Fault::ALL {
-            assert_eq!(Turn::of(fault.begin(5, &mut rng).turn.name()), Some(Turn::Begins(fault)));
-            assert_eq!(Turn::of(fault.end().turn.name()), Some(Turn::Ends(fault)));
+            assert_eq!(
+                FaultTransition::of(fault.begin(5, &mut rng).transition.name()),
+                Some(FaultTransition::Begins(fault))
+            );
+            assert_eq!(FaultTransition::of(fault.end().transition.name()), Some(FaultTransition::Ends(fault)));
         }
-        assert_eq!(Turn::of("start-nothing"), None);
+        assert_eq!(FaultTransition::of("start-nothing"), None);
     }
 
     #[test]
     fn starts_and_stops_alternate() {
         for action in actions(&[Fault::Partition], 0).chunks(2) {
             assert_eq!(names(action), ["start-partition", "stop-partition"]);
-            assert!(matches!((&action[0].wanted, &action[0].effect), (Value::Keyword(_), Effect::Cut(_))));
-            assert_eq!((&action[1].wanted, &action[1].effect), (&Value::Nil, &Effect::Heal));
+            assert!(matches!(
+                (&action[0].invocation_value, &action[0].effect),
+                (Value::Keyword(_), FaultEffect::Partition(_))
+            ));
+            assert_eq!((&action[1].invocation_value, &action[1].effect), (&Value::Nil, &FaultEffect::Heal));
         }
         for action in actions(&[Fault::Kill], 0).chunks(2) {
             assert_eq!(names(action), ["kill", "start"]);
-            assert_eq!((&action[1].wanted, &action[1].effect), (&Value::keyword("all"), &Effect::Start));
+            assert_eq!(
+                (&action[1].invocation_value, &action[1].effect),
+                (&Value::keyword("all"), &FaultEffect::Restart)
+            );
         }
     }
 
@@ -295,8 +312,14 @@ mod tests {
     fn only_one_partition_is_active_at_a_time() {
         let actions = actions(&[Fault::OneWay, Fault::Partition], 0);
         for action in actions.chunks(2) {
-            assert!(matches!((&action[0].effect, &action[1].effect), (Effect::Cut(_), Effect::Heal)), "{action:?}");
-            assert_eq!(action[0].turn.name().strip_prefix("start-"), action[1].turn.name().strip_prefix("stop-"));
+            assert!(
+                matches!((&action[0].effect, &action[1].effect), (FaultEffect::Partition(_), FaultEffect::Heal)),
+                "{action:?}"
+            );
+            assert_eq!(
+                action[0].transition.name().strip_prefix("start-"),
+                action[1].transition.name().strip_prefix("stop-")
+            );
         }
         assert!(["start-partition", "start-one-way"].iter().all(|f| names(&actions).contains(f)));
     }
@@ -305,11 +328,11 @@ mod tests {
     fn slow_and_skew_faults_have_separate_streams() {
         for action in actions(&[Fault::Slow, Fault::Pause], 1).chunks(2) {
             assert_eq!(names(action), ["start-slow", "stop-slow"]);
-            assert!(matches!((&action[0].effect, &action[1].effect), (Effect::Slow(_), Effect::EndSlow)));
+            assert!(matches!((&action[0].effect, &action[1].effect), (FaultEffect::Slow(_), FaultEffect::EndSlow)));
         }
         for action in actions(&Fault::ALL, 3).chunks(2) {
             assert_eq!(names(action), ["start-skew", "stop-skew"]);
-            assert!(matches!((&action[0].effect, &action[1].effect), (Effect::Skew(_), Effect::EndSkew)));
+            assert!(matches!((&action[0].effect, &action[1].effect), (FaultEffect::Skew(_), FaultEffect::EndSkew)));
         }
     }
 

@@ -20,7 +20,7 @@ use std::rc::Rc;
 use chacha20::ChaCha8Rng;
 use smallvec::SmallVec;
 
-use crate::edn::Lists;
+use crate::edn::ListCache;
 use crate::network::jitter::{Delays, stream};
 use crate::quote::quote;
 use gossip_gloomers_runtime::time::Time;
@@ -29,10 +29,10 @@ use journal::Slot;
 
 pub use counts::{Counts, Traffic};
 pub use inbox::Delivery;
-pub use journal::{Death, End, Fate, Journal, MessageRecord, Mute, Stderr, Transfer};
+pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
 pub use latency::{Latencies, Latency, Shape};
-pub(crate) use line::LONGEST_LINE;
-pub use line::{Array, BadLine, Lines};
+pub(crate) use line::MAX_LINE_BYTES;
+pub use line::{BadLine, EmbeddedList, LineSplitter};
 pub use message_faults::MessageFault;
 pub use socket_links::SocketLinks;
 
@@ -49,7 +49,7 @@ pub struct Message {
     /// The body, as the text of a JSON object.
     pub body: Rc<str>,
     /// The long list of integers in the body, if there is one.
-    pub array: Option<Array>,
+    pub array: Option<EmbeddedList>,
     /// The ID of the receiving client, if the message is addressed to a client.
     pub client: Option<usize>,
     /// When the message was sent.
@@ -64,8 +64,8 @@ pub struct Message {
 
 impl Message {
     /// Formats the message as `n0 -> n1 {...}`.
-    pub fn in_words(&self) -> String {
-        let body = self.array.as_ref().map(|array| array.leave_out(&self.body));
+    pub fn describe(&self) -> String {
+        let body = self.array.as_ref().map(|array| array.elide(&self.body));
         format!("{} -> {} {}", self.src, self.dest, body.as_deref().unwrap_or(&self.body))
     }
 
@@ -118,7 +118,7 @@ impl Muted {
 
 /// A node that printed extra text after a message on the same line. The extra text is ignored (protocol §1.7).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unread {
+pub struct TrailingText {
     /// The node's ID.
     pub node: Rc<str>,
     /// The number of such lines.
@@ -127,9 +127,9 @@ pub struct Unread {
     pub first: String,
 }
 
-impl Unread {
+impl TrailingText {
     /// Formats a warning for the user.
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let Self { node, lines, first } = self;
         let lines = if *lines == 1 { "on one line".to_owned() } else { format!("on {lines} lines") };
         format!("Node {node} printed extra text after a message {lines}, which was ignored. First occurrence: {first}")
@@ -207,12 +207,12 @@ pub struct Network {
     /// node.
     latest_body: Rc<str>,
     muted: Vec<Muted>,
-    unread: Vec<Unread>,
+    unread: Vec<TrailingText>,
     counts: Counts,
     /// `None` after [`Network::take_journal`].
     journal: Option<Journal>,
     /// The long integer lists that nodes have printed, cached so that only new elements need to be parsed.
-    lists: Lists,
+    lists: ListCache,
     /// Log lines for sent and received messages, if enabled (protocol §6.7).
     log: Vec<String>,
     log_send: bool,
@@ -239,7 +239,7 @@ impl Network {
             unread: Vec::new(),
             counts: Counts::default(),
             journal: Some(Journal::default()),
-            lists: Lists::default(),
+            lists: ListCache::default(),
             log: Vec::new(),
             log_send: false,
             log_recv: false,
@@ -330,7 +330,7 @@ impl Network {
         let name = &self.receivers[node].name;
         match self.unread.iter_mut().find(|unread| unread.node == *name) {
             Some(unread) => unread.lines += 1,
-            None => self.unread.push(Unread { node: Rc::clone(name), lines: 1, first: quote(rest) }),
+            None => self.unread.push(TrailingText { node: Rc::clone(name), lines: 1, first: quote(rest) }),
         }
     }
 
@@ -344,7 +344,7 @@ impl Network {
         src: &str,
         dest: &str,
         body: &str,
-        array: Option<Array>,
+        array: Option<EmbeddedList>,
         now: Time,
     ) -> Result<Message, BadLine> {
         let Some((dest, to)) = self.participants.get_key_value(dest) else {
@@ -359,25 +359,25 @@ impl Network {
             Participant::Client(_) => None,
         };
         let client = touches_client(&src, &dest);
-        let deadline = if client { now } else { now + self.latencies.draw() };
+        let deadline = if client { now } else { now + self.latencies.next_latency() };
         if *self.latest_body != *body {
             self.latest_body = body.into();
         }
         let (id, body) = (self.next_id, Rc::clone(&self.latest_body));
         let (to_end, addressee) = match to {
-            Participant::Receiver(index) => (End::Receiver(index), None),
-            Participant::Client(number) => (End::Clients, Some(number)),
+            Participant::Receiver(index) => (Endpoint::Receiver(index), None),
+            Participant::Client(number) => (Endpoint::Clients, Some(number)),
         };
-        let ends = [from.map_or(End::Clients, End::Receiver), to_end];
+        let ends = [from.map_or(Endpoint::Clients, Endpoint::Receiver), to_end];
         let record = || MessageRecord {
             id,
             src: Rc::clone(&src),
             dest: Rc::clone(&dest),
-            body: array.as_ref().map_or_else(|| Rc::clone(&body), |array| array.leave_out(&body).into()),
+            body: array.as_ref().map_or_else(|| Rc::clone(&body), |array| array.elide(&body).into()),
             array: array.clone().map(Box::new),
             sent: now,
             fates: SmallVec::new(),
-            twice: false,
+            is_duplicated: false,
         };
         let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, client, record));
         let mut message = Message { id, src, dest, body, array, client: addressee, sent: now, deadline, from, slot };
@@ -388,24 +388,24 @@ impl Network {
             self.log.push(log_line(":send", &message));
         }
         let fault = if client { None } else { self.pick_fault(ends) };
-        if fault == Some(MessageFault::Lost) {
+        if fault == Some(MessageFault::Dropped) {
             self.settle(slot, now, Fate::Lost);
             return Ok(sent);
         }
-        if let Some(MessageFault::Takes(latency)) = fault {
+        if let Some(MessageFault::Delayed(latency)) = fault {
             message.deadline = now + latency;
         }
         match to {
             Participant::Client(number) => self.mail[number].push_back(message),
             Participant::Receiver(index) => {
-                if fault == Some(MessageFault::Repeated) {
+                if fault == Some(MessageFault::Duplicated) {
                     self.receivers[index].inbox.push(message.clone(), now, &mut self.delays);
                     if let (Some(journal), Some(slot)) = (&mut self.journal, slot) {
                         journal.duplicate(slot);
                     }
                 }
                 self.receivers[index].inbox.push(message, now, &mut self.delays);
-                self.on_inbox_changed(index, now, Fate::Refused);
+                self.on_inbox_changed(index, now, Fate::Partitioned);
             }
         }
         Ok(sent)
@@ -414,7 +414,7 @@ impl Network {
     /// Removes the next message for `receiver` if it is due by `now`, and returns it with its due time.
     pub fn take(&mut self, receiver: usize, now: Time) -> Option<(Time, Message)> {
         let taken = self.receivers[receiver].inbox.take(now, &mut self.delays);
-        self.on_inbox_changed(receiver, now, Fate::Refused);
+        self.on_inbox_changed(receiver, now, Fate::Partitioned);
         let taken = taken?;
         self.received(&taken.1, now);
         Some(taken)
@@ -521,7 +521,7 @@ impl Network {
     }
 
     /// Returns the nodes that printed extra text after a message, in order of first occurrence.
-    pub fn unread(&self) -> &[Unread] {
+    pub fn unread(&self) -> &[TrailingText] {
         &self.unread
     }
 
@@ -540,7 +540,7 @@ impl Network {
     }
 
     fn was_client(&self, name: &str) -> bool {
-        client_number(name).is_some_and(|number| number < self.mail.len() && name == client_name(number))
+        client_id(name).is_some_and(|number| number < self.mail.len() && name == client_name(number))
     }
 }
 
@@ -550,7 +550,7 @@ fn ignored_record(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
     let line::Envelope { src, dest, body, .. } = line::parse(&line).ok()?;
     let fates = std::iter::once((now, Fate::Ignored)).collect();
     let (src, dest, body) = (src.into(), dest.into(), body.into());
-    Some(MessageRecord { id, src, dest, body, array: None, sent: now, fates, twice: false })
+    Some(MessageRecord { id, src, dest, body, array: None, sent: now, fates, is_duplicated: false })
 }
 
 /// Returns the name of the client with this ID, such as `c3`.
@@ -559,7 +559,7 @@ pub fn client_name(number: usize) -> String {
 }
 
 /// Parses the ID from a client's name.
-pub(crate) fn client_number(name: &str) -> Option<usize> {
+pub(crate) fn client_id(name: &str) -> Option<usize> {
     name.strip_prefix('c')?.parse().ok()
 }
 

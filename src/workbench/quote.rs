@@ -64,7 +64,7 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
 
 /// Truncates text to `max_chars` characters, and appends an ellipsis if anything was removed.
 #[must_use]
-pub fn cut(text: &str, max_chars: usize) -> String {
+pub fn truncate_chars(text: &str, max_chars: usize) -> String {
     match text.char_indices().nth(max_chars) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
@@ -110,6 +110,6 @@ mod tests {
         assert_eq!(quote(&"é".repeat(MAX_QUOTE)), "é".repeat(MAX_QUOTE));
         let long = quote(&"é".repeat(MAX_QUOTE + 1));
         assert_eq!(long, format!("{}… ({} bytes in all)", "é".repeat(MAX_QUOTE), 2 * MAX_QUOTE + 2));
-        assert_eq!((&*cut("ééé", 2), &*cut("éé", 2)), ("éé…", "éé"));
+        assert_eq!((&*truncate_chars("ééé", 2), &*truncate_chars("éé", 2)), ("éé…", "éé"));
     }
 }

@@ -30,7 +30,7 @@ mod workers;
 use chacha20::ChaCha8Rng;
 
 use crate::cluster::Cluster;
-use crate::generator::{MainPhase, Step};
+use crate::generator::{MainPhase, PhaseStep};
 use crate::nemesis::Nemesis;
 use crate::network::Network;
 use crate::network::jitter::{Delays, stream};
@@ -44,17 +44,17 @@ use router::Router;
 use scenario_player::ScenarioPlayer;
 use workers::Workers;
 
-pub use breakpoint::{Moment, Resume};
-pub use config::{MAX_NODES, Problem, Rules, TestConfig, requirement};
-pub use convergence::{Convergence, Difference};
+pub use breakpoint::{Resume, TestSnapshot};
+pub use config::{ConfigProblem, MAX_NODES, Rules, TestConfig, requirement};
+pub use convergence::{Convergence, Divergence};
 pub use lateness::Lateness;
 pub use observer::{Phase, Unwatched, Watch};
 pub use operation_errors::OperationErrors;
-pub use outcome::{Crash, Extended, Outcome, TestError};
+pub use outcome::{Crash, ExtendedResults, Outcome, TestError};
 pub use remark::{OverlapRemedy, Remark};
 pub use request_log::{RequestLog, RequestRecord, RequestResult};
 pub use staleness::StaleReader;
-pub use subject::{Host, Subject};
+pub use subject::{HostResources, NodeSource};
 pub use throughput::Throughput;
 
 /// The time that nodes get to recover between the healing of the last fault and the final operations.
@@ -67,11 +67,11 @@ const WORKLOAD_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// After an error, the owner of the cluster must kill any nodes that are still running.
 pub fn run(config: &TestConfig, cluster: &mut dyn Cluster, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
     let mut outcome = run_until_aborted(config, cluster, watch)?;
-    outcome.cut_short.take().map_or(Ok(outcome), Err)
+    outcome.aborted_by.take().map_or(Ok(outcome), Err)
 }
 
 /// Builds the cluster for a test and runs the test on it. A test that is aborted midway returns a partial outcome.
-pub fn execute(config: &TestConfig, host: &Host<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
+pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
     run_until_aborted(config, &mut *config.cluster(host)?, watch)
 }
 
@@ -102,7 +102,7 @@ fn run_until_aborted(
     let nemesis = Nemesis::new(&config.nemesis);
     let (rng, nemesis_rng) = (stream(config.seed, 1), stream(config.seed, 2));
     let recorder = Recorder::default();
-    let throughput = Throughput::asked(config.rate, config.time_limit, config.concurrency);
+    let throughput = Throughput::requested(config.rate, config.time_limit, config.concurrency);
     let restart = PendingRestart::default();
     let scenario = ScenarioPlayer::new(config.scenario.clone());
     let breakpoint = Breakpoint::new(router.watch.first_stop());
@@ -170,7 +170,7 @@ impl Test<'_> {
             return Err(failure);
         }
         let mut outcome = self.close(cut_short);
-        if outcome.crashes.is_empty() && outcome.cut_short.is_none() {
+        if outcome.crashes.is_empty() && outcome.aborted_by.is_none() {
             self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
         }
         Ok(Outcome { requests: std::mem::take(&mut self.log), work: self.router.work(), ..outcome })
@@ -184,10 +184,10 @@ impl Test<'_> {
         loop {
             self.handle_replies()?;
             let now = self.router.cluster.now();
-            self.throughput.lasted = phase.began().map_or(Duration::ZERO, |began| now.since(began));
+            self.throughput.duration = phase.began().map_or(Duration::ZERO, |began| now.since(began));
             let step = phase.next(now, &self.workers.threads, self.restart.is_over(), &mut self.nemesis_rng);
             match step {
-                Step::Client => {
+                PhaseStep::Client => {
                     let next = self.workload.next(&self.workers.threads, now, &mut self.rng);
                     if let Some((thread, invocation)) = next {
                         self.throughput.on_invoke(phase.client_due(), phase.began(), now);
@@ -198,20 +198,20 @@ impl Test<'_> {
                         self.throughput.on_busy(now, self.router.cluster.now());
                     }
                 }
-                Step::Nemesis(stream) => {
+                PhaseStep::Nemesis(stream) => {
                     phase.dispatched(step, now, &mut self.nemesis_rng);
                     let action = self.nemesis.next_action(stream, self.config.nodes.len(), &mut self.nemesis_rng);
                     self.recorder.faults.push((now.since(self.recorder.zero), action.clone()));
                     self.inject(action)?;
                 }
-                Step::Wait(until) => {
+                PhaseStep::Wait(until) => {
                     let due = phase.client_due().filter(|_| !self.workers.threads.any_free());
                     self.turn(until)?;
                     if let Some(due) = due {
                         self.throughput.on_busy(due.max(now), self.router.cluster.now());
                     }
                 }
-                Step::Over => match self.scenario.next_timed_step() {
+                PhaseStep::Over => match self.scenario.next_timed_step() {
                     Some(due) => self.turn(Some(self.recorder.zero + due))?,
                     None => return Ok(()),
                 },
@@ -227,7 +227,7 @@ impl Test<'_> {
         }
         self.router.watch.on_phase(Phase::Recovering);
         self.recover()?;
-        if matches!(self.config.subject, Subject::Program(_)) {
+        if matches!(self.config.subject, NodeSource::Program(_)) {
             // Jitter serves no purpose here, because final reads have no writes to race with. It can do harm: a final
             // poll may call a service for each of thousands of messages. A warmed-up machine does that within the
             // timeout, but a simulated one with the wake-up delays of an idle machine does not.

@@ -17,7 +17,7 @@ use crate::cluster::Skew;
 use crate::edn::Value;
 use crate::format::{self, Version};
 use crate::json;
-use crate::nemesis::{Effect, Fault, Grudges, NemesisAction, Turn};
+use crate::nemesis::{Fault, FaultEffect, FaultTransition, Grudges, NemesisAction};
 use crate::network::MessageFault;
 use crate::quote::is_visible;
 use crate::services::Services;
@@ -54,7 +54,7 @@ const VERSION: u64 = 1;
 
 /// An action that a scenario performs during a test.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Action {
+pub enum ScenarioAction {
     /// Starts or ends a fault.
     Fault(NemesisAction),
     /// Drops, duplicates or delays a single message.
@@ -85,7 +85,7 @@ pub struct ScenarioStep {
     /// The action as the user wrote it.
     pub text: String,
     /// The parsed action.
-    pub action: Action,
+    pub action: ScenarioAction,
 }
 
 /// The steps of a scenario, sorted by time.
@@ -114,9 +114,9 @@ impl Scenario {
         // Check the version first, because a later version may have a different structure.
         given.get("version").and_then(serde_json::Value::as_u64).map(Version::<VERSION>::check).transpose()?;
         let file: File = toml::from_str(text)?;
-        let ignored = format::ignored(&given, &file);
+        let ignored = format::unknown_keys_note(&given, &file);
         let step = |FileStep { at, action: text }| {
-            Ok(ScenarioStep { at: duration(&at)?, action: Action::parse(&text, nodes)?, text })
+            Ok(ScenarioStep { at: parse_duration(&at)?, action: ScenarioAction::parse(&text, nodes)?, text })
         };
         let numbered = |(number, fields)| step(fields).map_err(|error| ScenarioError::Step { number, error });
         let steps = (1..).zip(file.step).map(numbered).collect::<Result<Vec<_>, _>>()?;
@@ -134,7 +134,7 @@ impl Scenario {
                 // A JSON string is also a TOML string once the filter has escaped DEL, which JSON allows.
                 text => Filter::default().apply(&serde_json::Value::from(text).to_string()),
             };
-            format!("[[step]]\nat = \"{}\"\ndo = {text}\n", in_words(step.at))
+            format!("[[step]]\nat = \"{}\"\ndo = {text}\n", format_duration(step.at))
         };
         self.0.iter().map(step).collect::<Vec<_>>().join("\n")
     }
@@ -158,7 +158,7 @@ impl Scenario {
     }
 }
 
-impl Action {
+impl ScenarioAction {
     /// Parses one action for a test with these nodes. [`ACTIONS`] lists the syntax.
     pub fn parse(line: &str, nodes: &[String]) -> Result<Self, ActionError> {
         let line = line.trim();
@@ -170,39 +170,43 @@ impl Action {
             }
             named => named,
         };
-        let begins = |fault, effect| NemesisAction { turn: Turn::Begins(fault), wanted: Value::Nil, effect };
+        let begins = |fault, effect| NemesisAction {
+            transition: FaultTransition::Begins(fault),
+            invocation_value: Value::Nil,
+            effect,
+        };
         let ends = |fault: Fault| {
             if rest.is_empty() { Ok(fault.end()) } else { Err(ActionError::UnexpectedArguments(word.to_owned())) }
         };
         let fault = match word {
             "cut" => {
                 let (fault, grudges) = cut(rest, nodes)?;
-                begins(fault, Effect::Cut(grudges))
+                begins(fault, FaultEffect::Partition(grudges))
             }
-            "kill" => begins(Fault::Kill, Effect::Kill(some()?)),
-            "pause" => begins(Fault::Pause, Effect::Pause(some()?)),
+            "kill" => begins(Fault::Kill, FaultEffect::Kill(some()?)),
+            "pause" => begins(Fault::Pause, FaultEffect::Pause(some()?)),
             "slow" => {
                 let (node, lag) = node_and(rest, nodes, "slow", "200ms")?;
-                begins(Fault::Slow, Effect::Slow(vec![(node, duration(lag)?)]))
+                begins(Fault::Slow, FaultEffect::Slow(vec![(node, parse_duration(lag)?)]))
             }
             "skew" => {
                 let (node, how) = node_and(rest, nodes, "skew", "1.05")?;
                 let (rate, ahead) = how.split_once('+').unwrap_or((how, "0s"));
-                let ahead = duration(ahead)?;
+                let ahead = parse_duration(ahead)?;
                 let skew = Skew { faster_ppm: deviation(rate.trim())?, ahead };
-                begins(Fault::Skew, Effect::Skew(vec![(node, skew)]))
+                begins(Fault::Skew, FaultEffect::Skew(vec![(node, skew)]))
             }
             "heal" => ends(Fault::Partition)?,
             "start" => ends(Fault::Kill)?,
             "resume" => ends(Fault::Pause)?,
             "end-slow" => ends(Fault::Slow)?,
             "end-skew" => ends(Fault::Skew)?,
-            "lose" => return message(rest, nodes, MessageFault::Lost),
-            "repeat" => return message(rest, nodes, MessageFault::Repeated),
+            "lose" => return message(rest, nodes, MessageFault::Dropped),
+            "repeat" => return message(rest, nodes, MessageFault::Duplicated),
             "delay" => {
                 let usage = || ActionError::usage("a message and a latency", "delay n0 > n1 59 by 200ms");
                 let (which, time) = rest.split_once(" by ").ok_or_else(usage)?;
-                return message(which, nodes, MessageFault::Takes(duration(time)?));
+                return message(which, nodes, MessageFault::Delayed(parse_duration(time)?));
             }
             "loss" => {
                 let share = rest.parse().ok().filter(|share| (0.0..=1.0).contains(share));
@@ -220,7 +224,7 @@ impl Action {
     /// Returns the fault that this action starts or ends.
     pub const fn fault(&self) -> Option<Fault> {
         match self {
-            Self::Fault(action) => Some(action.turn.fault()),
+            Self::Fault(action) => Some(action.transition.fault()),
             Self::Message { .. } | Self::Loss(_) | Self::Send { .. } => None,
         }
     }
@@ -246,7 +250,7 @@ fn node_and<'a>(rest: &'a str, nodes: &[String], word: &str, example: &str) -> R
 }
 
 /// Parses a reference to a message, such as `n0 > n1 59`. The number is optional.
-fn message(which: &str, nodes: &[String], message_fault: MessageFault) -> Result<Action, ActionError> {
+fn message(which: &str, nodes: &[String], message_fault: MessageFault) -> Result<ScenarioAction, ActionError> {
     let usage = || ActionError::usage("a sender, a receiver and an optional message number", "n0 > n1 59");
     let (from, to) = which.split_once('>').ok_or_else(usage)?;
     let (to, number) = to.trim().split_once(char::is_whitespace).unwrap_or((to, ""));
@@ -263,7 +267,7 @@ fn message(which: &str, nodes: &[String], message_fault: MessageFault) -> Result
                 .ok_or_else(|| ActionError::MessageNumber(text.to_owned()))?,
         ),
     };
-    Ok(Action::Message { ends: [index(from)?, index(to)?], number, message_fault })
+    Ok(ScenarioAction::Message { ends: [index(from)?, index(to)?], number, message_fault })
 }
 
 /// Parses a partition, such as `n0 n3 | n1`, or one-way partitions, such as `n0 > n1 n2, n3 > n0`.
@@ -327,7 +331,7 @@ fn request(body: &str) -> Result<String, ActionError> {
 
 /// Parses a duration such as `1.62s`, `100ms` or `250us`. The unit is required, because some of Maelstrom's options use
 /// seconds and others use milliseconds.
-pub fn duration(text: &str) -> Result<Duration, ActionError> {
+pub fn parse_duration(text: &str) -> Result<Duration, ActionError> {
     if text.is_empty() {
         return Err(ActionError::MissingDuration);
     }
@@ -340,7 +344,7 @@ pub fn duration(text: &str) -> Result<Duration, ActionError> {
 }
 
 /// Formats a duration to the nanosecond, in the syntax that [`duration`] parses.
-pub fn in_words(at: Duration) -> String {
+pub fn format_duration(at: Duration) -> String {
     let digits = format!("{}.{:09}", at.as_secs(), at.subsec_nanos());
     format!("{}s", digits.trim_end_matches('0').trim_end_matches('.'))
 }

@@ -51,7 +51,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// The only fault that the Gossip Glomers challenges use.
-    pub const OF_CHALLENGES: Self = Self::Nemesis(Fault::Partition);
+    pub const USED_BY_CHALLENGES: Self = Self::Nemesis(Fault::Partition);
 
     /// Returns the faults of a test. Partitions come last, so that the shrinker keeps them when either of two faults
     /// would reproduce the failure.
@@ -59,7 +59,7 @@ impl FaultKind {
         let mut faults: Vec<_> = config.nemesis.iter().copied().map(Self::Nemesis).collect();
         faults.extend((config.loss > 0.0).then_some(Self::Loss));
         faults.extend((config.duplication > 0.0).then_some(Self::Duplication));
-        faults.sort_by_key(|fault| *fault == Self::OF_CHALLENGES);
+        faults.sort_by_key(|fault| *fault == Self::USED_BY_CHALLENGES);
         faults
     }
 
@@ -95,7 +95,7 @@ pub struct Shrunk {
 pub fn shrink<T: Send>(mut config: TestConfig, scope: Scope, trials: &mut Trials<'_, T>) -> Shrunk {
     loop {
         let mut variants = simpler(&config, scope);
-        variants.retain(|variant| variant.problems().is_empty() && variant.misfit().is_empty());
+        variants.retain(|variant| variant.problems().is_empty() && variant.workload_problems().is_empty());
         match trials.first_failing(&variants) {
             Ok(Some(position)) => config = variants.swap_remove(position),
             end => return Shrunk { config, is_minimal: end.is_ok() },
@@ -209,7 +209,7 @@ mod tests {
     fn large() -> TestConfig {
         TestConfig {
             workload: WorkloadKind::Broadcast,
-            nodes: TestConfig::numbered(25),
+            nodes: TestConfig::numbered_nodes(25),
             concurrency: 25,
             rate: 80.0,
             time_limit: Duration::from_secs(20),
@@ -247,7 +247,7 @@ mod tests {
         let (Shrunk { config, is_minimal }, _) = shrunk(MAX_RUNS, needs);
         let minimal = TestConfig {
             workload: WorkloadKind::Broadcast,
-            nodes: TestConfig::numbered(3),
+            nodes: TestConfig::numbered_nodes(3),
             concurrency: 3,
             rate: 1.0,
             time_limit: Duration::from_secs(1),
@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn a_partition_is_kept_if_any_fault_will_do() {
         let (Shrunk { config, .. }, _) = shrunk(MAX_RUNS, |config| fails_if(config.has_faults()));
-        assert_eq!(FaultKind::all_of(&config), [FaultKind::OF_CHALLENGES]);
+        assert_eq!(FaultKind::all_of(&config), [FaultKind::USED_BY_CHALLENGES]);
     }
 
     #[test]

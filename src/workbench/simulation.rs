@@ -27,7 +27,7 @@ use std::fmt;
 use std::path::Path;
 
 use crate::cluster::builtin::factory;
-use crate::runner::{Host, Problem, Subject, TestConfig, run};
+use crate::runner::{ConfigProblem, HostResources, NodeSource, TestConfig, run};
 use gossip_gloomers_runtime::node::{Node, Options as _};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_runtime::wire::Requests;
@@ -79,7 +79,7 @@ impl Simulation {
         N::Options: Clone,
     {
         let calls = format!("Simulation::of::<{}>()", as_imported(type_name::<N>()));
-        Self::with_defaults(Subject::engines(factory::<N>), calls)
+        Self::with_defaults(NodeSource::engines(factory::<N>), calls)
     }
 
     /// Simulates a cluster in which each node runs [`serve`](gossip_gloomers_runtime::serve) with a clone of this
@@ -116,7 +116,7 @@ impl Simulation {
             options.hold(handler.clone());
             Ok(SimulatedCluster::of::<Served<R, _>>(count, seed, &options))
         };
-        Self::with_defaults(Subject::engines(factory), calls)
+        Self::with_defaults(NodeSource::engines(factory), calls)
     }
 
     /// Simulates a cluster of processes that run this executable, like `gloomers test --bin PROGRAM --virtual-time`.
@@ -139,12 +139,12 @@ impl Simulation {
     pub fn of_program(program: impl AsRef<Path>) -> Self {
         let program = program.as_ref().to_owned();
         let calls = format!("Simulation::of_program({:?})", program.display().to_string());
-        Self::with_defaults(Subject::Program(program), calls)
+        Self::with_defaults(NodeSource::Program(program), calls)
     }
 
-    fn with_defaults(subject: Subject, calls: String) -> Self {
+    fn with_defaults(subject: NodeSource, calls: String) -> Self {
         let config =
-            TestConfig { subject, nodes: TestConfig::numbered(5), virtual_time: true, ..TestConfig::default() };
+            TestConfig { subject, nodes: TestConfig::numbered_nodes(5), virtual_time: true, ..TestConfig::default() };
         Self::configured(TestConfig { jitter: config.default_jitter(), ..config }, calls)
     }
 
@@ -170,7 +170,7 @@ impl Simulation {
     /// Sets the number of nodes. Their IDs are `n0`, `n1` and so on.
     #[must_use]
     pub fn nodes(mut self, count: usize) -> Self {
-        self.config.nodes = TestConfig::numbered(count);
+        self.config.nodes = TestConfig::numbered_nodes(count);
         self.with_call(format_args!("nodes({count})"))
     }
 
@@ -311,7 +311,7 @@ impl Simulation {
     /// Fails if the configuration is invalid ([`TestError::InvalidConfig`]) or a node does not start.
     pub fn run(&self, workload: Workload) -> Result<Report, TestError> {
         let config = self.config(workload)?;
-        self.run_config(&config, &mut *config.cluster(&Host::default())?, &mut Unwatched)
+        self.run_config(&config, &mut *config.cluster(&HostResources::default())?, &mut Unwatched)
     }
 
     /// Creates the cluster that [`Simulation::run`] would use, so that the caller can wrap it and pass it to
@@ -355,16 +355,16 @@ impl Simulation {
         let mut refused: Vec<_> = config.problems().into_iter().map(describe).collect();
         refused.extend((!whole).then(|| "latency: it must be a whole number of milliseconds".to_owned()));
         if refused.is_empty() {
-            refused.extend(config.misfit().into_iter().map(describe));
+            refused.extend(config.workload_problems().into_iter().map(describe));
         }
         if refused.is_empty() { Ok(config) } else { Err(TestError::InvalidConfig(refused.join("; "))) }
     }
 }
 
 /// Describes a problem with the configuration in terms of the builder method that caused it.
-fn describe(problem: Problem) -> String {
+fn describe(problem: ConfigProblem) -> String {
     match problem {
-        Problem::Value(option, must) => {
+        ConfigProblem::Value(option, must) => {
             let call = match option {
                 "node-count" => "nodes",
                 "nemesis-interval" => "faults",
@@ -373,9 +373,9 @@ fn describe(problem: Problem) -> String {
             };
             format!("{}: it must {must}", call.replace('-', "_"))
         }
-        Problem::Models(sentence) => format!("consistency_models: {sentence}"),
-        Problem::NoLatency => "latency_shape: random latencies need a mean above 0".to_owned(),
-        Problem::Conflict(sentence) => sentence,
+        ConfigProblem::Models(sentence) => format!("consistency_models: {sentence}"),
+        ConfigProblem::NoLatency => "latency_shape: random latencies need a mean above 0".to_owned(),
+        ConfigProblem::Conflict(sentence) => sentence,
     }
 }
 
@@ -395,7 +395,7 @@ mod tests {
     fn the_convergence_probe_changes_neither_history_nor_counts() {
         let config = TestConfig {
             workload: Workload::TxnRwRegister,
-            nodes: TestConfig::numbered(3),
+            nodes: TestConfig::numbered_nodes(3),
             concurrency: 3,
             rate: 100.0,
             time_limit: Duration::from_secs(5),

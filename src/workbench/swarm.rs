@@ -14,8 +14,8 @@ use std::ops::RangeInclusive;
 
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
-use crate::runner::Subject;
-use crate::workers::{IsCancelled, parallel_map};
+use crate::runner::NodeSource;
+use crate::workers::{IsCanceled, parallel_map};
 use crate::workload::WorkloadKind;
 
 pub(crate) use case::print_command_on_panic;
@@ -46,7 +46,7 @@ pub enum SwarmPhase {
 pub struct Swarm {
     pub workload: WorkloadKind,
     /// The nodes under test.
-    pub subject: Subject,
+    pub subject: NodeSource,
     /// Arguments for the nodes.
     pub arguments: Vec<String>,
     pub seeds: Seeds,
@@ -77,7 +77,7 @@ impl Swarm {
     pub fn of(workload: WorkloadKind) -> Self {
         Self {
             workload,
-            subject: Subject::Builtin,
+            subject: NodeSource::Builtin,
             arguments: Vec::new(),
             seeds: Seeds { first: 1, count: DEFAULT_SEEDS, corpus: Vec::new(), shard: Shard::WHOLE },
             jobs: 1,
@@ -120,14 +120,14 @@ impl Swarm {
 
     /// Runs the test for every seed, then shrinks the first failures.
     ///
-    /// Once `should_stop` returns true for a phase, that phase starts no more tests. Once `is_canceled` returns true, running
-    /// tests are abandoned too. `on_outcome` is called for each finished test, in any order, with the failure if the
-    /// test failed.
+    /// Once `should_stop` returns true for a phase, that phase starts no more tests. Once `is_canceled` returns true,
+    /// running tests are abandoned too. `on_outcome` is called for each finished test, in any order, with the failure
+    /// if the test failed.
     pub fn run(
         &self,
         on_outcome: &(dyn Fn(Option<&FailedCase>) + Sync),
         should_stop: &(dyn Fn(SwarmPhase) -> bool + Sync),
-        is_canceled: &IsCancelled<'_>,
+        is_canceled: &IsCanceled<'_>,
     ) -> SwarmReport {
         let is_over = || should_stop(SwarmPhase::Tests) || is_canceled();
         let outcomes = parallel_map(self.jobs, self.seeds.iter(), &is_over, |seed| {

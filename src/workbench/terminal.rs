@@ -105,7 +105,7 @@ pub fn write_line(out: &mut dyn Write, line: impl Display) -> io::Result<()> {
 }
 
 /// Prints one unwrapped line to stderr. A write error is ignored because there is nowhere left to report it.
-pub fn note(line: impl Display) {
+pub fn print_stderr_line(line: impl Display) {
     write_line(&mut Stderr::default(), line).ok();
 }
 

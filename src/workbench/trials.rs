@@ -6,11 +6,11 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use crate::check::{Budget, Verdict};
+use crate::check::{SearchBudget, Verdict};
 use crate::cluster::Halt;
 use crate::judge::{Check, Failure, Judgement, Signature, judge};
-use crate::runner::{Host, Outcome, TestConfig, TestError, Watch, execute};
-use crate::workers::{IsCancelled, parallel_map};
+use crate::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execute};
+use crate::workers::{IsCanceled, parallel_map};
 
 /// The work charged for a test whose nodes could not start: roughly the cost of starting a few Python processes.
 const FAILED_START_WORK: u64 = 100_000;
@@ -20,7 +20,7 @@ const WORK_PER_CHECKER_POLL: u64 = 200;
 
 /// A test that was run in virtual time and judged, without writing any files.
 #[derive(Debug)]
-pub struct Judged {
+pub struct JudgedRun {
     /// The outcome, which is empty if the test could not start.
     pub outcome: Outcome,
     /// The verdict and the checks behind it.
@@ -37,7 +37,7 @@ pub enum Unfinished {
 }
 
 struct Limited<'a> {
-    is_cancelled: &'a IsCancelled<'a>,
+    is_cancelled: &'a IsCanceled<'a>,
     max_work: Option<u64>,
 }
 
@@ -55,27 +55,27 @@ impl Watch for Limited<'_> {
 pub fn run_and_judge(
     config: &TestConfig,
     max_work: Option<u64>,
-    is_cancelled: &IsCancelled<'_>,
-) -> Result<Judged, Unfinished> {
-    let mut outcome = match execute(config, &Host::default(), &mut Limited { is_cancelled, max_work }) {
+    is_cancelled: &IsCanceled<'_>,
+) -> Result<JudgedRun, Unfinished> {
+    let mut outcome = match execute(config, &HostResources::default(), &mut Limited { is_cancelled, max_work }) {
         _ if is_cancelled() => return Err(Unfinished::Cancelled),
         Err(TestError::Halt(Halt::Stopped)) => return Err(Unfinished::OverBudget),
         Err(error) => {
             let outcome = Outcome { work: FAILED_START_WORK, ..Outcome::default() };
-            return Ok(Judged { outcome, judgement: Judgement::of_error(&error) });
+            return Ok(JudgedRun { outcome, judgement: Judgement::of_error(&error) });
         }
         Ok(outcome) => outcome,
     };
     let work = Rc::new(Cell::new(outcome.work));
-    let budget = max_work.map_or(Budget::Steps, |max_work| {
+    let budget = max_work.map_or(SearchBudget::Steps, |max_work| {
         let work = Rc::clone(&work);
-        Budget::until(move || work.replace(work.get() + WORK_PER_CHECKER_POLL) > max_work)
+        SearchBudget::until(move || work.replace(work.get() + WORK_PER_CHECKER_POLL) > max_work)
     });
     let is_over_budget = || max_work.is_some_and(|max_work| work.get() > max_work);
     let judgement = (!is_over_budget()).then(|| judge(&outcome, config, budget));
     let judgement = judgement.filter(|_| !is_over_budget()).ok_or(Unfinished::OverBudget)?;
     outcome.work = work.get();
-    Ok(Judged { outcome, judgement })
+    Ok(JudgedRun { outcome, judgement })
 }
 
 /// The result of running a variant of a failed test.
@@ -91,39 +91,39 @@ pub enum Trial<T> {
 
 /// A failed test, against which its variants are compared.
 #[derive(Debug, Clone, Copy)]
-pub struct Original<'a> {
+pub struct OriginalFailure<'a> {
     /// The configuration of the failed test.
     pub config: &'a TestConfig,
     /// The signature of the failure.
     pub signature: &'a Signature,
 }
 
-impl Original<'_> {
+impl OriginalFailure<'_> {
     /// Runs a variant and returns its result and the work it used. `keep` extracts the caller's data from a failure.
     pub fn try_variant<T>(
         self,
         variant: &TestConfig,
         max_work: Option<u64>,
-        is_cancelled: &IsCancelled<'_>,
+        is_cancelled: &IsCanceled<'_>,
         keep: impl FnOnce(&Outcome, Failure) -> T,
     ) -> Result<(Trial<T>, u64), Unfinished> {
-        let Judged { outcome, judgement } = run_and_judge(variant, max_work, is_cancelled)?;
+        let JudgedRun { outcome, judgement } = run_and_judge(variant, max_work, is_cancelled)?;
         // In a short test, even a correct node may reject every `cas`.
         let is_coincidence = self.signature.is_of(Check::Stats)
             && variant.time_limit < self.config.time_limit
-            && outcome.extended.errors.iter().all(|error| error.is_ordinary);
+            && outcome.extended.errors.iter().all(|error| error.is_expected);
         let trial = match judgement.failure() {
             Some(failure) if failure.signature.matches(self.signature) && !is_coincidence => {
                 Trial::Fails(keep(&outcome, failure))
             }
-            None if judgement.verdict() == Verdict::True && outcome.cut_short.is_none() => Trial::Valid,
+            None if judgement.verdict() == Verdict::True && outcome.aborted_by.is_none() => Trial::Valid,
             Some(_) | None => Trial::Other,
         };
         Ok((trial, outcome.work))
     }
 }
 
-/// A function that runs a variant within a work budget, like [`Original::try_variant`].
+/// A function that runs a variant within a work budget, like [`OriginalFailure::try_variant`].
 pub type TryVariant<'a, T> = dyn Fn(&TestConfig, Option<u64>) -> Result<(Trial<T>, u64), Unfinished> + Sync + 'a;
 
 /// The limits of a search.

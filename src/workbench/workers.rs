@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 
 /// A callback that returns whether work should stop early.
-pub type IsCancelled<'a> = dyn Fn() -> bool + Sync + 'a;
+pub type IsCanceled<'a> = dyn Fn() -> bool + Sync + 'a;
 
 /// Applies `work` to the items in parallel and returns the results in item order.
 ///
@@ -13,7 +13,7 @@ pub type IsCancelled<'a> = dyn Fn() -> bool + Sync + 'a;
 pub fn parallel_map<T, R: Send>(
     threads: usize,
     items: impl Iterator<Item = T> + Send,
-    is_over: &IsCancelled<'_>,
+    is_over: &IsCanceled<'_>,
     work: impl Fn(T) -> Option<R> + Sync,
 ) -> Vec<R> {
     let items = Mutex::new(items.enumerate());

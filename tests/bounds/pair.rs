@@ -47,7 +47,7 @@ pub(crate) fn normalize(value: &str) -> Vec<u8> {
 
 impl<N: Node<Options: Default>> Pair<N> {
     pub(crate) fn new() -> Self {
-        let nodes = [(); 2].map(|()| BareNode::with(N::Options::default()));
+        let nodes = [(); 2].map(|()| BareNode::with_options(N::Options::default()));
         let mut pair =
             Self { nodes, now: Time::from_millis(1000), lin_kv: BTreeMap::new(), replies: Vec::new(), last_msg_id: 0 };
         for me in 0..2 {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, thread};
 
-use crate::command_line::cause::{causes_hold, of_builtin};
+use crate::command_line::cause::{builtin_test, verify_causes};
 use crate::explain::expected::{assert_expected, transcript};
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, SOURCES, hints, is_possible};
@@ -198,14 +198,14 @@ fn claims_hold_on_many_seeds() {
 fn causes_of_all_workloads_and_broken_programs_hold() {
     let test = |seed: usize| {
         if !seed.is_multiple_of(10) {
-            return of_builtin(seed - seed / 10);
+            return builtin_test(seed - seed / 10);
         }
         // The stride covers all workloads even with few seeds.
         let BuggyProgram { program, options, .. } = &BROKEN[seed / 10 * 5 % BROKEN.len()];
         format!("test {options} --bin {SOURCES}/{program} --virtual-time --quiet --seed {seed}")
     };
     if is_possible() {
-        causes_hold(1_000, (1..).map(test));
+        verify_causes(1_000, (1..).map(test));
     }
 }
 

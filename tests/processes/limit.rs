@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use crate::main_phase::{WORKLOADS, begun_s};
+use crate::main_phase::{WORKLOADS, invocation_times_s};
 use crate::run::Run;
 
 pub(crate) fn clients_continue_until_the_time_limit_under_any_nemesis() {
@@ -13,7 +13,7 @@ pub(crate) fn clients_continue_until_the_time_limit_under_any_nemesis() {
             scope.spawn(move || {
                 let options = format!("{workload} --time-limit {limit_s} --rate 50 --nemesis partition --seed 1");
                 let run = Run::of(&format!("{options} --nemesis-interval 1000"));
-                let invoked = begun_s(&run.file("history.edn").expect("read the history"), limit_s);
+                let invoked = invocation_times_s(&run.file("history.edn").expect("read the history"), limit_s);
                 let last = invoked.into_iter().fold(0.0, f64::max);
                 // A second is far more than the longest gap between operations.
                 assert!(last > limit_s - 1.0, "the last operation was invoked at {last} s: {options}");

@@ -61,7 +61,7 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     /// Creates a cluster whose nodes have just received `init`.
     pub(crate) fn starting(nodes: usize, latency: Duration, settings: N::Options, rng: Rng) -> Self {
         let now = Time::from_millis(1);
-        let process = |_| Process { node: BareNode::with(settings), started: now };
+        let process = |_| Process { node: BareNode::with_options(settings), started: now };
         let mut cluster = Self {
             processes: (0..nodes).map(process).collect(),
             now,

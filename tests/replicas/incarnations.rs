@@ -73,7 +73,7 @@ pub(crate) fn feed_incarnations<N: Node>(node: &mut BareNode<N>, incarnations: u
 
 #[test]
 fn operations_from_every_incarnation_are_applied() {
-    let mut node = BareNode::<RecordingNode>::with(Settings::default());
+    let mut node = BareNode::<RecordingNode>::with_options(Settings::default());
     feed_incarnations(&mut node, 2_000);
     assert_eq!(node.node().entries().len(), 2_000);
 }

@@ -42,7 +42,7 @@ const NODES: usize = 4;
 
 /// Runs a cluster with zero latency until all operations have been appended and acknowledged, and returns its nodes.
 fn replicas(operations: i64, max_staleness: Option<Duration>) -> Vec<BareNode<RecordingNode<EmptyView>>> {
-    let mut nodes: Vec<_> = (0..NODES).map(|_| BareNode::with(Settings { max_staleness })).collect();
+    let mut nodes: Vec<_> = (0..NODES).map(|_| BareNode::with_options(Settings { max_staleness })).collect();
     let mut now = Time::from_millis(1);
     for node in &mut nodes {
         node.now = now;
@@ -75,7 +75,7 @@ fn replicas(operations: i64, max_staleness: Option<Duration>) -> Vec<BareNode<Re
 #[test]
 fn each_peer_incarnation_uses_at_most_150_bytes() {
     let size = |incarnations| {
-        let mut node = BareNode::<RecordingNode<EmptyView>>::with(Settings::default());
+        let mut node = BareNode::<RecordingNode<EmptyView>>::with_options(Settings::default());
         feed_incarnations(&mut node, incarnations);
         heap_size(node)
     };

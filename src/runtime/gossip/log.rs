@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use crate::intervals::Intervals;
 use crate::node::Peer;
-use crate::wire::{Json, MAX_RECEIVED};
+use crate::wire::{Json, MAX_RECEIVED_OPERATION};
 
 /// The origin of an operation: one incarnation of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -168,7 +168,7 @@ impl Log {
             operation.write(texts);
             ends.push(texts.len());
         }
-        if texts.len() - bytes > MAX_RECEIVED {
+        if texts.len() - bytes > MAX_RECEIVED_OPERATION {
             texts.truncate(bytes);
             ends.truncate(known);
         }

@@ -374,11 +374,11 @@ mod tests {
         }
         sent(
             |line| {
-                line.field_of("ops", |text| {
+                line.field_unchecked("ops", |text| {
                     assert_eq!(ListWriter::begin(text, STARTED).runs(&log, std::iter::once(0..4), |_| true), None);
                 })
-                .field_of("have", |text| ListWriter::begin(text, STARTED).digest(&log))
-                .field_of("stable", |text| {
+                .field_unchecked("have", |text| ListWriter::begin(text, STARTED).digest(&log))
+                .field_unchecked("stable", |text| {
                     ListWriter::begin(text, STARTED).numbers(&log, &[7, 8]);
                 })
                 .end();

@@ -149,7 +149,7 @@ impl Replica {
             let held = self.peers().map(|peer| self.links[peer].outbound.acked.watermark()).max().unwrap_or_default();
             let start = link.outbound.sent.max(if content.log { 0 } else { held });
             let is_wanted = |run: &Run| Some(run.slot) != theirs && (content.log || run.from == Some(self.me));
-            message = message.field_of("ops", |text| {
+            message = message.field_unchecked("ops", |text| {
                 let missing = link.outbound.acked.gaps(start, end);
                 let written = ListWriter::begin(text, incarnation).runs(log, missing, is_wanted);
                 log_range.end = written.filter(|_| content.log).unwrap_or(end);
@@ -157,12 +157,13 @@ impl Replica {
             });
         }
         if content.digest {
-            message = message.field_of("have", |text| ListWriter::begin(text, incarnation).digest(log));
+            message = message.field_unchecked("have", |text| ListWriter::begin(text, incarnation).digest(log));
         }
         if content.log && link.outbound.stable_sent < decided && !log_range.is_partial {
             log_range.stable = decided;
             let numbers = self.stability.numbers();
-            message = message.field_of("stable", |text| ListWriter::begin(text, incarnation).numbers(log, numbers));
+            message =
+                message.field_unchecked("stable", |text| ListWriter::begin(text, incarnation).numbers(log, numbers));
         }
         let log_range = Some(log_range).filter(|_| content.log || content.digest);
         self.header(to, log_range, now).write(incarnation, message);
@@ -237,7 +238,7 @@ impl Replica {
                 let write = |text: &mut Vec<u8>| {
                     self.fresh = ListWriter::begin(text, incarnation).runs(&self.log, own, |_| true);
                 };
-                message.field_of("ops", write).end();
+                message.field_unchecked("ops", write).end();
             }
         }
     }

@@ -9,7 +9,7 @@ use crate::wire::Quote;
 /// # Errors
 /// Fails on any other argument, and on a value that is missing, invalid or greater than `max`. The error is a string
 /// because callers return it from [`Options::parse`](super::Options::parse).
-pub(crate) fn duration(
+pub(crate) fn parse_duration_option(
     name: &str,
     max: Duration,
     arguments: &mut dyn Iterator<Item = String>,
@@ -52,7 +52,7 @@ mod tests {
     const MAX: Duration = Duration::from_secs(2);
 
     fn parse(arguments: &[&str]) -> Result<Option<Duration>, String> {
-        duration("--delay", MAX, &mut arguments.iter().map(ToString::to_string))
+        parse_duration_option("--delay", MAX, &mut arguments.iter().map(ToString::to_string))
     }
 
     #[test]

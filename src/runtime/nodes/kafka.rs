@@ -302,7 +302,7 @@ impl Kafka {
             }
             text.push(b'}');
         };
-        out.reply(from, "poll_ok").field_of("msgs", write).end();
+        out.reply(from, "poll_ok").field_unchecked("msgs", write).end();
     }
 
     fn on_commit(&mut self, from: ReplyTo, offsets: Json<'_>, out: &mut Outbox<Self>) {
@@ -356,7 +356,7 @@ impl Kafka {
             }
             text.push(b'}');
         };
-        out.reply(from, "list_committed_offsets_ok").field_of("offsets", write).end();
+        out.reply(from, "list_committed_offsets_ok").field_unchecked("offsets", write).end();
     }
 
     fn on_progress(&mut self, out: &mut Outbox<Self>) {

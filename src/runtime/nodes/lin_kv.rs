@@ -41,7 +41,7 @@ impl State for Registers {
         match (first, second, self.0.get(key)) {
             (None, _, Some(value)) => {
                 if let Some(line) = answer.reply("read_ok") {
-                    line.field_of("value", |out| out.extend_from_slice(value)).end();
+                    line.field_unchecked("value", |out| out.extend_from_slice(value)).end();
                 }
             }
             (Some(value), None, _) => {

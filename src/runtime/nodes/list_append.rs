@@ -102,7 +102,7 @@ impl State for Values {
             }
             done.end();
         };
-        line.field_of("txn", write).end();
+        line.field_unchecked("txn", write).end();
     }
 
     fn save(&self, out: &mut String) {

@@ -10,7 +10,7 @@ use crate::node::{Node, Options as _};
 #[cfg(feature = "simulation")]
 use crate::{
     engine::{Engine, EngineConfig, StateMachine},
-    raft::checked::{Checked, Shown},
+    raft::checked::{Checked, SharedInvariants},
     storage::Stored,
 };
 
@@ -18,7 +18,8 @@ use super::{Broadcast, Echo, GCounter, GSet, Kafka, LinKv, ListAppend, PnCounter
 
 /// A function that creates an engine. See [`Program::engine`].
 #[cfg(feature = "simulation")]
-type EngineFactory = fn(&[String], EngineConfig<()>, Option<Stored>, &Shown) -> Result<Box<dyn StateMachine>, String>;
+type EngineFactory =
+    fn(&[String], EngineConfig<()>, Option<Stored>, &SharedInvariants) -> Result<Box<dyn StateMachine>, String>;
 
 /// A type-erased built-in node.
 #[derive(Debug, Clone, Copy)]
@@ -88,7 +89,7 @@ impl Program {
         arguments: &[String],
         config: EngineConfig<()>,
         stored: Option<Stored>,
-        shown: &Shown,
+        shown: &SharedInvariants,
     ) -> Result<Box<dyn StateMachine>, String> {
         (self.engine)(arguments, config, stored, shown)
     }

@@ -95,7 +95,7 @@ impl<P: Protocol> Node for Set<P> {
                 if bytes > MAX_REPLY {
                     out.reply_error(from, ErrorCode::ABORT, REPLY_TOO_LARGE);
                 } else {
-                    out.reply(from, "read_ok").field_of(field, |text| write_values(log, bytes, text)).end();
+                    out.reply(from, "read_ok").field_unchecked(field, |text| write_values(log, bytes, text)).end();
                 }
             }
             SetRequest::Acknowledge(reply_type) => out.reply(from, reply_type).end(),

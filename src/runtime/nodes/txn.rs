@@ -89,7 +89,7 @@ impl Registers {
             out.reply_error(from, ErrorCode::ABORT, REPLY_TOO_LARGE);
             return false;
         }
-        let reply = out.reply(from, "txn_ok").field_of("txn", |out| {
+        let reply = out.reply(from, "txn_ok").field_unchecked("txn", |out| {
             let mut done = Array::begin(out);
             for op in micro_ops(text) {
                 if op.writes {

@@ -11,19 +11,19 @@ use crate::storage::Batch;
 use crate::time::Time;
 
 /// The invariant checker shared by all nodes of a cluster.
-pub type Shown = Rc<RefCell<Invariants>>;
+pub type SharedInvariants = Rc<RefCell<Invariants>>;
 
 /// An engine whose node is checked after every step.
 pub(crate) struct Checked<N: Node> {
     engine: Engine<N>,
-    invariants: Shown,
+    invariants: SharedInvariants,
     /// Whether the node is exiting because it could not persist its last step. No other node sees the effects of that
     /// step, so it is not checked.
     has_failed: bool,
 }
 
 impl<N: Node> Checked<N> {
-    pub(crate) const fn new(engine: Engine<N>, invariants: Shown) -> Self {
+    pub(crate) const fn new(engine: Engine<N>, invariants: SharedInvariants) -> Self {
         Self { engine, invariants, has_failed: false }
     }
 }

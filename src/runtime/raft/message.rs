@@ -301,7 +301,8 @@ impl Message {
     /// Encodes the message with its entries. A snapshot message takes its chunk from `snapshot`.
     pub(super) fn write<'e>(&self, line: Line<'_>, entries: impl Iterator<Item = Entry<'e>>, snapshot: &Snapshot) {
         let (from, to) = self.memories;
-        let mut line = line.field_of("term", |out| write_int(out, self.term)).field_of("memory", list(&[from, to]));
+        let mut line =
+            line.field_unchecked("term", |out| write_int(out, self.term)).field_unchecked("memory", list(&[from, to]));
         if self.is_learning {
             line = line.field("learning", true);
         }
@@ -314,10 +315,10 @@ impl Message {
                     Progress::Received(bytes) => (bytes, 2),
                 };
                 let fields = [index, kind, report.round, report.commit, report.read, report.again.into()];
-                line.field_of("report", list(&fields))
+                line.field_unchecked("report", list(&fields))
             }
-            Body::Vote(ballot, last) => line.field_of("vote", list(&[last.index, last.term, *ballot as u64])),
-            Body::Voted { ballot, granted, memories } => line.field_of("voted", |out| {
+            Body::Vote(ballot, last) => line.field_unchecked("vote", list(&[last.index, last.term, *ballot as u64])),
+            Body::Voted { ballot, granted, memories } => line.field_unchecked("voted", |out| {
                 let mut array = Array::begin(out);
                 let fields = [*ballot as u64, (*granted).into()];
                 for number in fields.into_iter().chain(memories.iter().copied()) {
@@ -325,13 +326,16 @@ impl Message {
                 }
                 array.end();
             }),
-            Body::Hello { answers, founded } => line.field_of("hello", list(&[(*answers).into(), *founded])),
+            Body::Hello { answers, founded } => line.field_unchecked("hello", list(&[(*answers).into(), *founded])),
             Body::Snapshot { at, offset, end, is_last } => {
                 // The offset comes from the follower's report. If it splits a character, the chunk is left empty.
                 let chunk = usize::try_from(*offset).ok().zip(usize::try_from(*end).ok());
                 let chunk = chunk.and_then(|(start, end)| snapshot.text.get(start..end)).unwrap_or_default();
-                line.field_of("snapshot", list(&[at.index, at.term, *offset, (*is_last).into(), snapshot.sum.into()]))
-                    .field_of("data", |out| write_str(out, chunk))
+                line.field_unchecked(
+                    "snapshot",
+                    list(&[at.index, at.term, *offset, (*is_last).into(), snapshot.sum.into()]),
+                )
+                .field_unchecked("data", |out| write_str(out, chunk))
             }
         };
         let mut entries = entries.peekable();
@@ -348,7 +352,7 @@ impl Message {
             }
             array.end();
         };
-        line.field_of("entries", write).end();
+        line.field_unchecked("entries", write).end();
     }
 }
 
@@ -366,11 +370,11 @@ impl Append {
             *read,
             (*wants_report).into(),
         ];
-        let line = line.field_of("append", list(&fields));
+        let line = line.field_unchecked("append", list(&fields));
         if route.hops.is_empty() {
             return line;
         }
-        line.field_of("route", |out| {
+        line.field_unchecked("route", |out| {
             let mut array = Array::begin(out);
             let counts = [route.relays as u64, route.returns as u64];
             let hops = route.hops.iter().flat_map(|hop| [hop.node.into(), hop.first, hop.read]);

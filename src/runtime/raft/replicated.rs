@@ -99,7 +99,7 @@ impl<S: State> Replicated<S> {
     ) -> Self {
         let (me, nodes) = (context.me.index(), context.nodes.len());
         let mut raft = Raft::new(me, nodes, context.incarnation, context.seed, settings.max_delay);
-        out.keep_records(raft.restore(context.stored));
+        out.delegate_compaction(raft.restore(context.stored));
         let mut replicated = Self { raft, state, timers: Timers::default(), has_started: false };
         replicated.finish(out);
         replicated
@@ -158,7 +158,7 @@ impl<S: State> Replicated<S> {
     /// Fails all pending requests because the disk has failed.
     pub fn on_unstored<N: Node>(&mut self, out: &mut Outbox<N>) {
         while let Some(Expired { from, .. }) = self.raft.requests.expire(Duration::ZERO, out.now()) {
-            out.reply_unstored(from);
+            out.reply_storage_failed(from);
         }
     }
 
@@ -222,7 +222,7 @@ impl<S: State> Replicated<S> {
             state.save(&mut text);
             raft.compact(text, now);
         }
-        if let Some((batch, kept)) = out.unsaved_and_kept() {
+        if let Some((batch, kept)) = out.unsaved_and_retained() {
             raft.store(batch, kept);
         }
         self.wake(out);

@@ -1,7 +1,7 @@
 //! Command-line options of the nodes built on Raft.
 
 use crate::node::Options;
-use crate::node::options::duration;
+use crate::node::options::parse_duration_option;
 use crate::time::Duration;
 
 /// Upper limit of `--max-delay`. Requests must not time out while they wait to be batched.
@@ -17,6 +17,6 @@ pub struct Settings {
 
 impl Options for Settings {
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
-        Ok(Self { max_delay: duration("--max-delay", MAX_DELAY, arguments)?.unwrap_or_default() })
+        Ok(Self { max_delay: parse_duration_option("--max-delay", MAX_DELAY, arguments)?.unwrap_or_default() })
     }
 }

@@ -23,7 +23,7 @@ pub const MAX_REPLY: usize = MAX_LINE - (8 << 10);
 pub const REPLY_TOO_LARGE: &str = "the answer would be larger than a line may be, 64 MiB (67108864 bytes)";
 
 /// Maximum size of an operation from a peer, in bytes. It exceeds [`REQUEST`] because re-serializing can add bytes.
-pub(crate) const MAX_RECEIVED: usize = MAX_LINE / 2;
+pub(crate) const MAX_RECEIVED_OPERATION: usize = MAX_LINE / 2;
 
 /// The limit of a [`Bound`] that a text exceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

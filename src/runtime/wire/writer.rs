@@ -113,7 +113,7 @@ impl<'o> Line<'o> {
     }
 
     /// Like [`field_with`](Self::field_with), but does not validate the text that `write` appends.
-    pub(crate) fn field_of(mut self, key: &str, write: impl FnOnce(&mut Vec<u8>)) -> Self {
+    pub(crate) fn field_unchecked(mut self, key: &str, write: impl FnOnce(&mut Vec<u8>)) -> Self {
         self.key(key);
         write(self.out);
         self

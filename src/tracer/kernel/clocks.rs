@@ -62,7 +62,7 @@ impl Clocks {
 
     fn due_after(&self, node: usize, node_time: Time, wake_latency: Duration) -> Deadline {
         let NodeClocks { clock, lag, .. } = self.nodes[node];
-        Deadline { node_time, at: (self.stalled)(node, clock.when(node_time) + lag + wake_latency) }
+        Deadline { node_time, at: (self.stalled)(node, clock.true_time_of(node_time) + lag + wake_latency) }
     }
 
     /// Returns the node's `CLOCK_MONOTONIC` in nanoseconds.
@@ -92,17 +92,17 @@ impl Clocks {
 
     /// Sets a node's clock drift in parts per million, and moves its wall clock forward by `ahead`.
     pub(crate) fn skew(&mut self, node: usize, now: Time, faster_ppm: i32, ahead: Duration) {
-        self.nodes[node].clock.run(now, faster_ppm);
+        self.nodes[node].clock.set_drift(now, faster_ppm);
         self.nodes[node].ahead += ahead;
     }
 
     /// Sets the delay that an injected slowdown adds to each of the node's wake-ups.
-    pub(crate) fn slow(&mut self, node: usize, lag: Duration) {
+    pub(crate) fn set_lag(&mut self, node: usize, lag: Duration) {
         self.nodes[node].lag = lag;
     }
 
     /// Sets the node's normal wake-up latency.
-    pub(crate) fn set_waking(&mut self, node: usize, wake_latency: Duration) {
+    pub(crate) fn set_wake_latency(&mut self, node: usize, wake_latency: Duration) {
         self.nodes[node].wake_latency = wake_latency;
     }
 
@@ -133,7 +133,7 @@ mod tests {
     fn a_short_wait_is_late_by_at_most_the_timer_slack() {
         let (now, wake_latency) = (Time::from_millis(7), Duration::from_millis(1));
         let mut clocks = Clocks::new(1);
-        clocks.set_waking(0, wake_latency);
+        clocks.set_wake_latency(0, wake_latency);
         for (wait, late) in [(TIMER_SLACK / 2, TIMER_SLACK), (TIMER_SLACK, wake_latency)] {
             assert_eq!(clocks.due_from(0, now, now + wait).at, now + wait + late);
         }
@@ -149,7 +149,7 @@ mod tests {
             let (wanted, lag) = (Time::from_nanos(wanted), Duration::from_nanos(lag));
             let due = clocks.due(0, wanted).at;
             prop_assert!(clocks.time(0, due) >= wanted);
-            clocks.slow(0, lag);
+            clocks.set_lag(0, lag);
             prop_assert_eq!(clocks.due(0, wanted).at, due + lag);
         }
     }

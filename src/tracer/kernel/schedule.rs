@@ -45,7 +45,7 @@ impl Schedule {
         }
     }
 
-    pub(crate) fn is_anyone_ready(&self) -> bool {
+    pub(crate) fn has_ready_threads(&self) -> bool {
         !self.ready.is_empty()
     }
 

@@ -1,7 +1,7 @@
 //! Computes a packet's delay: the time in the network stacks, plus the link's latency if it goes to another node.
 
 use super::stream::Delivery;
-use super::{DrawDelay, Links};
+use super::{DelaySampler, Links};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// Links with no latency and no loss.
@@ -12,7 +12,7 @@ impl Links for Direct {
         Some(Duration::ZERO)
     }
 
-    fn is_cut(&self, _: usize, _: usize) -> bool {
+    fn is_partitioned(&self, _: usize, _: usize) -> bool {
         false
     }
 }
@@ -21,7 +21,7 @@ impl Links for Direct {
 pub(super) struct Paths {
     pub(super) links: Box<dyn Links>,
     /// Samples the time that a packet spends in the network stacks.
-    pub(super) stack_delay: DrawDelay,
+    pub(super) stack_delay: DelaySampler,
     /// The time at which each node's latest packet leaves its stack. Stacks preserve order; only links reorder packets.
     last_departures: Vec<Time>,
 }
@@ -46,7 +46,7 @@ impl Paths {
         }
         match self.links.latency(from, to) {
             Some(latency) => {
-                Delivery::Arrives { after: in_stack + latency, is_acknowledged: !self.links.is_cut(to, from) }
+                Delivery::Arrives { after: in_stack + latency, is_acknowledged: !self.links.is_partitioned(to, from) }
             }
             None => Delivery::Lost,
         }

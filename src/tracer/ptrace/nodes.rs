@@ -20,7 +20,7 @@ pub enum Status {
     /// The program is running or paused.
     Alive,
     /// The program has exited or was killed.
-    Ended(ExitStatus),
+    Exited(ExitStatus),
 }
 
 /// The .NET features that are disabled unless the environment sets them. With them, .NET would wait for debuggers in
@@ -77,7 +77,7 @@ impl Tracer {
     }
 
     /// Notifies the tracer of new data on a node's stdin. Threads blocked on stdin are rechecked only after this call.
-    pub fn has_input(&mut self, node: usize) {
+    pub fn notify_input(&mut self, node: usize) {
         self.nodes[node].wake_reason.add(WakeReason::Input);
     }
 
@@ -114,14 +114,14 @@ impl Tracer {
     }
 
     /// Delays all of a node's timeouts and timers by `lag`, including those that are already pending.
-    pub fn slow(&mut self, node: usize, lag: Duration) {
-        self.clocks.slow(node, lag);
+    pub fn set_lag(&mut self, node: usize, lag: Duration) {
+        self.clocks.set_lag(node, lag);
         self.reschedule(node);
     }
 
     /// Sets the wake-up latency of a node's future waits. It adds to the lag set by [`Tracer::slow`].
-    pub fn set_waking(&mut self, node: usize, wake_latency: Duration) {
-        self.clocks.set_waking(node, wake_latency);
+    pub fn set_wake_latency(&mut self, node: usize, wake_latency: Duration) {
+        self.clocks.set_wake_latency(node, wake_latency);
     }
 
     /// Sets a node's clock drift in parts per million, and moves its wall clock forward by `ahead`.
@@ -154,13 +154,13 @@ impl Tracer {
             None => Status::NeverStarted,
             Some(ProcessState::Alive) => Status::Alive,
             Some(ProcessState::Zombie(status) | ProcessState::Reaped(status)) => {
-                Status::Ended(ExitStatus::from_raw(status))
+                Status::Exited(ExitStatus::from_raw(status))
             }
         }
     }
 
     /// Returns the nodes whose programs have exited on their own since the previous call, in order of exit.
-    pub fn take_ended(&mut self) -> Vec<usize> {
+    pub fn take_exited(&mut self) -> Vec<usize> {
         std::mem::take(&mut self.ended)
     }
 
@@ -173,7 +173,7 @@ impl Tracer {
 
     /// Returns warnings for the user about sources of nondeterminism and about operations that were denied to programs.
     #[must_use]
-    pub fn remarks(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<String> {
         self.nondeterminism.warnings()
     }
 }

@@ -9,17 +9,17 @@ use std::os::fd::OwnedFd;
 use super::Tracer;
 use super::process::{Resume, Thread, ThreadId, ThreadState};
 use super::registers::calls;
-use crate::network::DrawDelay;
+use crate::network::DelaySampler;
 use gossip_gloomers_runtime::time::Duration;
 
 /// The I/O delays of the simulated machine.
 pub struct Pace {
     /// The time that a packet spends in the network stacks: on the loopback, and in addition to a link's latency.
-    pub packet: DrawDelay,
+    pub packet: DelaySampler,
     /// The duration of `fsync` and related calls.
-    pub sync: DrawDelay,
+    pub sync: DelaySampler,
     /// The delay after a system call that does I/O, blocks or wakes another thread. It is often zero.
-    pub call: DrawDelay,
+    pub call: DelaySampler,
 }
 
 impl std::fmt::Debug for Pace {
@@ -30,8 +30,8 @@ impl std::fmt::Debug for Pace {
 
 /// The part of a [`Pace`] that applies to system calls.
 pub(super) struct CallPace {
-    sync: DrawDelay,
-    call: DrawDelay,
+    sync: DelaySampler,
+    call: DelaySampler,
 }
 
 /// Returns whether other threads often get to run during this system call on a real machine.
@@ -89,7 +89,7 @@ impl Tracer {
     ///
     /// The system calls made during startup depend on search paths and caches, such as Python's `__pycache__`. If they
     /// consumed random delays, the first run of a seed would differ from the second.
-    pub fn end_start_up(&mut self, node: usize) {
+    pub fn end_startup(&mut self, node: usize) {
         self.nodes[node].is_starting = false;
     }
 

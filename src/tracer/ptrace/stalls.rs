@@ -290,12 +290,12 @@ impl Tracer {
                 self.make_ready(thread, resume);
             }
         }
-        Ok(self.is_anyone_ready())
+        Ok(self.has_ready_threads())
     }
 
     /// Describes the untrapped system call in which one of a node's threads is blocked, if any.
     #[must_use]
-    pub fn held_up(&self, node: usize) -> Option<String> {
+    pub fn describe_untrapped_call(&self, node: usize) -> Option<String> {
         let Thread { process, virtual_tid, last_call, .. } =
             self.untracked.iter().map(|thread| &self.threads[*thread]).find(|thread| thread.node == node)?;
         let number = self.processes[*process].virtual_pid;
@@ -308,14 +308,14 @@ impl Tracer {
 
     /// Describes an unsupported feature that a node tried to use, as a clause to append to its failure message.
     #[must_use]
-    pub fn missed(&self, node: usize) -> Option<String> {
+    pub fn describe_unsupported_feature(&self, node: usize) -> Option<String> {
         let missed = self.nodes[node].missed?;
         Some(format!("it tried to use {missed}, which is unavailable in virtual time; run without --virtual-time"))
     }
 
     /// Returns whether any thread is blocked in an untrapped call, such as a write to a full pipe.
     #[must_use]
-    pub fn is_anyone_untracked(&self) -> bool {
+    pub fn has_untracked_threads(&self) -> bool {
         !self.untracked.is_empty()
     }
 
@@ -325,7 +325,7 @@ impl Tracer {
             return Ok(false);
         }
         self.collect(false, NO_THREAD)?;
-        Ok(self.is_anyone_ready() || self.nodes.iter().any(|state| state.signaled))
+        Ok(self.has_ready_threads() || self.nodes.iter().any(|state| state.signaled))
     }
 }
 

@@ -53,7 +53,7 @@ impl Switches {
 impl Tracer {
     /// Sets the number of CPUs, from 1 to 64, that programs started from now on see. With more than one, threads are
     /// also switched at random points between system calls.
-    pub fn set_processors(&mut self, cpus: u32) {
+    pub fn set_cpus(&mut self, cpus: u32) {
         self.switches.cpus = cpus.clamp(1, 64);
     }
 

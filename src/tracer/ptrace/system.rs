@@ -298,7 +298,7 @@ pub(super) fn take_signal(signal: c_int) -> bool {
 }
 
 /// Blocks `SIGCHLD`, which every ptrace stop raises, for the current thread and the threads that it spawns later.
-pub fn block_stops() {
+pub fn block_sigchld() {
     block_signal(libc::SIGCHLD, true);
 }
 

@@ -29,7 +29,7 @@ pub struct AvailabilityReport {
     /// The fraction of invoked operations that succeeded.
     pub ok_fraction: f32,
     /// The required fraction.
-    pub wanted: Option<Availability>,
+    pub required: Option<Availability>,
 }
 
 /// Checks availability. The history is invalid if fewer operations succeeded than required.
@@ -38,12 +38,12 @@ pub fn check(history: &History, wanted: Option<Availability>) -> AvailabilityRep
     let invocations = history.invocation_count();
     let oks = history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count();
     let ok_fraction = if invocations == 0 { 1.0 } else { fraction_f32(oks, invocations) };
-    AvailabilityReport { ok_fraction, wanted }
+    AvailabilityReport { ok_fraction, required: wanted }
 }
 
 impl CheckReport for AvailabilityReport {
     fn verdict(&self) -> Verdict {
-        Verdict::from(self.wanted.is_none_or(|wanted| wanted.accepts(self.ok_fraction)))
+        Verdict::from(self.required.is_none_or(|wanted| wanted.accepts(self.ok_fraction)))
     }
 
     fn to_edn(&self) -> Value {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 /// Determines when a checker gives up. Checkers never read a clock, so any deadline comes from the caller.
 #[derive(Clone, Default)]
-pub enum Budget {
+pub enum SearchBudget {
     /// Give up after each search's own step limit, which gives the same result on every machine.
     #[default]
     Steps,
@@ -13,7 +13,7 @@ pub enum Budget {
     Until(Rc<dyn Fn() -> bool>),
 }
 
-impl Budget {
+impl SearchBudget {
     /// Creates a budget that lasts until `is_over` returns true.
     pub fn until(is_over: impl Fn() -> bool + 'static) -> Self {
         Self::Until(Rc::new(is_over))
@@ -21,7 +21,7 @@ impl Budget {
 
     /// Returns whether the caller's deadline has passed.
     #[must_use]
-    pub fn is_over(&self) -> bool {
+    pub fn is_exhausted(&self) -> bool {
         match self {
             Self::Steps => false,
             Self::Until(is_over) => is_over(),
@@ -37,7 +37,7 @@ impl Budget {
     }
 }
 
-impl fmt::Debug for Budget {
+impl fmt::Debug for SearchBudget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Steps => "Steps",

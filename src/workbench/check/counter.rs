@@ -6,7 +6,7 @@
 
 mod reads;
 
-pub use reads::EarlierReads;
+pub use reads::NonFinalReads;
 
 use super::verdict::brief_list;
 use super::{Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, quoted};
@@ -29,7 +29,7 @@ pub struct CounterReport {
     /// The final reads whose value is not a possible sum.
     pub wrong: Vec<Op>,
     /// The result of checking the non-final reads.
-    pub earlier: EarlierReads,
+    pub non_final: NonFinalReads,
 }
 
 /// Checks a counter. The history is invalid if a final read is not a possible sum.
@@ -57,7 +57,7 @@ pub fn check(history: &History, sent: &[Value]) -> Result<CounterReport, CheckEr
         }
         final_reads.push(value);
     }
-    Ok(CounterReport { final_reads, acceptable, wrong, earlier: reads::check(history, sent) })
+    Ok(CounterReport { final_reads, acceptable, wrong, non_final: reads::check(history, sent) })
 }
 
 fn integer(op: &Op) -> Result<i64, CheckError> {
@@ -96,7 +96,7 @@ impl CheckReport for CounterReport {
     fn to_edn(&self) -> Value {
         let errors = Value::List(self.wrong.iter().map(Op::to_value).collect());
         let acceptable = self.acceptable.iter().map(|(low, high)| Value::ints(vec![*low, *high]));
-        let impossible = &self.earlier.impossible;
+        let impossible = &self.non_final.impossible;
         let extended = (!impossible.is_empty()).then(|| {
             let first = Value::List(impossible.iter().take(MAX_LISTED).map(Op::to_value).collect());
             let count = Value::count(impossible.len());
@@ -130,12 +130,12 @@ impl CheckReport for CounterReport {
     }
 
     fn extended_verdict(&self) -> Option<Verdict> {
-        (!self.earlier.impossible.is_empty()).then_some(Verdict::False)
+        (!self.non_final.impossible.is_empty()).then_some(Verdict::False)
     }
 
     fn extended_violations(&self) -> Vec<Violation> {
-        let Some(first) = self.earlier.impossible.first() else { return Vec::new() };
-        let count = self.earlier.impossible.len();
+        let Some(first) = self.non_final.impossible.first() else { return Vec::new() };
+        let count = self.non_final.impossible.len();
         vec![Violation {
             anomaly: IMPOSSIBLE,
             count,
@@ -144,11 +144,11 @@ impl CheckReport for CounterReport {
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.earlier
+        self.non_final
             .impossible
             .iter()
             .take(1)
-            .map(|read| Paragraph::labelled(IMPOSSIBLE, describe_impossible_read(read)))
+            .map(|read| Paragraph::labeled(IMPOSSIBLE, describe_impossible_read(read)))
             .collect()
     }
 
@@ -157,7 +157,7 @@ impl CheckReport for CounterReport {
     }
 
     fn caveats(&self) -> Vec<Caveat> {
-        self.earlier.is_approximate.then_some(Caveat::CounterRange).into_iter().collect()
+        self.non_final.is_approximate.then_some(Caveat::CounterRange).into_iter().collect()
     }
 }
 
@@ -212,7 +212,7 @@ mod tests {
     }
 
     fn earlier(lines: &[impl AsRef<str>], sent: &[Value]) -> (Vec<String>, bool) {
-        let EarlierReads { impossible, is_approximate } = check(&run(lines), sent).expect("a report").earlier;
+        let NonFinalReads { impossible, is_approximate } = check(&run(lines), sent).expect("a report").non_final;
         (impossible.iter().map(|read| read.value.to_string()).collect(), is_approximate)
     }
 

@@ -18,7 +18,7 @@ pub struct WrongEcho {
     /// The whole reply, or the request's value if the request failed.
     pub received: Value,
     /// The index of the `:ok` completion, or `None` if the request failed.
-    pub answered: Option<u64>,
+    pub reply_index: Option<u64>,
 }
 
 /// The requests whose replies do not echo them.
@@ -35,7 +35,7 @@ pub fn check(history: &History) -> EchoReport {
         let wrong = WrongEcho {
             sent: invocation.value.clone(),
             received: completion.value.clone(),
-            answered: (completion.kind == OpKind::Ok).then_some(completion.index),
+            reply_index: (completion.kind == OpKind::Ok).then_some(completion.index),
         };
         (!wrong.sent.same(wrong.echo())).then_some(wrong)
     });
@@ -51,7 +51,7 @@ impl WrongEcho {
     #[must_use]
     pub fn sentence(&self) -> String {
         let sent = quoted(&self.sent);
-        if self.answered.is_some() {
+        if self.reply_index.is_some() {
             format!("{sent} was echoed as {}", quoted(self.echo()))
         } else {
             format!("{sent} received an error reply instead of an echo")

@@ -21,7 +21,7 @@ use orders::LogOrders;
 use record::LogHistory;
 use sequences::SequenceChecker;
 
-pub use anomaly::{LogAnomaly, LogCase, Sequence, UnseenMessages};
+pub use anomaly::{LogAnomaly, LogCase, MessagePair, UnseenMessages};
 pub use lag::Lag;
 
 /// The maximum number of errors per anomaly that get an explanation.
@@ -199,11 +199,11 @@ impl CheckReport for KafkaReport {
 
     fn paragraphs(&self) -> Vec<Paragraph> {
         let of = |anomaly| {
-            self.sentences(anomaly).into_iter().map(move |line| Paragraph::labelled(LogAnomaly::name(anomaly), line))
+            self.sentences(anomaly).into_iter().map(move |line| Paragraph::labeled(LogAnomaly::name(anomaly), line))
         };
         let of_commits = |kind: CommitAnomaly| {
             let first = self.wrong_offsets(kind).take(MAX_EXPLAINED);
-            first.map(move |wrong| Paragraph::labelled(kind.name(), wrong.sentence()))
+            first.map(move |wrong| Paragraph::labeled(kind.name(), wrong.sentence()))
         };
         self.anomalies().flat_map(of).chain(COMMIT_ANOMALIES.into_iter().flat_map(of_commits)).collect()
     }

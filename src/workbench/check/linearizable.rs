@@ -18,7 +18,7 @@ pub use search::GaveUp;
 use search::{Config, LinearizationSearch, SearchOutcome};
 pub use vanished::Vanished;
 
-use super::{Budget, CheckError};
+use super::{CheckError, SearchBudget};
 use crate::edn::Value;
 use crate::history::{History, Op};
 
@@ -80,11 +80,11 @@ pub struct RegisterViolation {
     pub inconsistencies: Vec<String>,
     /// The completion of an operation that failed with a definite error, but appears to have written the value that
     /// `op` observed.
-    pub denied: Option<Op>,
+    pub failed_write: Option<Op>,
     /// A text timeline of the shortest window that shows the violation.
     pub window: Vec<String>,
     /// The history positions of the invocations in that window.
-    pub shown: Vec<usize>,
+    pub window_invocations: Vec<usize>,
 }
 
 /// Checks registers that start with the value `initial`. The verdict is invalid if any key is not linearizable, and
@@ -92,7 +92,7 @@ pub struct RegisterViolation {
 ///
 /// # Errors
 /// Fails if an operation's value is not a `[key argument]` pair.
-pub fn check(history: &History, initial: &Value, budget: &Budget) -> Result<LinearizableReport, CheckError> {
+pub fn check(history: &History, initial: &Value, budget: &SearchBudget) -> Result<LinearizableReport, CheckError> {
     let of_key = |(key, calls): (Value, RegisterCalls)| {
         let configurations = |configs: &[Config]| {
             configs.iter().take(MAX_LISTED).map(|config| configuration(history, &calls, config)).collect()
@@ -114,8 +114,8 @@ pub fn check(history: &History, initial: &Value, budget: &Budget) -> Result<Line
                     values: states.into_iter().map(|state| calls.value(state).clone()).collect(),
                     inconsistencies: frontier.map(|config| calls.inconsistency(call, config.state)).collect(),
                     window: window::render(history, &key, &calls, &window, failed_call.as_ref()),
-                    denied: failed_call.map(|failed_call| history.ops()[failed_call.end()].clone()),
-                    shown: window.calls.iter().map(|call| calls.all[*call].invocation).collect(),
+                    failed_write: failed_call.map(|failed_call| history.ops()[failed_call.end()].clone()),
+                    window_invocations: window.calls.iter().map(|call| calls.all[*call].invocation).collect(),
                 }))
             }
         };

@@ -39,7 +39,7 @@ pub struct SetReport {
     /// The stable elements that some read missed after they were known.
     pub stale: Vec<Value>,
     /// The stale elements with the highest latency, worst first.
-    pub worst_stale: Vec<Stale>,
+    pub worst_stale: Vec<StaleElement>,
     /// Quantiles of the time from a stable element becoming known until every read returned it.
     pub stable_latencies: Option<Quantiles>,
     /// Quantiles of the time from a lost element becoming known until the last read that returned it.
@@ -50,7 +50,7 @@ pub struct SetReport {
 
 /// A stable element that a read missed after it was known.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Stale {
+pub struct StaleElement {
     /// The element's value.
     pub element: Value,
     /// The time from the element becoming known until every read returned it.
@@ -310,7 +310,7 @@ fn report(history: &History, elements: &Elements) -> Result<SetReport, CheckErro
         let op = &history.ops()[one_based.checked_sub(1)?];
         Some(if op.f == "broadcast" { Op { f: "add".into(), ..op.clone() } } else { op.clone() })
     };
-    let described = |(latency_ms, id): &(i64, usize)| Stale {
+    let described = |(latency_ms, id): &(i64, usize)| StaleElement {
         element: value(*id),
         latency_ms: *latency_ms,
         known: op(elements.all[*id].known),

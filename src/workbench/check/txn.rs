@@ -32,13 +32,13 @@ use transactions::{Transactions, Txn};
 use visibility::Examined;
 
 pub use anomaly::Anomaly;
-pub use case::{CycleEdge, ReadFault, TxnCase};
+pub use case::{CycleEdge, ReadAnomaly, TxnCase};
 use graph::PROCESS;
 pub use graph::{REALTIME, RW};
 pub use report::TxnReport;
 pub use transactions::TxnWorkload;
 
-use super::{Budget, Caveat, CheckError, Verdict, quoted};
+use super::{Caveat, CheckError, SearchBudget, Verdict, quoted};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -67,7 +67,7 @@ pub fn model_names() -> Vec<&'static str> {
 ///
 /// # Errors
 /// Fails if a model is unknown, or if the history contains anything other than reads and appends of unique elements.
-pub fn check_append(history: &History, models: &[String], budget: &Budget) -> Result<TxnReport, CheckError> {
+pub fn check_append(history: &History, models: &[String], budget: &SearchBudget) -> Result<TxnReport, CheckError> {
     check(history, models, budget, TxnWorkload::Append, judge_append)
 }
 
@@ -75,7 +75,7 @@ pub fn check_append(history: &History, models: &[String], budget: &Budget) -> Re
 ///
 /// # Errors
 /// Fails if a model is unknown, or if the history contains anything other than reads and writes of unique values.
-pub fn check_register(history: &History, models: &[String], budget: &Budget) -> Result<TxnReport, CheckError> {
+pub fn check_register(history: &History, models: &[String], budget: &SearchBudget) -> Result<TxnReport, CheckError> {
     check(history, models, budget, TxnWorkload::Register, judge_register)
 }
 
@@ -83,7 +83,7 @@ pub fn check_register(history: &History, models: &[String], budget: &Budget) -> 
 fn check(
     history: &History,
     models: &[String],
-    budget: &Budget,
+    budget: &SearchBudget,
     workload: TxnWorkload,
     judge: fn(TxnHistory<'_>, &AnomalySet) -> Result<TxnReport, CheckError>,
 ) -> Result<TxnReport, CheckError> {
@@ -175,7 +175,7 @@ struct TxnHistory<'a> {
     history: &'a History,
     transactions: &'a Transactions,
     workload: TxnWorkload,
-    budget: &'a Budget,
+    budget: &'a SearchBudget,
 }
 
 fn prohibited(models: &[String]) -> Result<AnomalySet, CheckError> {

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::{Caveat, quoted};
 use crate::edn::Value;
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 
 /// The outcome of a checker or of a whole run, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -125,7 +125,7 @@ impl Paragraph {
     }
 
     /// Creates a one-sentence paragraph labeled with the name of the anomaly.
-    pub(super) fn labelled(anomaly: &'static str, sentence: String) -> Self {
+    pub(super) fn labeled(anomaly: &'static str, sentence: String) -> Self {
         Self { label: Some(anomaly.to_owned()), ..Self::new(anomaly, [sentence]) }
     }
 
@@ -164,11 +164,12 @@ impl Violation {
         count: usize,
         values: impl IntoIterator<Item = &'a Value>,
     ) -> Option<Self> {
-        let brief = |value: &Value| cut(&quoted(value), MAX_VALUE_CHARS);
+        let brief = |value: &Value| truncate_chars(&quoted(value), MAX_VALUE_CHARS);
         let listed_values: Vec<_> = values.into_iter().take(MAX_VALUES).map(brief).collect();
         let more = if count > listed_values.len() { ", …" } else { "" };
         let description = if count == 1 { singular } else { plural };
-        let sentence = format!("{count} {description}: {}{more}", cut(&listed_values.join(", "), MAX_LIST_CHARS));
+        let sentence =
+            format!("{count} {description}: {}{more}", truncate_chars(&listed_values.join(", "), MAX_LIST_CHARS));
         (count > 0).then_some(Self { anomaly, count, sentence })
     }
 }
@@ -182,7 +183,7 @@ pub(super) fn in_words(report: &impl CheckReport) -> (&'static str, Value) {
 /// Joins values with `separator` and truncates the result to [`MAX_LIST_CHARS`].
 pub(super) fn brief_list<T: AsRef<str>>(values: &[T], separator: &str) -> String {
     let values: Vec<&str> = values.iter().map(AsRef::as_ref).collect();
-    cut(&values.join(separator), MAX_LIST_CHARS)
+    truncate_chars(&values.join(separator), MAX_LIST_CHARS)
 }
 
 /// Quantiles of latencies in milliseconds, at the levels that Maelstrom reports.

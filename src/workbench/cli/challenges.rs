@@ -14,7 +14,7 @@ use super::options::{Rejection, jitter};
 use super::output::{warn, wrap_message};
 use super::{Output, reject};
 use crate::cluster::can_trace;
-use crate::cluster::processes::Interrupts;
+use crate::cluster::processes::SignalHandlers;
 use crate::network::jitter::Jitter;
 use crate::report::challenges::{ALL, Challenge, ClassTable, Table, TableFormat};
 use crate::report::finish::{BROKEN, INTERRUPTED, VALID};
@@ -87,7 +87,7 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
         warn(format_args!("Running in real time: {why}"));
         real = true;
     }
-    let interrupts = if real || has_programs { Some(Interrupts::new()?) } else { None };
+    let interrupts = if real || has_programs { Some(SignalHandlers::new()?) } else { None };
     let runner = ChallengeRunner { seed: arguments.seed, real, jitter: arguments.jitter, interrupts };
     let format = if arguments.markdown { TableFormat::Markdown } else { TableFormat::Text };
     let ran = if submissions.len() > 1 {
@@ -153,7 +153,7 @@ fn print_challenge_table(
     output: &mut Output<'_>,
 ) -> io::Result<TableResult> {
     let table = Table(format);
-    write!(output.writer, "{}", table.head())?;
+    write!(output.writer, "{}", table.header())?;
     let (mut met, mut missing, mut status, mut cases, mut failures) = (0, 0, VALID, Vec::new(), Vec::new());
     for challenge in challenges {
         let attempt = runner.run(challenge, submission.programs.as_ref(), output)?;
@@ -193,7 +193,7 @@ fn print_class_table(
     output: &mut Output<'_>,
 ) -> io::Result<TableResult> {
     let table = ClassTable::new(format, submissions.iter().map(|submission| &*submission.name), challenges);
-    write!(output.writer, "{}", table.head())?;
+    write!(output.writer, "{}", table.header())?;
     let (mut status, mut suites, mut failures) = (VALID, Vec::new(), Vec::new());
     for submission in submissions {
         write!(output.writer, "{}", table.name(&submission.name))?;

@@ -21,7 +21,7 @@ use crate::quote::{one_line, quote};
 use crate::report::findings::Findings;
 use crate::report::finish::{ReportOptions, print_json_error, print_report, status_of, time_limit};
 use crate::report::screen::Screen;
-use crate::report::summary::{Facts, closing, summary, warning_lines};
+use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
 use crate::workload::{Data, WorkloadKind, shape};
 
 /// The history file names to look for in a folder, in order of preference. `history.txt` comes last because it has no
@@ -79,7 +79,7 @@ pub(super) enum HistoryError {
 struct CheckPlan {
     workload: WorkloadKind,
     /// The checker options. The time budget and the scenario values are filled in for each history.
-    options: check::Options,
+    options: check::CheckerOptions,
     rules: StoredRules,
     report: ReportOptions,
     /// A note for each option that the workload does not use.
@@ -121,7 +121,8 @@ impl CheckPlan {
             is_stdin_repeated.then(|| format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
         match (judgement, workload, initial, repeated) {
             (Ok((availability, consistency_models, report)), Ok(workload), Ok(initial_value), None) => {
-                let options = check::Options { availability, consistency_models, initial_value, ..Default::default() };
+                let options =
+                    check::CheckerOptions { availability, consistency_models, initial_value, ..Default::default() };
                 let rules = StoredRules { is_strict: arguments.judgement.strict, ignores_stats: arguments.no_stats };
                 Ok(Self { workload, unused: unused_options(arguments, workload, &options), options, rules, report })
             }
@@ -154,7 +155,8 @@ impl CheckPlan {
         let messages = file.as_ref().and_then(|file| messages(file).ok());
         let evidence = messages.as_ref().map(|(setting, journal)| Evidence::new(setting, &history, journal));
         let sent = evidence.as_ref().map_or_else(Vec::new, Evidence::scenario_values);
-        let options = check::Options { budget: time_limit(self.report.check_timeout), sent, ..self.options.clone() };
+        let options =
+            check::CheckerOptions { budget: time_limit(self.report.check_timeout), sent, ..self.options.clone() };
         let mut judged = judge_stored(self.workload, &history, &options, counts.as_ref(), self.rules);
         judged.notes.extend_from_slice(&self.unused);
 
@@ -172,11 +174,14 @@ impl CheckPlan {
             Some((evidence, file)) => {
                 let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
                 let counts_extended = self.rules.is_strict || !report.requested_violations().is_empty();
-                Findings::of(&evidence, Some(report), counts_extended).briefly(folder)
+                Findings::of(&evidence, Some(report), counts_extended).short_report(folder)
             }
-            None => Findings::of_history(report).in_full(),
+            None => Findings::of_history(report).full_report(),
         };
-        let facts = Facts { notes: judged.notes.iter().map(ToString::to_string).collect(), ..Facts::default() };
+        let facts = SummaryContext {
+            notes: judged.notes.iter().map(ToString::to_string).collect(),
+            ..SummaryContext::default()
+        };
         let (summary, closing) = (summary(assessment, &facts, output.screen), self.closing(&judged, output.screen));
         print_report(
             output.writer,
@@ -225,7 +230,7 @@ fn initial_value(text: &str) -> Result<Value, ArgumentError> {
 }
 
 /// Returns a note for each given option that the workload does not use.
-fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &check::Options) -> Vec<Note> {
+fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &check::CheckerOptions) -> Vec<Note> {
     let (data, given) = (workload.descriptor().data, &arguments.judgement);
     let unused = [
         ("--initial-value", arguments.initial_value.is_some() && !matches!(data, Data::Registers | Data::Versions)),

@@ -86,7 +86,7 @@ mod tests {
     fn every_shell_completes_every_command() {
         for shell in Shell::value_variants() {
             let mut text = Vec::new();
-            let mut output = Output { writer: &mut text, screen: Screen::File, store: "".as_ref() };
+            let mut output = Output { writer: &mut text, screen: Screen::Redirected, store: "".as_ref() };
             completions(&CompletionsArguments { shell: *shell }, &mut output).expect("the write succeeds");
             let script = String::from_utf8(text).expect("valid text");
             for command in Gloomers::command().get_subcommands() {
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn bash_completes_names_including_list_elements() {
         let mut script = Vec::new();
-        let mut output = Output { writer: &mut script, screen: Screen::File, store: "".as_ref() };
+        let mut output = Output { writer: &mut script, screen: Screen::Redirected, store: "".as_ref() };
         completions(&CompletionsArguments { shell: Shell::Bash }, &mut output).expect("the write succeeds");
         for (line, expected) in [
             ("gloomers te", "test"),

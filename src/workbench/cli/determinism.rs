@@ -33,7 +33,7 @@ pub(super) struct FirstDifference {
 pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>> {
     let compressed = format!("history.edn{COMPRESSED}");
     let mut files: Vec<_> =
-        [file::NAME, "history.edn", &compressed, "results.edn", cause::EXPLANATION].map(str::to_owned).to_vec();
+        [file::FILE_NAME, "history.edn", &compressed, "results.edn", cause::EXPLANATION].map(str::to_owned).to_vec();
     let mut logs = BTreeSet::new();
     for folder in folders {
         for log in folder.join("node-logs").read_dir()? {

@@ -5,23 +5,23 @@ use std::thread;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::Options;
-use crate::cluster::processes::Interrupts;
-use crate::cluster::traced::block_stops;
+use super::TestOptions;
+use crate::cluster::processes::SignalHandlers;
+use crate::cluster::traced::block_sigchld;
 use crate::experiments::{Cause, MAX_WORK, Trace, find};
-use crate::report::finish::Failed;
+use crate::report::finish::FailedTest;
 use crate::runner::TestConfig;
-use crate::trials::{Limits, Original};
+use crate::trials::{Limits, OriginalFailure};
 
 /// Finds the cause of a failure, if the test is reproducible and experiments are enabled.
-pub(super) fn cause(options: &Options, interrupts: &Interrupts, failed: &Failed<'_>) -> Option<Cause> {
-    if options.experiments == 0 || !failed.outcome.extended.is_repeatable {
+pub(super) fn cause(options: &TestOptions, interrupts: &SignalHandlers, failed: &FailedTest<'_>) -> Option<Cause> {
+    if options.experiments == 0 || !failed.outcome.extended.is_reproducible {
         return None;
     }
     let caught = interrupts.catch();
-    block_stops();
+    block_sigchld();
     let bar = bar(options);
-    let original = Original { config: &options.config, signature: failed.signature };
+    let original = OriginalFailure { config: &options.config, signature: failed.signature };
     let try_variant = |variant: &TestConfig, max_work| {
         let keep = |outcome: &_, _| Trace::of(outcome, variant);
         let (trial, work) = original.try_variant(variant, max_work, &|| caught.is_raised(), keep)?;
@@ -37,7 +37,7 @@ pub(super) fn cause(options: &Options, interrupts: &Interrupts, failed: &Failed<
 }
 
 /// Creates the progress bar, which is hidden unless stderr is a terminal.
-fn bar(options: &Options) -> ProgressBar {
+fn bar(options: &TestOptions) -> ProgressBar {
     let is_shown = !options.quiet && io::stderr().is_terminal();
     let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let style = ProgressStyle::with_template("{bar:30} {percent:>3}% searching for the cause (Ctrl-C to skip)");

@@ -9,10 +9,10 @@ use clap::Args;
 use super::check::{HistoryError, file, history};
 use super::output::warn;
 use super::{BAD_ARGUMENTS, Output, print_tested};
-use crate::check::Options;
+use crate::check::CheckerOptions;
 use crate::edn::Value;
-use crate::explain::file::NAME;
-use crate::explain::{Evidence, Question, Setting};
+use crate::explain::file::FILE_NAME;
+use crate::explain::{Evidence, Question, RunInfo};
 use crate::history::History;
 use crate::json;
 use crate::judge::{Layout, check_after_kills};
@@ -102,7 +102,7 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
                     "There is nothing to explain in {run}. See results.edn for the result of each check."
                 ))?;
             }
-            let lines = findings.in_full();
+            let lines = findings.full_report();
             print_lines(output.writer, output.screen, lines.get(usize::from(tested.is_empty())..).unwrap_or_default())?;
             Ok(VALID)
         }
@@ -127,7 +127,8 @@ fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<(String, Fin
     let tested = setting.tested.clone();
     let Some(question) = question(arguments)? else {
         let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
-        let options = Options { consistency_models, budget: time_limit(CHECK_TIMEOUT), sent, ..Options::default() };
+        let options =
+            CheckerOptions { consistency_models, budget: time_limit(CHECK_TIMEOUT), sent, ..CheckerOptions::default() };
         let layout =
             setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
         let report = check_after_kills(setting.workload, &history, &options, layout).report;
@@ -141,11 +142,11 @@ fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<(String, Fin
 }
 
 /// Reads the configuration and the message journal of a stored run. `folder` is the run folder or any file in it.
-pub(super) fn messages(folder: &Path) -> Result<(Setting, Journal), ExplainError> {
+pub(super) fn messages(folder: &Path) -> Result<(RunInfo, Journal), ExplainError> {
     if !folder.exists() {
         return Err(ExplainError::NoRun);
     }
-    let path = if folder.is_dir() { folder.join(NAME) } else { folder.with_file_name(NAME) };
+    let path = if folder.is_dir() { folder.join(FILE_NAME) } else { folder.with_file_name(FILE_NAME) };
     if !path.is_file() {
         return Err(ExplainError::NoJournal(path));
     }

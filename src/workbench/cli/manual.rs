@@ -42,7 +42,7 @@ mod tests {
 
     fn manual_page(command: &[&str]) -> (u8, String) {
         let mut text = Vec::new();
-        let mut output = Output { writer: &mut text, screen: Screen::File, store: "".as_ref() };
+        let mut output = Output { writer: &mut text, screen: Screen::Redirected, store: "".as_ref() };
         let status = man(&ManArguments { command: command.iter().map(ToString::to_string).collect() }, &mut output)
             .expect("the write succeeds");
         (status, String::from_utf8(text).expect("valid text"))

@@ -26,7 +26,7 @@ use gossip_gloomers_runtime::time::Duration;
 /// The validated options of `gloomers test`.
 #[derive(Debug, Clone, PartialEq)]
 #[expect(clippy::struct_excessive_bools, reason = "each field is a command-line flag")]
-pub struct Options {
+pub struct TestOptions {
     /// The configuration of the test.
     pub config: TestConfig,
     /// How the results are reported.
@@ -55,7 +55,7 @@ pub struct Options {
     pub notes: Vec<String>,
 }
 
-impl Options {
+impl TestOptions {
     /// Parses and validates the arguments that follow `gloomers test`.
     pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, Rejection> {
         let words: Vec<_> = std::iter::once("test".into()).chain(arguments).collect();
@@ -74,7 +74,7 @@ impl Simulation {
     /// Returns [`TestError::InvalidConfig`] listing every error in the options.
     pub fn command(line: &str) -> Result<Self, TestError> {
         let words = std::iter::once("--virtual-time").chain(line.split_whitespace());
-        let options = Options::parse(words.map(Into::into));
+        let options = TestOptions::parse(words.map(Into::into));
         let mut config = options.map_err(|rejection| TestError::InvalidConfig(rejection.to_string()))?.config;
         // Unlike the command, the test kit gives killed nodes a disk only on request.
         config.durable &= line.split_whitespace().any(|word| word.starts_with("--durable"));

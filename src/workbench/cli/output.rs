@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 
 use crate::quote::one_line;
-use crate::report::screen::{Screen, hanging};
+use crate::report::screen::{Screen, hanging_indent};
 use crate::terminal::{self, Filter};
 
 /// The width in columns assumed for a terminal that does not report its size.
@@ -28,7 +28,7 @@ pub(super) fn screen() -> Screen {
 
 fn screen_of(stream: &(impl AsFd + IsTerminal)) -> Screen {
     if !stream.is_terminal() {
-        return Screen::File;
+        return Screen::Redirected;
     }
     let width = rustix::termios::tcgetwinsize(stream).map_or(0, |size| usize::from(size.ws_col));
     let width = if width == 0 { DEFAULT_WIDTH } else { width.max(MIN_WIDTH) };
@@ -40,7 +40,7 @@ fn screen_of(stream: &(impl AsFd + IsTerminal)) -> Screen {
 /// Lines that are already indented hold commands or quoted input, and are never wrapped.
 pub(super) fn wrap_message(screen: Screen, message: &str) -> String {
     let message = message.trim_end();
-    let indented = hanging(message);
+    let indented = hanging_indent(message);
     let lines = message.split('\n').zip(indented.split('\n')).map(|(original, line)| {
         if original.starts_with(' ') { one_line(line).into_owned() } else { screen.wrap(line, HANGING_INDENT) }
     });

@@ -8,18 +8,18 @@ use std::time::Instant;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
-use crate::cli::options::Options;
+use crate::cli::options::TestOptions;
 use crate::cli::output::warn;
 use crate::cli::prompt::Prompt;
 use crate::cluster::OutputTail;
-use crate::cluster::crash_output::{cause, kind_of_cause};
-use crate::cluster::processes::Caught;
+use crate::cluster::crash_output::{cause, cause_signature};
+use crate::cluster::processes::SignalGuard;
 use crate::edn::Value;
 use crate::history::{Op, OpKind, Process};
-use crate::nemesis::Turn;
+use crate::nemesis::FaultTransition;
 use crate::network::Muted;
-use crate::runner::{Moment, Phase, Resume, Watch};
-use crate::scenario::{Scenario, in_words};
+use crate::runner::{Phase, Resume, TestSnapshot, Watch};
+use crate::scenario::{Scenario, format_duration};
 use crate::terminal;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -54,7 +54,7 @@ pub struct TestProgress<'a> {
 
 /// Reads stdin, and reports the end of input once a signal is caught.
 #[derive(Debug)]
-struct InterruptibleStdin<'a>(Option<Caught<'a>>);
+struct InterruptibleStdin<'a>(Option<SignalGuard<'a>>);
 
 impl Read for InterruptibleStdin<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
@@ -79,8 +79,8 @@ enum NextUpdate {
 impl<'a> TestProgress<'a> {
     /// Creates the progress display for a test in real time. There is no bar if anything else writes to stderr during
     /// the test.
-    pub fn new(options: &Options) -> Self {
-        let &Options { quiet, log_stderr, log_net_send, log_net_recv, .. } = options;
+    pub fn new(options: &TestOptions) -> Self {
+        let &TestOptions { quiet, log_stderr, log_net_send, log_net_recv, .. } = options;
         let others_write = log_net_send || log_net_recv || log_stderr && !options.config.virtual_time;
         let bar = (!quiet && !others_write && !options.interactive && io::stderr().is_terminal()).then(|| {
             let target = ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND);
@@ -106,7 +106,7 @@ impl<'a> TestProgress<'a> {
     }
 
     /// Interrupts the test when a signal is caught, for clusters that do not handle signals themselves.
-    pub fn until(mut self, caught: Caught<'a>) -> Self {
+    pub fn until(mut self, caught: SignalGuard<'a>) -> Self {
         self.input = BufReader::new(InterruptibleStdin(Some(caught)));
         self
     }
@@ -154,7 +154,7 @@ impl<'a> TestProgress<'a> {
 
     /// Prints a message or a line of a node's output, which must not be wrapped.
     fn print_verbatim(&self, line: &str) {
-        self.above_bar(|| terminal::note(line));
+        self.above_bar(|| terminal::print_stderr_line(line));
     }
 
     fn above_bar(&self, print: impl FnOnce()) {
@@ -165,8 +165,8 @@ impl<'a> TestProgress<'a> {
     }
 
     fn on_fault(&mut self, op: &Op) {
-        let Some(turn) = Turn::of(&op.f) else { return };
-        let (fault, begins) = (turn.fault().name(), matches!(turn, Turn::Begins(_)));
+        let Some(turn) = FaultTransition::of(&op.f) else { return };
+        let (fault, begins) = (turn.fault().name(), matches!(turn, FaultTransition::Begins(_)));
         // Each nemesis operation appears twice in the history. Only the completion has the outcome as its value.
         let is_completion = matches!(op.value, Value::Vector(_) | Value::Map(_));
         self.faults += u64::from(begins && !is_completion);
@@ -205,7 +205,7 @@ impl Watch for TestProgress<'_> {
         self.phase = phase;
         if let Some((at, _)) = self.stop.as_ref().filter(|(_, prompt)| phase == Phase::Ending && !prompt.has_stopped())
         {
-            self.print(&format!("the test ended before it reached --until {}", in_words(*at)));
+            self.print(&format!("the test ended before it reached --until {}", format_duration(*at)));
         }
         match &self.bar {
             Some(bar) if phase == Phase::Ending => bar.finish_and_clear(),
@@ -247,7 +247,7 @@ impl Watch for TestProgress<'_> {
     }
 
     fn on_death(&mut self, node: &str, status: &str, output_tail: &OutputTail) {
-        let kind = kind_of_cause(&output_tail.stderr);
+        let kind = cause_signature(&output_tail.stderr);
         if !self.reports_immediately() || self.phase == Phase::Starting || self.crash_kinds.contains(&kind) {
             // The final report lists every crash.
             return;
@@ -263,7 +263,7 @@ impl Watch for TestProgress<'_> {
         self.stop.as_ref().map(|(at, _)| *at)
     }
 
-    fn on_stop(&mut self, moment: &Moment) -> Resume {
+    fn on_stop(&mut self, moment: &TestSnapshot) -> Resume {
         let Some((_, prompt)) = &mut self.stop else { return Resume::Until(None) };
         prompt.ask(moment, &mut self.input, &mut terminal::Stderr::default())
     }
@@ -273,7 +273,7 @@ impl Watch for TestProgress<'_> {
     }
 
     fn is_interrupted(&self) -> bool {
-        self.input.get_ref().0.as_ref().is_some_and(Caught::is_raised)
+        self.input.get_ref().0.as_ref().is_some_and(SignalGuard::is_raised)
     }
 
     fn follows_messages(&self) -> (bool, bool) {
@@ -294,8 +294,8 @@ mod tests {
     use super::*;
     use crate::nemesis::Fault;
 
-    fn options(line: &str) -> Options {
-        Options::parse(line.split(' ').map(Into::into)).expect("a valid command line")
+    fn options(line: &str) -> TestOptions {
+        TestOptions::parse(line.split(' ').map(Into::into)).expect("a valid command line")
     }
 
     #[test]

@@ -6,8 +6,8 @@ use std::io::{BufRead, Write};
 use super::output::wrap_message;
 use crate::quote::one_line;
 use crate::report::screen::Screen;
-use crate::runner::{Moment, Resume, TestConfig};
-use crate::scenario::{ACTIONS, Action, Scenario, ScenarioStep, duration, in_words};
+use crate::runner::{Resume, TestConfig, TestSnapshot};
+use crate::scenario::{ACTIONS, Scenario, ScenarioAction, ScenarioStep, format_duration, parse_duration};
 
 /// The maximum number of messages in a list.
 const MAX_MESSAGES: usize = 20;
@@ -66,10 +66,10 @@ impl Prompt {
     }
 
     /// Shows the recent messages and reads commands until one resumes the test. The end of input ends the test.
-    pub(super) fn ask(&mut self, moment: &Moment, input: &mut dyn BufRead, out: &mut dyn Write) -> Resume {
+    pub(super) fn ask(&mut self, moment: &TestSnapshot, input: &mut dyn BufRead, out: &mut dyn Write) -> Resume {
         self.has_stopped = true;
         if !self.is_interactive {
-            writeln!(out, "at {}", in_words(moment.at)).ok();
+            writeln!(out, "at {}", format_duration(moment.at)).ok();
             self.show_nodes(moment, out);
             show_messages(moment, out);
             return Resume::End;
@@ -82,7 +82,7 @@ impl Prompt {
             writeln!(out, "{line}").ok();
         }
         loop {
-            write!(out, "{}> ", in_words(moment.at)).ok();
+            write!(out, "{}> ", format_duration(moment.at)).ok();
             out.flush().ok();
             let mut line = Vec::new();
             if !input.read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
@@ -96,7 +96,7 @@ impl Prompt {
     }
 
     /// Executes one command. Returns how to resume the test, or `None` to prompt again.
-    fn command(&mut self, line: &str, moment: &Moment, out: &mut dyn Write) -> Option<Resume> {
+    fn command(&mut self, line: &str, moment: &TestSnapshot, out: &mut dyn Write) -> Option<Resume> {
         let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         match (word, rest.trim()) {
             ("", _) => None,
@@ -127,12 +127,12 @@ impl Prompt {
             }
             ("step", "") => Some(Resume::Step),
             ("run", time) => {
-                let time = duration(time).inspect_err(|error| print_error(out, error)).ok()?;
+                let time = parse_duration(time).inspect_err(|error| print_error(out, error)).ok()?;
                 Some(Resume::Until(Some(moment.at.saturating_add(time))))
             }
             ("continue", "") => Some(Resume::Until(None)),
             ("quit", "") => Some(Resume::End),
-            _ => match Action::parse(line, &self.nodes) {
+            _ => match ScenarioAction::parse(line, &self.nodes) {
                 Ok(action) => {
                     let step = ScenarioStep { at: moment.at, text: line.to_owned(), action };
                     self.scenario.add(step.clone());
@@ -147,7 +147,7 @@ impl Prompt {
         }
     }
 
-    fn show_nodes(&self, moment: &Moment, out: &mut dyn Write) {
+    fn show_nodes(&self, moment: &TestSnapshot, out: &mut dyn Write) {
         for (name, state) in self.nodes.iter().zip(&moment.states) {
             let line = state.split_whitespace().collect::<Vec<_>>().join(" ");
             writeln!(out, "{}  {}", one_line(name), truncated(&line)).ok();
@@ -156,15 +156,15 @@ impl Prompt {
 }
 
 fn print_error(out: &mut dyn Write, error: impl std::fmt::Display) {
-    writeln!(out, "{}", wrap_message(Screen::File, &error.to_string())).ok();
+    writeln!(out, "{}", wrap_message(Screen::Redirected, &error.to_string())).ok();
 }
 
-fn show_messages(moment: &Moment, out: &mut dyn Write) {
-    for (due, message) in moment.under_way.iter().take(MAX_MESSAGES) {
+fn show_messages(moment: &TestSnapshot, out: &mut dyn Write) {
+    for (due, message) in moment.in_flight.iter().take(MAX_MESSAGES) {
         let left = due.saturating_sub(moment.at);
         writeln!(out, "in {:>9}  {}", format!("{:.1} ms", left.as_secs_f64() * 1e3), truncated(message)).ok();
     }
-    match moment.under_way.len() {
+    match moment.in_flight.len() {
         0 => writeln!(out, "no messages in flight").ok(),
         count if count > MAX_MESSAGES => writeln!(out, "and {} more", count - MAX_MESSAGES).ok(),
         _ => None,

@@ -18,11 +18,11 @@ use super::options::{
 use super::output::warn;
 use super::{Output, reject};
 use crate::cluster::can_trace;
-use crate::cluster::processes::Interrupts;
-use crate::cluster::traced::block_stops;
+use crate::cluster::processes::SignalHandlers;
+use crate::cluster::traced::block_sigchld;
 use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
-use crate::runner::{Host, MAX_NODES, Subject, TestError};
+use crate::runner::{HostResources, MAX_NODES, NodeSource, TestError};
 use crate::swarm::{DEFAULT_SEEDS, FailedCase, Seeds, Shard, Swarm, SwarmPhase, SwarmReport, print_command_on_panic};
 use gossip_gloomers_runtime::time::Duration;
 use progress::SwarmProgress;
@@ -199,7 +199,7 @@ fn read(arguments: SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let known = known.map_err(Rejection::error)?;
     let count = seeds.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
     let seeds = Seeds { first: first_seed, count, corpus: known, shard };
-    let subject = Subject::of_bin(bin.as_ref());
+    let subject = NodeSource::from_bin(bin.as_ref());
     let swarm = Swarm { subject, arguments, seeds, jobs, time_limit, nodes, faults, ..Swarm::of(workload) };
     let swarm = Swarm { loss, duplication, jitter, durable, power_loss, processors, ..swarm };
     Ok(SwarmPlan { swarm, ends: StopConditions { budget, at_failure: until_failure }, quiet, corpus, report })
@@ -240,7 +240,7 @@ pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::R
         Ok(plan) => plan,
         Err(rejection) => return reject(&rejection, output),
     };
-    if plan.swarm.subject == Subject::Builtin {
+    if plan.swarm.subject == NodeSource::Builtin {
         print_command_on_panic();
     } else if let Err(error) = try_program(&plan.swarm) {
         output.print(error)?;
@@ -260,17 +260,17 @@ enum StartError {
 
 /// Starts the program once up front, because a program that cannot start would fail every test.
 fn try_program(swarm: &Swarm) -> Result<(), StartError> {
-    block_stops();
+    block_sigchld();
     let config = swarm.config(swarm.seeds.first);
-    let mut cluster = config.cluster(&Host::default())?;
-    cluster.start(0).map_err(|source| StartError::Spawn { program: config.tested(), source })
+    let mut cluster = config.cluster(&HostResources::default())?;
+    cluster.start(0).map_err(|source| StartError::Spawn { program: config.describe_nodes(), source })
 }
 
 fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let SwarmPlan { swarm, ends, .. } = plan;
     let seeds = swarm.seeds.len();
     let progress = SwarmProgress::new(seeds, plan.quiet);
-    let interrupts = Interrupts::new()?;
+    let interrupts = SignalHandlers::new()?;
     let caught = interrupts.catch();
     let is_late = |budget: Option<Duration>| budget.is_some_and(|budget| progress.elapsed() >= budget);
     let ends = |phase| match phase {

@@ -5,7 +5,7 @@ use super::*;
 /// Runs `gloomers` with the arguments in `line`, storing runs in `store`. Returns the exit status and the output.
 pub(crate) fn gloomers(line: &str, store: &Path) -> (u8, String) {
     let mut out = Vec::new();
-    let mut output = Output { writer: &mut out, screen: Screen::File, store };
+    let mut output = Output { writer: &mut out, screen: Screen::Redirected, store };
     let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
     let status = match command(&words) {
         Ok(Command::Reporting(command)) => run(command, &mut output),

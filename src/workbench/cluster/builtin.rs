@@ -3,9 +3,9 @@
 use gossip_gloomers_runtime::engine::EngineConfig;
 use gossip_gloomers_runtime::node::{Node, Options as _};
 use gossip_gloomers_runtime::nodes::program::Program;
-use gossip_gloomers_runtime::raft::checked::Shown;
+use gossip_gloomers_runtime::raft::checked::SharedInvariants;
 
-use crate::cluster::simulated::{SimulatedCluster, Start};
+use crate::cluster::simulated::{SimulatedCluster, StartParams};
 
 /// Builds a cluster of `count` built-in nodes with the given arguments. The nodes get simulated disks if `durable` is
 /// set and they support storage.
@@ -17,8 +17,8 @@ pub fn engines(
     durable: bool,
 ) -> Result<SimulatedCluster, String> {
     program.check(arguments)?;
-    let (arguments, shown) = (arguments.to_vec(), Shown::default());
-    let engine = move |Start { incarnation, seed, stored, .. }| {
+    let (arguments, shown) = (arguments.to_vec(), SharedInvariants::default());
+    let engine = move |StartParams { incarnation, seed, stored, .. }| {
         let config = EngineConfig { incarnation, seed, options: () };
         program.engine(&arguments, config, stored, &shown).expect("the arguments were checked")
     };

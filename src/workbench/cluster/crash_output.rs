@@ -7,7 +7,7 @@ use std::fmt::{self, Display, Formatter};
 use std::rc::Rc;
 
 use crate::network::Stderr;
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 use frames::StackFrame;
 use gossip_gloomers_runtime::time::Time;
 use traces::access;
@@ -31,7 +31,7 @@ pub fn excerpt(lines: &[String]) -> Vec<String> {
     };
     let cut_cause = |line: &String| match StackFrame::of(line) {
         Some(_) => line.clone(),
-        None => cut(line.trim_end(), MAX_CHARS),
+        None => truncate_chars(line.trim_end(), MAX_CHARS),
     };
     shown.iter().map(cut_cause).collect()
 }
@@ -54,7 +54,7 @@ pub fn cause(lines: &[String]) -> Option<String> {
 /// Returns the cause without digits, so that crashes compare equal if they differ only in ports, addresses or thread
 /// IDs.
 #[must_use]
-pub fn kind_of_cause(lines: &[String]) -> String {
+pub fn cause_signature(lines: &[String]) -> String {
     cause(lines).unwrap_or_default().replace(|letter: char| letter.is_ascii_digit(), "")
 }
 
@@ -107,7 +107,7 @@ pub struct DataRace {
 impl DataRace {
     /// Formats the race, as in `data race in n0, n1: write at /src/main.go:18, read at /src/main.go:34`.
     #[must_use]
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         format!("data race in {}: {}", self.nodes.join(", "), self.race)
     }
 }

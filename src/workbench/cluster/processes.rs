@@ -26,7 +26,7 @@ use child::Child;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use reaper::Reaper;
 
-pub use interrupts::{Caught, Interrupts};
+pub use interrupts::{SignalGuard, SignalHandlers};
 
 /// The maximum number of events fetched from the kernel at once. The rest wait for the next iteration.
 const MAX_EVENTS: usize = 256;
@@ -68,14 +68,14 @@ pub struct Processes<'a> {
     /// When the oldest delivery that has not been written yet was queued.
     unwritten: Option<Time>,
     chunk: Vec<u8>,
-    interrupts: &'a Interrupts,
-    _caught: Caught<'a>,
+    interrupts: &'a SignalHandlers,
+    _caught: SignalGuard<'a>,
 }
 
 impl<'a> Processes<'a> {
     /// Creates a cluster with the given node IDs, without starting any node. While the cluster exists, Ctrl-C makes
     /// [`Cluster::wait`] return an error.
-    pub fn new(launch: Launch, names: Vec<String>, interrupts: &'a Interrupts) -> io::Result<Self> {
+    pub fn new(launch: Launch, names: Vec<String>, interrupts: &'a SignalHandlers) -> io::Result<Self> {
         let poll = Poll::new()?;
         for (pipe, token) in [(interrupts.pipe(), INTERRUPTED), (interrupts.children(), CHILD_ENDED)] {
             poll.registry().register(&mut SourceFd(&pipe.as_raw_fd()), token, Interest::READABLE)?;

@@ -28,7 +28,7 @@ const PIPE_CAPACITY: usize = 64 << 10;
 const OUTPUT_CAPACITY: usize = 1 << 10;
 
 /// The parameters with which a node's process starts.
-pub(crate) struct Start {
+pub(crate) struct StartParams {
     /// The node's index.
     pub(crate) node: usize,
     /// The wall-clock time, in microseconds.
@@ -40,7 +40,7 @@ pub(crate) struct Start {
 }
 
 /// Creates the state machine for a node that is starting.
-type MachineFactory = Box<dyn Fn(Start) -> Box<dyn StateMachine>>;
+type MachineFactory = Box<dyn Fn(StartParams) -> Box<dyn StateMachine>>;
 
 /// A cluster of in-process nodes that runs in virtual time.
 pub struct SimulatedCluster {
@@ -111,7 +111,7 @@ impl NodeProcess {
     /// Returns when the process's next timer fires.
     fn next_timer(&self, clock: &Clock, late: Duration) -> Option<Time> {
         let deadline = self.machine.next_deadline()?;
-        Some(clock.when(self.started + deadline.since(Time::ZERO)) + late)
+        Some(clock.true_time_of(self.started + deadline.since(Time::ZERO)) + late)
     }
 }
 
@@ -144,7 +144,7 @@ impl SimulatedCluster {
         N::Options: Clone + 'static,
     {
         let options = options.clone();
-        Self::with_disks(count, seed, move |Start { incarnation, seed, stored, .. }| {
+        Self::with_disks(count, seed, move |StartParams { incarnation, seed, stored, .. }| {
             let config = EngineConfig { incarnation, seed, options: options.clone() };
             Box::new(Engine::<N>::durable(config, stored.unwrap_or_default()))
         })
@@ -164,7 +164,7 @@ impl SimulatedCluster {
     pub(crate) fn with_starts(
         count: usize,
         seed: u64,
-        factory: impl Fn(Start) -> Box<dyn StateMachine> + 'static,
+        factory: impl Fn(StartParams) -> Box<dyn StateMachine> + 'static,
     ) -> Self {
         Self::new(count, seed, None, Box::new(factory))
     }
@@ -173,7 +173,7 @@ impl SimulatedCluster {
     pub(crate) fn with_disks(
         count: usize,
         seed: u64,
-        factory: impl Fn(Start) -> Box<dyn StateMachine> + 'static,
+        factory: impl Fn(StartParams) -> Box<dyn StateMachine> + 'static,
     ) -> Self {
         Self::new(count, seed, Some(&MemoryLog::default()), Box::new(factory))
     }
@@ -322,7 +322,7 @@ impl Cluster for SimulatedCluster {
         let incarnation = EPOCH_US + (started + host.wall_clock_offset).as_nanos() / 1000;
         let seed = self.seed ^ (node as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ self.now.as_nanos();
         let stored = host.disk.as_mut().map(MemoryLog::stored);
-        let machine = (self.factory)(Start { node, incarnation, seed, stored });
+        let machine = (self.factory)(StartParams { node, incarnation, seed, stored });
         let pipe = VecDeque::new();
         host.process = Some(NodeProcess { machine, started, wake_up: None, state: ProcessState::Running, pipe });
         Ok(())
@@ -415,7 +415,7 @@ impl Cluster for SimulatedCluster {
 
     fn skew(&mut self, node: usize, skew: Skew) {
         let host = &mut self.hosts[node];
-        host.clock.run(self.now, skew.faster_ppm);
+        host.clock.set_drift(self.now, skew.faster_ppm);
         host.wall_clock_offset += skew.ahead;
         self.schedule(node);
     }

@@ -13,13 +13,13 @@ use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
 use crate::cluster::{Cluster, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::{Delays, ProgramDelays};
-use crate::network::{Fate, Lines, SocketLinks, Stderr, Transfer};
+use crate::network::{Fate, LineSplitter, SocketLinks, Stderr, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_tracer::{self as tracer, Tracer, explain_refusal};
 use mio::unix::pipe::{Receiver, Sender};
 
 #[cfg(feature = "command")]
-pub use gossip_gloomers_tracer::block_stops;
+pub use gossip_gloomers_tracer::block_sigchld;
 
 /// Whether programs can be traced on this platform.
 pub const IS_POSSIBLE: bool = true;
@@ -88,7 +88,7 @@ impl tracer::Links for SocketLinks {
         Self::latency(self, from, to)
     }
 
-    fn is_cut(&self, from: usize, to: usize) -> bool {
+    fn is_partitioned(&self, from: usize, to: usize) -> bool {
         Self::is_cut(self, from, to)
     }
 }
@@ -135,10 +135,10 @@ impl TracedCluster {
             }
             if pipes.outgoing.len() > before {
                 host.waking = self.delays.waking();
-                self.tracer.set_waking(node, host.waking);
+                self.tracer.set_wake_latency(node, host.waking);
             }
             if flush(&mut pipes.stdin, &mut pipes.outgoing).bytes > 0 {
-                self.tracer.has_input(node);
+                self.tracer.notify_input(node);
                 any = true;
             }
         }
@@ -160,10 +160,10 @@ impl TracedCluster {
             });
             self.piped_bytes += bytes;
             if bytes > 0 {
-                self.tracer.end_start_up(node);
+                self.tracer.end_startup(node);
             }
         }
-        self.dead.extend(self.tracer.take_ended());
+        self.dead.extend(self.tracer.take_exited());
         drained.has_ended = !self.dead.is_empty();
         drained
     }
@@ -237,8 +237,8 @@ impl Cluster for TracedCluster {
             stdin,
             lines: VecDeque::new(),
             outgoing: Vec::new(),
-            stdout: Output::new(stdout, Lines::default()),
-            stderr: Output::new(stderr, Lines::up_to(MAX_STDERR_LINE)),
+            stdout: Output::new(stdout, LineSplitter::default()),
+            stderr: Output::new(stderr, LineSplitter::up_to(MAX_STDERR_LINE)),
         });
         started
     }
@@ -271,14 +271,14 @@ impl Cluster for TracedCluster {
                 return self.count_lines(drained.lines);
             }
             // Threads that were blocked on a full pipe must run before time advances.
-            if drained.bytes > 0 && self.tracer.is_anyone_untracked() || self.feed() {
+            if drained.bytes > 0 && self.tracer.has_untracked_threads() || self.feed() {
                 continue;
             }
             if until.is_some_and(|until| until <= self.tracer.now()) {
                 return Ok(());
             }
             let next = self.tracer.next_due().into_iter().chain(self.next_line()).min();
-            let is_anyone_ready = self.tracer.is_anyone_ready();
+            let is_anyone_ready = self.tracer.has_ready_threads();
             match next.filter(|next| is_anyone_ready || until.is_none_or(|until| *next < until)) {
                 // A thread that is computing is always runnable.
                 _ if is_anyone_ready => {
@@ -333,7 +333,7 @@ impl Cluster for TracedCluster {
         for (due, _) in host.pipes.iter_mut().flat_map(|pipes| &mut pipes.lines) {
             *due = (*due).min(now + lag);
         }
-        self.tracer.slow(node, lag);
+        self.tracer.set_lag(node, lag);
     }
 
     fn skew(&mut self, node: usize, skew: Skew) {
@@ -341,7 +341,7 @@ impl Cluster for TracedCluster {
     }
 
     fn set_processors(&mut self, processors: u32) {
-        self.tracer.set_processors(processors);
+        self.tracer.set_cpus(processors);
     }
 
     fn lose_power_at_kills(&mut self) {
@@ -368,10 +368,10 @@ impl Cluster for TracedCluster {
         let now = self.tracer.now();
         let transfer = |transfer: tracer::Transfer| {
             let end = match transfer.fate {
-                tracer::Fate::Arrives(at) if at > now => None,
-                tracer::Fate::Arrives(at) => Some((at, Fate::Delivered)),
-                tracer::Fate::Cut => Some((transfer.sent, Fate::Refused)),
-                tracer::Fate::Lost => Some((transfer.sent, Fate::Lost)),
+                tracer::TransferOutcome::Arrives(at) if at > now => None,
+                tracer::TransferOutcome::Arrives(at) => Some((at, Fate::Delivered)),
+                tracer::TransferOutcome::Partitioned => Some((transfer.sent, Fate::Partitioned)),
+                tracer::TransferOutcome::Dropped => Some((transfer.sent, Fate::Lost)),
             };
             let tracer::Transfer { from, to, port, bytes, sent, .. } = transfer;
             Transfer { from, to, port, bytes, sent, end }
@@ -383,10 +383,12 @@ impl Cluster for TracedCluster {
         match self.tracer.status(node) {
             tracer::Status::NeverStarted => Status::Dead("never started".into()),
             tracer::Status::Alive => Status::Alive,
-            tracer::Status::Ended(status) => match (self.hosts[node].by.dead(status), self.tracer.missed(node)) {
-                (Status::Dead(how), Some(missed)) if !status.success() => Status::Dead(format!("{how}; {missed}")),
-                (dead, _) => dead,
-            },
+            tracer::Status::Exited(status) => {
+                match (self.hosts[node].by.dead(status), self.tracer.describe_unsupported_feature(node)) {
+                    (Status::Dead(how), Some(missed)) if !status.success() => Status::Dead(format!("{how}; {missed}")),
+                    (dead, _) => dead,
+                }
+            }
         }
     }
 
@@ -395,7 +397,7 @@ impl Cluster for TracedCluster {
     }
 
     fn held_up(&self, node: usize) -> Option<String> {
-        self.tracer.held_up(node).or_else(|| self.tracer.missed(node))
+        self.tracer.describe_untrapped_call(node).or_else(|| self.tracer.describe_unsupported_feature(node))
     }
 
     fn output_tail(&self, node: usize) -> OutputTail {
@@ -422,7 +424,7 @@ impl Cluster for TracedCluster {
     fn remarks(&self) -> Vec<String> {
         let logs = self.names.iter().zip(&self.hosts);
         let mut remarks = incomplete_logs(logs.filter_map(|(name, host)| Some((name.as_str(), host.log.as_ref()?))));
-        remarks.extend(self.tracer.remarks());
+        remarks.extend(self.tracer.warnings());
         if let Some([first, later @ ..]) = self.torn.as_deref() {
             let more = if later.is_empty() {
                 String::new()

@@ -26,7 +26,7 @@ impl TracedCluster {
 
 /// Does nothing. Without tracing, there are no ptrace stops whose signal needs to be blocked.
 #[cfg(feature = "command")]
-pub fn block_stops() {}
+pub fn block_sigchld() {}
 
 impl Cluster for TracedCluster {
     fn now(&self) -> Time {

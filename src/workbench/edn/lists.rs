@@ -22,7 +22,7 @@ pub enum Separator {
 
 /// A cache of recently parsed lists, newest first.
 #[derive(Debug, Default)]
-pub struct Lists(Vec<CachedList>);
+pub struct ListCache(Vec<CachedList>);
 
 #[derive(Debug)]
 struct CachedList {
@@ -31,7 +31,7 @@ struct CachedList {
     list: Ints,
 }
 
-impl Lists {
+impl ListCache {
     /// Parses the list at the start of `text` and returns it with its length in bytes. Returns `None` if the list is
     /// short or contains anything but plain integers. A prefix that matches a cached list is only compared, not parsed
     /// again.
@@ -126,17 +126,17 @@ mod tests {
 
     #[test]
     fn a_number_with_too_many_digits_is_rejected() {
-        assert_eq!(read(&mut Lists::default(), "[1,9224000000000000000]"), None);
+        assert_eq!(read(&mut ListCache::default(), "[1,9224000000000000000]"), None);
     }
 
-    fn read(lists: &mut Lists, text: &str) -> Option<(Vec<i64>, usize)> {
+    fn read(lists: &mut ListCache, text: &str) -> Option<(Vec<i64>, usize)> {
         let (list, length) = lists.read(text, Separator::Comma)?;
         Some((list.iter().collect(), length))
     }
 
     #[test]
     fn only_long_lists_of_plain_integers_are_parsed() {
-        let mut lists = Lists::default();
+        let mut lists = ListCache::default();
         let long: Vec<i64> = (0..200).collect();
         let good = text(&long, ",");
         for bad in [
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn reads_of_growing_replicas_keep_few_elements() {
-        let mut lists = Lists::default();
+        let mut lists = ListCache::default();
         let mut blocks = std::collections::BTreeMap::new();
         let mut kept = Vec::new();
         let (replicas, reads, new) = (5, 200, 20);
@@ -186,7 +186,7 @@ mod tests {
             steps in prop::collection::vec((0_usize..400, prop::collection::vec(-2000_i64..2000, 0..150)), 1..12),
             spaced in any::<bool>(),
         ) {
-            let mut lists = Lists::default();
+            let mut lists = ListCache::default();
             let mut elements: Vec<i64> = (0..100).collect();
             for (keep, more) in steps {
                 elements.truncate(keep);

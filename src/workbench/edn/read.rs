@@ -5,7 +5,7 @@
 
 use thiserror::Error;
 
-use super::{Lists, Separator, Value};
+use super::{ListCache, Separator, Value};
 
 /// The maximum nesting depth of collections, tags and discarded forms. Jepsen's exceptions reach a depth of about ten,
 /// and this limit is far too low to exhaust the stack.
@@ -39,22 +39,22 @@ pub fn read(text: &str) -> Result<Value, ReadError> {
 pub struct Reader<'a> {
     text: &'a str,
     at: usize,
-    lists: Lists,
+    lists: ListCache,
 }
 
 impl<'a> Reader<'a> {
     /// Creates a reader at the start of `text`.
     pub fn new(text: &'a str) -> Self {
-        Self::from(text, 0, Lists::default())
+        Self::from(text, 0, ListCache::default())
     }
 
     /// Creates a reader at byte `at` of `text`. Integer lists share their prefixes with the cached `lists`.
-    pub const fn from(text: &'a str, at: usize, lists: Lists) -> Self {
+    pub const fn from(text: &'a str, at: usize, lists: ListCache) -> Self {
         Self { text, at, lists }
     }
 
     /// Returns the cache of integer lists, for use by another reader.
-    pub fn into_lists(self) -> Lists {
+    pub fn into_lists(self) -> ListCache {
         self.lists
     }
 

@@ -11,12 +11,12 @@ pub(super) fn consequence(records: &[MessageRecord], index: usize, message_fault
     let request = in_reply_to
         .and_then(|id| earlier.iter().filter(is_reverse).rfind(|it| it.member("msg_id") == Some(id.clone())));
     match message_fault {
-        MessageFault::Lost => {
+        MessageFault::Dropped => {
             let (kind, content) = (request?.kind()?, request?.content());
             let mut again = later.iter().filter(is_reverse).filter(|other| other.has_arrived());
             again.any(|other| other.content() == content).then(|| format!(", and {src} receives the same {kind} again"))
         }
-        MessageFault::Takes(_) => {
+        MessageFault::Delayed(_) => {
             let is_same_link = |other: &&MessageRecord| other.src == *src && other.dest == *dest;
             let before = |message: &MessageRecord| {
                 let arrived = message.arrivals().next();
@@ -41,7 +41,7 @@ pub(super) fn consequence(records: &[MessageRecord], index: usize, message_fault
                 Some(format!(", and {src} sends {dest} another request ({kind}) before the reply arrives"))
             }
         }
-        MessageFault::Repeated => None,
+        MessageFault::Duplicated => None,
     }
 }
 
@@ -51,7 +51,7 @@ mod tests {
     use crate::network::Fate;
     use gossip_gloomers_runtime::time::{Duration, Time};
 
-    const LATE: MessageFault = MessageFault::Takes(Duration::from_millis(50));
+    const LATE: MessageFault = MessageFault::Delayed(Duration::from_millis(50));
 
     /// Returns the consequence for one of the `messages` between a and b, each given as sender, body, send time and
     /// arrival time.
@@ -64,7 +64,7 @@ mod tests {
             array: None,
             sent: Time::from_millis(*sent),
             fates: arrived.iter().map(|at| (Time::from_millis(*at), Fate::Delivered)).collect(),
-            twice: false,
+            is_duplicated: false,
         };
         consequence(&(0..).zip(messages).map(record).collect::<Vec<_>>(), index, message_fault)
     }
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn a_retry_is_reported_only_if_the_same_request_arrives_again() {
         let after = |body, arrived| {
-            of(1, MessageFault::Lost, &[("a", ADD, 0, Some(1)), ("b", DONE, 1, None), ("a", body, 9, arrived)])
+            of(1, MessageFault::Dropped, &[("a", ADD, 0, Some(1)), ("b", DONE, 1, None), ("a", body, 9, arrived)])
         };
         assert_eq!(after(AGAIN, Some(10)).as_deref(), Some(", and b receives the same add again"));
         assert_eq!([after(AGAIN, None), after(OTHER, Some(10))], [None, None]);

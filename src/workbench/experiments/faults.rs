@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet};
 
 use super::MAX_CANDIDATE_MESSAGES;
 use super::consequences::consequence;
-use crate::nemesis::{Fault, NemesisAction, Turn};
+use crate::nemesis::{Fault, FaultTransition, NemesisAction};
 use crate::network::{Fate, Journal, Latencies, MessageFault, MessageRecord, Shape};
 use crate::runner::{Outcome, TestConfig};
-use crate::scenario::{Action, ScenarioStep, in_words, lines};
+use crate::scenario::{ScenarioAction, ScenarioStep, format_duration, lines};
 use crate::services::Services;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -28,7 +28,7 @@ impl InjectedFault {
     /// Describes this fault as it occurred in a run with these `incidents`. With fewer faults, the message with the
     /// same sequence number often has a different type and time. Returns `None` if the run had no such message.
     pub(super) fn as_observed(&self, incidents: &[Incident], nodes: &[String]) -> Option<Self> {
-        let Action::Message { number: Some(_), message_fault, .. } = self.steps[0].action else {
+        let ScenarioAction::Message { number: Some(_), message_fault, .. } = self.steps[0].action else {
             return Some(self.clone());
         };
         let receiver_indices = receiver_indices(nodes);
@@ -42,7 +42,8 @@ impl InjectedFault {
     /// Returns the same fault for the message `by` positions later on the same link, or `None` if this fault does not
     /// target a single message.
     pub(super) fn shifted(&self, by: i32, nodes: &[String]) -> Option<Self> {
-        let [ScenarioStep { at, action: Action::Message { ends, number, message_fault }, .. }] = self.steps[..] else {
+        let [ScenarioStep { at, action: ScenarioAction::Message { ends, number, message_fault }, .. }] = self.steps[..]
+        else {
             return None;
         };
         let name = |end: usize| nodes.iter().map(String::as_str).chain(Services::NAMES).nth(end);
@@ -54,12 +55,12 @@ impl InjectedFault {
     /// Returns the number of faults from a user's point of view: a partition counts once, and so does each randomly
     /// dropped message.
     pub fn count(&self) -> usize {
-        self.steps.iter().filter(|step| matches!(step.action, Action::Message { .. })).count().max(1)
+        self.steps.iter().filter(|step| matches!(step.action, ScenarioAction::Message { .. })).count().max(1)
     }
 
     /// Returns whether the fault may have affected more than one message.
     pub(super) fn affects_several_messages(&self) -> bool {
-        self.steps.len() > 1 || !matches!(self.steps[0].action, Action::Message { .. })
+        self.steps.len() > 1 || !matches!(self.steps[0].action, ScenarioAction::Message { .. })
     }
 }
 
@@ -102,17 +103,20 @@ impl Incident {
         let (receiver_indices, mut latencies) =
             (receiver_indices(&config.nodes), Latencies::new(config.latency, config.seed));
         let planned = config.scenario.steps().iter().filter_map(|step| match step.action {
-            Action::Message { ends, number: Some(number), message_fault: MessageFault::Takes(time) } => {
+            ScenarioAction::Message { ends, number: Some(number), message_fault: MessageFault::Delayed(time) } => {
                 Some(((ends, number), time))
             }
-            Action::Message { .. } | Action::Fault(_) | Action::Loss(_) | Action::Send { .. } => None,
+            ScenarioAction::Message { .. }
+            | ScenarioAction::Fault(_)
+            | ScenarioAction::Loss(_)
+            | ScenarioAction::Send { .. } => None,
         });
         let (planned, mean) = (planned.collect::<HashMap<_, _>>(), Duration::from_millis(config.latency.mean_ms));
         let all = Self::collect_with(journal, |record, number| {
             let ends = [*receiver_indices.get(&*record.src)?, *receiver_indices.get(&*record.dest)?];
-            let drawn = latencies.draw();
+            let drawn = latencies.next_latency();
             let time = planned.get(&(ends, number)).copied().unwrap_or(drawn);
-            (time != mean).then_some((MessageFault::Takes(time), false))
+            (time != mean).then_some((MessageFault::Delayed(time), false))
         });
         if all.len() <= MAX_CANDIDATE_MESSAGES { all } else { Vec::new() }
     }
@@ -124,7 +128,7 @@ impl Incident {
         mut observed: impl FnMut(&MessageRecord, u32) -> Option<(MessageFault, bool)>,
     ) -> Vec<Self> {
         let mut numbers: HashMap<(&str, &str), u32> = HashMap::new();
-        let found = journal.passages().iter().enumerate().filter_map(|(index, record)| {
+        let found = journal.records().iter().enumerate().filter_map(|(index, record)| {
             let number = numbers.entry((&record.src, &record.dest)).or_default();
             *number += 1;
             Some((index, record, *number, observed(record, *number)?))
@@ -142,7 +146,7 @@ impl Incident {
                 message_fault,
                 is_partitioned,
                 consequence: are_few
-                    .then(|| consequence(journal.passages(), index, message_fault))
+                    .then(|| consequence(journal.records(), index, message_fault))
                     .flatten()
                     .unwrap_or_default(),
             };
@@ -153,9 +157,9 @@ impl Incident {
         let Self { at, src, dest, number, kind, message_fault, consequence, .. } = self;
         let ends = [*receiver_indices.get(&**src)?, *receiver_indices.get(&**dest)?];
         let fate = match message_fault {
-            MessageFault::Lost => "is dropped".to_owned(),
-            MessageFault::Repeated => "is duplicated".to_owned(),
-            MessageFault::Takes(time) => format!("takes {} ms", time.as_millis()),
+            MessageFault::Dropped => "is dropped".to_owned(),
+            MessageFault::Duplicated => "is duplicated".to_owned(),
+            MessageFault::Delayed(time) => format!("takes {} ms", time.as_millis()),
         };
         let kind = if kind.is_empty() { String::new() } else { format!(" ({kind})") };
         let description = format!("the {} message from {src} to {dest}{kind} {fate}{consequence}", ordinal(*number));
@@ -178,11 +182,11 @@ fn step(
     message_fault: MessageFault,
 ) -> ScenarioStep {
     let text = match message_fault {
-        MessageFault::Lost => format!("lose {src} > {dest} {number}"),
-        MessageFault::Repeated => format!("repeat {src} > {dest} {number}"),
-        MessageFault::Takes(time) => format!("delay {src} > {dest} {number} by {}", in_words(time)),
+        MessageFault::Dropped => format!("lose {src} > {dest} {number}"),
+        MessageFault::Duplicated => format!("repeat {src} > {dest} {number}"),
+        MessageFault::Delayed(time) => format!("delay {src} > {dest} {number} by {}", format_duration(time)),
     };
-    ScenarioStep { at, text, action: Action::Message { ends, number: Some(number), message_fault } }
+    ScenarioStep { at, text, action: ScenarioAction::Message { ends, number: Some(number), message_fault } }
 }
 
 /// Maps the name of each node and service to its index.
@@ -194,7 +198,7 @@ fn receiver_indices(nodes: &[String]) -> ReceiverIndices<'_> {
 }
 
 fn describe_many(count: usize, message_fault: MessageFault) -> String {
-    format!("{count} messages are {}", if message_fault == MessageFault::Lost { "dropped" } else { "duplicated" })
+    format!("{count} messages are {}", if message_fault == MessageFault::Dropped { "dropped" } else { "duplicated" })
 }
 
 /// Formats an ordinal number, such as `59th`.
@@ -213,11 +217,11 @@ fn ordinal(number: u32) -> String {
 fn classify(record: &MessageRecord) -> Option<(MessageFault, bool)> {
     let has = |wanted: Fate| record.fates.iter().any(|(_, fate)| *fate == wanted);
     if has(Fate::Lost) {
-        Some((MessageFault::Lost, false))
-    } else if has(Fate::Refused) {
-        Some((MessageFault::Lost, true))
+        Some((MessageFault::Dropped, false))
+    } else if has(Fate::Partitioned) {
+        Some((MessageFault::Dropped, true))
     } else {
-        record.twice.then_some((MessageFault::Repeated, false))
+        record.is_duplicated.then_some((MessageFault::Duplicated, false))
     }
 }
 
@@ -233,7 +237,7 @@ pub(super) fn suspected(
     incidents: &[Incident],
     nodes: &[String],
 ) -> Vec<InjectedFault> {
-    let (receiver_indices, passages) = (receiver_indices(nodes), outcome.journal.passages());
+    let (receiver_indices, passages) = (receiver_indices(nodes), outcome.journal.records());
     let of = |id: u64| passages.binary_search_by_key(&id, |record| record.id).ok().map(|index| &passages[index]);
     let bodies: HashSet<String> = incidents
         .iter()
@@ -249,7 +253,7 @@ pub(super) fn suspected(
 
 /// Returns whether a scenario step starts or ends a fault.
 pub(super) const fn is_fault(step: &ScenarioStep) -> bool {
-    !matches!(step.action, Action::Send { .. })
+    !matches!(step.action, ScenarioAction::Send { .. })
 }
 
 /// Returns the faults of a run at the coarsest level: each injected fault from start to end, all random drops together,
@@ -258,15 +262,15 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
     let mut faults: Vec<InjectedFault> = Vec::new();
     // The faults that are still active, each with its index in `faults`.
     let mut open: Vec<(Fault, usize)> = Vec::new();
-    let mut add = |turn: Turn, steps: Vec<ScenarioStep>| {
+    let mut add = |turn: FaultTransition, steps: Vec<ScenarioStep>| {
         let Some(first) = steps.first() else { return };
         let begins = steps.iter().map(|step| &*step.text).collect::<Vec<_>>().join(", ");
         match turn {
-            Turn::Begins(fault) => {
+            FaultTransition::Begins(fault) => {
                 open.push((fault, faults.len()));
                 faults.push(InjectedFault { at: first.at, steps, description: begins, kind: None });
             }
-            Turn::Ends(fault) => {
+            FaultTransition::Ends(fault) => {
                 for (_, index) in open.extract_if(.., |(other, _)| *other == fault || other.cuts() && fault.cuts()) {
                     let InjectedFault { description, .. } = &mut faults[index];
                     *description = format!("{description}, until {:.2} s", first.at.as_secs_f64());
@@ -277,9 +281,9 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
     };
     // A scenario ends with the main phase.
     let actions = outcome.extended.faults.iter().filter(|(at, _)| *at < config.time_limit);
-    for (at, NemesisAction { turn, effect, .. }) in actions {
+    for (at, NemesisAction { transition: turn, effect, .. }) in actions {
         let steps = lines(effect, &config.nodes).into_iter().filter_map(|text| {
-            let action = Action::parse(&text, &config.nodes).ok()?;
+            let action = ScenarioAction::parse(&text, &config.nodes).ok()?;
             Some(ScenarioStep { at: *at, text, action })
         });
         add(*turn, steps.collect());
@@ -287,8 +291,8 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
     let mut messages = Vec::new();
     for step in config.scenario.steps() {
         match &step.action {
-            Action::Fault(action) => add(action.turn, vec![step.clone()]),
-            Action::Message { .. } | Action::Loss(_) => {
+            ScenarioAction::Fault(action) => add(action.transition, vec![step.clone()]),
+            ScenarioAction::Message { .. } | ScenarioAction::Loss(_) => {
                 messages.push(InjectedFault {
                     steps: vec![step.clone()],
                     description: step.text.clone(),
@@ -296,7 +300,7 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
                     kind: None,
                 });
             }
-            Action::Send { .. } => {}
+            ScenarioAction::Send { .. } => {}
         }
     }
     faults.extend(messages);
@@ -305,7 +309,7 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
     let has_sockets = config.loss > 0.0 && !outcome.journal.transfers().is_empty();
     if has_sockets {
         let (at, share) = (Duration::ZERO, config.loss);
-        let steps = vec![ScenarioStep { at, text: format!("loss {share}"), action: Action::Loss(share) }];
+        let steps = vec![ScenarioStep { at, text: format!("loss {share}"), action: ScenarioAction::Loss(share) }];
         faults.push(InjectedFault {
             steps,
             description: format!("traffic between servers is dropped at random (--loss {share})"),
@@ -314,7 +318,7 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
         });
     }
     let loss = if has_sockets { 0.0 } else { config.loss };
-    for (message_fault, share) in [(MessageFault::Lost, loss), (MessageFault::Repeated, config.duplication)] {
+    for (message_fault, share) in [(MessageFault::Dropped, loss), (MessageFault::Duplicated, config.duplication)] {
         let random = incidents
             .iter()
             .filter(|incident| share > 0.0 && incident.message_fault == message_fault && !incident.is_partitioned);
@@ -341,9 +345,9 @@ pub(super) fn single_messages(
     let receiver_indices = receiver_indices(nodes);
     let only_touches_messages = |fault: &&InjectedFault| {
         let touches = |step: &ScenarioStep| match &step.action {
-            Action::Fault(action) => matches!(action.turn.fault(), Fault::Partition | Fault::OneWay),
-            Action::Message { .. } => true,
-            Action::Loss(_) | Action::Send { .. } => false,
+            ScenarioAction::Fault(action) => matches!(action.transition.fault(), Fault::Partition | Fault::OneWay),
+            ScenarioAction::Message { .. } => true,
+            ScenarioAction::Loss(_) | ScenarioAction::Send { .. } => false,
         };
         fault.steps.iter().all(touches)
     };

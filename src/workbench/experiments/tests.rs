@@ -4,15 +4,15 @@ use super::*;
 use crate::history::Process;
 use crate::nemesis::Fault;
 use crate::network::{Latency, MessageFault, Shape};
-use crate::runner::{Host, Unwatched, execute};
-use crate::scenario::Action;
+use crate::runner::{HostResources, Unwatched, execute};
+use crate::scenario::ScenarioAction;
 use crate::trials::{Trial, Unfinished};
 use crate::workload::WorkloadKind;
 
 fn config(seed: u64, nemesis: &[Fault], loss: f64) -> TestConfig {
     TestConfig {
         workload: WorkloadKind::Broadcast,
-        nodes: TestConfig::numbered(4),
+        nodes: TestConfig::numbered_nodes(4),
         concurrency: 4,
         rate: 20.0,
         time_limit: Duration::from_secs(8),
@@ -29,7 +29,7 @@ fn config(seed: u64, nemesis: &[Fault], loss: f64) -> TestConfig {
 }
 
 fn outcome(config: &TestConfig) -> Outcome {
-    execute(config, &Host::default(), &mut Unwatched).expect("the test runs")
+    execute(config, &HostResources::default(), &mut Unwatched).expect("the test runs")
 }
 
 /// Finds the cause of the failure that `run` defines, in at most `runs` experiments.
@@ -72,8 +72,8 @@ fn a_scenario_replays_the_faults_of_a_run_exactly() {
 /// Returns the link and sequence number of each message that the scenario drops.
 fn lost(config: &TestConfig) -> Vec<([usize; 2], u32)> {
     let lost = |step: &crate::scenario::ScenarioStep| {
-        let Action::Message { ends, number, message_fault } = step.action else { return None };
-        Some((ends, number?)).filter(|_| message_fault == MessageFault::Lost)
+        let ScenarioAction::Message { ends, number, message_fault } = step.action else { return None };
+        Some((ends, number?)).filter(|_| message_fault == MessageFault::Dropped)
     };
     config.scenario.steps().iter().filter_map(lost).collect()
 }
@@ -174,7 +174,8 @@ fn a_failure_that_needs_a_late_message_is_traced_to_it() {
         let trace = Trace::of(&outcome(config), config);
         let delays = single_messages(&[], &trace.delays, &config.nodes);
         let is_late = |fault: &InjectedFault| {
-            let Action::Message { message_fault: MessageFault::Takes(time), .. } = fault.steps[0].action else {
+            let ScenarioAction::Message { message_fault: MessageFault::Delayed(time), .. } = fault.steps[0].action
+            else {
                 return false;
             };
             time.as_millis() > 50

@@ -7,7 +7,7 @@ use super::Incident;
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
 use crate::judge::Layout;
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 use crate::runner::{Outcome, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -88,5 +88,8 @@ fn summarize(config: &TestConfig, begin: &Op, end: Option<&Op>) -> OperationSumm
         (None, None) => ", never completed".to_owned(),
     };
     let at = end.unwrap_or(begin).time.max(0).unsigned_abs();
-    OperationSummary { at: Duration::from_nanos(at), description: cut(&format!("{description}{result}"), MAX_CHARS) }
+    OperationSummary {
+        at: Duration::from_nanos(at),
+        description: truncate_chars(&format!("{description}{result}"), MAX_CHARS),
+    }
 }

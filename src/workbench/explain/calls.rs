@@ -7,10 +7,10 @@ use serde_json::Value as Json;
 
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::{Evidence, OpPair, span};
-use crate::explain::{BadWrite, Hint, MessageAt, Remark, ServiceCall, Step, Stop};
+use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, OutageKind, Remark, ServiceCall};
 use crate::history::OpKind;
 use crate::network::MessageRecord;
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 use crate::services::Services;
 use crate::workload::Data;
 
@@ -95,7 +95,7 @@ type KeyVersion<'a> = (&'a Json, &'a KvCall<'a>);
 pub(super) struct Finding {
     kind: FindingKind,
     pub(super) key: Json,
-    pub(super) step: Step,
+    pub(super) step: ExplanationStep,
     /// The nodes involved, each with the times of its first and last relevant call.
     calls: Vec<(String, [i64; 2])>,
 }
@@ -149,7 +149,7 @@ pub(super) fn is_for(name: &Json, key: &str) -> bool {
 }
 
 fn truncated(value: &Json) -> String {
-    cut(&value.to_string(), MAX_VALUE_CHARS)
+    truncate_chars(&value.to_string(), MAX_VALUE_CHARS)
 }
 
 fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a MessageRecord) -> Option<KvCall<'a>> {
@@ -181,7 +181,7 @@ pub(super) fn all<'a>(evidence: &Evidence<'a>) -> Vec<KvCall<'a>> {
     let mut open: HashMap<(&str, &str, String), &MessageRecord> = HashMap::new();
     let mut calls = Vec::new();
     let is_service = |name: &str| Services::NAMES.contains(&name);
-    let records = evidence.journal.passages().iter();
+    let records = evidence.journal.records().iter();
     for record in records.filter(|record| is_service(&record.src) || is_service(&record.dest)) {
         let Ok(body) = serde_json::from_str::<Json>(&record.body) else { continue };
         let number = |name: &str| body.get(name).map(ToString::to_string);
@@ -312,13 +312,13 @@ fn overwritten(
         Some(Finding::new(kind, call, writer, fact, &messages))
     };
     // The client requests sent to the node before the write, newest first.
-    let records = evidence.journal.passages();
+    let records = evidence.journal.records();
     let before = records[..records.partition_point(|record| record.id < request.id)].iter().rev();
     let asked = before.filter(|it| &*it.dest == *node && evidence.is_client(&it.src));
     let init = || asked.clone().find(|it| it.arrivals().any(|at| at <= request.sent));
     let is_known = |read: &&KvCall<'_>| {
         let mut outages = evidence.faults().outages_of(node, read.at_us, evidence.us(request.sent));
-        read.reply.arrivals().any(|at| at <= request.sent) && outages.all(|outage| outage.stop != Stop::Killed)
+        read.reply.arrivals().any(|at| at <= request.sent) && outages.all(|outage| outage.stop != OutageKind::Killed)
     };
     // A node knows about its own writes, unless two of its handlers both read before either one writes.
     let is_undone = |read: &KvCall<'_>| {

@@ -9,7 +9,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::journey::Journey;
 use crate::explain::sets::subjects;
 use crate::explain::words::duration;
-use crate::explain::{Explanation, Remark, Step, Topic, TypeCount};
+use crate::explain::{Explanation, ExplanationStep, Remark, Topic, TypeCount};
 use crate::history::OpKind;
 use crate::network::MessageRecord;
 use crate::workload::Data;
@@ -33,7 +33,7 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     let stable = stable_elements(evidence.history);
     let (latency, slowest) = stable.last()?;
     // The journal of a long run is truncated, so skip values that may still have been spreading at that point.
-    let truncated_at = evidence.journal.ends()[1].map(|end| evidence.us(end));
+    let truncated_at = evidence.journal.truncated_at()[1].map(|end| evidence.us(end));
     let begun_by = truncated_at.map_or(i64::MAX, |end| end - latency * 1_000);
     let begun =
         evidence.history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke && op.time / 1_000 <= begun_by);
@@ -42,7 +42,7 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     let values: Vec<Value> = shown.take(MAX_VALUES).cloned().collect();
     let subjects = subjects(evidence, &values);
     let first = subjects.first().filter(|_| values.first() == Some(slowest));
-    let mut steps: Vec<Step> =
+    let mut steps: Vec<ExplanationStep> =
         first.and_then(|slowest| delay_breakdown(evidence, &slowest.journey)).into_iter().collect();
     steps.push(kinds(evidence, truncated_at));
     let journeys: Vec<_> = subjects.iter().map(|subject| &subject.journey).collect();
@@ -56,7 +56,7 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
 }
 
 /// Splits the time that a value took to reach the last node into time in transit and time waiting on nodes.
-fn delay_breakdown(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<Step> {
+fn delay_breakdown(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<ExplanationStep> {
     let (last, (at, _)) = journey.holders.iter().max_by_key(|(name, (at, _))| (*at, *name))?;
     let (mut hops, mut in_transit, mut holds) = (0_usize, 0, Vec::new());
     let mut node = *last;
@@ -87,7 +87,7 @@ fn delay_breakdown(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<Ste
 }
 
 /// Counts the most frequent message types between servers, up to the time at which the journal was truncated.
-fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> Step {
+fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> ExplanationStep {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for record in evidence.server_messages() {
         *counts.entry(record.kind().unwrap_or_default()).or_default() += 1;
@@ -101,7 +101,7 @@ fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> Step {
 }
 
 /// Counts how often the values were sent, and how many of those copies were redundant.
-fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<Step> {
+fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<ExplanationStep> {
     let all: usize = journeys.iter().map(|journey| journey.carriers.len()).sum();
     let is_late = |journey: &Journey<'_>, record: &MessageRecord| {
         journey.had(&record.dest).is_some_and(|(_, first)| first.id != record.id)
@@ -112,10 +112,10 @@ fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<Step> {
 }
 
 /// Reports message types that grow over time, which is typical of sending the full state.
-fn growth(evidence: &Evidence<'_>) -> Vec<Step> {
+fn growth(evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
     let mut lengths: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for record in evidence.server_messages() {
-        lengths.entry(record.kind().unwrap_or_default()).or_default().push(record.start_of_body(0).1);
+        lengths.entry(record.kind().unwrap_or_default()).or_default().push(record.body_prefix(0).1);
     }
     let mean = |lengths: &[usize]| lengths.iter().sum::<usize>() / lengths.len().max(1);
     let of = |(kind, lengths): (String, Vec<usize>)| {

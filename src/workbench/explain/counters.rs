@@ -11,16 +11,18 @@ use crate::explain::calls::{CallKind, Finding, KvCall};
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::sums::{self, adds};
 use crate::explain::words::counted;
-use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, NodeAdds, Remark, Step, Topic, calls, outcome_step};
+use crate::explain::{
+    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, Remark, Topic, calls, outcome_step,
+};
 use crate::history::{Op, OpKind};
 
 /// Explains one wrong final read for each distinct value.
-pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> Cases {
+pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> ExplainedAnomalies {
     let mut seen = HashSet::new();
     let reads = report.wrong.iter().filter(|read| seen.insert(read.value.as_int()));
     let (calls, rule) = (calls::all(evidence), sums::rule(evidence));
     let findings = calls::findings(evidence, &calls);
-    Cases::first(reads, |read| Some(explain(evidence, &calls, &findings, rule.clone(), read)))
+    ExplainedAnomalies::first(reads, |read| Some(explain(evidence, &calls, &findings, rule.clone(), read)))
 }
 
 /// Lists every add with this delta.
@@ -66,7 +68,8 @@ fn explain(
         .or(rule);
     let findings = if exact.is_some() { Vec::new() } else { findings(evidence, calls, all, read) };
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
-    let is = |op: &Op| Step::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value));
+    let is =
+        |op: &Op| ExplanationStep::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value));
     steps.extend(sums::finals(evidence).map(is));
     let mut hints: Vec<_> = exact.into_iter().chain(calls::hints(&findings)).collect();
     if findings.iter().any(Finding::is_stale)

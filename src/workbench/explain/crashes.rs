@@ -3,13 +3,13 @@
 
 use std::collections::HashSet;
 
-use crate::cluster::crash_output::{cause, kind_of_cause};
+use crate::cluster::crash_output::{cause, cause_signature};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::{message_step, reply_to};
 use crate::explain::words::{duration, of_nodes, seconds};
-use crate::explain::{Claim, Explanation, Remark, Step, Topic};
-use crate::network::{Death, Journal, MessageRecord};
-use crate::quote::cut;
+use crate::explain::{Claim, Explanation, ExplanationStep, Remark, Topic};
+use crate::network::{CrashRecord, Journal, MessageRecord};
+use crate::quote::truncate_chars;
 use gossip_gloomers_runtime::time::Time;
 
 /// The maximum number of causes in the one-line summary.
@@ -27,15 +27,15 @@ const MAX_REQUESTS: usize = 20;
 
 /// Nodes that crashed for the same reason.
 struct CrashGroup<'a> {
-    first: &'a Death,
+    first: &'a CrashRecord,
     nodes: Vec<&'a str>,
 }
 
 impl<'a> CrashGroup<'a> {
     /// Groups the crashes by cause, ordered by the first crash in each group.
     fn of(journal: &'a Journal) -> Vec<Self> {
-        let kind = |death: &Death| (death.status.clone(), kind_of_cause(&death.wrote));
-        let mut sorted: Vec<_> = journal.deaths().iter().collect();
+        let kind = |death: &CrashRecord| (death.status.clone(), cause_signature(&death.stderr_excerpt));
+        let mut sorted: Vec<_> = journal.crashes().iter().collect();
         sorted.sort_by_key(|death| death.at);
         let mut all: Vec<Self> = Vec::new();
         for death in sorted {
@@ -54,8 +54,8 @@ impl<'a> CrashGroup<'a> {
     }
 
     /// Lists possible triggers of the first crash: the messages received just before it, and a request without a reply.
-    fn last(&self, evidence: &Evidence<'_>) -> Vec<Step> {
-        let (Death { node, at, .. }, records) = (self.first, evidence.journal.passages());
+    fn last(&self, evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
+        let (CrashRecord { node, at, .. }, records) = (self.first, evidence.journal.records());
         if evidence.truncated_at().is_some_and(|end| end <= evidence.us(*at)) {
             return Vec::new();
         }
@@ -81,19 +81,19 @@ impl<'a> CrashGroup<'a> {
     }
 
     fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
-        let Death { node, status, wrote, .. } = self.first;
+        let CrashRecord { node, status, stderr_excerpt: wrote, .. } = self.first;
         let nodes = of_nodes(&self.nodes, &evidence.setting.nodes);
         let title = format!("{nodes} crashed ({status}){}", self.when(evidence));
         let log = Remark::LogFile { node: node.to_string() }.step();
         let steps = self::wrote(node, wrote).chain(self.last(evidence)).chain([log]);
         let steps = steps.map(|step| step.on(node)).collect();
-        let symptom = format!("{status} {}", kind_of_cause(wrote));
+        let symptom = format!("{status} {}", cause_signature(wrote));
         Explanation { symptom, ..Explanation::new(Topic::Crashed, title, steps) }
     }
 }
 
 /// Returns an excerpt from a node's stderr as a heading and one step per line.
-pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = Step> {
+pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = ExplanationStep> {
     let heading = Remark::Stderr { node: node.to_owned(), is_empty: lines.is_empty() };
     std::iter::once(heading).chain(lines.iter().map(|line| Remark::StderrLine { line: line.clone() })).map(Remark::step)
 }
@@ -105,25 +105,25 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanati
 
 /// Summarizes the crashes in one line, such as `n0 to n4 crashed, starting at 1.31 s (exit status: 1): KeyError: 'n1'`.
 #[must_use]
-pub fn in_one_line(evidence: &Evidence<'_>) -> String {
+pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
     let (all, nodes) = (CrashGroup::of(evidence.journal), &evidence.setting.nodes);
     let causes = all.iter().take(MAX_CAUSES).map(|deaths| {
         let crashed = of_nodes(&deaths.nodes, nodes);
-        let cause = cause(&deaths.first.wrote).map_or_else(String::new, |cause| format!(": {cause}"));
+        let cause = cause(&deaths.first.stderr_excerpt).map_or_else(String::new, |cause| format!(": {cause}"));
         format!("{crashed} crashed{} ({}){cause}", deaths.when(evidence), deaths.first.status)
     });
     let causes = causes.collect::<Vec<_>>().join("; ");
     let others: usize = all.iter().skip(MAX_CAUSES).map(|deaths| deaths.nodes.len()).sum();
     let others = if others > 0 { format!("; {others} more crashed for other reasons") } else { String::new() };
-    let crashed = evidence.journal.deaths().len();
+    let crashed = evidence.journal.crashes().len();
     let everyone = if crashed == nodes.len() && crashed > 1 { "all nodes are down: " } else { "" };
     format!("{everyone}{causes}{others}")
 }
 
 /// Lists the messages delivered to a node at the last delivery time up to `end`. All of them are listed because we
 /// cannot tell which one the node read last.
-pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, words: &str) -> Vec<Step> {
-    let received = evidence.journal.passages().iter().filter(|record| &*record.dest == node);
+pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, words: &str) -> Vec<ExplanationStep> {
+    let received = evidence.journal.records().iter().filter(|record| &*record.dest == node);
     let mut received: Vec<_> =
         received.flat_map(|it| it.arrivals().filter(|at| *at <= end).map(move |at| (at, it))).collect();
     received.sort_by_key(|(at, record)| (*at, record.id));
@@ -138,11 +138,12 @@ pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, word
             }
             _ => String::new(),
         };
-        let (at, (body, bytes)) = (evidence.us(at), record.start_of_body(MAX_BODY));
-        let body = if bytes > MAX_BODY { format!("{} ({bytes} bytes)", cut(&body, MAX_BODY)) } else { body.into() };
+        let (at, (body, bytes)) = (evidence.us(at), record.body_prefix(MAX_BODY));
+        let body =
+            if bytes > MAX_BODY { format!("{} ({bytes} bytes)", truncate_chars(&body, MAX_BODY)) } else { body.into() };
         let words = if place > first { "At the same instant, it received" } else { words };
         let sentence = format!("{words} {body} from {src} (message {id}){again}.");
-        Step::of(Claim::Had, sentence).at(at).on(node).with([*id])
+        ExplanationStep::of(Claim::Had, sentence).at(at).on(node).with([*id])
     };
     (first..received.len()).take(MAX_RECEIVED).map(step).collect()
 }

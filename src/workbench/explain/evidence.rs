@@ -14,14 +14,14 @@ use crate::explain::facts::MessageAt;
 use crate::explain::faults::Faults;
 use crate::history::{History, Op, OpKind, Process};
 use crate::json;
-use crate::network::{Journal, MessageRecord, client_number};
+use crate::network::{Journal, MessageRecord, client_id};
 use crate::workload::WorkloadKind;
 use crate::workload::roles::{ENVELOPE, Roles};
 use gossip_gloomers_runtime::time::Time;
 
 /// The part of the test configuration that explanations need.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Setting {
+pub struct RunInfo {
     /// The workload.
     #[serde(serialize_with = "name", deserialize_with = "named")]
     pub workload: WorkloadKind,
@@ -54,7 +54,7 @@ fn named<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadKind, D::Error> {
 #[derive(Debug)]
 pub struct Evidence<'a> {
     /// The configuration.
-    pub setting: &'a Setting,
+    pub setting: &'a RunInfo,
     /// The client and nemesis operations.
     pub history: &'a History,
     /// The messages.
@@ -85,7 +85,7 @@ pub(super) struct Exchange<'a> {
 impl<'a> Evidence<'a> {
     /// Combines the parts of a run.
     #[must_use]
-    pub fn new(setting: &'a Setting, history: &'a History, journal: &'a Journal) -> Self {
+    pub fn new(setting: &'a RunInfo, history: &'a History, journal: &'a Journal) -> Self {
         let (faults, by_thread) = (OnceCell::new(), OnceCell::new());
         Self { setting, history, journal, faults, by_thread, paths: OnceCell::new(), latest: OnceCell::new() }
     }
@@ -99,8 +99,8 @@ impl<'a> Evidence<'a> {
         self.by_thread.get_or_init(|| {
             let threads: HashMap<usize, usize> = self.journal.threads().iter().copied().collect();
             let mut by_thread = vec![Vec::new(); self.setting.concurrency];
-            for (index, record) in self.journal.passages().iter().enumerate() {
-                let client = client_number(&record.src).or_else(|| client_number(&record.dest));
+            for (index, record) in self.journal.records().iter().enumerate() {
+                let client = client_id(&record.src).or_else(|| client_id(&record.dest));
                 let thread = client.and_then(|number| threads.get(&number));
                 if let Some(messages) = thread.and_then(|thread| by_thread.get_mut(*thread)) {
                     messages.push(index);
@@ -134,7 +134,7 @@ impl<'a> Evidence<'a> {
 
     /// Returns the time at which the journal of a long run was truncated. Its later messages are unknown.
     pub(super) fn truncated_at(&self) -> Option<i64> {
-        self.journal.ends().into_iter().flatten().min().map(|end| self.us(end))
+        self.journal.truncated_at().into_iter().flatten().min().map(|end| self.us(end))
     }
 
     /// Returns whether a node was sent messages of a type outside `known` at or after `since`. Such messages may carry
@@ -156,7 +156,7 @@ impl<'a> Evidence<'a> {
     /// Returns whether a node crashed or was muted.
     pub(super) fn has_crashed_or_is_muted(&self, node: &str) -> bool {
         let Self { journal, .. } = self;
-        journal.deaths().iter().any(|death| &*death.node == node)
+        journal.crashes().iter().any(|death| &*death.node == node)
             || journal.mutes().iter().any(|mute| &*mute.node == node)
     }
 
@@ -182,7 +182,7 @@ impl<'a> Evidence<'a> {
             return Exchange::default();
         };
         let (from, to) = (invocation.time / 1_000, completion.map_or(i64::MAX, |op| op.time / 1_000));
-        let records = self.journal.passages();
+        let records = self.journal.records();
         let first = messages.partition_point(|index| self.us(records[*index].sent) < from);
         let own = messages[first..].iter().map(|index| &records[*index]);
         let mut exchange = Exchange::default();
@@ -201,7 +201,7 @@ impl<'a> Evidence<'a> {
     }
 
     pub(super) fn is_client(&self, name: &str) -> bool {
-        client_number(name).is_some() && !self.is_node(name)
+        client_id(name).is_some() && !self.is_node(name)
     }
 
     /// Returns whether both the sender and the receiver are nodes or services.
@@ -211,7 +211,7 @@ impl<'a> Evidence<'a> {
 
     /// Returns the messages between servers in send order, followed by the ignored messages of muted nodes.
     pub(super) fn server_messages(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
-        let all = self.journal.passages().iter().chain(self.journal.unheard());
+        let all = self.journal.records().iter().chain(self.journal.ignored_messages());
         all.filter(|record| self.is_between_servers(record))
     }
 
@@ -236,8 +236,8 @@ impl<'a> Evidence<'a> {
     /// Returns the requests that a scenario sent. They come from clients without a thread, after the history started.
     fn scenario_requests(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
         let threads: HashSet<usize> = self.journal.threads().iter().map(|(client, _)| *client).collect();
-        self.journal.passages().iter().filter(move |record| {
-            let is_other = client_number(&record.src).is_some_and(|client| !threads.contains(&client));
+        self.journal.records().iter().filter(move |record| {
+            let is_other = client_id(&record.src).is_some_and(|client| !threads.contains(&client));
             is_other && self.is_client(&record.src) && record.sent.as_nanos() >= self.journal.zero_ns()
         })
     }

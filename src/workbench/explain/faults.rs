@@ -5,11 +5,11 @@ use serde::Serialize;
 use crate::edn::Value;
 use crate::explain::words::seconds;
 use crate::history::{History, Process};
-use crate::nemesis::{Fault, Turn};
+use crate::nemesis::{Fault, FaultTransition};
 
 /// A network partition, possibly one-way, and its duration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Cut {
+pub struct PartitionSpan {
     /// The start time, in microseconds since the start of the history.
     pub from_us: i64,
     /// The time at which the partition healed, if it did.
@@ -18,7 +18,7 @@ pub struct Cut {
     refused: Vec<(String, Vec<String>)>,
 }
 
-impl Cut {
+impl PartitionSpan {
     /// Returns whether the partition drops messages from `src` to `dest`.
     #[must_use]
     pub fn is_between(&self, src: &str, dest: &str) -> bool {
@@ -78,7 +78,7 @@ impl Cut {
 /// The reason why a node was not running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Stop {
+pub enum OutageKind {
     /// The node was killed and lost its memory.
     Killed,
     /// The node was paused.
@@ -91,7 +91,7 @@ pub struct Outage {
     /// The affected node.
     pub node: String,
     /// Whether the node was killed or paused.
-    pub stop: Stop,
+    pub stop: OutageKind,
     /// The start time, in microseconds since the start of the history.
     pub from_us: i64,
     /// The time at which the node was restarted or resumed, if it was.
@@ -112,8 +112,8 @@ impl Outage {
 
     fn describe_with_start(&self, start: &str) -> String {
         let (stopped, resumed) = match self.stop {
-            Stop::Killed => ("killed", "restarted"),
-            Stop::Paused => ("paused", "resumed"),
+            OutageKind::Killed => ("killed", "restarted"),
+            OutageKind::Paused => ("paused", "resumed"),
         };
         let end = self.to_us.map_or_else(|| format!("never {resumed}"), |to| format!("{resumed} at {}", seconds(to)));
         let then = if start.is_empty() && self.to_us.is_some() { ", then" } else { " and" };
@@ -125,7 +125,7 @@ impl Outage {
 #[derive(Debug, Clone, Default)]
 pub struct Faults {
     /// The partitions, ordered by start time.
-    pub cuts: Vec<Cut>,
+    pub partitions: Vec<PartitionSpan>,
     /// The kills and pauses, ordered by start time.
     pub outages: Vec<Outage>,
 }
@@ -137,21 +137,24 @@ impl Faults {
         let mut faults = Self::default();
         for op in history.ops().iter().filter(|op| op.process == Process::Nemesis) {
             let us = op.time / 1_000;
-            match Turn::of(&op.f) {
-                Some(Turn::Begins(Fault::Partition | Fault::OneWay)) => faults.cut(&op.value, us),
-                Some(Turn::Ends(Fault::Partition | Fault::OneWay))
+            match FaultTransition::of(&op.f) {
+                Some(FaultTransition::Begins(Fault::Partition | Fault::OneWay)) => faults.cut(&op.value, us),
+                Some(FaultTransition::Ends(Fault::Partition | Fault::OneWay))
                     if op.value.as_keyword() == Some("network-healed") =>
                 {
                     faults.heal(us);
                 }
-                Some(Turn::Begins(Fault::Kill | Fault::Pause) | Turn::Ends(Fault::Kill | Fault::Pause)) => {
+                Some(
+                    FaultTransition::Begins(Fault::Kill | Fault::Pause)
+                    | FaultTransition::Ends(Fault::Kill | Fault::Pause),
+                ) => {
                     for (node, what) in op.value.entries().unwrap_or_default() {
                         let Some(node) = node.as_str() else { continue };
                         match what.as_keyword() {
-                            Some("killed") => faults.stop(node, Stop::Killed, us),
-                            Some("paused") => faults.stop(node, Stop::Paused, us),
-                            Some("started") => faults.resume(node, Stop::Killed, us),
-                            Some("resumed") => faults.resume(node, Stop::Paused, us),
+                            Some("killed") => faults.stop(node, OutageKind::Killed, us),
+                            Some("paused") => faults.stop(node, OutageKind::Paused, us),
+                            Some("started") => faults.resume(node, OutageKind::Killed, us),
+                            Some("resumed") => faults.resume(node, OutageKind::Paused, us),
                             _ => {}
                         }
                     }
@@ -170,40 +173,44 @@ impl Faults {
             let senders = senders.items()?.filter_map(|sender| sender.as_str().map(str::to_owned)).collect();
             Some((node.as_str()?.to_owned(), senders))
         };
-        self.cuts.push(Cut { from_us: us, to_us: None, refused: grudges.iter().filter_map(named).collect() });
+        self.partitions.push(PartitionSpan {
+            from_us: us,
+            to_us: None,
+            refused: grudges.iter().filter_map(named).collect(),
+        });
     }
 
     fn heal(&mut self, us: i64) {
-        if let Some(last) = self.cuts.last_mut().filter(|cut| cut.to_us.is_none()) {
+        if let Some(last) = self.partitions.last_mut().filter(|cut| cut.to_us.is_none()) {
             last.to_us = Some(us);
         }
     }
 
-    fn stop(&mut self, node: &str, stop: Stop, us: i64) {
-        if stop == Stop::Killed {
+    fn stop(&mut self, node: &str, stop: OutageKind, us: i64) {
+        if stop == OutageKind::Killed {
             // Killing a paused process ends the pause.
-            self.resume(node, Stop::Paused, us);
+            self.resume(node, OutageKind::Paused, us);
         }
         if self.open(node, stop).is_none() {
             self.outages.push(Outage { node: node.to_owned(), stop, from_us: us, to_us: None });
         }
     }
 
-    fn resume(&mut self, node: &str, stop: Stop, us: i64) {
+    fn resume(&mut self, node: &str, stop: OutageKind, us: i64) {
         if let Some(outage) = self.open(node, stop) {
             outage.to_us = Some(us);
         }
     }
 
-    fn open(&mut self, node: &str, stop: Stop) -> Option<&mut Outage> {
+    fn open(&mut self, node: &str, stop: OutageKind) -> Option<&mut Outage> {
         let same = |outage: &&mut Outage| outage.node == node && outage.stop == stop && outage.to_us.is_none();
         self.outages.iter_mut().find(same)
     }
 
     /// Returns the partition that dropped messages from `src` to `dest` at this time.
     #[must_use]
-    pub fn partition_at(&self, src: &str, dest: &str, us: i64) -> Option<&Cut> {
-        self.cuts.iter().find(|cut| cut.lasts_at(us) && cut.is_between(src, dest))
+    pub fn partition_at(&self, src: &str, dest: &str, us: i64) -> Option<&PartitionSpan> {
+        self.partitions.iter().find(|cut| cut.lasts_at(us) && cut.is_between(src, dest))
     }
 
     /// Returns a node's outages that overlap an interval.
@@ -214,7 +221,8 @@ impl Faults {
 
     /// Returns the first kill of a node within an interval.
     pub fn kill_of<'a>(&'a self, node: &'a str, from_us: i64, to_us: i64) -> Option<&'a Outage> {
-        self.outages_of(node, from_us, to_us).find(|outage| outage.stop == Stop::Killed && outage.from_us >= from_us)
+        self.outages_of(node, from_us, to_us)
+            .find(|outage| outage.stop == OutageKind::Killed && outage.from_us >= from_us)
     }
 }
 
@@ -239,7 +247,7 @@ mod tests {
             (8_200, "stop-partition", "nil"),
             (8_200, "stop-partition", ":network-healed"),
         ]);
-        let [cut] = &faults.cuts[..] else { panic!("{faults:?}") };
+        let [cut] = &faults.partitions[..] else { panic!("{faults:?}") };
         assert_eq!(cut.sides(), Some([vec!["n0", "n2"], vec!["n1"]]));
         assert_eq!((cut.from_us, cut.to_us), (900_000, Some(8_200_000)));
         assert!(
@@ -252,7 +260,7 @@ mod tests {
     #[test]
     fn a_one_way_partition_has_a_direction_instead_of_sides() {
         let faults = faults(&[(5, "start-one-way", "[:isolated {\"n0\" #{\"n1\"}, \"n1\" #{}}]")]);
-        let cut = &faults.cuts[0];
+        let cut = &faults.partitions[0];
         assert_eq!((cut.sides(), cut.from_us, cut.to_us), (None, 5_000, None));
         assert!(cut.is_between("n1", "n0") && !cut.is_between("n0", "n1"));
     }
@@ -265,8 +273,9 @@ mod tests {
             (2_000, "pause", "{\"n2\" :paused, \"n1\" :not-running}"),
             (3_000, "start", "{\"n0\" :already-running, \"n1\" :started}"),
         ]);
-        let killed = Outage { node: "n1".to_owned(), stop: Stop::Killed, from_us: 1_000_000, to_us: Some(3_000_000) };
-        let paused = Outage { node: "n2".to_owned(), stop: Stop::Paused, from_us: 2_000_000, to_us: None };
+        let killed =
+            Outage { node: "n1".to_owned(), stop: OutageKind::Killed, from_us: 1_000_000, to_us: Some(3_000_000) };
+        let paused = Outage { node: "n2".to_owned(), stop: OutageKind::Paused, from_us: 2_000_000, to_us: None };
         assert_eq!(faults.outages, [killed, paused]);
         assert_eq!(faults.outages_of("n1", 0, 999_999).count(), 0);
         assert_eq!(faults.outages_of("n1", 3_000_000, 9_000_000).count(), 1);

@@ -17,14 +17,14 @@ use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::edn::{Growth, Ints};
-use crate::explain::evidence::Setting;
+use crate::edn::{DeltaEncoder, Ints};
+use crate::explain::evidence::RunInfo;
 use crate::format::{self, Version};
-use crate::network::{Array, Death, Fate, Journal, MessageRecord, Mute, Stderr};
+use crate::network::{CrashRecord, EmbeddedList, Fate, Journal, MessageRecord, MuteRecord, Stderr};
 use gossip_gloomers_runtime::time::Time;
 
 /// The journal's file name in a run's folder.
-pub const NAME: &str = "messages.jsonl.zst";
+pub const FILE_NAME: &str = "messages.jsonl.zst";
 
 /// The maximum total number of list elements written. Later lists are omitted.
 const MAX_ELEMENTS: usize = 4_000_000;
@@ -34,7 +34,7 @@ struct Header {
     #[serde(default)]
     version: Version<1>,
     #[serde(flatten)]
-    setting: Setting,
+    setting: RunInfo,
     zero_ns: u64,
     /// The clients that perform operations, each with its thread index.
     threads: Vec<(usize, usize)>,
@@ -133,7 +133,7 @@ struct StoredList {
 ///
 /// # Errors
 /// Fails if a message body is not valid JSON.
-pub fn text(setting: &Setting, journal: &Journal) -> io::Result<Vec<u8>> {
+pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
     let muted = journal.mutes().iter().map(|mute| StoredMute {
         at_ns: mute.at.as_nanos(),
         node: mute.node.to_string(),
@@ -141,7 +141,7 @@ pub fn text(setting: &Setting, journal: &Journal) -> io::Result<Vec<u8>> {
         reason: mute.reason.clone(),
         unknown: mute.unknown.clone(),
     });
-    let died = journal.deaths().iter().map(|Death { at, node, status, wrote }| StoredDeath {
+    let died = journal.crashes().iter().map(|CrashRecord { at, node, status, stderr_excerpt: wrote }| StoredDeath {
         at_ns: at.as_nanos(),
         node: node.to_string(),
         status: status.clone(),
@@ -152,15 +152,15 @@ pub fn text(setting: &Setting, journal: &Journal) -> io::Result<Vec<u8>> {
         setting: setting.clone(),
         zero_ns: journal.zero_ns(),
         threads: journal.threads().to_vec(),
-        missing_from_ns: journal.ends().map(|end| end.map(Time::as_nanos)),
+        missing_from_ns: journal.truncated_at().map(|end| end.map(Time::as_nanos)),
         muted: muted.collect(),
         died: died.collect(),
         stderr: journal.stderr().iter().map(StoredStderr::of).collect(),
     };
     let mut text = serde_json::to_vec(&header)?;
     text.push(b'\n');
-    let mut lists = Growth::up_to(MAX_ELEMENTS);
-    let messages = journal.passages().iter().chain(journal.unheard()).map(|record| (record, false));
+    let mut lists = DeltaEncoder::up_to(MAX_ELEMENTS);
+    let messages = journal.records().iter().chain(journal.ignored_messages()).map(|record| (record, false));
     for (record, is_transfer) in messages.chain(journal.transfers().iter().map(|record| (record, true))) {
         serde_json::to_writer(&mut text, &StoredMessage { is_transfer, ..StoredMessage::of(record, &mut lists)? })?;
         text.push(b'\n');
@@ -175,7 +175,7 @@ pub fn compress(text: &[u8]) -> Vec<u8> {
 }
 
 impl<'a> StoredMessage<'a> {
-    fn of(record: &'a MessageRecord, lists: &mut Growth<'a>) -> io::Result<Self> {
+    fn of(record: &'a MessageRecord, lists: &mut DeltaEncoder<'a>) -> io::Result<Self> {
         let list = record.array.as_deref().and_then(|array| {
             let (keep, new) = lists.of(&record.src, array.list())?;
             let (at, length) = array.place();
@@ -188,7 +188,7 @@ impl<'a> StoredMessage<'a> {
             dest: (&*record.dest).into(),
             sent: record.sent.as_nanos(),
             fates,
-            twice: record.twice,
+            twice: record.is_duplicated,
             is_transfer: false,
             body: serde_json::from_str(&record.body)?,
             list,
@@ -198,8 +198,8 @@ impl<'a> StoredMessage<'a> {
 
 /// The contents of a journal file, as returned by [`read`].
 #[derive(Debug)]
-pub struct Stored {
-    pub setting: Setting,
+pub struct StoredJournal {
+    pub setting: RunInfo,
     pub journal: Journal,
     /// A warning about unknown keys that were ignored.
     pub ignored: Option<String>,
@@ -209,12 +209,12 @@ pub struct Stored {
 ///
 /// # Errors
 /// Fails if the file cannot be read or is not a journal.
-pub fn read(from: impl Read) -> io::Result<Stored> {
+pub fn read(from: impl Read) -> io::Result<StoredJournal> {
     let mut lines = io::BufReader::new(StreamingDecoder::new(from).map_err(io::Error::other)?);
     let mut line = String::new();
     lines.read_line(&mut line)?;
     let header: Header = serde_json::from_str(&line)?;
-    let ignored_keys = format::ignored(&serde_json::from_str(&line)?, &header);
+    let ignored_keys = format::unknown_keys_note(&serde_json::from_str(&line)?, &header);
     let (mut records, mut ignored, mut transfers) = (Vec::new(), Vec::new(), Vec::new());
     let mut lists: HashMap<Rc<str>, Ints> = HashMap::new();
     let mut names: HashMap<String, Rc<str>> = HashMap::new();
@@ -229,7 +229,7 @@ pub fn read(from: impl Read) -> io::Result<Stored> {
         let array = list.map(|StoredList { at, length, keep, new }| {
             let list = lists.entry(Rc::clone(&src)).or_default();
             *list = list.with(keep, &new);
-            Box::new(Array::restored(at, length, list.clone()))
+            Box::new(EmbeddedList::restored(at, length, list.clone()))
         });
         let fate = |(at, name): (u64, Cow<'_, str>)| {
             let fate = Fate::ALL.into_iter().find(|fate| fate.name() == name);
@@ -239,7 +239,7 @@ pub fn read(from: impl Read) -> io::Result<Stored> {
         let fates: smallvec::SmallVec<_> = fates.into_iter().map(fate).collect::<io::Result<_>>()?;
         let is_ignored = fates.iter().any(|(_, fate)| *fate == Fate::Ignored);
         let (body, sent) = (body.get().into(), Time::from_nanos(sent));
-        let record = MessageRecord { id, src, dest, body, array, sent, fates, twice };
+        let record = MessageRecord { id, src, dest, body, array, sent, fates, is_duplicated: twice };
         match (is_transfer, is_ignored) {
             (true, _) => transfers.push(record),
             (false, true) => ignored.push(record),
@@ -248,12 +248,12 @@ pub fn read(from: impl Read) -> io::Result<Stored> {
     }
     let mute = |StoredMute { at_ns, node, line, reason, unknown }| {
         let (at, node) = (Time::from_nanos(at_ns), String::into(node));
-        Mute { at, node, line, reason, unknown }
+        MuteRecord { at, node, line, reason, unknown }
     };
     let mutes = header.muted.into_iter().map(mute).collect();
     let death = |StoredDeath { at_ns, node, status, wrote }| {
         let (at, node) = (Time::from_nanos(at_ns), node.into());
-        Death { at, node, status, wrote }
+        CrashRecord { at, node, status, stderr_excerpt: wrote }
     };
     let deaths = header.died.into_iter().map(death).collect();
     let ends = header.missing_from_ns.map(|end| end.map(Time::from_nanos));
@@ -261,7 +261,7 @@ pub fn read(from: impl Read) -> io::Result<Stored> {
     let journal = journal.with_stored_transfers(transfers);
     let setting = header.setting;
     let stderr = header.stderr.into_iter().map(StoredStderr::restored).collect();
-    Ok(Stored { setting, journal: journal.with_deaths(deaths).with_stderr(stderr), ignored: ignored_keys })
+    Ok(StoredJournal { setting, journal: journal.with_crashes(deaths).with_stderr(stderr), ignored: ignored_keys })
 }
 
 #[cfg(test)]
@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn a_journal_survives_a_round_trip() {
-        let record = |id: u64, body: &str, array: Option<Array>, fates: &[(u64, Fate)]| MessageRecord {
+        let record = |id: u64, body: &str, array: Option<EmbeddedList>, fates: &[(u64, Fate)]| MessageRecord {
             id,
             src: "n0".into(),
             dest: "n1".into(),
@@ -278,29 +278,30 @@ mod tests {
             array: array.map(Box::new),
             sent: Time::from_millis(id),
             fates: fates.iter().map(|(at, fate)| (Time::from_millis(*at), *fate)).collect(),
-            twice: fates.len() > 1,
+            is_duplicated: fates.len() > 1,
         };
-        let array = |count: i64| Some(Array::restored(7, 100, (0..count).collect()));
+        let array = |count: i64| Some(EmbeddedList::restored(7, 100, (0..count).collect()));
         let records = vec![
-            record(0, r#"{"é":"\n", "n":1.50}"#, None, &[(5, Fate::Delivered), (6, Fate::Refused)]),
+            record(0, r#"{"é":"\n", "n":1.50}"#, None, &[(5, Fate::Delivered), (6, Fate::Partitioned)]),
             record(1, r#"{"list":[]}"#, array(40), &[(5, Fate::Lost)]),
             record(2, r#"{"list":[]}"#, array(60), &[]),
             record(3, r#"{"list":[]}"#, array(50), &[(9, Fate::Discarded)]),
         ];
         let unheard = vec![record(4, "{}", None, &[(4, Fate::Ignored)])];
         let (reason, unknown) = ("bad".to_owned(), Some("c4".to_owned()));
-        let mutes = vec![Mute { at: Time::from_millis(3), node: "n0".into(), line: "oops".into(), reason, unknown }];
+        let mutes =
+            vec![MuteRecord { at: Time::from_millis(3), node: "n0".into(), line: "oops".into(), reason, unknown }];
         let ends = [None, Some(Time::from_millis(9))];
         let journal = Journal::stored(Time::from_millis(2), records, unheard, mutes, vec![(3, 0)], ends);
         let (status, wrote) = ("exit status: 1".into(), vec!["KeyError: 4".into()]);
-        let death = Death { at: Time::from_millis(8), node: "n1".into(), status, wrote };
+        let death = CrashRecord { at: Time::from_millis(8), node: "n1".into(), status, stderr_excerpt: wrote };
         let times = vec![Time::from_millis(7), Time::from_millis(7), Time::from_millis(8)];
         let traces = vec![(times[1], vec!["  File \"n.py\", line 4".into(), "KeyError: 4".into()])];
         let stderr = Stderr { text: "<a>\n\nKeyError: 4\n".into(), times, left: 1, traces };
-        let journal = journal.with_deaths(vec![death]).with_stderr(vec![("n1".into(), stderr)]);
+        let journal = journal.with_crashes(vec![death]).with_stderr(vec![("n1".into(), stderr)]);
         let workload = crate::workload::WorkloadKind::Broadcast;
         let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);
-        let setting = Setting {
+        let setting = RunInfo {
             workload,
             nodes,
             concurrency: 4,
@@ -309,7 +310,7 @@ mod tests {
             excuses_kills: true,
             tested: "./node".into(),
         };
-        let file = compress(&text(&setting, &journal).expect("all bodies are JSON"));
+        let file = compress(&serialize(&setting, &journal).expect("all bodies are JSON"));
         let stored = read(&*file).expect("the file is a valid journal");
         assert_eq!((stored.setting, stored.ignored), (setting, None));
         assert_eq!(format!("{:?}", stored.journal), format!("{journal:?}"));

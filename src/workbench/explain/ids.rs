@@ -8,7 +8,7 @@ use crate::explain::calls::{self, CallKind, Finding, KvCall};
 use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::faults::Outage;
 use crate::explain::words::{list, times};
-use crate::explain::{Cases, Explanation, Hint, IdParts, Step, Topic};
+use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, IdParts, Topic};
 use crate::history::{Op, OpKind};
 
 /// The maximum number of requests listed.
@@ -20,10 +20,10 @@ const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 const MIN_SAMPLES: usize = 20;
 
 /// Explains each duplicate ID.
-pub(super) fn cases(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> Cases {
+pub(super) fn cases(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> ExplainedAnomalies {
     let calls = calls::all(evidence);
     let findings = calls::findings(evidence, &calls);
-    Cases::first(&report.duplicated, |(id, _)| Some(explain(evidence, &calls, &findings, id)))
+    ExplainedAnomalies::first(&report.duplicated, |(id, _)| Some(explain(evidence, &calls, &findings, id)))
 }
 
 /// Shows which nodes generated an ID. Returns `None` if no node did.
@@ -43,14 +43,14 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], findings: &[Finding], 
         let before = of_node(evidence, end).take_while(|other| other.index < end.index).last();
         let before =
             before.map_or_else(|| "as its first ID".to_owned(), |it| format!("right after {}", it.value.to_json()));
-        Step::from_op(evidence, end, |node| format!("{node} generated {name} {before}"))
+        ExplanationStep::from_op(evidence, end, |node| format!("{node} generated {name} {before}"))
     };
     let mut steps: Vec<_> = generated.iter().take(MAX_REQUESTS).map(step).collect();
     let mut hints: Vec<Hint> = Vec::new();
     if let [first, second, ..] = generated[..] {
         let kill = evidence.faults().kill_of(evidence.node_of(first), first.time / 1_000, second.time / 1_000);
         if let Some(kill) = kill.filter(|_| nodes.len() == 1) {
-            steps.insert(1, Step::outage(kill));
+            steps.insert(1, ExplanationStep::outage(kill));
             hints.extend(repeated_after_restart(evidence, second, kill));
         }
         let findings = calls::about(evidence, calls, findings, &pairs);

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::Evidence;
-use crate::explain::faults::{Cut, Stop};
+use crate::explain::faults::{OutageKind, PartitionSpan};
 use crate::explain::requests::describe_fate;
 use crate::explain::words::{counted, duration, list, seconds, subject_and_verb, times};
-use crate::explain::{Claim, Explanation, Remark, Step, Topic, outcome_step};
+use crate::explain::{Claim, Explanation, ExplanationStep, Remark, Topic, outcome_step};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, MessageRecord};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -75,7 +75,7 @@ impl<'a> TracedValue<'a> {
         if let Some((add, _)) = self.adds.first() {
             let node = evidence.node_of(add);
             let sentence = format!("A client sent value {name} to {node} (operation {}).", add.index);
-            steps.push(Step::operation(add, node, sentence));
+            steps.push(ExplanationStep::operation(add, node, sentence));
         }
         steps.extend(self.journey.hops(evidence, begun, "the value"));
         steps.extend(self.journey.unknown_source(evidence));
@@ -88,7 +88,7 @@ impl<'a> TracedValue<'a> {
             step.sentence = format!("{} The operation took {took}.", step.sentence);
             steps.push(step);
         }
-        steps.sort_by_key(Step::order);
+        steps.sort_by_key(ExplanationStep::order);
         let (title, value) = (format!("how value {name} spread"), Some(name.to_owned()));
         Explanation { value, ..Explanation::new(Topic::Journey, title, steps) }
     }
@@ -100,7 +100,7 @@ struct UndeliveredGroup<'a> {
     src: &'a str,
     dest: &'a str,
     fate: Option<Fate>,
-    cut: Option<&'a Cut>,
+    cut: Option<&'a PartitionSpan>,
     records: Vec<&'a MessageRecord>,
 }
 
@@ -140,7 +140,7 @@ impl<'a> Journey<'a> {
         for record in sent.filter(|record| evidence.us(record.sent) <= until && !record.has_arrived()) {
             let end = record.fates.first();
             let fate = end.map(|(_, fate)| *fate);
-            let cut = end.filter(|(_, fate)| *fate == Fate::Refused);
+            let cut = end.filter(|(_, fate)| *fate == Fate::Partitioned);
             let cut =
                 cut.and_then(|(at, _)| evidence.faults().partition_at(&record.src, &record.dest, evidence.us(*at)));
             let same = groups.iter_mut().find(|group| {
@@ -163,7 +163,13 @@ impl<'a> Journey<'a> {
     }
 
     /// Explains why a node had not received the value by `until`. `what` is the phrase that refers to the value.
-    pub(super) fn explain_missing(&self, evidence: &'a Evidence<'_>, node: &str, what: &str, until: i64) -> Vec<Step> {
+    pub(super) fn explain_missing(
+        &self,
+        evidence: &'a Evidence<'_>,
+        node: &str,
+        what: &str,
+        until: i64,
+    ) -> Vec<ExplanationStep> {
         let mut steps = Vec::new();
         let mut failures = self.failures(evidence, Some(node), until);
         let is_direct = !failures.is_empty();
@@ -207,7 +213,7 @@ impl<'a> Journey<'a> {
 
     /// Claims that the value was not sent to a node after `since`. Falls back to a weaker remark if the journal cannot
     /// prove that.
-    fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since: i64, sentence: String) -> Step {
+    fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since: i64, sentence: String) -> ExplanationStep {
         let kinds: Vec<_> = self.carriers.iter().filter(|it| &*it.dest == node).map(|it| it.kind()).collect();
         if evidence.truncated_at().is_some() {
             Remark::JournalIncomplete.step()
@@ -215,13 +221,13 @@ impl<'a> Journey<'a> {
             let is_visible = !self.carriers.is_empty();
             Remark::OtherMessages { node: node.to_owned(), since_us: since, is_visible }.step()
         } else {
-            Step::of(Claim::NotSent, sentence).on(node)
+            ExplanationStep::of(Claim::NotSent, sentence).on(node)
         }
     }
 
     /// Explains a missing value when nodes use their own sockets. If only one node had the value, reports when data
     /// from that node next reached `node`.
-    fn silence(&self, evidence: &Evidence<'_>, node: &str) -> Option<Step> {
+    fn silence(&self, evidence: &Evidence<'_>, node: &str) -> Option<ExplanationStep> {
         let transfers = evidence.journal.transfers();
         transfers.first()?;
         let unknown = Some(Remark::OwnSockets.step());
@@ -231,15 +237,15 @@ impl<'a> Journey<'a> {
         let until = match ways.flat_map(MessageRecord::arrivals).filter(|at| at >= since).min() {
             Some(at) if at.since(*since) < MIN_SILENCE => return unknown,
             Some(at) => format!("until {}", seconds(evidence.us(at))),
-            None if evidence.journal.forgets_transfers() => return unknown,
+            None if evidence.journal.are_transfers_truncated() => return unknown,
             None => "for the rest of the test".to_owned(),
         };
         let sentence = format!("No socket data from {holder} reached {node} {until}.");
-        Some(Step::of(Claim::NotSent, sentence).on(node).at(evidence.us(*since)))
+        Some(ExplanationStep::of(Claim::NotSent, sentence).on(node).at(evidence.us(*since)))
     }
 
     /// Lists when each server received the value, except for servers that received it from a client.
-    pub(super) fn holder_steps(&self, evidence: &Evidence<'_>, what: &str) -> Vec<Step> {
+    pub(super) fn holder_steps(&self, evidence: &Evidence<'_>, what: &str) -> Vec<ExplanationStep> {
         let mut holders: Vec<_> = self.holders.iter().map(|(name, (at, record))| (*at, *name, *record)).collect();
         holders.retain(|(_, _, record)| !evidence.is_client(&record.src));
         holders.sort_by_key(|(at, name, _)| (*at, *name));
@@ -251,7 +257,7 @@ impl<'a> Journey<'a> {
                 let at = evidence.us(at);
                 let (id, from) = (record.id, &record.src);
                 let sentence = format!("{name} received {what} from {from} (message {id}).");
-                Step::of(Claim::Had, sentence).at(at).on(name).with([id])
+                ExplanationStep::of(Claim::Had, sentence).at(at).on(name).with([id])
             })
             .collect();
         if all > MAX_HOLDERS {
@@ -261,7 +267,7 @@ impl<'a> Journey<'a> {
     }
 
     /// Returns a remark if a node sent the value without having visibly received it.
-    pub(super) fn unknown_source(&self, evidence: &Evidence<'_>) -> Option<Step> {
+    pub(super) fn unknown_source(&self, evidence: &Evidence<'_>) -> Option<ExplanationStep> {
         let first = self.unexplained.first()?;
         let sent = evidence.when(first);
         let step = Remark::UnknownSource { node: first.src.to_string(), sent }.step();
@@ -269,7 +275,7 @@ impl<'a> Journey<'a> {
     }
 
     /// Lists each hop in arrival order, with its sender, receiver and delay.
-    pub(super) fn hops(&self, evidence: &Evidence<'_>, begun_us: i64, what: &str) -> Vec<Step> {
+    pub(super) fn hops(&self, evidence: &Evidence<'_>, begun_us: i64, what: &str) -> Vec<ExplanationStep> {
         let mut hops: Vec<_> = self.holders.iter().map(|(name, (at, record))| (*at, *name, *record)).collect();
         hops.sort_by_key(|(at, name, _)| (*at, *name));
         let mut groups: Vec<(i64, &MessageRecord, Vec<&str>, Vec<u64>)> = Vec::new();
@@ -295,24 +301,33 @@ impl<'a> Journey<'a> {
                  took {took}."
             );
             let node = if let [only] = names[..] { Some(only.to_owned()) } else { None };
-            Step { node, ..Step::of(Claim::Had, sentence).at(at).with(ids) }
+            ExplanationStep { node, ..ExplanationStep::of(Claim::Had, sentence).at(at).with(ids) }
         };
         groups.into_iter().map(step).collect()
     }
 
     /// Explains how a node that had received the value lost it.
-    pub(super) fn explain_forgotten(&self, evidence: &Evidence<'_>, node: &str, what: &str, until: i64) -> Vec<Step> {
+    pub(super) fn explain_forgotten(
+        &self,
+        evidence: &Evidence<'_>,
+        node: &str,
+        what: &str,
+        until: i64,
+    ) -> Vec<ExplanationStep> {
         let Some((at, record)) = self.had(node) else { return Vec::new() };
         let (since, id) = (evidence.us(at), record.id);
         let from = if evidence.is_client(&record.src) { "a client" } else { &*record.src };
         let sentence = format!("{node} received {what} from {from} (message {id}).");
-        let mut steps = vec![Step::of(Claim::Had, sentence).at(since).on(node).with([id])];
-        let kills: Vec<_> =
-            evidence.faults().outages_of(node, since, until).filter(|outage| outage.stop == Stop::Killed).collect();
+        let mut steps = vec![ExplanationStep::of(Claim::Had, sentence).at(since).on(node).with([id])];
+        let kills: Vec<_> = evidence
+            .faults()
+            .outages_of(node, since, until)
+            .filter(|outage| outage.stop == OutageKind::Killed)
+            .collect();
         for outage in &kills {
             let sentence =
                 format!("{}. A killed node loses everything it had in memory.", outage.describe_from_start());
-            steps.push(Step::of(Claim::Outage, sentence).at(outage.from_us).on(node));
+            steps.push(ExplanationStep::of(Claim::Outage, sentence).at(outage.from_us).on(node));
         }
         let restarted = kills.last().map(|outage| outage.to_us.unwrap_or(until));
         let again = restarted.and_then(|restarted| {
@@ -337,19 +352,19 @@ impl<'a> Journey<'a> {
             (Some(_), Some(record)) => {
                 let at = record.arrivals().last().map_or(since, |at| evidence.us(at));
                 let sentence = format!("{node} received the value again (message {}).", record.id);
-                steps.push(Step::of(Claim::Had, sentence).at(at).on(node).with([record.id]));
+                steps.push(ExplanationStep::of(Claim::Had, sentence).at(at).on(node).with([record.id]));
             }
         }
         steps
     }
 
     /// Reports which other nodes had the value, and whether they were killed.
-    fn others(&self, evidence: &Evidence<'_>, node: &str, until: i64) -> Option<Step> {
+    fn others(&self, evidence: &Evidence<'_>, node: &str, until: i64) -> Option<ExplanationStep> {
         let is_node = |name: &str| name != node && evidence.is_node(name);
         let holders = self.holders.iter().filter(|(name, (at, _))| is_node(name) && evidence.us(*at) <= until);
         let was_killed = |name: &str, at: Time| {
             let mut outages = evidence.faults().outages_of(name, evidence.us(at), until);
-            outages.any(|outage| outage.stop == Stop::Killed)
+            outages.any(|outage| outage.stop == OutageKind::Killed)
         };
         let (killed, alive): (Vec<_>, Vec<_>) = holders.partition(|(name, (at, _))| was_killed(name, *at));
         let names =
@@ -363,22 +378,22 @@ impl<'a> Journey<'a> {
 }
 
 /// Returns a step for a message that carried the value but did not deliver it in time.
-fn too_late(evidence: &Evidence<'_>, record: &MessageRecord) -> Step {
+fn too_late(evidence: &Evidence<'_>, record: &MessageRecord) -> ExplanationStep {
     let MessageRecord { id, src, dest, .. } = record;
     let arrival = record.arrivals().next().map(|at| format!("it did not arrive until {}", seconds(evidence.us(at))));
     let end = arrival.unwrap_or_else(|| "that was too late".to_owned());
     let sentence = format!("{src} sent the value to {dest} (message {id}), but {end}.");
-    Step::sent(evidence, record, sentence).on(src)
+    ExplanationStep::sent(evidence, record, sentence).on(src)
 }
 
 impl UndeliveredGroup<'_> {
-    fn step(&self, evidence: &Evidence<'_>, what: &str) -> Step {
+    fn step(&self, evidence: &Evidence<'_>, what: &str) -> ExplanationStep {
         let Self { src, dest, fate, records, .. } = self;
         let count = records.len();
         let sent: Vec<_> = records.iter().map(|record| seconds(evidence.us(record.sent))).collect();
         let ids = records.iter().map(|record| record.id);
         let at = records[0].fates.first().map_or(evidence.end_us(), |(at, _)| evidence.us(*at));
-        let is_why = |stop| fate.is_none_or(|fate| fate == Fate::Discarded && stop == Stop::Killed);
+        let is_why = |stop| fate.is_none_or(|fate| fate == Fate::Discarded && stop == OutageKind::Killed);
         let outage = evidence.faults().outages_of(dest, at, at).find(|outage| is_why(outage.stop));
         let end =
             describe_fate(evidence, records[0]) + &outage.map_or(String::new(), |it| format!(": {}", it.describe()));
@@ -387,6 +402,6 @@ impl UndeliveredGroup<'_> {
             _ => format!("{}, at {} (messages {})", times(count), list(sent), list(ids.clone())),
         };
         let sentence = format!("{src} sent {what} to {dest} {attempts}. {} {end}.", subject_and_verb(count));
-        Step::sent(evidence, records[0], sentence).on(src).with(ids.skip(1))
+        ExplanationStep::sent(evidence, records[0], sentence).on(src).with(ids.skip(1))
     }
 }

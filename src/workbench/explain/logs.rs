@@ -6,7 +6,7 @@ use std::slice::from_ref;
 
 use serde_json::Value as Json;
 
-use crate::check::kafka::{KafkaReport, LogCase, Sequence};
+use crate::check::kafka::{KafkaReport, LogCase, MessagePair};
 use crate::edn::Value;
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::{Evidence, Exchange, OpPair};
@@ -14,7 +14,9 @@ use crate::explain::journey::TracedValue;
 use crate::explain::requests::local_reply;
 use crate::explain::transactions::parts;
 use crate::explain::words::list;
-use crate::explain::{Cases, Explanation, Hint, MAX_EXPLAINED, PollExchange, Remark, Step, Topic, calls};
+use crate::explain::{
+    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, PollExchange, Remark, Topic, calls,
+};
 use crate::history::{Op, OpKind};
 
 /// The maximum number of operations listed for one log entry.
@@ -22,7 +24,7 @@ const MAX_LISTED: usize = 2;
 
 /// Explains all anomalies, starting with those that are most likely to be the root cause.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other cases are about poll results")]
-pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
+pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedAnomalies {
     let mut all = Vec::new();
     for (anomaly, case) in report.errors.iter().flat_map(|(name, all)| all.cases.iter().map(move |case| (name, case))) {
         let mut add = |rank: u8, key, messages| all.push((rank, anomaly.name(), case, key, messages));
@@ -33,7 +35,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
             LogCase::AbortedRead { key, value, .. }
             | LogCase::RealtimeCycle { key, value, .. }
             | LogCase::PrecommittedRead { key, value, .. } => add(2, key, from_ref(value)),
-            LogCase::Sequence(Sequence { key, skipped, .. }) => add(2, key, skipped),
+            LogCase::Sequence(MessagePair { key, skipped, .. }) => add(2, key, skipped),
             LogCase::Unseen(unseen) => {
                 for (key, _, messages) in &unseen.by_key {
                     messages.chunks(1).for_each(|message| add(3, key, message));
@@ -46,7 +48,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> Cases {
     let (calls, polls_by_log) = (calls::all(evidence), polls_by_log(evidence));
     let findings = calls::findings(evidence, &calls);
     let last_poll = evidence.history.pairs().filter(|(begin, _)| begin.f == "poll").last();
-    Cases::first(all, |(_, anomaly, case, key, messages)| {
+    ExplainedAnomalies::first(all, |(_, anomaly, case, key, messages)| {
         let (title, value, mut steps) = narrate(evidence, case, key, messages)?;
         let sends: Vec<_> = messages.iter().flat_map(|message| sends(evidence, key, message)).collect();
         // An entry that no poll returned should have been in the last poll.
@@ -142,7 +144,7 @@ fn text(value: &Value) -> String {
 }
 
 /// Lists the sends of an entry and the offsets that they were assigned.
-fn send_steps(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Vec<Step> {
+fn send_steps(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Vec<ExplanationStep> {
     let step = |(begin, end): OpPair<'_>| {
         let op = end.unwrap_or(begin);
         let offset = offset(op, key, message).map_or_else(String::new, |offset| format!(" at offset {offset}"));
@@ -151,7 +153,7 @@ fn send_steps(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Vec<Step
             OpKind::Fail => "rejected",
             OpKind::Info | OpKind::Invoke => "gave no definite reply to",
         };
-        Step::from_op(evidence, op, |node| {
+        ExplanationStep::from_op(evidence, op, |node| {
             format!("{node} {verb} value {} for log {}{offset}", text(message), text(key))
         })
     };
@@ -164,24 +166,28 @@ fn offset(op: &Op, key: &Value, message: &Value) -> Option<i64> {
 }
 
 /// Lists the first poll on each node that returned an offset and value accepted by `is_wanted`.
-fn polls(evidence: &Evidence<'_>, key: &Value, is_wanted: impl Fn(i64, &Value) -> bool) -> impl Iterator<Item = Step> {
+fn polls(
+    evidence: &Evidence<'_>,
+    key: &Value,
+    is_wanted: impl Fn(i64, &Value) -> bool,
+) -> impl Iterator<Item = ExplanationStep> {
     let mut nodes = HashSet::new();
     evidence.successes().filter_map(move |op| {
         let (_, offset, message) = polled(op).into_iter().find(|(log, at, it)| log == key && is_wanted(*at, it))?;
         let words = |node: &str| format!("A poll on {node} returned value {} at offset {offset}", text(&message));
-        nodes.insert(evidence.node_of(op)).then(|| Step::from_op(evidence, op, words))
+        nodes.insert(evidence.node_of(op)).then(|| ExplanationStep::from_op(evidence, op, words))
     })
 }
 
 /// Lists the first polls that returned an entry, or states that none did.
-fn poll_steps(evidence: &Evidence<'_>, key: &Value, message: &Value, offset: Option<i64>) -> Vec<Step> {
+fn poll_steps(evidence: &Evidence<'_>, key: &Value, message: &Value, offset: Option<i64>) -> Vec<ExplanationStep> {
     let polls = polls(evidence, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
     let steps: Vec<_> = polls.take(MAX_LISTED).collect();
     if steps.is_empty() { vec![Remark::NotPolled { value: text(message), offset }.step()] } else { steps }
 }
 
 /// The title of an explanation, the entry that it is about, and its steps.
-type Narrative<'c> = (String, Option<&'c Value>, Vec<Step>);
+type Narrative<'c> = (String, Option<&'c Value>, Vec<ExplanationStep>);
 
 fn narrate<'c>(
     evidence: &Evidence<'_>,
@@ -189,7 +195,7 @@ fn narrate<'c>(
     key: &Value,
     messages: &'c [Value],
 ) -> Option<Narrative<'c>> {
-    let ended = |op: &Op, what: &str| Step::from_op(evidence, op, |node| format!("{what} on {node}"));
+    let ended = |op: &Op, what: &str| ExplanationStep::from_op(evidence, op, |node| format!("{what} on {node}"));
     Some(match case {
         LogCase::InconsistentOffsets { key, offset, values, .. } => {
             let title = format!("offset {offset} of log {} holds values {}", text(key), list(values.iter().map(text)));
@@ -233,8 +239,8 @@ fn narrate<'c>(
 }
 
 /// Explains a poll that skipped entries or went backward, and shows the sends of the skipped entries.
-fn narrate_skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> Narrative<'c> {
-    let Sequence { key, values: [first, second], skipped, ops, .. } = sequence;
+fn narrate_skip<'c>(evidence: &Evidence<'_>, sequence: &'c MessagePair) -> Narrative<'c> {
+    let MessagePair { key, values: [first, second], skipped, ops, .. } = sequence;
     let log = text(key);
     let title = if skipped.is_empty() {
         format!("in log {log}, value {} followed {}, although its offset is not higher", text(second), text(first))
@@ -274,7 +280,7 @@ fn narrate_skip<'c>(evidence: &Evidence<'_>, sequence: &'c Sequence) -> Narrativ
             (true, true) => "polled nothing from this log".to_owned(),
         };
         let process = op.process.to_value();
-        steps.push(Step::from_op(evidence, op, |node| format!("Process {process} on {node} {what}")));
+        steps.push(ExplanationStep::from_op(evidence, op, |node| format!("Process {process} on {node} {what}")));
     }
     (title, skipped.first(), steps)
 }
@@ -367,7 +373,7 @@ fn polls_by_log(evidence: &Evidence<'_>) -> HashMap<String, Vec<Poll>> {
 }
 
 /// Explains why no poll returned an acknowledged entry.
-fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read: Option<&Op>) -> Vec<Step> {
+fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read: Option<&Op>) -> Vec<ExplanationStep> {
     let mut steps = send_steps(evidence, key, message);
     let adds = sends(evidence, key, message);
     let name = text(message);
@@ -378,7 +384,7 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
         let own = offset(end, key, message);
         steps.extend(polls(evidence, key, |at, other| Some(at) == own && other != message).next());
         let (node, at) = (evidence.node_of(end), end.time / 1_000);
-        steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(Step::outage));
+        steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(ExplanationStep::outage));
     }
     if let Some(subject) = subject.filter(|subject| subject.is_traceable) {
         if let Some(op) = max_read {
@@ -395,7 +401,9 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
     if let Some(op) = max_read {
         let beyond = polled(op).into_iter().filter(|(log, ..)| log == key).map(|(_, offset, _)| offset).max();
         let beyond = beyond.map_or("moved on".to_owned(), |offset| format!("reached offset {offset}"));
-        steps.push(Step::from_op(evidence, op, |node| format!("A poll on {node} {beyond} without returning {phrase}")));
+        steps.push(ExplanationStep::from_op(evidence, op, |node| {
+            format!("A poll on {node} {beyond} without returning {phrase}")
+        }));
     }
     let polls = evidence.successes().filter(|op| !polled(op).is_empty()).count();
     steps.push(Remark::InNoPoll { value: name, polls }.step());

@@ -11,7 +11,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::journey::{Journey, TracedValue};
 use crate::explain::requests::reply_to;
 use crate::explain::sets::{has, items};
-use crate::explain::{BatchValue, Claim, Explanation, Hint, MessageAt, MessageFrom, Step, Witness, stuck};
+use crate::explain::{BatchValue, Claim, Explanation, ExplanationStep, Hint, MessageAt, MessageFrom, Witness, stuck};
 use crate::history::{Op, OpKind};
 use crate::json;
 use crate::network::MessageRecord;
@@ -45,7 +45,7 @@ pub(super) fn only_zero(evidence: &Evidence<'_>, wrong: &[Value]) -> Option<Hint
 
 /// Returns the length of the longest list in a message.
 fn size(record: &MessageRecord) -> Option<usize> {
-    let body: Map<_, _> = serde_json::from_str(&record.start_of_body(usize::MAX).0).ok()?;
+    let body: Map<_, _> = serde_json::from_str(&record.body_prefix(usize::MAX).0).ok()?;
     body.values().filter_map(|member| member.as_array().map(Vec::len)).max()
 }
 
@@ -86,7 +86,7 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
 /// Returns a hint if a node had the value but sent only replies to a neighbor that never received it. Without a
 /// topology, every node counts as a neighbor of the `origin`.
 pub(super) fn skipped_neighbor(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
-    let given = evidence.journal.passages().iter().take_while(|it| evidence.us(it.sent) <= 0);
+    let given = evidence.journal.records().iter().take_while(|it| evidence.us(it.sent) <= 0);
     let topology = given.filter(|it| evidence.is_client(&it.src)).find_map(|request| request.member("topology"));
     let is_clear = evidence.truncated_at().is_none() && evidence.journal.transfers().is_empty();
     let all_arrived = journey.carriers.iter().all(|it| it.has_arrived() && evidence.is_node(&it.dest));
@@ -152,7 +152,7 @@ pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, 
     if !(is_plain && all_arrived && evidence.is_node(src) && stuck::is_healthy(evidence, src, since)) {
         return Vec::new();
     }
-    let records = evidence.journal.passages();
+    let records = evidence.journal.records();
     let is_like = |it: &&MessageRecord| (&it.src, &it.dest) == (src, dest) && it.kind().as_ref() == Some(&kind);
     let before = records.iter().take_while(|it| it.sent <= since).filter(is_like).collect::<Vec<_>>();
     let open = before.into_iter().rev().take(MAX_RECENT).find_map(|before| {
@@ -199,7 +199,7 @@ fn retries_ended_early(evidence: &Evidence<'_>, carriers: &[&MessageRecord], fai
         has_number && std::mem::replace(before, if it.has_arrived() { 0 } else { *before + 1 }) >= tries
     })?;
     let mut to_others = carriers.iter().filter(|it| it.src == *src && it.dest != *dest);
-    let answer = to_others.find_map(|it| reply_to(evidence, evidence.journal.passages(), it));
+    let answer = to_others.find_map(|it| reply_to(evidence, evidence.journal.records(), it));
     let from = |it: &MessageRecord| MessageFrom { node: it.src.to_string(), message: it.id };
     let answer = answer.filter(|it| it.has_arrived()).map(from);
     Some(Hint::RetriesEndedEarly { node: src.to_string(), to: dest.to_string(), tries, longer: from(more), answer })
@@ -245,7 +245,7 @@ pub(super) fn failed_delivery_hint(
     evidence: &Evidence<'_>,
     node: &str,
     carriers: &[&MessageRecord],
-    steps: &[Step],
+    steps: &[ExplanationStep],
 ) -> Option<Hint> {
     let none_followed = steps.iter().find(|step| step.claim == Claim::NotSent)?;
     let failed: Vec<_> = carriers.iter().filter(|record| &*record.dest == node).collect();

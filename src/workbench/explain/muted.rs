@@ -2,22 +2,22 @@
 
 use crate::explain::evidence::Evidence;
 use crate::explain::words::seconds;
-use crate::explain::{Explanation, Hint, Remark, Step, Topic};
-use crate::network::{MessageRecord, Mute};
+use crate::explain::{Explanation, ExplanationStep, Hint, Remark, Topic};
+use crate::network::{MessageRecord, MuteRecord};
 
 /// Returns one explanation for each muted node.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
     evidence.journal.mutes().iter().map(|mute| of(evidence, mute))
 }
 
-fn of(evidence: &Evidence<'_>, mute: &Mute) -> Explanation {
-    let Mute { at, node, line, reason, unknown } = mute;
+fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
+    let MuteRecord { at, node, line, reason, unknown } = mute;
     let at = evidence.us(*at);
     let title = format!("{node} was muted at {}, so all of its later output was ignored", seconds(at));
     let printed = Remark::InvalidOutput { node: node.to_string(), reason: reason.clone(), line: line.clone() };
     let mut steps = vec![printed.step().at(at).on(node)];
     let mut hints = Vec::new();
-    let requests = || evidence.journal.passages().iter().filter(|record| Some(&*record.src) == unknown.as_deref());
+    let requests = || evidence.journal.records().iter().filter(|record| Some(&*record.src) == unknown.as_deref());
     let last = requests().filter(|record| evidence.us(record.sent) <= at && record.dest == *node).last();
     if let (Some(client), Some(last)) = (unknown, last) {
         steps.push(late(evidence, client, last, at));
@@ -25,7 +25,7 @@ fn of(evidence: &Evidence<'_>, mute: &Mute) -> Explanation {
     } else {
         steps.push(Remark::OutputRule.step());
     }
-    let unheard = evidence.journal.unheard().iter().filter(|record| record.src == *node);
+    let unheard = evidence.journal.ignored_messages().iter().filter(|record| record.src == *node);
     if let Some(first) = unheard.clone().next() {
         let (to, time_us) = (first.dest.to_string(), evidence.us(first.sent));
         let unheard = Remark::Unheard { count: unheard.count(), message_type: first.kind(), to, time_us };
@@ -34,7 +34,7 @@ fn of(evidence: &Evidence<'_>, mute: &Mute) -> Explanation {
     Explanation { hints, symptom: line.clone(), ..Explanation::new(Topic::Muted, title, steps) }
 }
 
-fn late(evidence: &Evidence<'_>, client: &str, request: &MessageRecord, at: i64) -> Step {
+fn late(evidence: &Evidence<'_>, client: &str, request: &MessageRecord, at: i64) -> ExplanationStep {
     let sent = evidence.us(request.sent);
     let kind = request.kind().unwrap_or_else(|| "request".to_owned());
     let waited = seconds(at - sent);
@@ -42,5 +42,5 @@ fn late(evidence: &Evidence<'_>, client: &str, request: &MessageRecord, at: i64)
         "{client} sent its last {kind} (message {}). It had stopped waiting when the reply came {waited} later.",
         request.id
     );
-    Step::sent(evidence, request, sentence)
+    ExplanationStep::sent(evidence, request, sentence)
 }

@@ -9,7 +9,7 @@ use crate::explain::calls::{self, CallKind, Finding, KvCall};
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::requests::{error_of, local_reply, message_step};
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{Cases, Explanation, Hint, Remark, Step, Topic};
+use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Remark, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::MessageRecord;
 
@@ -17,15 +17,16 @@ use crate::network::MessageRecord;
 const MIN_CAS_SUCCESSES: usize = 5;
 
 /// Explains the violation for each key.
-pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Cases {
+pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> ExplainedAnomalies {
     let violations = report.keys.iter().filter_map(|key| match &key.outcome {
         KeyOutcome::Violation(violation) => Some((&key.key, violation)),
         KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
     });
     let calls = calls::all(evidence);
     let findings = calls::findings(evidence, &calls);
-    let mut cases =
-        Cases::first(violations, |(key, violation)| Some(explain(evidence, &calls, &findings, key, violation)));
+    let mut cases = ExplainedAnomalies::first(violations, |(key, violation)| {
+        Some(explain(evidence, &calls, &findings, key, violation))
+    });
     // Vanished keys affect the verdict only with `--strict`.
     cases.explanations.extend(report.vanished.first().and_then(|first| vanished(evidence, first)));
     cases
@@ -96,7 +97,7 @@ fn describe_op((begin, end): OpPair<'_>) -> String {
 }
 
 /// Returns a step such as `A client of n1 wrote 4 (operation 57, invoked at 1.31 s, took 20 ms).`
-fn op_step(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, suffix: &str) -> Step {
+fn op_step(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, suffix: &str) -> ExplanationStep {
     let (node, describe_op, from) = (evidence.node_of(begin), describe_op((begin, end)), begin.time / 1_000);
     let timing = end.map_or_else(
         || "never completed".to_owned(),
@@ -104,7 +105,7 @@ fn op_step(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, suffix: &str) -> S
     );
     let op = end.unwrap_or(begin);
     let sentence = format!("A client of {node} {describe_op} (operation {}, {timing}){suffix}.", op.index);
-    Step::operation(op, node, sentence)
+    ExplanationStep::operation(op, node, sentence)
 }
 
 /// Lists every operation that observed or stored a value in a register. Messages are not traced: clients write the same
@@ -127,7 +128,8 @@ fn explain(
     key: &Value,
     violation: &RegisterViolation,
 ) -> Explanation {
-    let RegisterViolation { op: culprit, values, shown, denied, window, .. } = violation;
+    let RegisterViolation { op: culprit, values, window_invocations: shown, failed_write: denied, window, .. } =
+        violation;
     let ops = evidence.history.ops();
     let node = evidence.node_of(culprit);
     let name = key.to_json();
@@ -269,7 +271,7 @@ fn unchecked(evidence: &Evidence<'_>, culprit: OpPair<'_>) -> Option<Hint> {
 
 /// Finds a network fault during a client's write: the first request from the node that was duplicated or, if the node
 /// rejected the write, the first message to the node that did not arrive.
-fn network_fault(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, is_denied: bool) -> Option<Step> {
+fn network_fault(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, is_denied: bool) -> Option<ExplanationStep> {
     let (node, during) = (evidence.node_of(begin), span((begin, Some(end?))));
     let mut all = evidence.server_messages().filter(|it| begin.f != "read" && during.contains(&evidence.us(it.sent)));
     let is_match = |it: &&MessageRecord| match it.arrivals().count() {

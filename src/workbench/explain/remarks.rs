@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::explain::facts::{MessageAt, MessageFrom, NodeAdds, OutcomeCount, QuotedOp, Transaction, TypeCount, facts};
 use crate::explain::words::{NodeList, counted, duration, list, seconds};
-use crate::explain::{Cut, Outage};
+use crate::explain::{Outage, PartitionSpan};
 
 facts! {
     /// The fact behind a [remark](super::Claim::Remark). "The value" means the value being explained.
@@ -72,7 +72,7 @@ facts! {
         // One node.
 
         /// A partition, possibly one-way, affected the node.
-        CutOff { cut: Cut } => format!("It was affected by {}.", cut.describe()),
+        CutOff { cut: PartitionSpan } => format!("It was affected by {}.", cut.describe()),
         /// The node was muted.
         Muted { time_us: i64, reason: String } => format!("It was muted because it printed {reason}."),
         /// The messages of one type sent by or to the node.

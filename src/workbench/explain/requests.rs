@@ -7,10 +7,10 @@ use crate::check::stats;
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::faults::Outage;
 use crate::explain::words::{duration, seconds};
-use crate::explain::{Claim, Explanation, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Step, Topic};
+use crate::explain::{Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, MessageRecord};
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 
 /// The maximum number of a node's messages that the explanation of an operation lists.
 const MAX_LISTED: usize = 5;
@@ -57,7 +57,7 @@ pub(super) fn error_of(end: &Op) -> Option<String> {
     let first = error.items().and_then(|mut items| items.next());
     let name = error.as_keyword().or_else(|| first.as_ref()?.as_keyword()).or_else(|| error.as_str());
     let fault = end.extra("exception").and_then(|exception| exception.get("data")?.get("fault")?.as_str());
-    Some(cut(&fault.or(name).map_or_else(|| error.to_json(), str::to_owned), MAX_ERROR))
+    Some(truncate_chars(&fault.or(name).map_or_else(|| error.to_json(), str::to_owned), MAX_ERROR))
 }
 
 /// Returns whether a correct node may return this error to reject a request.
@@ -73,10 +73,10 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     let from = begin.time / 1_000;
     let until = end.map_or(evidence.end_us(), |end| end.time / 1_000);
     let exchange = evidence.exchange(begin, end);
-    let what = cut(&begin.value.to_json(), MAX_BODY);
+    let what = truncate_chars(&begin.value.to_json(), MAX_BODY);
     let what = if begin.value.is_nil() { begin.f.to_string() } else { format!("{} {what}", begin.f) };
     let sentence = format!("A client invoked {what} on {node} (operation {}).", begin.index);
-    let mut steps = vec![Step::operation(begin, node, sentence)];
+    let mut steps = vec![ExplanationStep::operation(begin, node, sentence)];
     let is_kept = evidence.truncated_at().is_none_or(|end| until < end);
     steps.extend((!is_kept).then(|| Remark::JournalIncomplete.step()));
     for request in exchange.requests.iter().filter(|_| is_kept) {
@@ -90,7 +90,9 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
         let id = request.id;
         let sentence = format!("{node} received the {kind} request after {waited} (message {id}).");
         steps.push(
-            Step::of(Claim::Sent { to: node.to_owned(), fate: Some(Fate::Delivered) }, sentence).at(at).with([id]),
+            ExplanationStep::of(Claim::Sent { to: node.to_owned(), fate: Some(Fate::Delivered) }, sentence)
+                .at(at)
+                .with([id]),
         );
         let number = request.member("msg_id");
         let is_reply_to_request = |record: &&&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
@@ -111,7 +113,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             let (sent, kind) = (evidence.us(reply.sent), reply.kind().unwrap_or_default());
             let took = duration(sent - at);
             let sentence = format!("{node} replied with {kind} {took} later (message {}).", reply.id);
-            steps.push(Step::sent(evidence, reply, sentence).on(node));
+            steps.push(ExplanationStep::sent(evidence, reply, sentence).on(node));
         } else {
             steps.extend(unanswered(evidence, request, node, at, until));
         }
@@ -123,7 +125,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             let took = duration(until - from);
             let kind = end.kind.name();
             let sentence = format!("The operation completed as {kind}{error} after {took} (operation {}).", end.index);
-            steps.push(Step::operation(end, node, sentence));
+            steps.push(ExplanationStep::operation(end, node, sentence));
             format!("{what} on {node} completed as {kind}{error} after {took}")
         }
     };
@@ -132,23 +134,23 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
 }
 
 /// Explains why a request did not reach its node.
-fn unreached(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, kind: &str, until: i64) -> Step {
+fn unreached(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, kind: &str, until: i64) -> ExplanationStep {
     let sent = evidence.us(request.sent);
     let outages: Vec<_> = evidence.faults().outages_of(node, sent, until).map(Outage::describe).collect();
     let why = if outages.is_empty() { String::new() } else { format!(": {}", outages.join("; ")) };
     let sentence = format!("The {kind} request (message {}) never reached {node}{why}.", request.id);
-    Step::sent(evidence, request, sentence)
+    ExplanationStep::sent(evidence, request, sentence)
 }
 
 /// Lists the requests that a node sent to other servers during `from..to`, and what happened to them.
-fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<Step> {
-    let records = evidence.journal.passages();
+fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<ExplanationStep> {
+    let records = evidence.journal.records();
     let first = records.partition_point(|record| evidence.us(record.sent) < from);
     let later = records[first..].iter().take_while(|record| evidence.us(record.sent) < to);
     // The node's replies to other servers are unrelated to the client's request.
     let own = later.filter(|record| &*record.src == node && evidence.is_between_servers(record));
     let sent: Vec<_> = own.filter(|record| record.member("in_reply_to").is_none()).collect();
-    let mut steps: Vec<_> = evidence.faults().outages_of(node, from, to).map(Step::outage).collect();
+    let mut steps: Vec<_> = evidence.faults().outages_of(node, from, to).map(ExplanationStep::outage).collect();
     for record in sent.iter().take(MAX_LISTED) {
         let Some(reply) = reply_to(evidence, &records[first..], record) else {
             let came = record.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
@@ -173,7 +175,7 @@ fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> 
 /// Formats an error reply, such as `code 20, "key does not exist"`.
 fn error_text(error: &MessageRecord) -> String {
     let code = error.member("code").map_or_else(|| "no error code".to_owned(), |code| format!("code {code}"));
-    error.member("text").map_or_else(|| code.clone(), |text| cut(&format!("{code}, {text}"), MAX_BODY))
+    error.member("text").map_or_else(|| code.clone(), |text| truncate_chars(&format!("{code}, {text}"), MAX_BODY))
 }
 
 /// Finds the reply to `call` in `later`. Returns `None` if the call has no `msg_id` or was not delivered.
@@ -190,12 +192,12 @@ pub(super) fn reply_to<'a>(
 }
 
 /// Returns a step such as `n1 sent put to n0 (message 259). It was delivered at 6.03 s.`, with `more` appended.
-pub(super) fn message_step(evidence: &Evidence<'_>, record: &MessageRecord, more: &str) -> Step {
+pub(super) fn message_step(evidence: &Evidence<'_>, record: &MessageRecord, more: &str) -> ExplanationStep {
     let MessageRecord { id, src, dest, .. } = record;
     let kind = record.kind().unwrap_or_else(|| "an untyped message".to_owned());
     let sentence =
         format!("{src} sent {kind} to {dest} (message {id}). It was {}{more}.", describe_fate(evidence, record));
-    Step::sent(evidence, record, sentence).on(src)
+    ExplanationStep::sent(evidence, record, sentence).on(src)
 }
 
 /// Describes a message's fate in words that can follow "It was", such as `delivered at 1.31 s`.
@@ -205,7 +207,7 @@ pub(super) fn describe_fate(evidence: &Evidence<'_>, record: &MessageRecord) -> 
         return format!("delivered at {}", times.join(" and again at "));
     }
     match record.fates.first() {
-        Some((at, Fate::Refused)) => {
+        Some((at, Fate::Partitioned)) => {
             let cut = evidence.faults().partition_at(&record.src, &record.dest, evidence.us(*at));
             cut.map_or_else(|| "dropped by a partition".to_owned(), |cut| format!("dropped by {}", cut.describe()))
         }
@@ -217,9 +219,15 @@ pub(super) fn describe_fate(evidence: &Evidence<'_>, record: &MessageRecord) -> 
 }
 
 /// Explains why a client got no reply before its timeout.
-fn unanswered(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: i64, until: i64) -> Vec<Step> {
+fn unanswered(
+    evidence: &Evidence<'_>,
+    request: &MessageRecord,
+    node: &str,
+    at: i64,
+    until: i64,
+) -> Vec<ExplanationStep> {
     let number = request.member("msg_id");
-    let records = evidence.journal.passages().iter().chain(evidence.journal.unheard());
+    let records = evidence.journal.records().iter().chain(evidence.journal.ignored_messages());
     let own = records.filter(|record| &*record.src == node && evidence.us(record.sent) >= at);
     let is_reply = |record: &&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
     let reply = own.filter(is_reply).find(|record| record.dest == request.src || !evidence.is_client(&record.dest));
@@ -228,7 +236,7 @@ fn unanswered(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: 
         let time_us = evidence.us(mute.at);
         return vec![Remark::MutedBeforeAnswer { node: node.to_owned(), time_us }.step().at(time_us).on(node)];
     }
-    let death = evidence.journal.deaths().iter().find(|death| &*death.node == node && evidence.us(death.at) <= until);
+    let death = evidence.journal.crashes().iter().find(|death| &*death.node == node && evidence.us(death.at) <= until);
     if let (None, Some(death)) = (reply, death) {
         let (time_us, status) = (evidence.us(death.at), death.status.clone());
         return vec![Remark::ExitedBeforeAnswer { node: node.to_owned(), time_us, status }.step().on(node)];
@@ -236,9 +244,9 @@ fn unanswered(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: 
     match reply {
         Some(reply) if reply.dest == request.src => {
             let sentence = format!("{node} replied, but the client had already timed out (message {}).", reply.id);
-            vec![Step::sent(evidence, reply, sentence).on(node)]
+            vec![ExplanationStep::sent(evidence, reply, sentence).on(node)]
         }
-        _ if evidence.journal.ends()[0].is_some() => vec![Remark::JournalIncomplete.step()],
+        _ if evidence.journal.truncated_at()[0].is_some() => vec![Remark::JournalIncomplete.step()],
         _ => vec![
             misdirected(evidence, request, node, at, until)
                 .unwrap_or_else(|| Remark::NeverAnswered { node: node.to_owned(), request: request.id }.step()),
@@ -247,8 +255,14 @@ fn unanswered(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: 
 }
 
 /// Finds a message that the node sent to the waiting client with a missing or wrong `in_reply_to`.
-fn misdirected(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at: i64, until: i64) -> Option<Step> {
-    let records = evidence.journal.passages();
+fn misdirected(
+    evidence: &Evidence<'_>,
+    request: &MessageRecord,
+    node: &str,
+    at: i64,
+    until: i64,
+) -> Option<ExplanationStep> {
+    let records = evidence.journal.records();
     let asked: HashSet<String> = records
         .iter()
         .filter(|record| record.src == request.src)
@@ -269,14 +283,15 @@ fn misdirected(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, at:
          the request's msg_id{expected}.",
         reply.id
     );
-    Some(Step::sent(evidence, reply, sentence).on(node))
+    Some(ExplanationStep::sent(evidence, reply, sentence).on(node))
 }
 
 /// Summarizes a node's faults, messages and operations.
 pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     let node = evidence.setting.nodes.iter().find(|node| *node == name)?;
-    let mut steps: Vec<_> = evidence.faults().outages_of(node, i64::MIN, i64::MAX).map(Step::outage).collect();
-    for cut in evidence.faults().cuts.iter().filter(|cut| {
+    let mut steps: Vec<_> =
+        evidence.faults().outages_of(node, i64::MIN, i64::MAX).map(ExplanationStep::outage).collect();
+    for cut in evidence.faults().partitions.iter().filter(|cut| {
         evidence.setting.nodes.iter().any(|other| cut.is_between(other, node) || cut.is_between(node, other))
     }) {
         steps.push(Remark::CutOff { cut: cut.clone() }.step().at(cut.from_us).on(node));
@@ -285,9 +300,9 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
         let at = evidence.us(mute.at);
         steps.push(Remark::Muted { time_us: at, reason: mute.reason.clone() }.step().at(at).on(node));
     }
-    steps.sort_by_key(Step::order);
+    steps.sort_by_key(ExplanationStep::order);
     let mut kinds: BTreeMap<(bool, String), [usize; 2]> = BTreeMap::new();
-    let own = evidence.journal.passages().iter();
+    let own = evidence.journal.records().iter();
     for record in own.filter(|record| &*record.src == node.as_str() || &*record.dest == node.as_str()) {
         let entry = kinds.entry((&*record.src == node.as_str(), record.kind().unwrap_or_default())).or_default();
         entry[0] += 1;

@@ -7,7 +7,8 @@ use crate::explain::evidence::Evidence;
 use crate::explain::journey::TracedValue;
 use crate::explain::words::{duration, list, seconds, times};
 use crate::explain::{
-    Cases, Claim, Explanation, MAX_EXPLAINED, MessageFrom, Remark, Step, Topic, losses, outcome_step,
+    Claim, ExplainedAnomalies, Explanation, ExplanationStep, MAX_EXPLAINED, MessageFrom, Remark, Topic, losses,
+    outcome_step,
 };
 use crate::history::{Op, OpKind};
 use crate::network::Fate;
@@ -26,13 +27,16 @@ fn wrong(report: &SetReport) -> Vec<(&Value, StrictAnomaly<'_>)> {
     report.lost.iter().map(|value| (value, None)).chain(cases).collect()
 }
 
-pub(super) fn cases(evidence: &Evidence<'_>, report: &SetReport) -> Cases {
+pub(super) fn cases(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAnomalies {
     let wrong = wrong(report);
     let values: Vec<_> = wrong.iter().take(MAX_EXPLAINED).map(|(value, _)| (*value).clone()).collect();
     let mut subjects = subjects(evidence, &values).into_iter();
     let explain = |(value, how)| Some(SetElement { evidence, value, subject: &subjects.next()? }.explain(how));
     let zero = losses::only_zero(evidence, &values);
-    let mut cases = Cases { decisive: report.lost.len().min(MAX_EXPLAINED), ..Cases::first(wrong, explain) };
+    let mut cases = ExplainedAnomalies {
+        decisive: report.lost.len().min(MAX_EXPLAINED),
+        ..ExplainedAnomalies::first(wrong, explain)
+    };
     losses::remove_coincidences(&mut cases.explanations);
     if let Some(only) = cases.explanations.first_mut().filter(|_| zero.is_some()) {
         only.hints = zero.into_iter().collect();
@@ -123,7 +127,7 @@ impl SetElement<'_, '_> {
         let mut steps = Vec::new();
         let title = match (self.subject.acknowledgment(), self.subject.adds.first()) {
             (Some(end), _) => {
-                steps.push(Step::from_op(evidence, end, |node| format!("{node} acknowledged value {name}")));
+                steps.push(ExplanationStep::from_op(evidence, end, |node| format!("{node} acknowledged value {name}")));
                 format!("value {name} was acknowledged but is missing from the {reads}")
             }
             (None, Some((add, _))) => {
@@ -169,17 +173,17 @@ impl SetElement<'_, '_> {
         }
         let which = if read.is_final() { "final read" } else { "last read" };
         let sentence = format!("{node}'s {which} does not include the value (operation {}).", read.index);
-        steps.push(Step::of(Claim::Lacks, sentence).at(until).on(node).by(read));
+        steps.push(ExplanationStep::of(Claim::Lacks, sentence).at(until).on(node).by(read));
         for (node, read) in lacking.iter().skip(1).take(2) {
             let sentence = format!("{node}'s {which} does not include it either (operation {}).", read.index);
-            steps.push(Step::of(Claim::Lacks, sentence).at(read.time / 1_000).on(node).by(read));
+            steps.push(ExplanationStep::of(Claim::Lacks, sentence).at(read.time / 1_000).on(node).by(read));
         }
         hints.extend(losses::early_reply(evidence, self.subject));
         Explanation { value: Some(name), hints, ..Explanation::new(Topic::Anomaly(anomaly), title, steps) }
     }
 
     /// Summarizes the traffic to a node, for programs whose messages contain no recognizable values.
-    fn summarize_traffic(&self, node: &str, until: i64) -> Vec<Step> {
+    fn summarize_traffic(&self, node: &str, until: i64) -> Vec<ExplanationStep> {
         let evidence = self.evidence;
         if evidence.truncated_at().is_some() {
             return vec![Remark::JournalIncomplete.step()];
@@ -189,7 +193,7 @@ impl SetElement<'_, '_> {
         let later: Vec<_> = to_node.filter(|record| (from..=until).contains(&evidence.us(record.sent))).collect();
         let delivered = later.iter().filter(|record| record.has_arrived()).count();
         let ended = |fate: Fate| later.iter().filter(move |record| record.fates.iter().any(|(_, end)| *end == fate));
-        let (refused, lost) = (ended(Fate::Refused).count(), ended(Fate::Lost).count());
+        let (refused, lost) = (ended(Fate::Partitioned).count(), ended(Fate::Lost).count());
         let failed = later.iter().filter(|record| !record.has_arrived()).map(|record| record.id);
         let failed: Vec<_> = failed.take(MAX_FAILED).collect();
         let deliveries = Remark::Deliveries {
@@ -231,7 +235,7 @@ impl SetElement<'_, '_> {
         }
         if let Some(read) = read {
             let sentence = format!("{node}'s read includes the value (operation {index}).");
-            steps.push(Step::of(Claim::Has, sentence).at(read.time / 1_000).on(node).by(read));
+            steps.push(ExplanationStep::of(Claim::Has, sentence).at(read.time / 1_000).on(node).by(read));
         }
         Explanation { value: Some(name), ..Explanation::new(Topic::Anomaly(anomaly.name()), title, steps) }
     }
@@ -257,7 +261,7 @@ impl SetElement<'_, '_> {
                     seconds(us),
                     duration(us - known / 1_000)
                 );
-                Step::of(Claim::Lacks, sentence).at(end.time / 1_000).on(node).by(end)
+                ExplanationStep::of(Claim::Lacks, sentence).at(end.time / 1_000).on(node).by(end)
             }
             None => Remark::InEveryRead.step(),
         });

@@ -4,12 +4,12 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-use crate::cluster::crash_output::{DataRace, cause, data_races, kind_of_cause, race};
+use crate::cluster::crash_output::{DataRace, cause, cause_signature, data_races, race};
 use crate::explain::crashes::{last_received, wrote};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::message_step;
 use crate::explain::words::{counted, of_nodes, seconds};
-use crate::explain::{Explanation, Remark, Stop, Topic};
+use crate::explain::{Explanation, OutageKind, Remark, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::MessageRecord;
 use crate::workload::Data;
@@ -73,7 +73,7 @@ impl<'a> LoggedException<'a> {
         let mut per_node = Vec::new();
         for (node, stderr) in journal.stderr().iter().filter(|(node, _)| !evidence.has_crashed_or_is_muted(node)) {
             // If the journal was truncated, replies may be missing from it.
-            let is_known = !stderr.traces.is_empty() && journal.ends()[0].is_none();
+            let is_known = !stderr.traces.is_empty() && journal.truncated_at()[0].is_none();
             let (unanswered, last) = if is_known { unanswered(evidence, node) } else { (Vec::new(), None) };
             for (since, wrote) in stderr.traces.iter().filter(|(_, wrote)| race(wrote).is_none()) {
                 let is_last = last.is_none_or(|last| last <= *since) && keeps_running(evidence, node, *since);
@@ -90,7 +90,8 @@ impl<'a> LoggedException<'a> {
         per_node.sort_by_key(|failure| (failure.impact, failure.since));
         let mut all: Vec<Self> = Vec::new();
         for failure in per_node {
-            let mut alike = all.iter_mut().filter(|known| kind_of_cause(known.wrote) == kind_of_cause(failure.wrote));
+            let mut alike =
+                all.iter_mut().filter(|known| cause_signature(known.wrote) == cause_signature(failure.wrote));
             match alike.find(|known| known.impact == failure.impact || known.nodes.contains(&failure.nodes[0])) {
                 Some(known) if known.nodes.contains(&failure.nodes[0]) => {}
                 Some(known) => known.nodes.extend(failure.nodes),
@@ -124,13 +125,13 @@ impl<'a> LoggedException<'a> {
             (count > 0).then(|| Remark::UnansweredRequests { node: node.to_owned(), count, is_silent }.step().at(at));
         let steps = wrote(node, self.wrote).chain(left).map(|step| step.on(node)).collect();
         let topic = if self.impact == ClientImpact::Unknown { Topic::Exception } else { Topic::Silent };
-        Explanation { symptom: kind_of_cause(self.wrote), ..Explanation::new(topic, self.describe(evidence), steps) }
+        Explanation { symptom: cause_signature(self.wrote), ..Explanation::new(topic, self.describe(evidence), steps) }
     }
 }
 
 /// Returns the arrival times of the client requests that a node never replied to, and the time of its last reply.
 fn unanswered(evidence: &Evidence<'_>, node: &str) -> (Vec<Time>, Option<Time>) {
-    let records = evidence.journal.passages().iter();
+    let records = evidence.journal.records().iter();
     let replies = records.clone().filter(|record| &*record.src == node && evidence.is_client(&record.dest));
     let last = replies.clone().map(|reply| reply.sent).max();
     let number = |record: &MessageRecord, name: &str| record.member(name).map(|number| number.to_string());
@@ -183,7 +184,7 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
 /// Returns the first request to another node that got no reply, provided that the sender then sent only such requests
 /// and left its clients waiting. This excludes fire-and-forget gossip, after which the sender would have carried on.
 fn last_request<'a>(evidence: &Evidence<'a>, node: &str) -> Option<&'a MessageRecord> {
-    let records = evidence.journal.passages();
+    let records = evidence.journal.records();
     let is_reply = |record: &MessageRecord| record.member("in_reply_to").is_some();
     let last = records.iter().rfind(|record| &*record.src == node).filter(|last| evidence.is_node(&last.dest))?;
     let handled_requests = records.iter().rposition(|it| it.src == last.dest && it.dest == last.src && is_reply(it));
@@ -197,7 +198,7 @@ fn last_request<'a>(evidence: &Evidence<'a>, node: &str) -> Option<&'a MessageRe
 /// Returns whether a node kept running after `since`: it did not crash and was not killed, muted or left paused.
 fn keeps_running(evidence: &Evidence<'_>, node: &str, since: Time) -> bool {
     let mut outages = evidence.faults().outages_of(node, evidence.us(since), i64::MAX);
-    outages.all(|outage| outage.stop == Stop::Paused && outage.to_us.is_some())
+    outages.all(|outage| outage.stop == OutageKind::Paused && outage.to_us.is_some())
         && !evidence.has_crashed_or_is_muted(node)
 }
 
@@ -216,7 +217,7 @@ pub(super) fn is_healthy(evidence: &Evidence<'_>, node: &str, since: Time) -> bo
 
 /// Explains a node that stopped sending altogether, although client requests kept arriving.
 fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
-    let records = evidence.journal.passages();
+    let records = evidence.journal.records();
     let last = records.iter().rfind(|record| &*record.src == node)?.sent;
     let is_left =
         |it: &&MessageRecord| &*it.dest == node && evidence.is_client(&it.src) && it.arrivals().any(|at| at > last);
@@ -243,7 +244,7 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
 fn stopped(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     // Outside the set workloads, a leader may legitimately send nothing but replies.
     let is_set = evidence.setting.workload.descriptor().data == Data::Set;
-    let mut own = evidence.journal.passages().iter().filter(|it| &*it.src == node && evidence.is_between_servers(it));
+    let mut own = evidence.journal.records().iter().filter(|it| &*it.src == node && evidence.is_between_servers(it));
     let last = own.rfind(|record| !is_set || record.member("in_reply_to").is_none())?;
     let since = evidence.us(last.sent);
     let ends = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > since).filter_map(|(_, end)| end);

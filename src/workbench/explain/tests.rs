@@ -83,11 +83,12 @@ impl Run {
 
     fn asked(mut self, question: Option<&Question>) -> Result<Vec<Explanation>, QuestionError> {
         let all = self.network.take_journal(Time::ZERO);
-        let (records, unheard, ends) = (all.passages().to_vec(), all.unheard().to_vec(), [self.truncated_at; 2]);
+        let (records, unheard, ends) =
+            (all.records().to_vec(), all.ignored_messages().to_vec(), [self.truncated_at; 2]);
         let journal = Journal::stored(Time::ZERO, records, unheard, all.mutes().into(), all.threads().into(), ends);
         let history: History = self.history.parse().expect("a history");
         let nodes = NODES.map(str::to_owned).to_vec();
-        let setting = Setting {
+        let setting = RunInfo {
             workload: WorkloadKind::Broadcast,
             nodes,
             concurrency: NODES.len(),
@@ -98,13 +99,16 @@ impl Run {
         };
         let evidence = Evidence::new(&setting, &history, &journal);
         let report = crate::check::set_full::check(&history).expect("a report");
-        question.map_or_else(|| Ok(Cases::of(&evidence, Some(&report)).explanations), |it| it.answer(&evidence))
+        question.map_or_else(
+            || Ok(ExplainedAnomalies::of(&evidence, Some(&report)).explanations),
+            |it| it.answer(&evidence),
+        )
     }
 }
 
 /// Returns the steps as JSON, without their sentences.
 fn claims(explanation: &Explanation) -> Vec<Json> {
-    let claim = |step: &Step| {
+    let claim = |step: &ExplanationStep| {
         let mut claim = json!(step);
         claim.as_object_mut().expect("an object").remove("sentence");
         claim
@@ -225,7 +229,7 @@ fn untraceable_values_are_reported_as_untraceable() {
     let node = "n0".to_owned();
     let deliveries =
         Remark::Deliveries { node, since_us: 1_000_000, count: 2, arrived: 1, refused: 0, lost: 0, failed: vec![3] };
-    let facts: Vec<_> = explanations[0].steps.iter().filter_map(Step::fact).collect();
+    let facts: Vec<_> = explanations[0].steps.iter().filter_map(ExplanationStep::fact).collect();
     assert_eq!(facts, [&Remark::LossNotTraceable, &deliveries]);
 }
 

@@ -1,8 +1,8 @@
 //! Formats explanations for the terminal.
 
 use crate::explain::words::seconds;
-use crate::explain::{Claim, Explanation, Hint, Remark, Step};
-use crate::quote::{cut, one_line};
+use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Remark};
+use crate::quote::{one_line, truncate_chars};
 
 /// The maximum line length in characters. It is generous because explanations are short and long lines wrap.
 const MAX_CHARS: usize = 400;
@@ -15,7 +15,7 @@ pub const INDENT: usize = WIDTH + 2;
 
 /// A line of a report. The variant decides how a terminal wraps it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Line {
+pub enum ReportLine {
     /// The empty line before a paragraph.
     Blank,
     /// The title of an explanation, or another sentence at the left margin.
@@ -26,7 +26,7 @@ pub enum Line {
     Command(String),
 }
 
-impl Line {
+impl ReportLine {
     /// Returns the unwrapped text.
     #[must_use]
     pub fn text(&self) -> &str {
@@ -48,9 +48,9 @@ impl Explanation {
     ///
     /// The title, hints and steps take at most `max_lines` lines, which must be at least three.
     #[must_use]
-    pub fn lines(&self, max_lines: usize) -> Vec<Line> {
+    pub fn lines(&self, max_lines: usize) -> Vec<ReportLine> {
         let mut now = i64::MIN;
-        let line = |step: &Step| {
+        let line = |step: &ExplanationStep| {
             // "No node sent it" holds from some time onward. If that time precedes the previous step, showing it would
             // only confuse. Other steps always need their time, because their sentences omit it.
             let is_interval = step.claim == Claim::NotSent
@@ -58,27 +58,32 @@ impl Explanation {
             let time_us = step.time_us.filter(|us| !is_interval || *us >= now);
             now = time_us.unwrap_or(now);
             let at = time_us.map_or_else(String::new, seconds);
-            cut(&format!("{at:>WIDTH$}  {}", step.sentence), MAX_CHARS)
+            truncate_chars(&format!("{at:>WIDTH$}  {}", step.sentence), MAX_CHARS)
         };
-        let hint =
-            |hint: &Hint| cut(&format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()), MAX_CHARS);
-        let mut lines = vec![Line::Title(cut(&format!("{}: {}", self.topic.name(), self.title), MAX_CHARS))];
-        lines.extend(self.hints.iter().map(hint).chain(self.steps.iter().map(line)).map(Line::Step));
+        let hint = |hint: &Hint| {
+            truncate_chars(&format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()), MAX_CHARS)
+        };
+        let mut lines =
+            vec![ReportLine::Title(truncate_chars(&format!("{}: {}", self.topic.name(), self.title), MAX_CHARS))];
+        lines.extend(self.hints.iter().map(hint).chain(self.steps.iter().map(line)).map(ReportLine::Step));
         if lines.len() > max_lines {
             // The conclusion is at the end, so omit the middle.
             let ending = lines.split_off(lines.len() - max_lines / 2);
             let left_out = lines.len() - (max_lines - max_lines / 2 - 1);
             lines.truncate(max_lines - max_lines / 2 - 1);
-            lines.push(Line::Step(format!("{:>WIDTH$}  … {left_out} more steps", "")));
+            lines.push(ReportLine::Step(format!("{:>WIDTH$}  … {left_out} more steps", "")));
             lines.extend(ending);
         }
-        lines.extend(self.listing.iter().map(|line| Line::Step(format!("{:INDENT$}{line}", ""))));
+        lines.extend(self.listing.iter().map(|line| ReportLine::Step(format!("{:INDENT$}{line}", ""))));
         if let Some(command) = &self.command {
-            lines.extend([Line::Step(format!("{:INDENT$}To reproduce:", "")), Line::Command(command.clone())]);
+            lines.extend([
+                ReportLine::Step(format!("{:INDENT$}To reproduce:", "")),
+                ReportLine::Command(command.clone()),
+            ]);
         }
         // Sentences quote types, keys and values from the nodes, which may contain control characters.
         for line in &mut lines {
-            if let Line::Title(text) | Line::Step(text) | Line::Command(text) = line {
+            if let ReportLine::Title(text) | ReportLine::Step(text) | ReportLine::Command(text) = line {
                 *text = one_line(text).into_owned();
             }
         }
@@ -93,18 +98,22 @@ mod tests {
 
     #[test]
     fn a_step_that_precedes_the_previous_one_keeps_its_time() {
-        let not_sent = Step::of(Claim::NotSent, "never".to_owned()).at(0);
-        let steps = vec![Step::remark("late").at(2_000_000), Step::remark("early").at(1_000_000), not_sent];
-        let lines = Line::texts(&Explanation::new(Topic::Journey, String::new(), steps).lines(12));
+        let not_sent = ExplanationStep::of(Claim::NotSent, "never".to_owned()).at(0);
+        let steps = vec![
+            ExplanationStep::remark("late").at(2_000_000),
+            ExplanationStep::remark("early").at(1_000_000),
+            not_sent,
+        ];
+        let lines = ReportLine::texts(&Explanation::new(Topic::Journey, String::new(), steps).lines(12));
         assert_eq!(lines[1..], ["   2.00 s  late", "   1.00 s  early", "           never"]);
     }
 
     #[test]
     fn the_middle_of_a_long_explanation_is_omitted() {
-        let step = |number: i64| Step::remark(format!("step {number}")).at(number * 1_000_000);
+        let step = |number: i64| ExplanationStep::remark(format!("step {number}")).at(number * 1_000_000);
         let steps = (1..=20).map(step).collect();
         let explanation = Explanation::new(Topic::Anomaly("lost"), "4 is lost".to_owned(), steps);
-        let lines = Line::texts(&explanation.lines(12));
+        let lines = ReportLine::texts(&explanation.lines(12));
         assert_eq!(lines.len(), 12);
         assert_eq!(lines[0], "lost: 4 is lost");
         assert_eq!([&lines[4], &lines[6]], ["   4.00 s  step 4", "  15.00 s  step 15"]);

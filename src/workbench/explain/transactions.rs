@@ -3,17 +3,19 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::check::txn::{CycleEdge, REALTIME, RW, ReadFault, TxnCase, TxnReport};
+use crate::check::txn::{CycleEdge, REALTIME, RW, ReadAnomaly, TxnCase, TxnReport};
 use crate::edn::Value;
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::TracedValue;
 use crate::explain::remarks::describe_cycle;
 use crate::explain::words::seconds;
-use crate::explain::{Cases, Claim, Explanation, Hint, QuotedOp, Remark, Step, Topic, Transaction, calls, commits};
+use crate::explain::{
+    Claim, ExplainedAnomalies, Explanation, ExplanationStep, Hint, QuotedOp, Remark, Topic, Transaction, calls, commits,
+};
 use crate::history::{Op, OpKind};
 use crate::network::MessageRecord;
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 use crate::workload::Data;
 
 /// The maximum number of characters quoted from a transaction.
@@ -23,9 +25,11 @@ const MAX_CHARS: usize = 120;
 const MAX_WRITERS: usize = 4;
 
 /// Explains the cases. The first case of every anomaly precedes the second of any, and smaller cases come first.
-pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
+pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAnomalies {
     let mut cases: Vec<_> = report.reported_cases().collect();
-    cases.retain(|(_, case, _)| !matches!(case, TxnCase::EmptyGraph | TxnCase::Unsearched(_) | TxnCase::Component(_)));
+    cases.retain(|(_, case, _)| {
+        !matches!(case, TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Component(_))
+    });
     // An incompatible order precedes cycles of the same size, which may depend on one of the two orders.
     cases.sort_by_key(|(_, case, _)| (transactions(case), matches!(case, TxnCase::Cycle(_))));
     let mut counts: HashMap<&str, usize> = HashMap::new();
@@ -34,8 +38,8 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
     cases.sort_by_key(|(place, _)| *place);
     let calls = calls::all(evidence);
     let findings = calls::findings(evidence, &calls);
-    Cases::first(cases, |(_, (anomaly, case, lines))| {
-        let mut explanation = explain(evidence, anomaly.name(), anomaly.in_plain_words(), case, &lines);
+    ExplainedAnomalies::first(cases, |(_, (anomaly, case, lines))| {
+        let mut explanation = explain(evidence, anomaly.name(), anomaly.description(), case, &lines);
         let named: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.pair(step.op?)).collect();
         let overwritten = calls::about(evidence, &calls, &findings, &named);
         explanation.hints = commits::hints(evidence, &calls, &named);
@@ -52,21 +56,21 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> Cases {
 const fn transactions(case: &TxnCase) -> usize {
     match case {
         TxnCase::Cycle(cycle) => cycle.transactions.len(),
-        TxnCase::Read { fault: ReadFault::Dirty { .. }, .. }
+        TxnCase::Read { fault: ReadAnomaly::Dirty { .. }, .. }
         | TxnCase::DirtyUpdate { .. }
         | TxnCase::IncompatibleOrder { .. } => 2,
-        TxnCase::Read { .. } | TxnCase::Changed { .. } => 1,
+        TxnCase::Read { .. } | TxnCase::MismatchedReply { .. } => 1,
         TxnCase::LostUpdate { txns, .. } => txns.len(),
-        TxnCase::EmptyGraph | TxnCase::Unsearched(_) | TxnCase::Component(_) | TxnCase::CyclicVersions { .. } => {
+        TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Component(_) | TxnCase::CyclicVersions { .. } => {
             usize::MAX
         }
     }
 }
 
-fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op) -> Step {
+fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op) -> ExplanationStep {
     let (steps, verb) =
-        (cut(&op.value.to_json(), MAX_CHARS), if op.kind == OpKind::Fail { "aborted" } else { "completed" });
-    Step::from_op(evidence, op, |node| format!("{name} {verb} on {node}: {steps}"))
+        (truncate_chars(&op.value.to_json(), MAX_CHARS), if op.kind == OpKind::Fail { "aborted" } else { "completed" });
+    ExplanationStep::from_op(evidence, op, |node| format!("{name} {verb} on {node}: {steps}"))
 }
 
 /// Describes one edge of a cycle. Each end is a transaction with the number in its label.
@@ -74,10 +78,10 @@ fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> Remark {
     let ops = ends.map(|(_, op)| op);
     let [before, after] = ends.map(|(number, op)| Transaction { number, op: op.index });
     if edge.label == REALTIME {
-        let [ended_us, began_us] = [ops[0], &edge.began].map(|op| op.time / 1_000);
+        let [ended_us, began_us] = [ops[0], &edge.target_invocation].map(|op| op.time / 1_000);
         return Remark::RealTimeOrder { before, after, ended_us, began_us };
     }
-    let reason = edge.reason.as_ref();
+    let reason = edge.evidence.as_ref();
     Remark::Dependency {
         before,
         after,
@@ -86,7 +90,7 @@ fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> Remark {
         value: reason.and_then(|it| it.value.as_ref()).map(Value::to_json),
         next: reason.and_then(|it| it.next.as_ref()).map(Value::to_json),
         micro_ops: reason.map_or([None; 2], |it| it.steps),
-        words: edge.in_words([&before.to_string(), &after.to_string()], ops),
+        words: edge.describe([&before.to_string(), &after.to_string()], ops),
     }
 }
 
@@ -125,15 +129,15 @@ fn explain(
             TxnCase::CyclicVersions { key, values } => {
                 values.iter().take(MAX_WRITERS).filter_map(|value| writer(evidence, key, value)).collect()
             }
-            TxnCase::Read { op, fault: ReadFault::Dirty { writer, .. }, .. }
+            TxnCase::Read { op, fault: ReadAnomaly::Dirty { writer, .. }, .. }
             | TxnCase::DirtyUpdate { aborted: op, writer, .. } => vec![writer, op],
-            TxnCase::Read { op, .. } | TxnCase::Changed { op, .. } => vec![op],
+            TxnCase::Read { op, .. } | TxnCase::MismatchedReply { op, .. } => vec![op],
             TxnCase::LostUpdate { txns, .. } => txns.iter().collect(),
-            TxnCase::EmptyGraph | TxnCase::Unsearched(_) | TxnCase::Cycle(_) | TxnCase::Component(_) => Vec::new(),
+            TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Cycle(_) | TxnCase::Component(_) => Vec::new(),
         };
         let mut seen = HashSet::new();
         let named: Vec<&Op> = transactions.into_iter().filter(|op: &&Op| seen.insert(op.index)).collect();
-        let quote = |op: &&Op| QuotedOp { op: op.index, value: cut(&op.value.to_json(), MAX_CHARS) };
+        let quote = |op: &&Op| QuotedOp { op: op.index, value: truncate_chars(&op.value.to_json(), MAX_CHARS) };
         // Only the first line carries the quoted transactions.
         let mut quoted: Vec<_> = named.iter().map(quote).collect();
         let line =
@@ -151,9 +155,9 @@ fn explain(
 fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
     if let TxnCase::Cycle(cycle) = case {
         let missed = cycle.transactions.iter().zip(&cycle.edges).filter(|(_, edge)| edge.label == RW);
-        let missed = missed.filter_map(|(reader, edge)| Some((reader, edge.reason.as_ref()?)));
+        let missed = missed.filter_map(|(reader, edge)| Some((reader, edge.evidence.as_ref()?)));
         missed.filter_map(|(reader, it)| Some((reader, it.key.clone(), it.next.clone()?))).collect()
-    } else if let TxnCase::Read { op, place, fault: ReadFault::Dirty { element, .. } } = case {
+    } else if let TxnCase::Read { op, place, fault: ReadAnomaly::Dirty { element, .. } } = case {
         parts(op).nth(*place).map(|[_, key, read]| (op, key, element.clone().unwrap_or(read))).into_iter().collect()
     } else {
         Vec::new()
@@ -162,7 +166,7 @@ fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
 
 /// Returns a hint if the reader's node received an intermediate write of a transaction from another node.
 fn partial_transaction_hint(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
-    let TxnCase::Read { fault: ReadFault::Dirty { writer, .. }, .. } = case else { return None };
+    let TxnCase::Read { fault: ReadAnomaly::Dirty { writer, .. }, .. } = case else { return None };
     let (reader, key, seen) = reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
     let (node, (_, last)) = (evidence.node_of(reader), writes(writer).filter(|(at, _)| *at == key).last()?);
     let given = |value| subject(evidence, &key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src));
@@ -175,7 +179,7 @@ fn partial_transaction_hint(evidence: &Evidence<'_>, case: &TxnCase) -> Option<H
 }
 
 /// Returns a step for when the reader's node received the value that the reader missed or should not have seen.
-fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Option<Step> {
+fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Option<ExplanationStep> {
     let node = evidence.node_of(reader);
     let (at, record) = subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;
     let (us, MessageRecord { id, src, .. }) = (evidence.us(at), record);
@@ -187,7 +191,7 @@ fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Op
         if us <= reader.time / 1_000 { "before" } else { "after" },
         reader.index
     );
-    Some(Step::of(Claim::Had, sentence).at(us).on(node).with([*id]))
+    Some(ExplanationStep::of(Claim::Had, sentence).at(us).on(node).with([*id]))
 }
 
 /// Returns the element of each list at the first index where the two differ.
@@ -199,7 +203,7 @@ fn elements_at_fork([one, other]: &[Value; 2]) -> impl Iterator<Item = Value> {
 }
 
 /// Returns a step that shows where two lists diverge.
-fn fork(lists: &[Value; 2]) -> Option<Step> {
+fn fork(lists: &[Value; 2]) -> Option<ExplanationStep> {
     let mut parted = elements_at_fork(lists).map(|element| element.to_json());
     Some(Remark::Fork { elements: [parted.next()?, parted.next()?] }.step())
 }
@@ -229,7 +233,7 @@ fn writer<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a
 /// Returns a title if the edge is due to an acknowledged append that no later read contains.
 fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -> Option<String> {
     let is_list = evidence.setting.workload.descriptor().data == Data::Lists;
-    let reason = edge.reason.as_ref().filter(|_| is_list && edge.label == RW && op.kind == OpKind::Ok)?;
+    let reason = edge.evidence.as_ref().filter(|_| is_list && edge.label == RW && op.kind == OpKind::Ok)?;
     let (key, element) = (&reason.key, reason.next.as_ref()?);
     let later = evidence.history.pairs().filter(|(begin, _)| begin.index > op.index).filter_map(|(_, end)| end);
     let later = later.filter(|end| end.kind == OpKind::Ok).flat_map(parts);

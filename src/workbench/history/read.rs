@@ -12,7 +12,7 @@ use thiserror::Error;
 use super::History;
 use super::entry::{self, ParsedEntry};
 use super::processes::ProcessIds;
-use crate::edn::{Lists, ReadError, Reader, Value};
+use crate::edn::{ListCache, ReadError, Reader, Value};
 
 /// The error for a file that ends inside the list of operations.
 const UNFINISHED: &str = "the file ends before the list of operations is closed";
@@ -122,7 +122,7 @@ fn unify_line_ends(text: &mut String) {
 struct HistoryParser {
     history: History,
     processes: ProcessIds,
-    lists: Lists,
+    lists: ListCache,
     /// The bracket that closes the list around the operations, while that list is open.
     list: Option<u8>,
 }

@@ -5,8 +5,8 @@ use crate::check::stats::StatsReport;
 use crate::check::{CheckReport, Verdict, Violation};
 use crate::cluster::crash_output::DataRace;
 use crate::edn::Value;
-use crate::network::{Muted, Unread};
-use crate::runner::{Convergence, Difference, Extended};
+use crate::network::{Muted, TrailingText};
+use crate::runner::{Convergence, Divergence, ExtendedResults};
 
 /// The anomaly name used when some replicas did not reply to the comparison.
 const NOT_COMPARED: &str = "not-compared";
@@ -200,14 +200,14 @@ fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> Check
     }
     if check == Check::Workload && !outcome.why.is_empty() {
         // Stale reads can explain an invalid verdict, but they are harmless in a valid run.
-        let outdated = extended.into_iter().flat_map(|extended| &extended.outdated);
+        let outdated = extended.into_iter().flat_map(|extended| &extended.stale_readers);
         outcome.why.extend(outdated.map(|outdated| format!("; {outdated}")));
     }
     outcome
 }
 
 /// Describes the operations that never succeeded, each with its errors.
-fn with_reasons(stats: &StatsReport, extended: Option<&Extended>) -> String {
+fn with_reasons(stats: &StatsReport, extended: Option<&ExtendedResults>) -> String {
     let sentences = stats.never_succeeded().zip(stats.violations()).map(|((f, _), violation)| {
         let errors = extended.into_iter().flat_map(|extended| extended.errors.iter());
         let reasons: Vec<_> = errors.filter(|error| error.f == f).map(ToString::to_string).collect();
@@ -225,13 +225,13 @@ fn of_workload(report: &dyn CheckReport) -> Option<CheckOutcome> {
 }
 
 /// Returns the strict checks that apply to every workload: convergence, muted nodes, unread output and data races.
-fn of_run(extended: &Extended) -> Vec<CheckOutcome> {
-    let Extended { muted, unread, races, convergence, .. } = extended;
+fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
+    let ExtendedResults { muted, trailing_text: unread, races, convergence, .. } = extended;
     let converged = convergence.as_ref().map(|convergence| {
         let violations = match convergence {
             Convergence::Equal => Vec::new(),
             Convergence::Different(first) => {
-                let anomaly = if matches!(first, Difference::Values { .. }) { "different" } else { NOT_COMPARED };
+                let anomaly = if matches!(first, Divergence::Values { .. }) { "different" } else { NOT_COMPARED };
                 vec![violation(anomaly, format!("the replicas differ; first difference: {first}"))]
             }
         };
@@ -243,7 +243,7 @@ fn of_run(extended: &Extended) -> Vec<CheckOutcome> {
     };
     let look_at = muted.iter().map(|muted| format!("node-logs/{}.log", muted.node)).collect();
     let muted = CheckOutcome { look_at, ..outcome(Check::Muted, muted.iter().map(Muted::in_words).collect(), &[]) };
-    let unread = outcome(Check::Unread, unread.iter().map(Unread::in_words).collect(), &[]);
-    let races = outcome(Check::Races, races.iter().map(DataRace::in_words).collect(), &["report.html", "node-logs"]);
+    let unread = outcome(Check::Unread, unread.iter().map(TrailingText::describe).collect(), &[]);
+    let races = outcome(Check::Races, races.iter().map(DataRace::describe).collect(), &["report.html", "node-logs"]);
     converged.into_iter().chain([muted, unread, races]).collect()
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
-use crate::nemesis::{Fault, Turn};
+use crate::nemesis::{Fault, FaultTransition};
 use crate::runner::TestConfig;
 
 /// The nodes and the number of client threads, which together determine the node that an operation was sent to.
@@ -104,7 +104,8 @@ pub(super) fn until_total_state_loss(history: &History, layout: Layout<'_>) -> H
 
 /// Returns the nodes that a nemesis operation killed.
 fn victims(op: &Op) -> impl Iterator<Item = &str> {
-    let is_kill = op.process == Process::Nemesis && Turn::of(&op.f) == Some(Turn::Begins(Fault::Kill));
+    let is_kill =
+        op.process == Process::Nemesis && FaultTransition::of(&op.f) == Some(FaultTransition::Begins(Fault::Kill));
     let nodes = op.value.entries().filter(|_| is_kill).unwrap_or_default();
     nodes.iter().filter_map(|(node, outcome)| node.as_str().filter(|_| outcome.as_keyword() == Some("killed")))
 }
@@ -124,7 +125,7 @@ mod tests {
     use OpKind::{Info, Invoke, Ok};
 
     use crate::check::txn::check_register;
-    use crate::check::{Budget, CheckReport as _, Verdict};
+    use crate::check::{CheckReport as _, SearchBudget, Verdict};
 
     #[test]
     fn replies_of_a_node_before_its_last_kill_are_indeterminate() {
@@ -139,7 +140,7 @@ mod tests {
             {:index 7, :time 7, :type :ok, :process 1, :f :read, :value []}"
             .parse()
             .expect("a history");
-        let options = TestConfig { nodes: TestConfig::numbered(2), ..TestConfig::default() };
+        let options = TestConfig { nodes: TestConfig::numbered_nodes(2), ..TestConfig::default() };
         let discounted = discounted(&history, Layout::of(&options));
         let kinds: Vec<_> = discounted.ops().iter().map(|op| op.kind).collect();
         assert_eq!(kinds, [Invoke, Ok, Invoke, Info, Info, Info, Invoke, Ok]);
@@ -171,9 +172,10 @@ mod tests {
             format!("{{:index {index}, :time {index}, {op}}}\n")
         };
         let history: History = lines.iter().enumerate().map(line).collect::<String>().parse().expect("a history");
-        let options = TestConfig { nodes: TestConfig::numbered(2), concurrency: 4, ..TestConfig::default() };
+        let options = TestConfig { nodes: TestConfig::numbered_nodes(2), concurrency: 4, ..TestConfig::default() };
         let extended = |history: &History| {
-            let result = check_register(history, &["read-uncommitted".to_owned()], &Budget::Steps).expect("judged");
+            let result =
+                check_register(history, &["read-uncommitted".to_owned()], &SearchBudget::Steps).expect("judged");
             result.extended_verdict()
         };
         assert_eq!(extended(&history), Some(Verdict::False), "reading 1 after 2 is a G0 anomaly");

@@ -12,7 +12,7 @@ pub(super) const NO_SUCCESS: &str = "no-operation-succeeded";
 
 /// Fails if the test was cut short.
 pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
-    let cut_short = outcome.cut_short.as_ref().map(|error| {
+    let cut_short = outcome.aborted_by.as_ref().map(|error| {
         let (anomaly, description) = describe(error);
         violation(anomaly, format!("the test was cut short: {description}"))
     });

@@ -8,7 +8,7 @@ use super::discount::{discounted, has_kills, loses_quorum, until_total_state_los
 use super::results::report;
 use super::{Check, CheckOutcome, Layout, Results, evidence};
 use crate::check::txn::Anomaly;
-use crate::check::{CheckReport, Options, Verdict};
+use crate::check::{CheckReport, CheckerOptions, Verdict};
 use crate::history::History;
 use crate::runner::{Convergence, Outcome, RequestResult, TestConfig};
 use crate::workload::{LossOnKill, WorkloadKind};
@@ -38,7 +38,7 @@ impl TestConfig {
 pub fn check_after_kills<'a>(
     workload: WorkloadKind,
     history: &'a History,
-    options: &Options,
+    options: &CheckerOptions,
     layout: Option<Layout<'_>>,
 ) -> Excused<'a> {
     let (judged, strictly_judged) = match (layout.filter(|_| has_kills(history)), workload.descriptor().swarm.loss) {

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Check, CheckOutcome};
 use crate::cluster::OutputTail;
-use crate::cluster::crash_output::{cause, kind_of_cause};
+use crate::cluster::crash_output::{cause, cause_signature};
 use crate::edn::Value;
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 use crate::runner::{Crash, TestError};
 
 /// The maximum number of characters of a finding or of a node's output that a description quotes.
@@ -62,14 +62,14 @@ impl Failure {
         let prefix = if outcome.check.is_strict() { "" } else { "invalid: " };
         Self {
             signature: Signature::new(outcome.check.name(), outcome.anomalies.iter().copied()),
-            description: format!("{prefix}{}", cut(&outcome.why, MAX_QUOTE)),
+            description: format!("{prefix}{}", truncate_chars(&outcome.why, MAX_QUOTE)),
         }
     }
 
     /// Returns the failure of a test with these crashes, or `None` if there were none.
     pub fn of_crashes(crashes: &[Crash]) -> Option<Self> {
         let Crash { node, status, after, output_tail } = crashes.first()?;
-        let kinds = crashes.iter().map(|crash| kind_of_cause(&crash.output_tail.stderr));
+        let kinds = crashes.iter().map(|crash| cause_signature(&crash.output_tail.stderr));
         let seconds = after.as_secs_f64();
         let description = format!("{node} crashed after {seconds:.1} s ({status}){}", stderr(output_tail));
         Some(Self { signature: Signature::new("crashed", kinds), description })
@@ -100,7 +100,7 @@ pub(super) fn describe(error: &TestError) -> (&'static str, String) {
 /// Returns a clause that quotes the error in a node's stderr, or an empty string if there is none.
 fn stderr(output_tail: &OutputTail) -> String {
     cause(&output_tail.stderr)
-        .map_or_else(String::new, |cause| format!("; it wrote to stderr: {}", cut(&cause, MAX_QUOTE)))
+        .map_or_else(String::new, |cause| format!("; it wrote to stderr: {}", truncate_chars(&cause, MAX_QUOTE)))
 }
 
 #[cfg(test)]

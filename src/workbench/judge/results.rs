@@ -7,12 +7,12 @@ use crate::check::availability::{self, AvailabilityReport};
 use crate::check::exceptions::{self, ExceptionsReport};
 use crate::check::net::{self, NetReport};
 use crate::check::stats::{self, StatsReport};
-use crate::check::{CheckError, CheckReport, Options, Verdict};
+use crate::check::{CheckError, CheckReport, CheckerOptions, Verdict};
 use crate::cluster::crash_output::DataRace;
 use crate::edn::Value;
 use crate::history::History;
 use crate::network::Delivery;
-use crate::runner::{Convergence, Extended, Throughput};
+use crate::runner::{Convergence, ExtendedResults, Throughput};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -32,11 +32,11 @@ pub struct Results {
     /// The report to use for the strict checks, if it differs from [`Results::workload`].
     pub strict_workload: Option<Box<dyn CheckReport>>,
     /// The measurements that Maelstrom does not report; `None` for a stored history.
-    pub extended: Option<Extended>,
+    pub extended: Option<ExtendedResults>,
 }
 
 /// Runs the workload's checker. If the checker cannot reach a verdict, its error serves as the report.
-pub(super) fn report(workload: WorkloadKind, history: &History, options: &Options) -> Box<dyn CheckReport> {
+pub(super) fn report(workload: WorkloadKind, history: &History, options: &CheckerOptions) -> Box<dyn CheckReport> {
     workload.check(history, options).unwrap_or_else(|problem| Box::new(problem))
 }
 
@@ -45,7 +45,7 @@ impl Results {
     pub(super) fn with_report(
         workload: Box<dyn CheckReport>,
         history: &History,
-        options: &Options,
+        options: &CheckerOptions,
         counts: Option<&net::Counts>,
     ) -> Self {
         Self {
@@ -116,7 +116,7 @@ impl CheckReport for Plots {
     }
 }
 
-impl Extended {
+impl ExtendedResults {
     fn to_edn(&self, judged: Vec<(&'static str, Value)>) -> Value {
         let delivery = match self.delivery {
             Delivery::Held => "held",
@@ -129,7 +129,7 @@ impl Extended {
                 ("reason", Value::str(muted.reason.to_string())),
             ])
         });
-        let unread = self.unread.iter().map(|unread| {
+        let unread = self.trailing_text.iter().map(|unread| {
             Value::record([
                 ("node", Value::str(&*unread.node)),
                 ("lines", Value::count(unread.lines)),
@@ -143,7 +143,7 @@ impl Extended {
                 ("example", Value::str(error.example.as_str())),
             ])
         });
-        let outdated = self.outdated.iter().map(|outdated| Value::str(outdated.to_string()));
+        let outdated = self.stale_readers.iter().map(|outdated| Value::str(outdated.to_string()));
         let clock = if self.virtual_time { "virtual" } else { "real" };
         let seed = i64::try_from(self.seed).map_or_else(|_| Value::Big(self.seed.to_string().into()), Value::Int);
         let [mean, p99, max] = self.lateness.in_ms().map(Value::Float);
@@ -163,7 +163,7 @@ impl Extended {
             ("operation-errors", Value::Vector(errors.collect())),
             ("stale-reads", Value::Vector(outdated.collect())),
         ];
-        let cut_short = self.cut_short.as_ref().map(|failure| ("cut-short", Value::str(failure.as_str())));
+        let cut_short = self.abort_reason.as_ref().map(|failure| ("cut-short", Value::str(failure.as_str())));
         let remarks = [("remarks", Value::lines(self.remarks.iter().map(ToString::to_string).collect()))];
         let cause = self.cause.clone().map(|cause| ("cause", cause));
         let races = self.races.iter().map(|DataRace { race, nodes, .. }| {
@@ -178,7 +178,7 @@ impl Extended {
 
 /// Returns the `:main-phase` entry. Times are in seconds.
 fn main_phase(throughput: &Throughput) -> Value {
-    let Throughput { asked, begun, lasted, saturated, .. } = throughput;
+    let Throughput { requested: asked, invoked: begun, duration: lasted, saturated, .. } = throughput;
     let seconds = |time: &Duration| Value::Float((time.as_secs_f64() * 1e3).round() / 1e3);
     let shortfall = throughput.shortfall().map(|why| ("shortfall", Value::str(why)));
     let entries = [
@@ -198,7 +198,13 @@ mod tests {
     use crate::judge::testing::judge_history;
 
     fn judged(history: &History) -> Assessment {
-        judge_history(WorkloadKind::UniqueIds, history, &Options::default(), Some(&net::Counts::default()), false)
+        judge_history(
+            WorkloadKind::UniqueIds,
+            history,
+            &CheckerOptions::default(),
+            Some(&net::Counts::default()),
+            false,
+        )
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::check::kafka::commits;
 use crate::check::linearizable::LinearizableReport;
 use crate::check::net::Counts;
 use crate::check::txn::{Anomaly, TxnReport};
-use crate::check::{Caveat, ModelGap, Options, Verdict, keyed, quoted};
+use crate::check::{Caveat, CheckerOptions, ModelGap, Verdict, keyed, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 use crate::quote::{quote, shell_word};
@@ -39,7 +39,7 @@ const KNOWN_FIELDS: [&str; 10] = [
 /// The maximum number of unknown fields that a note lists.
 const MAX_FIELDS_NAMED: usize = 8;
 
-/// The rules for judging a stored history, in addition to the checkers' [`Options`].
+/// The rules for judging a stored history, in addition to the checkers' [`CheckerOptions`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct StoredRules {
     /// Whether the strict checks affect the verdict.
@@ -101,7 +101,7 @@ enum CoverageGap {
 pub fn judge_stored(
     workload: WorkloadKind,
     history: &History,
-    options: &Options,
+    options: &CheckerOptions,
     counts: Option<&Counts>,
     rules: StoredRules,
 ) -> StoredJudgement {
@@ -184,7 +184,7 @@ fn is_nil_read(op: &Op) -> bool {
     op.f == "read" && shape::item(&op.value, 1).is_some_and(|value| value.is_nil())
 }
 
-fn coverage_gap(data: Data, history: &History, options: &Options, results: &Results) -> Option<CoverageGap> {
+fn coverage_gap(data: Data, history: &History, options: &CheckerOptions, results: &Results) -> Option<CoverageGap> {
     if successes(history).next().is_none() {
         return Some(CoverageGap::NoSuccess);
     }
@@ -226,7 +226,7 @@ fn coverage_gap(data: Data, history: &History, options: &Options, results: &Resu
     }
 }
 
-fn notes(data: Data, history: &History, options: &Options, results: &Results) -> Vec<Note> {
+fn notes(data: Data, history: &History, options: &CheckerOptions, results: &Results) -> Vec<Note> {
     let mut notes: Vec<_> = results.workload.caveats().into_iter().map(Note::NotChecked).collect();
     let ops = || history.client_ops().map(|(_, op)| op);
 

@@ -1,7 +1,7 @@
 //! Test helpers that judge a history or a set of results without running a test.
 
 use super::{Assessment, Results, checks, results};
-use crate::check::Options;
+use crate::check::CheckerOptions;
 use crate::check::net::Counts;
 use crate::history::History;
 use crate::workload::WorkloadKind;
@@ -10,7 +10,7 @@ use crate::workload::WorkloadKind;
 pub fn judge_history(
     workload: WorkloadKind,
     history: &History,
-    options: &Options,
+    options: &CheckerOptions,
     counts: Option<&Counts>,
     is_strict: bool,
 ) -> Assessment {

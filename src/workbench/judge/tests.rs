@@ -6,11 +6,11 @@ use super::*;
 use crate::cluster::simulated::SimulatedCluster;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
-use crate::runner::{Host, OverlapRemedy, Remark, Rules, Subject, Unwatched, execute};
+use crate::runner::{HostResources, NodeSource, OverlapRemedy, Remark, Rules, Unwatched, execute};
 use crate::scenario::Scenario;
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
-use gossip_gloomers_runtime::raft::checked::Shown;
+use gossip_gloomers_runtime::raft::checked::SharedInvariants;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 const SWARM: Rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
@@ -59,7 +59,7 @@ impl StateMachine for BreaksDown {
 fn config(workload: WorkloadKind, rules: Rules) -> TestConfig {
     TestConfig {
         workload,
-        nodes: TestConfig::numbered(2),
+        nodes: TestConfig::numbered_nodes(2),
         concurrency: 4,
         rate: 100.0,
         time_limit: Duration::from_secs(2),
@@ -72,9 +72,14 @@ fn config(workload: WorkloadKind, rules: Rules) -> TestConfig {
 
 fn breaking(config: TestConfig, how: Breakdown, is_hit: fn(&str) -> bool) -> TestConfig {
     let program = *config.workload.node();
-    let subject = Subject::engines(move |count, seed, _| {
+    let subject = NodeSource::engines(move |count, seed, _| {
         Ok(SimulatedCluster::with_factory(count, seed, move |_, incarnation, seed| {
-            let engine = program.engine(&[], EngineConfig { incarnation, seed, options: () }, None, &Shown::default());
+            let engine = program.engine(
+                &[],
+                EngineConfig { incarnation, seed, options: () },
+                None,
+                &SharedInvariants::default(),
+            );
             Box::new(BreaksDown { engine: engine.expect("there are no arguments"), how, is_hit })
         }))
     });
@@ -82,7 +87,11 @@ fn breaking(config: TestConfig, how: Breakdown, is_hit: fn(&str) -> bool) -> Tes
 }
 
 fn assessed(config: &TestConfig) -> Assessment {
-    assess(&execute(config, &Host::default(), &mut Unwatched).expect("the test runs"), config, Budget::Steps)
+    assess(
+        &execute(config, &HostResources::default(), &mut Unwatched).expect("the test runs"),
+        config,
+        SearchBudget::Steps,
+    )
 }
 
 fn failed(assessment: &Assessment) -> Vec<Check> {
@@ -158,7 +167,7 @@ fn a_test_without_operations_is_inconclusive() {
 fn the_fault_free_period_leaves_the_history_of_a_workload_with_final_reads_unchanged() {
     let history = |workload, rules| {
         let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, rules) };
-        execute(&config, &Host::default(), &mut Unwatched).expect("the test runs").history
+        execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs").history
     };
     for workload in WorkloadKind::ALL {
         let (plain, longer) = (history(workload, Rules::default()), history(workload, SWARM));
@@ -182,7 +191,7 @@ fn data_lost_by_killed_nodes_is_excused_only_on_request() {
 fn raft_without_disks_may_stall_only_if_half_of_its_nodes_lose_their_state() {
     let verdict = |killed: &str, breaks_down| {
         let config =
-            TestConfig { nodes: TestConfig::numbered(3), concurrency: 6, ..config(WorkloadKind::LinKv, SWARM) };
+            TestConfig { nodes: TestConfig::numbered_nodes(3), concurrency: 6, ..config(WorkloadKind::LinKv, SWARM) };
         let scenario = format!("[[step]]\nat = \"1.5s\"\ndo = \"kill {killed}\"\n");
         let config =
             TestConfig { scenario: Scenario::parse(&scenario, &config.nodes).expect("a scenario").0, ..config };

@@ -296,7 +296,7 @@ mod tests {
     fn journal(jitter: Jitter, seed: u64) -> Journal {
         let config = TestConfig {
             workload: WorkloadKind::Broadcast,
-            nodes: TestConfig::numbered(25),
+            nodes: TestConfig::numbered_nodes(25),
             concurrency: 25,
             time_limit: Duration::from_secs(20),
             rate: 100.0,
@@ -324,7 +324,7 @@ mod tests {
         for seed in 1..=2 {
             let journal = journal(Jitter::Quiet, seed);
             let mut asked = BTreeMap::new();
-            for record in journal.passages().iter().filter(|record| record.sent > Time::from_millis(1_000)) {
+            for record in journal.records().iter().filter(|record| record.sent > Time::from_millis(1_000)) {
                 let Some(arrived) = record.arrivals().next() else { continue };
                 if record.src.starts_with('c') {
                     asked.insert(record.src.clone(), arrived);

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use smallvec::SmallVec;
 
-use super::{Array, BadLine, Muted};
+use super::{BadLine, EmbeddedList, Muted};
 use crate::json;
 use gossip_gloomers_runtime::time::Time;
 
@@ -31,7 +31,7 @@ pub enum Fate {
     /// The message was delivered.
     Delivered,
     /// The message was dropped by a partition.
-    Refused,
+    Partitioned,
     /// The message was dropped by random or scripted message loss.
     Lost,
     /// The message was queued for a killed node, and was discarded when the node restarted.
@@ -42,14 +42,14 @@ pub enum Fate {
 
 impl Fate {
     /// All fates.
-    pub const ALL: [Self; 5] = [Self::Delivered, Self::Refused, Self::Lost, Self::Discarded, Self::Ignored];
+    pub const ALL: [Self; 5] = [Self::Delivered, Self::Partitioned, Self::Lost, Self::Discarded, Self::Ignored];
 
     /// Returns the name used in reports and stored runs.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Delivered => "delivered",
-            Self::Refused => "refused",
+            Self::Partitioned => "refused",
             Self::Lost => "lost",
             Self::Discarded => "discarded",
             Self::Ignored => "ignored",
@@ -69,13 +69,13 @@ pub struct MessageRecord {
     /// The body as the text of a JSON object, with `array` replaced by an empty list.
     pub body: Rc<str>,
     /// The long list of integers in the body, if there is one.
-    pub array: Option<Box<Array>>,
+    pub array: Option<Box<EmbeddedList>>,
     /// When the message was sent.
     pub sent: Time,
     /// The time and fate of each copy. A copy without an entry was still in flight at the end of the test.
     pub fates: SmallVec<[(Time, Fate); 1]>,
     /// Whether the message was duplicated, so that there are two copies.
-    pub twice: bool,
+    pub is_duplicated: bool,
 }
 
 impl MessageRecord {
@@ -117,7 +117,7 @@ impl MessageRecord {
 
     /// Returns at least the first `max_bytes` bytes of the original body, and the body's full length.
     #[must_use]
-    pub fn start_of_body(&self, max_bytes: usize) -> (Cow<'_, str>, usize) {
+    pub fn body_prefix(&self, max_bytes: usize) -> (Cow<'_, str>, usize) {
         self.array.as_ref().map_or((Cow::Borrowed(&*self.body), self.body.len()), |array| {
             (Cow::Owned(array.reinsert(&self.body, max_bytes)), array.original_length(&self.body))
         })
@@ -143,7 +143,7 @@ pub struct Transfer {
 
 /// The journal entry for a node that was muted.
 #[derive(Debug, Clone)]
-pub struct Mute {
+pub struct MuteRecord {
     /// When the node was muted.
     pub at: Time,
     /// The node's ID.
@@ -158,7 +158,7 @@ pub struct Mute {
 
 /// The journal entry for a node that exited or crashed without being killed by the nemesis.
 #[derive(Debug, Clone)]
-pub struct Death {
+pub struct CrashRecord {
     /// When the crash was detected.
     pub at: Time,
     /// The node's ID.
@@ -166,7 +166,7 @@ pub struct Death {
     /// A description of the exit status.
     pub status: String,
     /// The excerpt of the node's stderr that explains the crash.
-    pub wrote: Vec<String>,
+    pub stderr_excerpt: Vec<String>,
 }
 
 /// The captured stderr output of a node.
@@ -188,14 +188,14 @@ pub(super) struct Slot(usize);
 
 /// One endpoint of a link. All clients count as a single endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum End {
+pub enum Endpoint {
     /// Any client.
     Clients,
     /// A node or a service, by its index.
     Receiver(usize),
 }
 
-impl End {
+impl Endpoint {
     const fn row(self) -> usize {
         match self {
             Self::Clients => 0,
@@ -219,14 +219,14 @@ pub struct Journal {
     records: Vec<MessageRecord>,
     ignored: Vec<MessageRecord>,
     transfers: Vec<MessageRecord>,
-    mutes: Vec<Mute>,
-    deaths: Vec<Death>,
+    mutes: Vec<MuteRecord>,
+    crashes: Vec<CrashRecord>,
     /// The stderr output of each node that wrote any.
     stderr: Vec<(Rc<str>, Stderr)>,
     /// Pairs of a client ID and the thread that uses the client, for all clients that invoke operations.
     threads: Vec<(usize, usize)>,
     /// When the journal stopped recording client messages and server messages, respectively, because it was full.
-    ends: [Option<Time>; 2],
+    truncated_at: [Option<Time>; 2],
     clients: Quota,
     servers: Quota,
     /// The number of messages on each link, indexed by sender and then by receiver.
@@ -257,11 +257,11 @@ impl Journal {
     /// client.
     pub(super) fn sent(
         &mut self,
-        ends: [End; 2],
+        ends: [Endpoint; 2],
         client: bool,
         record: impl FnOnce() -> MessageRecord,
     ) -> Option<Slot> {
-        let [from, to] = ends.map(End::row);
+        let [from, to] = ends.map(Endpoint::row);
         if self.links.len() <= from {
             self.links.resize_with(from + 1, Vec::new);
         }
@@ -276,7 +276,7 @@ impl Journal {
         }
         let record = record();
         if !quota.admits(record.body.len()) {
-            self.ends[usize::from(!client)] = Some(record.sent);
+            self.truncated_at[usize::from(!client)] = Some(record.sent);
             return None;
         }
         self.records.push(record);
@@ -287,13 +287,17 @@ impl Journal {
     pub(super) fn settle(&mut self, slot: Slot, now: Time, fate: Fate) {
         let record = &mut self.records[slot.0];
         assert!(record.sent <= now, "message {} was delivered or dropped before it was sent", record.id);
-        assert!(record.fates.len() <= usize::from(record.twice), "message {} has more fates than copies", record.id);
+        assert!(
+            record.fates.len() <= usize::from(record.is_duplicated),
+            "message {} has more fates than copies",
+            record.id
+        );
         record.fates.push((now, fate));
     }
 
     /// Records that a message was duplicated.
     pub(super) fn duplicate(&mut self, slot: Slot) {
-        self.records[slot.0].twice = true;
+        self.records[slot.0].is_duplicated = true;
     }
 
     /// Records a message that a muted node printed.
@@ -307,7 +311,7 @@ impl Journal {
         let unknown =
             if let BadLine::UnknownDest(name) | BadLine::UnknownSrc(name) = reason { Some(name) } else { None };
         let (node, line, reason, unknown) = (Rc::clone(node), line.clone(), reason.to_string(), unknown.cloned());
-        self.mutes.push(Mute { at, node, line, reason, unknown });
+        self.mutes.push(MuteRecord { at, node, line, reason, unknown });
     }
 
     pub(super) fn assign(&mut self, client: usize, thread: usize) {
@@ -316,8 +320,8 @@ impl Journal {
 
     /// Adds the nodes that crashed.
     #[must_use]
-    pub fn with_deaths(self, deaths: Vec<Death>) -> Self {
-        Self { deaths, ..self }
+    pub fn with_crashes(self, deaths: Vec<CrashRecord>) -> Self {
+        Self { crashes: deaths, ..self }
     }
 
     /// Adds the transfers over the nodes' own sockets as pseudo-messages, with IDs that start at `messages`.
@@ -334,7 +338,7 @@ impl Journal {
                 array: None,
                 sent,
                 fates: end.into_iter().collect(),
-                twice: false,
+                is_duplicated: false,
             }
         };
         Self { transfers: transfers.iter().take(MAX_RECORDS).enumerate().map(record).collect(), ..self }
@@ -358,16 +362,16 @@ impl Journal {
         zero: Time,
         records: Vec<MessageRecord>,
         ignored: Vec<MessageRecord>,
-        mutes: Vec<Mute>,
+        mutes: Vec<MuteRecord>,
         threads: Vec<(usize, usize)>,
         ends: [Option<Time>; 2],
     ) -> Self {
-        Self { zero, records, ignored, mutes, threads, ends, ..Self::default() }
+        Self { zero, records, ignored, mutes, threads, truncated_at: ends, ..Self::default() }
     }
 
     /// Returns the first messages that muted nodes printed, none of which were sent.
     #[must_use]
-    pub fn unheard(&self) -> &[MessageRecord] {
+    pub fn ignored_messages(&self) -> &[MessageRecord] {
         &self.ignored
     }
 
@@ -379,20 +383,20 @@ impl Journal {
 
     /// Returns whether the limit on socket transfers was reached, so that later ones may be missing.
     #[must_use]
-    pub fn forgets_transfers(&self) -> bool {
+    pub fn are_transfers_truncated(&self) -> bool {
         self.transfers.len() == MAX_RECORDS
     }
 
     /// Returns the muted nodes, in the order in which they were muted.
     #[must_use]
-    pub fn mutes(&self) -> &[Mute] {
+    pub fn mutes(&self) -> &[MuteRecord] {
         &self.mutes
     }
 
     /// Returns the nodes that crashed.
     #[must_use]
-    pub fn deaths(&self) -> &[Death] {
-        &self.deaths
+    pub fn crashes(&self) -> &[CrashRecord] {
+        &self.crashes
     }
 
     /// Returns the stderr output of each node that wrote any.
@@ -409,36 +413,36 @@ impl Journal {
 
     /// Returns when recording stopped for client messages and for server messages, or `None` where all were recorded.
     #[must_use]
-    pub const fn ends(&self) -> [Option<Time>; 2] {
-        self.ends
+    pub const fn truncated_at(&self) -> [Option<Time>; 2] {
+        self.truncated_at
     }
 
     /// Returns whether the nodes exchanged messages and no partition dropped any. Returns false if some server messages
     /// were not recorded. `nodes` is the node count; higher indices are services.
     #[must_use]
     pub fn partitions_dropped_nothing(&self, nodes: usize) -> bool {
-        let is_node = |end: End| matches!(end, End::Receiver(index) if index < nodes);
-        let is_refused = |record: &MessageRecord| record.fates.iter().any(|(_, fate)| *fate == Fate::Refused);
+        let is_node = |end: Endpoint| matches!(end, Endpoint::Receiver(index) if index < nodes);
+        let is_refused = |record: &MessageRecord| record.fates.iter().any(|(_, fate)| *fate == Fate::Partitioned);
         let has_traffic = self.links().any(|(from, to, _)| is_node(from) && is_node(to));
         has_traffic && !self.servers.full && !self.records.iter().any(is_refused)
     }
 
     /// Returns the recorded messages in the order of sending.
-    pub fn passages(&self) -> &[MessageRecord] {
+    pub fn records(&self) -> &[MessageRecord] {
         &self.records
     }
 
     /// Returns the number of messages sent over a link so far.
-    pub(super) fn count(&self, ends: [End; 2]) -> u32 {
-        let [from, to] = ends.map(End::row);
+    pub(super) fn count(&self, ends: [Endpoint; 2]) -> u32 {
+        let [from, to] = ends.map(Endpoint::row);
         self.links.get(from).and_then(|row| row.get(to)).copied().unwrap_or_default()
     }
 
     /// Returns the sender, receiver and message count of each link that carried any messages.
-    pub fn links(&self) -> impl Iterator<Item = (End, End, u32)> {
+    pub fn links(&self) -> impl Iterator<Item = (Endpoint, Endpoint, u32)> {
         let row = |(from, row): (usize, &Vec<u32>)| {
             let cells: Vec<_> =
-                row.iter().enumerate().map(|(to, count)| (End::of(from), End::of(to), *count)).collect();
+                row.iter().enumerate().map(|(to, count)| (Endpoint::of(from), Endpoint::of(to), *count)).collect();
             cells
         };
         self.links.iter().enumerate().flat_map(row).filter(|(_, _, count)| *count > 0)
@@ -464,11 +468,11 @@ mod tests {
     fn record(id: u64, body: &Rc<str>) -> MessageRecord {
         let (src, dest) = ("n0".into(), "n1".into());
         let (body, fates) = (Rc::clone(body), SmallVec::new());
-        MessageRecord { id, src, dest, body, array: None, sent: Time::ZERO, fates, twice: false }
+        MessageRecord { id, src, dest, body, array: None, sent: Time::ZERO, fates, is_duplicated: false }
     }
 
     fn send(journal: &mut Journal, count: usize, client: bool, body: &Rc<str>) -> usize {
-        let ends = [End::Receiver(0), if client { End::Clients } else { End::Receiver(1) }];
+        let ends = [Endpoint::Receiver(0), if client { Endpoint::Clients } else { Endpoint::Receiver(1) }];
         (0..count).filter(|_| journal.sent(ends, client, || record(7, body)).is_some()).count()
     }
 
@@ -478,11 +482,11 @@ mod tests {
         let body = "{}".into();
         assert_eq!(send(&mut journal, MAX_RECORDS + 5, true, &body), MAX_RECORDS);
         assert_eq!(send(&mut journal, 3, false, &body), 3);
-        assert_eq!(journal.passages().len(), MAX_RECORDS + 3);
+        assert_eq!(journal.records().len(), MAX_RECORDS + 3);
         let links: Vec<_> = journal.links().collect();
         let max_records = u32::try_from(MAX_RECORDS).expect("the limit fits in a u32");
-        let here = End::Receiver(0);
-        assert_eq!(links, [(here, End::Clients, max_records + 5), (here, End::Receiver(1), 3)]);
+        let here = Endpoint::Receiver(0);
+        assert_eq!(links, [(here, Endpoint::Clients, max_records + 5), (here, Endpoint::Receiver(1), 3)]);
     }
 
     #[test]

@@ -59,7 +59,7 @@ impl Latencies {
     }
 
     /// Returns the latency of the next message.
-    pub fn draw(&mut self) -> Duration {
+    pub fn next_latency(&mut self) -> Duration {
         self.0.draw(&mut self.1)
     }
 }

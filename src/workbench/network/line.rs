@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::value::RawValue;
 
-use crate::edn::{Ints, Lists, Separator};
+use crate::edn::{Ints, ListCache, Separator};
 use crate::json;
 use crate::quote::quote;
 
@@ -17,14 +17,14 @@ pub(super) struct Envelope<'a> {
     /// The body, as the text of a JSON object.
     pub(super) body: &'a str,
     /// The long list of integers in the body, if there is one.
-    pub(super) array: Option<Array>,
+    pub(super) array: Option<EmbeddedList>,
     /// Any text that follows the message on the same line, which is ignored.
     pub(super) rest: &'a str,
 }
 
 /// A long list of integers in a message body, in parsed form.
 #[derive(Debug, Clone)]
-pub struct Array {
+pub struct EmbeddedList {
     /// The byte offset of the list in the body.
     at: usize,
     /// The length of the list's text, in bytes.
@@ -32,9 +32,9 @@ pub struct Array {
     list: Ints,
 }
 
-impl Array {
+impl EmbeddedList {
     /// Returns `body` with this list replaced by an empty one.
-    pub fn leave_out(&self, body: &str) -> String {
+    pub fn elide(&self, body: &str) -> String {
         without(body, self.at, self.length)
     }
 
@@ -102,7 +102,7 @@ pub enum BadLine {
     #[error("a line on stdout that is not well-formed JSON ({0}); write log output to stderr instead")]
     NotJson(String),
     /// The line exceeds the length limit and was truncated.
-    #[error("a line longer than the limit of {} MiB; send smaller messages", LONGEST_LINE >> 20)]
+    #[error("a line longer than the limit of {} MiB; send smaller messages", MAX_LINE_BYTES >> 20)]
     TooLong,
     /// The JSON value continues on the next line, for example because it is pretty-printed.
     #[error("an incomplete JSON value; each message must be on a single line, so do not pretty-print it")]
@@ -137,12 +137,12 @@ pub enum BadLine {
 }
 
 /// Like [`parse`], but if the line contains a long list of integers, parses only the part of the list that is new.
-pub(super) fn parse_with<'a>(line: &'a str, lists: &mut Lists) -> Result<Envelope<'a>, BadLine> {
+pub(super) fn parse_with<'a>(line: &'a str, lists: &mut ListCache) -> Result<Envelope<'a>, BadLine> {
     parse_around_list(line, lists).map_or_else(|| parse(line), Ok)
 }
 
 /// Parses a line with its first list removed. Returns `None` unless that list is a field of a well-formed body.
-fn parse_around_list<'a>(line: &'a str, lists: &mut Lists) -> Option<Envelope<'a>> {
+fn parse_around_list<'a>(line: &'a str, lists: &mut ListCache) -> Option<Envelope<'a>> {
     let start = memchr::memchr(b'[', line.as_bytes())?;
     let (list, length) = lists.read(&line[start..], Separator::Comma)?;
     let short = without(line, start, length);
@@ -151,7 +151,7 @@ fn parse_around_list<'a>(line: &'a str, lists: &mut Lists) -> Option<Envelope<'a
     if !rest.is_empty() || !(from..from + body.len()).contains(&start) {
         return None;
     }
-    let array = Array { at: start - from, length, list };
+    let array = EmbeddedList { at: start - from, length, list };
     json::members(body).ok()?.iter().find_map(|(_, value)| array.list_at(body, value.get()))?;
     let body = &line[from..from + body.len() - EMPTY.len() + length];
     let (src, dest) = (src.into_owned().into(), dest.into_owned().into());
@@ -164,7 +164,7 @@ pub(super) fn parse(line: &str) -> Result<Envelope<'_>, BadLine> {
     if line.is_empty() {
         return Err(BadLine::Empty);
     }
-    if line.len() > LONGEST_LINE {
+    if line.len() > MAX_LINE_BYTES {
         return Err(BadLine::TooLong);
     }
     if line.starts_with('\u{feff}') {
@@ -210,27 +210,27 @@ fn string(value: &RawValue) -> Option<Cow<'_, str>> {
 
 /// The maximum length of a line in bytes, so that a node that prints endlessly cannot exhaust our memory. No reply in a
 /// realistic test comes close to this.
-pub(crate) const LONGEST_LINE: usize = 64 << 20;
+pub(crate) const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// The capacity in bytes to which the buffer shrinks after a longer line.
 const RETAINED_CAPACITY: usize = 64 << 10;
 
 /// Splits a stream of bytes into lines that end with `\n`, `\r` or `\r\n` (protocol §1.3).
 #[derive(Debug)]
-pub struct Lines {
+pub struct LineSplitter {
     partial: Vec<u8>,
     after_return: bool,
     max_length: usize,
 }
 
-impl Default for Lines {
+impl Default for LineSplitter {
     fn default() -> Self {
         // Keep one extra byte so that an overlong line can be detected.
-        Self::up_to(LONGEST_LINE + 1)
+        Self::up_to(MAX_LINE_BYTES + 1)
     }
 }
 
-impl Lines {
+impl LineSplitter {
     /// Creates a splitter that buffers at most `max_length` bytes of a line.
     pub fn up_to(max_length: usize) -> Self {
         Self { partial: Vec::new(), after_return: false, max_length }
@@ -356,20 +356,20 @@ mod tests {
 
     #[test]
     fn an_overlong_line_is_truncated() {
-        let mut lines = Lines::default();
+        let mut lines = LineSplitter::default();
         let mut max_length = 0;
         for _ in 0..70 {
             lines.feed(&vec![b'x'; 1 << 20], |_| {});
         }
         lines.feed(b"\nnext\n", |line| max_length = max_length.max(line.len()));
-        assert_eq!(max_length, LONGEST_LINE + 1);
+        assert_eq!(max_length, MAX_LINE_BYTES + 1);
     }
 
     #[test]
     fn lf_cr_and_crlf_end_a_line_regardless_of_read_boundaries() {
         let stream = b"a\nbb\rccc\r\n\nlast";
         for cut in 0..stream.len() {
-            let mut lines = Lines::default();
+            let mut lines = LineSplitter::default();
             let mut seen = Vec::new();
             lines.feed(&stream[..cut], |line| seen.push(line.to_vec()));
             lines.feed(&stream[cut..], |line| seen.push(line.to_vec()));

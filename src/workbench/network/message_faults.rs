@@ -2,31 +2,31 @@
 
 use rand::RngExt as _;
 
-use super::{Conditions, End, Network};
+use super::{Conditions, Endpoint, Network};
 use gossip_gloomers_runtime::time::Duration;
 
 /// A fault that affects one message between servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MessageFault {
     /// The message is dropped.
-    Lost,
+    Dropped,
     /// The message is delivered twice.
-    Repeated,
+    Duplicated,
     /// The message has this latency instead of the usual one.
-    Takes(Duration),
+    Delayed(Duration),
 }
 
 impl Network {
     /// Schedules a fault for one message on the link from `from` to `to`. `number` is the message's sequence number on
     /// that link, starting at 1; `None` selects the next message.
     pub fn plan(&mut self, [from, to]: [usize; 2], number: Option<u32>, fault: MessageFault) {
-        let sent = self.journal.as_ref().map_or(0, |journal| journal.count([from, to].map(End::Receiver)));
+        let sent = self.journal.as_ref().map_or(0, |journal| journal.count([from, to].map(Endpoint::Receiver)));
         self.planned.insert((from, to, number.unwrap_or(sent + 1)), fault);
     }
 
     /// Picks the fault, if any, for the message that was just sent.
-    pub(super) fn pick_fault(&mut self, ends: [End; 2]) -> Option<MessageFault> {
-        if let [End::Receiver(from), End::Receiver(to)] = ends
+    pub(super) fn pick_fault(&mut self, ends: [Endpoint; 2]) -> Option<MessageFault> {
+        if let [Endpoint::Receiver(from), Endpoint::Receiver(to)] = ends
             && !self.planned.is_empty()
             && let Some(journal) = &self.journal
             && let Some(planned) = self.planned.get(&(from, to, journal.count(ends)))
@@ -35,7 +35,11 @@ impl Network {
         }
         let Conditions { loss, duplication, .. } = self.conditions;
         let mut happens = |probability: f64| probability > 0.0 && self.fault_rng.random_bool(probability);
-        if happens(loss) { Some(MessageFault::Lost) } else { happens(duplication).then_some(MessageFault::Repeated) }
+        if happens(loss) {
+            Some(MessageFault::Dropped)
+        } else {
+            happens(duplication).then_some(MessageFault::Duplicated)
+        }
     }
 
     /// Sets the fraction of server messages, and of segments on the nodes' own sockets, that are dropped from now on.

@@ -202,11 +202,11 @@ fn the_journal_records_every_delivery_and_its_link() {
     network.take_mail(0, ms(6)).expect("there is mail");
     let journal = network.take_journal(ms(4));
     let arrived: Vec<Vec<i64>> =
-        journal.passages().iter().map(|record| record.arrivals().map(|at| journal.us(at)).collect()).collect();
+        journal.records().iter().map(|record| record.arrivals().map(|at| journal.us(at)).collect()).collect();
     assert_eq!(arrived, [vec![9_000, 9_000], vec![2_000], vec![]]);
-    let (here, there) = (End::Receiver(0), End::Receiver(1));
+    let (here, there) = (Endpoint::Receiver(0), Endpoint::Receiver(1));
     let links: Vec<_> = journal.links().collect();
-    assert_eq!(links, [(here, End::Clients, 1), (here, there, 1), (there, here, 1)]);
+    assert_eq!(links, [(here, Endpoint::Clients, 1), (here, there, 1), (there, here, 1)]);
     assert_eq!(ids(&mut network, 0, ms(15)), [2, 2], "messages in flight arrive, but are not recorded");
 }
 

@@ -10,8 +10,8 @@ use super::store::RunFolder;
 use crate::edn::Value;
 use crate::experiments::{Cause, Deviation, InjectedFault, NeededLatency, OperationSummary};
 use crate::explain::words::counted;
-use crate::explain::{Explanation, Line, Step, Topic};
-use crate::scenario::{Scenario, ScenarioStep, in_words};
+use crate::explain::{Explanation, ExplanationStep, ReportLine, Topic};
+use crate::scenario::{Scenario, ScenarioStep, format_duration};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The start of the title if the test fails without any fault.
@@ -34,7 +34,7 @@ pub fn explain(cause: &Cause, store: &mut RunFolder) -> Explanation {
     let can_be_run = cause.is_known() && Scenario::parse(&toml, &cause.config.nodes).is_ok();
     let explanation = Explanation { command: can_be_run.then_some(command), ..explanation(cause) };
     store.write(SCENARIO, |file| {
-        let text = Line::texts(&explanation.lines(usize::MAX)).join("\n");
+        let text = ReportLine::texts(&explanation.lines(usize::MAX)).join("\n");
         text.lines().try_for_each(|line| writeln!(file, "# {line}"))?;
         write!(file, "\n{toml}")
     });
@@ -65,19 +65,22 @@ fn explanation(cause: &Cause) -> Explanation {
         (count, false) => format!("these {count} faults reproduce the failure, but fewer may be enough."),
     };
     let step = |at: Duration, description: &str| {
-        Step::remark(description).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX))
+        ExplanationStep::remark(description).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX))
     };
     let mut steps: Vec<_> = needs.iter().map(|need| step(need.at, &need.description)).collect();
     if needs.is_empty() {
         steps.extend(trace.summaries.iter().map(|OperationSummary { at, description }| step(*at, description)));
         let idle = trace.operations - trace.summaries.len();
         if idle > 0 && !steps.is_empty() {
-            steps.push(Step::remark(format!("Not shown: {} that returned no data.", counted(idle, "operation"))));
+            steps.push(ExplanationStep::remark(format!(
+                "Not shown: {} that returned no data.",
+                counted(idle, "operation")
+            )));
         }
     }
     let mean = config.latency.mean_ms;
     steps.extend(latency.map(|latency| {
-        Step::remark(match latency {
+        ExplanationStep::remark(match latency {
             NeededLatency::Between([passes, fails]) => format!(
                 "This test passes with a latency of {passes} ms and fails with {fails} ms (a round trip of {} ms).",
                 2 * fails
@@ -89,10 +92,12 @@ fn explanation(cause: &Cause) -> Explanation {
         })
     }));
     if *deviation == Deviation::Messages {
-        steps.push(Step::remark("Times and message types refer to the reduced test, which has no other faults."));
+        steps.push(ExplanationStep::remark(
+            "Times and message types refer to the reduced test, which has no other faults.",
+        ));
     }
     if *is_cut_short {
-        steps.push(Step::remark(format!("The search stopped early, after {}.", counted(*runs, "run"))));
+        steps.push(ExplanationStep::remark(format!("The search stopped early, after {}.", counted(*runs, "run"))));
     }
     Explanation::new(Topic::Cause { needs_no_fault: needs.is_empty() && *is_minimal }, title, steps)
 }
@@ -100,7 +105,7 @@ fn explanation(cause: &Cause) -> Explanation {
 /// Returns the machine-readable form of a cause, for the results map.
 pub fn to_edn(Cause { needs, is_minimal, config, trace, is_cut_short, runs, .. }: &Cause, command: &str) -> Value {
     let step = |step: &ScenarioStep| {
-        Value::record([("at", Value::str(in_words(step.at))), ("do", Value::str(step.text.as_str()))])
+        Value::record([("at", Value::str(format_duration(step.at))), ("do", Value::str(step.text.as_str()))])
     };
     let need = |InjectedFault { description, steps, .. }: &InjectedFault| {
         let steps = Value::Vector(steps.iter().map(step).collect());
@@ -111,7 +116,7 @@ pub fn to_edn(Cause { needs, is_minimal, config, trace, is_cut_short, runs, .. }
     let entries = [
         ("needs", Value::Vector(needs.iter().map(need).collect())),
         ("smallest", (*is_minimal).into()),
-        ("time-limit", Value::str(in_words(config.time_limit))),
+        ("time-limit", Value::str(format_duration(config.time_limit))),
         ("runs", Value::count(*runs)),
         ("finished", (!is_cut_short).into()),
         ("command", Value::str(command)),
@@ -123,7 +128,9 @@ pub fn to_edn(Cause { needs, is_minimal, config, trace, is_cut_short, runs, .. }
 pub fn stored(run: &Path) -> Option<Explanation> {
     let stored: Json = serde_json::from_slice(&fs::read(run.join(EXPLANATION)).ok()?).ok()?;
     let text = |text: &Json| text.as_str().map(str::to_owned);
-    let step = |step: &Json| Some(Step { time_us: step["time_us"].as_i64(), ..Step::remark(text(&step["sentence"])?) });
+    let step = |step: &Json| {
+        Some(ExplanationStep { time_us: step["time_us"].as_i64(), ..ExplanationStep::remark(text(&step["sentence"])?) })
+    };
     let steps = stored["steps"].as_array()?.iter().map(step).collect::<Option<_>>()?;
     // Earlier releases did not store this key.
     let topic = Topic::Cause { needs_no_fault: stored["needs_no_fault"] == true };

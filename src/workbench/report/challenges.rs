@@ -27,7 +27,7 @@ pub struct Challenge {
     /// The arguments to each node.
     pub arguments: &'static str,
     /// A short description of the requirement, shown if the challenge has no numeric limits.
-    pub demand: &'static str,
+    pub requirement: &'static str,
     /// The limits that a run must stay below, in addition to being valid.
     pub limits: Metrics,
     /// The best published results of other solutions, if any.
@@ -55,21 +55,21 @@ pub struct ChallengeResult {
     /// The reason why the run does not meet the challenge despite a valid verdict.
     pub shortcoming: Option<Shortcoming>,
     /// The number of successful operations and the total, excluding operations that are not expected to succeed.
-    pub answered: (usize, usize),
+    pub success_count: (usize, usize),
 }
 
 /// All challenges, in order.
 pub static ALL: [Challenge; 19] = [
-    Challenge::new("1", "-w echo --node-count 1 --time-limit 10").demand("every request succeeds"),
+    Challenge::new("1", "-w echo --node-count 1 --time-limit 10").requirement("every request succeeds"),
     Challenge::new(
         "2",
         "-w unique-ids --time-limit 30 --rate 1000 --node-count 3 --availability total --nemesis partition",
     )
-    .demand("unique IDs, all ops ok"),
-    Challenge::new("3a", "-w broadcast --node-count 1 --time-limit 20 --rate 10").demand("no value lost"),
-    Challenge::new("3b", "-w broadcast --node-count 5 --time-limit 20 --rate 10").demand("no value lost"),
+    .requirement("unique IDs, all ops ok"),
+    Challenge::new("3a", "-w broadcast --node-count 1 --time-limit 20 --rate 10").requirement("no value lost"),
+    Challenge::new("3b", "-w broadcast --node-count 5 --time-limit 20 --rate 10").requirement("no value lost"),
     Challenge::new("3c", "-w broadcast --node-count 5 --time-limit 20 --rate 10 --nemesis partition")
-        .demand("no value lost"),
+        .requirement("no value lost"),
     Challenge::new("3d", "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100")
         .limits(30.0, Some(400.0), Some(600.0))
         .best(
@@ -81,65 +81,65 @@ pub static ALL: [Challenge; 19] = [
         .limits(20.0, Some(1000.0), Some(2000.0))
         .best("1.92 msgs/op, 764 / 1087 ms", "https://github.com/teivah/gossip-glomers"),
     Challenge::new("4", "-w g-counter --node-count 3 --rate 100 --time-limit 20 --nemesis partition")
-        .demand("no add lost")
+        .requirement("no add lost")
         .limits(1.0, None, None),
     Challenge::new(
         "4, both ways",
         "-w pn-counter --node-count 3 --rate 100 --time-limit 20 --availability total --nemesis partition",
     )
-    .demand("no add lost, all ops ok")
+    .requirement("no add lost, all ops ok")
     .limits(0.7, None, None),
     Challenge::new("5a", "-w kafka --node-count 1 --concurrency 2n --time-limit 20 --rate 1000")
-        .demand("nothing lost or reordered"),
+        .requirement("nothing lost or reordered"),
     Challenge::new("5b", "-w kafka --node-count 2 --concurrency 2n --time-limit 20 --rate 1000")
-        .demand("nothing lost or reordered"),
+        .requirement("nothing lost or reordered"),
     Challenge::new("5c", "-w kafka --node-count 2 --concurrency 2n --time-limit 20 --rate 1000")
-        .demand("nothing lost or reordered")
+        .requirement("nothing lost or reordered")
         .limits(0.06, None, None),
     Challenge::new(
         "5c, cut",
         "-w kafka --node-count 2 --concurrency 2n --time-limit 20 --rate 1000 --nemesis partition",
     )
-    .demand("nothing lost or reordered")
+    .requirement("nothing lost or reordered")
     .limits(0.06, None, None),
     Challenge::new(
         "5c, far",
         "-w kafka --node-count 5 --concurrency 2n --time-limit 20 --rate 1000 --latency 100 --nemesis partition",
     )
-    .demand("nothing lost or reordered"),
+    .requirement("nothing lost or reordered"),
     Challenge::new(
         "6a",
         "-w txn-rw-register --node-count 1 --time-limit 20 --rate 1000 --concurrency 2n --consistency-models \
          read-uncommitted --availability total",
     )
-    .demand("all ops ok, no G0"),
+    .requirement("all ops ok, no G0"),
     Challenge::new(
         "6b",
         "-w txn-rw-register --node-count 2 --concurrency 2n --time-limit 20 --rate 1000 --consistency-models \
          read-uncommitted",
     )
-    .demand("no G0")
+    .requirement("no G0")
     .limits(0.06, None, None),
     Challenge::new(
         "6b, cut",
         "-w txn-rw-register --node-count 2 --concurrency 2n --time-limit 20 --rate 1000 --consistency-models \
          read-uncommitted --availability total --nemesis partition",
     )
-    .demand("all ops ok, no G0")
+    .requirement("all ops ok, no G0")
     .limits(0.06, None, None),
     Challenge::new(
         "6c",
         "-w txn-rw-register --node-count 2 --concurrency 2n --time-limit 20 --rate 1000 --consistency-models \
          read-committed --availability total --nemesis partition",
     )
-    .demand("all ops ok, no G0 or G1")
+    .requirement("all ops ok, no G0 or G1")
     .limits(0.06, None, None),
     Challenge::new(
         "6c, far",
         "-w txn-rw-register --node-count 5 --concurrency 2n --time-limit 20 --rate 1000 --latency 100 \
          --consistency-models read-committed --availability total --nemesis partition",
     )
-    .demand("all ops ok, no G0 or G1"),
+    .requirement("all ops ok, no G0 or G1"),
 ];
 
 impl Challenge {
@@ -148,7 +148,7 @@ impl Challenge {
             name,
             options,
             arguments: "",
-            demand: "",
+            requirement: "",
             limits: Metrics { msgs_per_op: None, median_ms: None, max_ms: None },
             best: None,
             strict: true,
@@ -159,8 +159,8 @@ impl Challenge {
         Self { arguments, ..self }
     }
 
-    const fn demand(self, demand: &'static str) -> Self {
-        Self { demand, ..self }
+    const fn requirement(self, demand: &'static str) -> Self {
+        Self { requirement: demand, ..self }
     }
 
     const fn limits(self, msgs_per_op: f64, median_ms: Option<f64>, max_ms: Option<f64>) -> Self {
@@ -203,7 +203,7 @@ impl Challenge {
     /// Returns whether an attempt is valid, complete and within the limits. In a strict challenge, every operation must
     /// also have succeeded.
     pub fn is_met(&self, attempt: &ChallengeResult) -> bool {
-        let (ok, count) = attempt.answered;
+        let (ok, count) = attempt.success_count;
         attempt.verdict == Verdict::True
             && attempt.metrics.meet(&self.limits)
             && attempt.shortcoming.is_none()
@@ -229,7 +229,7 @@ impl ChallengeResult {
         let is_short = results.extended.as_ref().is_some_and(|extended| {
             // The challenges do not limit round trips, so a user's program may be slow as long as no request times out.
             let is_excused =
-                !challenge.strict && extended.throughput.has_prompt_answers() && count(|tally| tally.info) == 0;
+                !challenge.strict && extended.throughput.has_prompt_replies() && count(|tally| tally.info) == 0;
             extended.throughput.shortfall().is_some() && !is_excused
         });
         Self {
@@ -240,7 +240,7 @@ impl ChallengeResult {
             },
             metrics: Metrics::of(results),
             shortcoming: caveat.or(is_short.then_some(Shortcoming::TooFewOperations)).or(shortcoming),
-            answered: (count(|tally| tally.ok), count(OutcomeCounts::all)),
+            success_count: (count(|tally| tally.ok), count(OutcomeCounts::all)),
         }
     }
 }

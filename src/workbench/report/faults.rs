@@ -1,7 +1,7 @@
 //! Derives the intervals in which faults were active from a history's nemesis operations.
 
 use crate::history::{History, Op, Process};
-use crate::nemesis::{Fault, Turn};
+use crate::nemesis::{Fault, FaultTransition};
 
 /// An interval in which a fault was active.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,17 +33,17 @@ pub(super) fn faults(history: &History) -> Vec<FaultSpan> {
     let mut faults: Vec<FaultSpan> = Vec::new();
     let mut latest_of: Vec<LatestInterval> = Vec::new();
     for op in history.ops().iter().filter(|op| op.process == Process::Nemesis) {
-        let Some(turn) = Turn::of(&op.f) else { continue };
+        let Some(turn) = FaultTransition::of(&op.f) else { continue };
         let fault = turn.fault();
         let latest = latest_of.iter_mut().find(|latest| latest.fault == fault && latest.entries_left > 0);
         match (turn, latest) {
             // The fault is already active, or there is nothing to heal.
-            (Turn::Begins(_), Some(_)) | (Turn::Ends(_), None) => {}
-            (Turn::Begins(_), None) => {
+            (FaultTransition::Begins(_), Some(_)) | (FaultTransition::Ends(_), None) => {}
+            (FaultTransition::Begins(_), None) => {
                 latest_of.push(LatestInterval { fault, index: faults.len(), entries_left: ENTRIES_PER_OPERATION });
                 faults.push(span(fault, op, end_us));
             }
-            (Turn::Ends(_), Some(latest)) => {
+            (FaultTransition::Ends(_), Some(latest)) => {
                 latest.entries_left -= 1;
                 faults[latest.index].to_us = op.time / 1000;
             }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::check::CheckReport;
 use crate::explain::words::counted;
-use crate::explain::{Cases, Evidence, Explanation, Line, Topic, cost};
+use crate::explain::{Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost};
 use crate::quote::shell_word;
 
 /// The maximum number of explanations in a short report, not counting the cause.
@@ -23,7 +23,7 @@ pub struct Findings {
     /// The explanations, most important first.
     pub explanations: Vec<Explanation>,
     /// The number of further findings for which no explanation was generated.
-    pub left: usize,
+    pub omitted: usize,
     /// The number of leading explanations that a short report may show. If any explanations decide the verdict, only
     /// those are counted.
     important: usize,
@@ -32,26 +32,28 @@ pub struct Findings {
 impl Findings {
     /// Explains a history and its messages. `report` is the workload checker's report, if the checker ran.
     pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, is_strict: bool) -> Self {
-        let Cases { explanations, left, decisive, strict, .. } = Cases::of(evidence, report);
+        let ExplainedAnomalies { explanations, omitted: left, decisive, strict, .. } =
+            ExplainedAnomalies::of(evidence, report);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
         // After a crash, every other finding may be a consequence of the crash.
         let crashed = explanations.iter().take_while(|it| it.topic == Topic::Crashed).count();
         let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
-        Self { explanations, left, important }
+        Self { explanations, omitted: left, important }
     }
 
     /// Returns every available explanation, even for a valid run.
     pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
-        let Cases { mut explanations, left, have_values, .. } = Cases::of(evidence, report);
-        if !have_values && evidence.journal.deaths().is_empty() {
+        let ExplainedAnomalies { mut explanations, omitted: left, has_workload_anomalies: have_values, .. } =
+            ExplainedAnomalies::of(evidence, report);
+        if !have_values && evidence.journal.crashes().is_empty() {
             explanations.extend(cost(evidence));
         }
-        Self { important: explanations.len(), explanations, left }
+        Self { important: explanations.len(), explanations, omitted: left }
     }
 
     /// Explains a history for which no message journal is available.
     pub fn of_history(report: &dyn CheckReport) -> Self {
-        report.paragraphs().into_iter().map(Explanation::of_paragraph).collect::<Vec<_>>().into()
+        report.paragraphs().into_iter().map(Explanation::from_paragraph).collect::<Vec<_>>().into()
     }
 
     /// Returns the IDs of the messages that are most likely involved in the failure.
@@ -64,7 +66,7 @@ impl Findings {
     pub fn groups(&self) -> Vec<usize> {
         let all = &self.explanations;
         (0..all.len())
-            .map(|index| all[..index].iter().position(|it| it.is_like(&all[index])).unwrap_or(index))
+            .map(|index| all[..index].iter().position(|it| it.has_same_cause(&all[index])).unwrap_or(index))
             .collect()
     }
 
@@ -84,15 +86,15 @@ impl Findings {
 
     /// Formats the cause and the first explanation of up to three kinds, each after a blank line, followed by the
     /// command that shows the rest. The caller prints the command that reproduces the cause.
-    pub fn briefly(&self, run: &Path) -> Vec<Line> {
+    pub fn short_report(&self, run: &Path) -> Vec<ReportLine> {
         let mut lines = Vec::new();
         let mut shown: Vec<&Explanation> = Vec::new();
-        let mut left = self.explanations.len() + self.left;
+        let mut left = self.explanations.len() + self.omitted;
         for explanation in &self.explanations[..self.important] {
             let is_cause = explanation.topic.is_cause();
-            if is_cause || shown.len() < MAX_SHOWN && !shown.iter().any(|other| explanation.is_like(other)) {
+            if is_cause || shown.len() < MAX_SHOWN && !shown.iter().any(|other| explanation.has_same_cause(other)) {
                 shown.extend((!is_cause).then_some(explanation));
-                lines.push(Line::Blank);
+                lines.push(ReportLine::Blank);
                 lines.extend(if is_cause {
                     Explanation { command: None, ..explanation.clone() }.lines(MAX_CAUSE_LINES)
                 } else {
@@ -104,33 +106,34 @@ impl Findings {
         if left > 0 {
             let (more, run) = (counted(left, "more finding"), run.display().to_string());
             let hint = format!("Run `gloomers explain {}` to see {more}.", shell_word(&run));
-            lines.extend([Line::Blank, Line::Title(hint)]);
+            lines.extend([ReportLine::Blank, ReportLine::Title(hint)]);
         }
         lines
     }
 
     /// Formats every explanation in full, each after a blank line.
-    pub fn in_full(&self) -> Vec<Line> {
-        let paragraph = |explanation: &Explanation| std::iter::once(Line::Blank).chain(explanation.lines(usize::MAX));
-        let omitted = || Line::Title(format!("{} not shown.", counted(self.left, "more finding")));
-        let left = (self.left > 0).then(|| [Line::Blank, omitted()]);
+    pub fn full_report(&self) -> Vec<ReportLine> {
+        let paragraph =
+            |explanation: &Explanation| std::iter::once(ReportLine::Blank).chain(explanation.lines(usize::MAX));
+        let omitted = || ReportLine::Title(format!("{} not shown.", counted(self.omitted, "more finding")));
+        let left = (self.omitted > 0).then(|| [ReportLine::Blank, omitted()]);
         self.explanations.iter().flat_map(paragraph).chain(left.into_iter().flatten()).collect()
     }
 }
 
 impl From<Vec<Explanation>> for Findings {
     fn from(explanations: Vec<Explanation>) -> Self {
-        Self { important: explanations.len(), explanations, left: 0 }
+        Self { important: explanations.len(), explanations, omitted: 0 }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::{Hint, Step};
+    use crate::explain::{ExplanationStep, Hint};
 
     fn explanation(topic: Topic, title: &str) -> Explanation {
-        Explanation::new(topic, title.to_owned(), vec![Step::remark(title).at(0)])
+        Explanation::new(topic, title.to_owned(), vec![ExplanationStep::remark(title).at(0)])
     }
 
     #[test]

@@ -7,14 +7,14 @@ use std::time::Instant;
 
 use thiserror::Error;
 
-use crate::check::{Availability, Budget, Verdict};
+use crate::check::{Availability, SearchBudget, Verdict};
 use crate::cluster::{Halt, can_trace};
 use crate::edn::{self, Value};
 use crate::experiments::Cause;
 use crate::explain::words::counted;
-use crate::explain::{self, Evidence, Line, Setting, deaths_in_one_line, silent_nodes};
+use crate::explain::{self, Evidence, ReportLine, RunInfo, silent_nodes, summarize_crashes};
 use crate::judge::{Assessment, Check, CheckOutcome, Failure, Judgement, Signature, judge};
-use crate::network::{Muted, Unread};
+use crate::network::{Muted, TrailingText};
 use crate::quote::one_line;
 use crate::report::Run;
 use crate::report::cause;
@@ -24,7 +24,7 @@ use crate::report::junit::{self, Suite};
 use crate::report::markdown::RunSummary;
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
-use crate::report::summary::{Facts, Summary, abridged, closing, crash_summary, summary, warnings};
+use crate::report::summary::{Summary, SummaryContext, abridged, closing, crash_summary, summary, warnings};
 use crate::runner::{Outcome, Remark, TestConfig, TestError};
 use crate::terminal::{self, Filter};
 use gossip_gloomers_runtime::time::Duration;
@@ -54,12 +54,12 @@ pub struct ReportOptions {
     /// The time limit for the checkers' searches.
     pub check_timeout: Duration,
     /// The path by which suggested commands refer to the run.
-    pub name: NameOfRun,
+    pub run_path: RunPath,
 }
 
 /// The input to the search for a failure's cause.
 #[derive(Debug)]
-pub struct Failed<'a> {
+pub struct FailedTest<'a> {
     /// The outcome of the failed test.
     pub outcome: &'a Outcome,
     /// The signature of the failure.
@@ -69,11 +69,11 @@ pub struct Failed<'a> {
 }
 
 /// A function that searches for the minimal cause of a failure.
-pub type FindCause<'a> = dyn Fn(&Failed<'_>) -> Option<Cause> + 'a;
+pub type FindCause<'a> = dyn Fn(&FailedTest<'_>) -> Option<Cause> + 'a;
 
 /// The path by which a report refers to its run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum NameOfRun {
+pub enum RunPath {
     /// The `latest` link.
     #[default]
     Latest,
@@ -89,7 +89,7 @@ impl Default for ReportOptions {
             junit: None,
             markdown: None,
             check_timeout: Duration::from_secs(60),
-            name: NameOfRun::Latest,
+            run_path: RunPath::Latest,
         }
     }
 }
@@ -117,7 +117,7 @@ struct RunReport<'a> {
     broken: Option<String>,
     findings: Findings,
     /// The most important explanations, followed by the command that reproduces the failure.
-    explained: Vec<Line>,
+    explained: Vec<ReportLine>,
     /// Whether `explained` ends with such a command.
     has_command: bool,
     /// The results map, or an error map if a node crashed.
@@ -125,15 +125,15 @@ struct RunReport<'a> {
 }
 
 /// Extracts the part of the configuration that explanations need.
-fn setting(config: &TestConfig) -> Setting {
-    Setting {
+fn setting(config: &TestConfig) -> RunInfo {
+    RunInfo {
         workload: config.workload,
         nodes: config.nodes.clone(),
         concurrency: config.concurrency,
         models: config.consistency_models.clone(),
         is_total: config.availability == Some(Availability::Total),
         excuses_kills: config.excuses_kills(),
-        tested: config.tested(),
+        tested: config.describe_nodes(),
     }
 }
 
@@ -151,7 +151,7 @@ pub fn finish(
 ) -> io::Result<Finished> {
     outcome.extended.remarks.extend(store.write_history(&outcome.history).map(Remark::Reported));
     let setting = setting(config);
-    store.write_journal(explain::file::text(&setting, &outcome.journal));
+    store.write_journal(explain::file::serialize(&setting, &outcome.journal));
     let evidence = Evidence::new(&setting, &outcome.history, &outcome.journal);
     if outcome.crashes.is_empty() {
         outcome.extended.remarks.extend(silent_nodes(&evidence).into_iter().map(Remark::Reported));
@@ -163,8 +163,8 @@ pub fn finish(
     } else {
         Findings::of(&evidence, judgement.assessment().map(|it| &*it.results.workload), config.rules.is_strict)
     };
-    let found = judgement.failure().filter(|_| outcome.cut_short.is_none()).and_then(|failure| {
-        find(&Failed { outcome: &outcome, signature: &failure.signature, suspects: findings.suspects() })
+    let found = judgement.failure().filter(|_| outcome.aborted_by.is_none()).and_then(|failure| {
+        find(&FailedTest { outcome: &outcome, signature: &failure.signature, suspects: findings.suspects() })
     });
     let (mut cause, mut reproduction) = (None, None);
     if let Some(found) = found {
@@ -178,7 +178,7 @@ pub fn finish(
         findings.add_cause(explanation);
     }
     // A test that the user stopped has not failed, unless its partial history is invalid.
-    let was_stopped = outcome.cut_short.as_ref().is_some_and(TestError::is_requested);
+    let was_stopped = outcome.aborted_by.as_ref().is_some_and(TestError::is_requested);
     let has_failed = judgement.verdict() == Verdict::False || !has_passed && !was_stopped;
     if reproduction.is_none() && has_failed && config.virtual_time {
         reproduction = Some(original_test(&outcome, config, store));
@@ -186,26 +186,30 @@ pub fn finish(
     let (edn, broken, status) = match &mut judgement {
         Judgement::Checked(assessment) => {
             assessment.results.extended.as_mut().expect("a run has extended results").cause = cause;
-            let warning = outcome.cut_short.as_ref().map(|error| cut_short(error, seconds(&outcome)));
+            let warning = outcome.aborted_by.as_ref().map(|error| cut_short(error, seconds(&outcome)));
             (assessment.to_edn(), warning, status_of(assessment.verdict))
         }
         Judgement::Broken(failure) => {
-            let crashes = deaths_in_one_line(&evidence);
+            let crashes = summarize_crashes(&evidence);
             (error_to_edn(&crashes, Some(&failure.signature), cause), Some(crashes), BROKEN)
         }
     };
-    let run = if options.name == NameOfRun::Folder { store.folder().to_owned() } else { store.latest() };
-    let (mut explained, has_command) = (findings.briefly(&run), reproduction.is_some());
+    let run = if options.run_path == RunPath::Folder { store.folder().to_owned() } else { store.latest() };
+    let (mut explained, has_command) = (findings.short_report(&run), reproduction.is_some());
     if let Some((title, command)) = reproduction {
-        explained.extend([Line::Blank, Line::Title(title.to_owned()), Line::Command(one_line(&command).into_owned())]);
+        explained.extend([
+            ReportLine::Blank,
+            ReportLine::Title(title.to_owned()),
+            ReportLine::Command(one_line(&command).into_owned()),
+        ]);
     }
     let report =
         RunReport { outcome: &outcome, config, judgement: &judgement, broken, findings, explained, has_command, edn };
     report.write_files(options, store);
     if options.json {
         writeln!(out, "{}", report.edn.to_json())?;
-        for why in store.missing() {
-            terminal::note(Screen::File.wrap(why, 2));
+        for why in store.write_errors() {
+            terminal::print_stderr_line(Screen::Redirected.wrap(why, 2));
         }
     } else {
         report.print(options, store, out, screen)?;
@@ -215,7 +219,7 @@ pub fn finish(
         Judgement::Checked(assessment) => Ok(*assessment),
         Judgement::Broken(_) => Err(NodesCrashed(broken.expect("a broken judgement has a description"))),
     };
-    Ok(Finished { status: outcome.cut_short.as_ref().map_or(status, status_of_error), assessment })
+    Ok(Finished { status: outcome.aborted_by.as_ref().map_or(status, status_of_error), assessment })
 }
 
 /// The line above a command that reproduces a failure exactly.
@@ -225,7 +229,7 @@ const REPRODUCE: &str = "To reproduce the failure:";
 fn original_test(outcome: &Outcome, config: &TestConfig, store: &mut RunFolder) -> (&'static str, String) {
     let scenario = &config.scenario;
     let file = (!scenario.steps().is_empty()).then(|| store.share("scenario.toml", &scenario.to_toml()));
-    let title = if outcome.extended.is_repeatable {
+    let title = if outcome.extended.is_reproducible {
         REPRODUCE
     } else {
         "To run the test again with the same seed and options:"
@@ -246,26 +250,26 @@ impl RunReport<'_> {
         if assessment.is_some() {
             store.write_results(&self.edn);
         }
-        store.write_page(&Run { outcome, assessment, config, remarks: &self.html_remarks(), findings });
-        let explained = &Line::texts(&self.explained);
+        store.write_html_report(&Run { outcome, assessment, config, remarks: &self.html_remarks(), findings });
+        let explained = &ReportLine::texts(&self.explained);
         let checks = assessment.map_or(&[][..], |assessment| &assessment.checks);
         let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), checks, broken, explained);
         suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(advisory_findings(it))));
         let markdown = RunSummary { config, assessment, broken, explained };
         let errors = [junit::write(&[suite], options.junit.as_deref()), markdown.write(options.markdown.as_deref())];
-        errors.into_iter().flatten().for_each(|error| store.miss(error));
+        errors.into_iter().flatten().for_each(|error| store.record_error(error));
     }
 
     /// Returns the errors that operations ended with. Expected errors are omitted if the test is valid.
     fn errors(&self) -> impl Iterator<Item = String> {
         let is_valid = self.judgement.verdict() == Verdict::True;
         let errors = self.outcome.extended.errors.iter();
-        errors.filter(move |error| !is_valid || !error.is_ordinary).map(ToString::to_string)
+        errors.filter(move |error| !is_valid || !error.is_expected).map(ToString::to_string)
     }
 
     /// Returns the remarks on a test in which nodes crashed.
     fn remarks_without_verdict(&self) -> impl Iterator<Item = String> {
-        let cut_short = self.outcome.cut_short.iter().map(|error| format!("the test was cut short: {error}"));
+        let cut_short = self.outcome.aborted_by.iter().map(|error| format!("the test was cut short: {error}"));
         cut_short.chain(visible_remarks(&self.outcome.extended.remarks))
     }
 
@@ -285,7 +289,7 @@ impl RunReport<'_> {
         let failed = assessment.not_passed().filter(|outcome| !is_listed_separately(outcome));
         (self.broken.iter().cloned().chain(short))
             .chain(extended.muted.iter().map(Muted::in_words))
-            .chain(extended.unread.iter().map(Unread::in_words))
+            .chain(extended.trailing_text.iter().map(TrailingText::describe))
             .chain(failed.map(|it| format!("{} check ({}): {}", it.check.name(), it.verdict.word(), it.why)))
             .chain(advisory_findings(assessment))
             .chain(self.errors())
@@ -296,16 +300,16 @@ impl RunReport<'_> {
     /// Prints the human-readable report.
     fn print(&self, options: &ReportOptions, store: &RunFolder, out: &mut dyn Write, screen: Screen) -> io::Result<()> {
         let Self { outcome, config, has_command, .. } = *self;
-        let facts = Facts {
+        let facts = SummaryContext {
             has_command,
             is_measured: Challenge::measures(config),
             folder: Some(store.folder().to_owned()),
             html_report: Some(store.path("report.html")).filter(|path| path.is_file()),
-            write_errors: store.missing().to_vec(),
-            ..Facts::default()
+            write_errors: store.write_errors().to_vec(),
+            ..SummaryContext::default()
         };
         let Some(assessment) = self.judgement.assessment() else {
-            let facts = Facts { notes: self.remarks_without_verdict().collect(), ..facts };
+            let facts = SummaryContext { notes: self.remarks_without_verdict().collect(), ..facts };
             let summary = crash_summary(&self.crashed_nodes(), &facts, screen);
             let closing = "There is no verdict: the history is not checked after a crash.";
             return print_report(out, screen, None, &self.explained, &summary, closing);
@@ -313,10 +317,10 @@ impl RunReport<'_> {
         let mut explained = self.explained.clone();
         if assessment.verdict == Verdict::False && !config.virtual_time && config.has_faults() && can_trace().is_ok() {
             let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
-            explained.extend([Line::Blank, Line::Title(hint.to_owned())]);
+            explained.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
         }
-        let summary = summary(assessment, &Facts { cut_short: self.broken.clone(), ..facts }, screen);
-        let closing = closing(assessment, outcome.cut_short.as_ref(), screen);
+        let summary = summary(assessment, &SummaryContext { cut_short: self.broken.clone(), ..facts }, screen);
+        let closing = closing(assessment, outcome.aborted_by.as_ref(), screen);
         print_report(out, screen, options.verbose.then_some(&self.edn), &explained, &summary, &closing)
     }
 
@@ -347,7 +351,7 @@ pub fn print_report(
     out: &mut dyn Write,
     screen: Screen,
     results: Option<&Value>,
-    explained: &[Line],
+    explained: &[ReportLine],
     summary: &Summary,
     closing: &str,
 ) -> io::Result<()> {
@@ -364,12 +368,12 @@ pub fn print_report(
 }
 
 /// Prints explanations. Commands are never wrapped, so that they can be copied.
-pub fn print_lines(out: &mut dyn Write, screen: Screen, lines: &[Line]) -> io::Result<()> {
+pub fn print_lines(out: &mut dyn Write, screen: Screen, lines: &[ReportLine]) -> io::Result<()> {
     lines.iter().try_for_each(|line| match line {
-        Line::Blank => writeln!(out),
-        Line::Title(text) => writeln!(out, "{}", screen.wrap(text, 4)),
-        Line::Step(text) => writeln!(out, "{}", screen.wrap(text, explain::text::INDENT)),
-        Line::Command(command) => writeln!(out, "{command}"),
+        ReportLine::Blank => writeln!(out),
+        ReportLine::Title(text) => writeln!(out, "{}", screen.wrap(text, 4)),
+        ReportLine::Step(text) => writeln!(out, "{}", screen.wrap(text, explain::text::INDENT)),
+        ReportLine::Command(command) => writeln!(out, "{command}"),
     })
 }
 
@@ -393,9 +397,9 @@ const fn status_of_error(failure: &TestError) -> u8 {
 
 /// Returns a budget that runs out after `limit` of real time.
 #[expect(clippy::disallowed_methods, reason = "no state machine is running, and the checkers read no clock themselves")]
-pub fn time_limit(limit: Duration) -> Budget {
+pub fn time_limit(limit: Duration) -> SearchBudget {
     let start = Instant::now();
-    Budget::until(move || start.elapsed() >= limit)
+    SearchBudget::until(move || start.elapsed() >= limit)
 }
 
 /// Reports a test that has no verdict in the requested formats: JSON, `JUnit` XML and Markdown. `why` is the reason,
@@ -411,7 +415,7 @@ pub fn report_broken(
     let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
     let written = [junit::write(&[suite], report.junit.as_deref()), markdown.write(report.markdown.as_deref())];
     for error in written.into_iter().flatten() {
-        terminal::note(Screen::File.wrap(&error, 2));
+        terminal::print_stderr_line(Screen::Redirected.wrap(&error, 2));
     }
     if report.json { writeln!(out, "{}", error_to_edn(why, signature, None).to_json()) } else { Ok(()) }
 }

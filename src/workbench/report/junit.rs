@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::check::Verdict;
 use crate::judge::CheckOutcome;
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 use crate::report::escape::Escaped;
 use crate::runner::TestConfig;
 
@@ -49,14 +49,14 @@ pub enum CaseResult {
     /// The case was not run, for the given reason.
     Skipped(String),
     /// The verdict was invalid.
-    Failed(Reason),
+    Failed(FailureDetails),
     /// The verdict was unknown, or the test did not run to completion.
-    Undecided(Reason),
+    Undecided(FailureDetails),
 }
 
 /// The reason why a test case did not pass.
 #[derive(Debug)]
-pub struct Reason {
+pub struct FailureDetails {
     /// A one-line summary.
     pub message: String,
     /// The full details.
@@ -77,7 +77,7 @@ impl Suite {
         let checks = outcomes.iter().map(|outcome| {
             let explained = if outcome.verdict == Verdict::True { String::new() } else { take(&mut explained) };
             let text = format!("{}\nSee {}.{explained}", outcome.why, outcome.look_at.join(", "));
-            let reason = Reason { message: outcome.why.clone(), text };
+            let reason = FailureDetails { message: outcome.why.clone(), text };
             let result = match outcome.verdict {
                 Verdict::True => CaseResult::Passed,
                 Verdict::Unknown => CaseResult::Undecided(reason),
@@ -87,7 +87,7 @@ impl Suite {
         });
         let mut cases: Vec<_> = checks.collect();
         cases.extend(broken.map(|why| {
-            let reason = Reason { message: why.to_owned(), text: format!("{why}{explained}") };
+            let reason = FailureDetails { message: why.to_owned(), text: format!("{why}{explained}") };
             Case { name: "run".to_owned(), result: CaseResult::Undecided(reason) }
         }));
         let name = format!("gloomers.{}", config.workload.name());
@@ -155,7 +155,7 @@ fn document(suites: &[Suite]) -> String {
             write_case(&mut text, &name, case);
         }
         if !suite.output.is_empty() {
-            let output = cut(&suite.output.join("\n"), MAX_TEXT);
+            let output = truncate_chars(&suite.output.join("\n"), MAX_TEXT);
             writeln!(text, "<system-out>{}</system-out>", Escaped(&output)).expect("writing to a String cannot fail");
         }
         text.push_str("</testsuite>\n");
@@ -164,8 +164,8 @@ fn document(suites: &[Suite]) -> String {
 }
 
 fn write_case(document: &mut String, class: &Escaped<'_>, Case { name, result }: &Case) {
-    let inner = |element: &str, Reason { message, text }: &Reason| {
-        let (message, text) = (cut(message, MAX_MESSAGE), cut(text, MAX_TEXT));
+    let inner = |element: &str, FailureDetails { message, text }: &FailureDetails| {
+        let (message, text) = (truncate_chars(message, MAX_MESSAGE), truncate_chars(text, MAX_TEXT));
         format!("<{element} message=\"{}\">{}</{element}>", Escaped(&message), Escaped(&text))
     };
     let inner = match result {
@@ -307,7 +307,7 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;See report.html.&#10;n
     fn hostile_replies_still_produce_valid_xml() {
         let hostile = "]]></failure><!-- \"'&amp; \u{0}\u{1b}[31m\u{7f}\u{85}\u{fffe}\u{ffff}\u{2028}😀\r\n\t<![CDATA[";
         let long = hostile.repeat(100_000);
-        let reason = || Reason { message: long.clone(), text: long.clone() };
+        let reason = || FailureDetails { message: long.clone(), text: long.clone() };
         let results = [
             CaseResult::Passed,
             CaseResult::Skipped(hostile.to_owned()),

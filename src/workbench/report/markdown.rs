@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::check::Verdict;
 use crate::check::stats::OutcomeCounts;
 use crate::judge::{Assessment, CheckOutcome, Results};
-use crate::quote::{cut, one_line};
+use crate::quote::{one_line, truncate_chars};
 use crate::report::metrics::Metrics;
 use crate::runner::TestConfig;
 
@@ -59,17 +59,17 @@ impl RunSummary<'_> {
         let nodes = if nodes == 1 { "1 node".to_owned() } else { format!("{nodes} nodes") };
         let mut text = format!("### {mark} {workload}, {nodes}, seed {seed}: {verdict}\n\n");
         if let Some(why) = broken {
-            writeln!(text, "{}\n", escape(&cut(why, MAX_LINE))).expect(INFALLIBLE);
+            writeln!(text, "{}\n", escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
         }
         if let Some(assessment) = assessment {
             text.push_str(&table(&assessment.results));
         }
         for CheckOutcome { check, why, .. } in failed {
-            writeln!(text, "- **{}**: {}", check.name(), escape(&cut(why, MAX_LINE))).expect(INFALLIBLE);
+            writeln!(text, "- **{}**: {}", check.name(), escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
         }
         if !explained.is_empty() {
             text.push('\n');
-            let mut lines: Vec<_> = explained.iter().map(|line| cut(line, MAX_CODE_LINE)).collect();
+            let mut lines: Vec<_> = explained.iter().map(|line| truncate_chars(line, MAX_CODE_LINE)).collect();
             if lines.len() > MAX_LINES {
                 // The last two lines are kept, because they may be the command that reproduces the failure.
                 let omitted = MAX_LINES - 3..lines.len() - 2;

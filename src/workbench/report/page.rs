@@ -17,11 +17,11 @@ use super::faults::{FaultSpan, faults};
 use super::operations::{OUTCOMES, Operations, QUANTILES, Windows};
 use crate::check::set_full;
 use crate::edn::Value;
-use crate::explain::{Cut, Explanation, Faults, Outage, Stop};
+use crate::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan};
 use crate::judge::Assessment;
 use crate::nemesis::Fault;
-use crate::network::{Death, Delivery, End, Journal, Shape, Stderr};
-use crate::quote::cut;
+use crate::network::{CrashRecord, Delivery, Endpoint, Journal, Shape, Stderr};
+use crate::quote::truncate_chars;
 use crate::report::challenges::Challenge;
 use crate::report::metrics::Metrics;
 use crate::report::summary::abridged;
@@ -111,7 +111,7 @@ struct Page<'a> {
 struct NamedPartition<'a> {
     name: String,
     #[serde(flatten)]
-    cut: &'a Cut,
+    cut: &'a PartitionSpan,
 }
 
 /// The operations in columnar form.
@@ -208,7 +208,7 @@ pub(super) fn write(
         remarks,
         explanations: &findings.explanations,
         causes: findings.groups(),
-        unexplained: findings.left,
+        unexplained: findings.omitted,
         files,
         setting: setting(run),
         results: assessment.map(|assessment| abridged(&assessment.to_edn())),
@@ -222,7 +222,7 @@ pub(super) fn write(
         quantiles: Quantiles { levels: QUANTILES, windows: operations.quantiles() },
         rates: operations.rates(),
         faults: faults(&outcome.history).into_iter().map(FaultSpan::into_columns).collect(),
-        cuts: faults_by_node.cuts.iter().map(|cut| NamedPartition { name: cut.name(), cut }).collect(),
+        cuts: faults_by_node.partitions.iter().map(|cut| NamedPartition { name: cut.name(), cut }).collect(),
         outages: faults_by_node.outages.iter().cloned().chain(deaths(&outcome.journal)).collect(),
         staleness_ms,
         stale_values,
@@ -263,9 +263,9 @@ pub(super) fn write(
 
 /// Returns an outage for each crashed node, so that the page draws it like a killed node.
 fn deaths(journal: &Journal) -> impl Iterator<Item = Outage> {
-    journal.deaths().iter().map(|Death { at, node, .. }| Outage {
+    journal.crashes().iter().map(|CrashRecord { at, node, .. }| Outage {
         node: node.to_string(),
-        stop: Stop::Killed,
+        stop: OutageKind::Killed,
         from_us: journal.us(*at),
         to_us: None,
     })
@@ -302,7 +302,7 @@ pub(super) fn brief(value: &Value) -> String {
         let shown = ints.iter().take(MAX_ELEMENTS).map(Value::Int).collect::<Value>().to_string();
         return format!("{} …] ({} elements)", shown.trim_end_matches(']'), ints.len());
     }
-    cut(&value.to_string(), MAX_VALUE_CHARS)
+    truncate_chars(&value.to_string(), MAX_VALUE_CHARS)
 }
 
 /// Returns the stable latencies of a set's elements, and the elements. Both are empty for other workloads.
@@ -315,23 +315,23 @@ fn staleness(run: &Run<'_>) -> (Vec<i64>, Vec<String>) {
 
 /// Returns the end of the main phase, after which faults are healed and the final reads happen.
 fn main_us(run: &Run<'_>) -> Option<i64> {
-    let lasted = run.outcome.extended.throughput.lasted.as_nanos() / 1_000;
+    let lasted = run.outcome.extended.throughput.duration.as_nanos() / 1_000;
     i64::try_from(lasted).ok().filter(|us| *us > 0)
 }
 
 /// Returns the lanes and their names: the clients, the nodes, and the services that were used.
-fn lanes<'a>(run: &Run<'a>) -> Vec<(End, &'a str)> {
+fn lanes<'a>(run: &Run<'a>) -> Vec<(Endpoint, &'a str)> {
     let nodes = &run.config.nodes;
-    let is_used = |lane: End| run.outcome.journal.links().any(|(from, to, _)| from == lane || to == lane);
+    let is_used = |lane: Endpoint| run.outcome.journal.links().any(|(from, to, _)| from == lane || to == lane);
     let receivers = nodes.iter().map(String::as_str).chain(Services::NAMES).enumerate();
-    let receivers = receivers.filter(|(index, _)| *index < nodes.len() || is_used(End::Receiver(*index)));
-    std::iter::once((End::Clients, CLIENTS))
-        .chain(receivers.map(|(index, name)| (End::Receiver(index), name)))
+    let receivers = receivers.filter(|(index, _)| *index < nodes.len() || is_used(Endpoint::Receiver(*index)));
+    std::iter::once((Endpoint::Clients, CLIENTS))
+        .chain(receivers.map(|(index, name)| (Endpoint::Receiver(index), name)))
         .collect()
 }
 
-fn links(journal: &Journal, lanes: &[(End, &str)]) -> Links {
-    let lanes: HashMap<End, usize> = lanes.iter().enumerate().map(|(lane, (end, _))| (*end, lane)).collect();
+fn links(journal: &Journal, lanes: &[(Endpoint, &str)]) -> Links {
+    let lanes: HashMap<Endpoint, usize> = lanes.iter().enumerate().map(|(lane, (end, _))| (*end, lane)).collect();
     let mut cells: Vec<_> = journal.links().map(|(from, to, count)| (lanes[&from], lanes[&to], count)).collect();
     let total = cells.len();
     if total > MAX_LINKS {
@@ -355,7 +355,7 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
         ("clients", config.concurrency.to_string()),
         ("rate", format!("{} operations per second", config.rate)),
         ("time limit", format!("{} s", config.time_limit.as_secs())),
-        ("main phase", run.outcome.extended.throughput.in_words()),
+        ("main phase", run.outcome.extended.throughput.describe()),
         ("latency", latency),
     ];
     if !config.nemesis.is_empty() {

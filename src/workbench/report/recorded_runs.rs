@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use crate::check::linearizable::{self, KeyOutcome};
 use crate::check::net::{Counts, Traffic};
-use crate::check::{Availability, Budget, Options, Verdict};
+use crate::check::{Availability, CheckerOptions, SearchBudget, Verdict};
 use crate::edn::{self, Value};
 use crate::history::{Format, History, Op, OpKind};
 use crate::judge::testing::judge_history;
@@ -15,12 +15,12 @@ use crate::judge::{Note, StoredRules, judge_stored};
 use crate::workload::{WorkloadKind, shape};
 use recordings::{Run, runs};
 
-fn options(run: &Run) -> Options {
+fn options(run: &Run) -> CheckerOptions {
     let total = run.option("--availability") == Some("total");
-    Options {
+    CheckerOptions {
         availability: total.then_some(Availability::Total),
         consistency_models: run.option("--consistency-models").map(str::to_owned).into_iter().collect(),
-        ..Options::default()
+        ..CheckerOptions::default()
     }
 }
 
@@ -68,7 +68,7 @@ fn a_recorded_register_history_with_one_outdated_read_is_rejected_at_that_read()
             let mut ops = history.ops().to_vec();
             ops[position].value = outdated;
             let index = ops[position].index;
-            let report = linearizable::check(&ops.into_iter().collect(), &Value::Nil, &Budget::default());
+            let report = linearizable::check(&ops.into_iter().collect(), &Value::Nil, &SearchBudget::default());
             let violations = report.expect("well formed").keys.into_iter().filter_map(|key| {
                 if let KeyOutcome::Violation(violation) = key.outcome { Some(violation.op.index) } else { None }
             });

@@ -12,7 +12,7 @@ const MAX_WIDTH: usize = 120;
 pub enum Screen {
     /// A file or a pipe, which gets no colors or hyperlinks.
     #[default]
-    File,
+    Redirected,
     /// A terminal.
     Terminal {
         /// Whether to use colors and hyperlinks.
@@ -67,7 +67,7 @@ impl Screen {
     #[must_use]
     pub fn wrap_painted(self, line: &str, indent: usize) -> String {
         let width = match self {
-            Self::File => MAX_WIDTH,
+            Self::Redirected => MAX_WIDTH,
             Self::Terminal { width, .. } => width.min(MAX_WIDTH),
         };
         let (margin, text) = line.split_at(line.len() - line.trim_start().len());
@@ -106,7 +106,7 @@ impl Screen {
 
 /// Indents all lines of `message` except the first, so that none can be mistaken for a line of the report.
 #[must_use]
-pub fn hanging(message: &str) -> String {
+pub fn hanging_indent(message: &str) -> String {
     // A message that already indents its lines keeps its layout.
     let is_indented = message.split('\n').skip(1).all(|line| line.starts_with("  "));
     if is_indented { message.to_owned() } else { message.replace('\n', "\n  ") }
@@ -149,14 +149,14 @@ mod tests {
             NARROW.wrap(line, 11),
             "   1.23 s  Value 4\n           was\n           acknowledged\n           by n0"
         );
-        assert_eq!(Screen::File.wrap(line, 11), line);
+        assert_eq!(Screen::Redirected.wrap(line, 11), line);
         assert_eq!(NARROW.wrap("  two  spaces", 4), "  two  spaces");
     }
 
     #[test]
     fn files_and_wide_terminals_wrap_at_120_columns() {
         let full = format!("{} end", "x".repeat(116));
-        for screen in [Screen::File, Screen::Terminal { colors: false, width: 200 }] {
+        for screen in [Screen::Redirected, Screen::Terminal { colors: false, width: 200 }] {
             assert_eq!(screen.wrap(&full, 2), full);
             assert_eq!(screen.wrap(&format!("{full}s"), 2), format!("{}\n  ends", "x".repeat(116)));
         }
@@ -187,17 +187,17 @@ mod tests {
 
     #[test]
     fn untrusted_text_cannot_inject_colors_or_lines() {
-        for screen in [NARROW, Screen::File] {
+        for screen in [NARROW, Screen::Redirected] {
             assert_eq!(screen.wrap("\x1b[32ma\nb", 0), r"\u{1b}[32ma\nb");
             assert_eq!(screen.paint(Color::Plain, "a\nb"), r"a\nb");
         }
-        assert_eq!(hanging("a\nb\n  c"), "a\n  b\n    c");
+        assert_eq!(hanging_indent("a\nb\n  c"), "a\n  b\n    c");
     }
 
     #[test]
     fn a_path_is_a_hyperlink_only_on_a_terminal() {
         let path = Path::new("/my runs/report.html");
-        assert_eq!(Screen::File.link(path), "/my runs/report.html");
+        assert_eq!(Screen::Redirected.link(path), "/my runs/report.html");
         let link = "\x1b]8;;file:///my%20runs/report.html\x1b\\/my runs/report.html\x1b]8;;\x1b\\";
         assert_eq!(NARROW.link(path), link);
     }

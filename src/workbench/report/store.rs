@@ -52,7 +52,7 @@ pub struct RunFolder {
     root: PathBuf,
     workload: String,
     folder: PathBuf,
-    missing: WriteErrors,
+    write_errors: WriteErrors,
     /// The thread that writes the journal.
     journal: Option<JoinHandle<Result<(), RunFolderError>>>,
 }
@@ -87,7 +87,8 @@ impl RunFolder {
             Ok(folder) => (folder, WriteErrors::Files(Vec::new())),
             Err(error) => (runs.join(folder_name(start)), WriteErrors::Folder(format!("no files were saved: {error}"))),
         };
-        let mut store = Self { root: root.to_owned(), workload: workload.to_owned(), folder, missing, journal: None };
+        let mut store =
+            Self { root: root.to_owned(), workload: workload.to_owned(), folder, write_errors: missing, journal: None };
         let logs = store.node_logs();
         store.attempt(|_| fs::create_dir(&logs).map_err(error_for("create", &logs)));
         store.update_link("current");
@@ -95,26 +96,26 @@ impl RunFolder {
     }
 
     /// Returns an error message for each file that could not be written.
-    pub fn missing(&self) -> &[String] {
-        match &self.missing {
+    pub fn write_errors(&self) -> &[String] {
+        match &self.write_errors {
             WriteErrors::Folder(why) => std::slice::from_ref(why),
             WriteErrors::Files(missing) => missing,
         }
     }
 
     /// Records a write error.
-    pub fn miss(&mut self, why: String) {
-        match &mut self.missing {
+    pub fn record_error(&mut self, why: String) {
+        match &mut self.write_errors {
             WriteErrors::Files(missing) => missing.push(why),
             WriteErrors::Folder(_) => {}
         }
     }
 
     fn attempt(&mut self, act: impl FnOnce(&Self) -> Result<(), RunFolderError>) {
-        if let WriteErrors::Files(_) = self.missing
+        if let WriteErrors::Files(_) = self.write_errors
             && let Err(error) = act(self)
         {
-            self.miss(error.to_string());
+            self.record_error(error.to_string());
         }
     }
 
@@ -192,14 +193,16 @@ impl RunFolder {
     }
 
     /// Compresses and writes the journal on a background thread, because that takes as long as writing everything else.
-    /// [`Self::write_page`] joins the thread.
+    /// [`Self::write_html_report`] joins the thread.
     pub fn write_journal(&mut self, text: io::Result<Vec<u8>>) {
-        if let WriteErrors::Files(_) = self.missing {
-            let path = self.path(explain::file::NAME);
+        if let WriteErrors::Files(_) = self.write_errors {
+            let path = self.path(explain::file::FILE_NAME);
             let write = move || write_or_remove(&path, |file| file.write_all(&explain::file::compress(&text?)));
             match thread::Builder::new().spawn(write) {
                 Ok(writing) => self.journal = Some(writing),
-                Err(error) => self.miss(error_for("write", &self.path(explain::file::NAME))(error).to_string()),
+                Err(error) => {
+                    self.record_error(error_for("write", &self.path(explain::file::FILE_NAME))(error).to_string())
+                }
             }
         }
     }
@@ -208,13 +211,13 @@ impl RunFolder {
     fn files(&self, nodes: &[String]) -> Vec<String> {
         let histories = ["history.txt", "history.edn"].into_iter();
         let histories = histories.flat_map(|name| [name.to_owned(), format!("{name}{COMPRESSED}")]);
-        let others = ["results.edn", "results.json", explain::file::NAME].into_iter().map(str::to_owned);
+        let others = ["results.edn", "results.json", explain::file::FILE_NAME].into_iter().map(str::to_owned);
         let logs = nodes.iter().map(|node| format!("node-logs/{}.log", file_name(node)));
         histories.chain(others).chain(logs).filter(|name| self.path(name).is_file()).collect()
     }
 
     /// Writes the HTML report and adds the run to the index of all runs.
-    pub fn write_page(&mut self, run: &Run<'_>) {
+    pub fn write_html_report(&mut self, run: &Run<'_>) {
         let compressed = page::CompressedParts::of(run);
         // The page links to the journal only if that was written.
         if let Some(writing) = self.journal.take() {
@@ -359,7 +362,7 @@ mod tests {
         let line = "{:index 0, :time 5, :type :invoke, :process 0, :f :echo, :value \"a\"}\n";
         store.write_history(&line.parse().expect("a history"));
         store.write_results(&Value::record([("valid?", true.into())]));
-        assert!(store.missing().is_empty(), "{:?}", store.missing());
+        assert!(store.write_errors().is_empty(), "{:?}", store.write_errors());
         let read = |name| fs::read_to_string(store.path(name)).expect("a file");
         assert_eq!(read("history.edn"), line);
         assert_eq!(read("history.txt"), "0\t:invoke\t:echo\t\"a\"\n");
@@ -373,7 +376,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let mut store = RunFolder::create(file.path(), "echo");
         store.write_history(&History::default());
-        let [why] = store.missing() else { panic!("{:?}", store.missing()) };
+        let [why] = store.write_errors() else { panic!("{:?}", store.write_errors()) };
         assert!(why.starts_with("no files were saved: cannot create "), "{why}");
         assert!(why.contains(&file.path().join("echo").display().to_string()), "{why}");
     }
@@ -388,7 +391,7 @@ mod tests {
         });
         store.write("whole", |file| file.write_all(b"whole"));
         assert!(!store.path("half").exists() && store.path("whole").exists());
-        let [why] = store.missing() else { panic!("{:?}", store.missing()) };
+        let [why] = store.write_errors() else { panic!("{:?}", store.write_errors()) };
         assert!(why.starts_with(&format!("cannot write {}: ", store.path("half").display())), "{why}");
     }
 }

@@ -16,7 +16,7 @@ use crate::runner::{Convergence, TestError, Throughput};
 
 /// The information in a summary that does not come from the checkers.
 #[derive(Debug, Clone, Default)]
-pub struct Facts {
+pub struct SummaryContext {
     /// The warning to print if the test was cut short.
     pub cut_short: Option<String>,
     /// Whether the report includes a command that reproduces the run.
@@ -52,7 +52,7 @@ const ABRIDGED_LENGTH: usize = 8;
 const LABEL_WIDTH: usize = 16;
 
 /// Summarizes a run whose history was checked.
-pub fn summary(assessment: &Assessment, facts: &Facts, screen: Screen) -> Summary {
+pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) -> Summary {
     let mut verdict = SummaryText::new(screen);
     if let Some(cut_short) = &facts.cut_short {
         verdict.alarm("!!! CUT SHORT", &[cut_short]);
@@ -81,7 +81,7 @@ pub fn summary(assessment: &Assessment, facts: &Facts, screen: Screen) -> Summar
 }
 
 /// Summarizes a run that has no verdict because nodes crashed. `nodes` describes them, as in "n2" or "3 nodes".
-pub fn crash_summary(nodes: &str, facts: &Facts, screen: Screen) -> Summary {
+pub fn crash_summary(nodes: &str, facts: &SummaryContext, screen: Screen) -> Summary {
     let (mut verdict, mut details) = (SummaryText::new(screen), SummaryText::new(screen));
     verdict.painted("verdict", &format!("{}, because {} crashed", screen.paint(Color::Red, "none"), one_line(nodes)));
     details.notes_and_files(facts);
@@ -168,7 +168,7 @@ impl SummaryText {
     }
 
     /// Adds the verdict, followed by the finding of each check that determined it.
-    fn verdict(&mut self, assessment: &Assessment, facts: &Facts) {
+    fn verdict(&mut self, assessment: &Assessment, facts: &SummaryContext) {
         let color = match (assessment.verdict, assessment.caveat()) {
             (Verdict::True, None) => Color::Green,
             (Verdict::True | Verdict::Unknown, _) => Color::Yellow,
@@ -199,7 +199,7 @@ impl SummaryText {
     }
 
     /// Adds the measurements of a run and the remarks on it.
-    fn figures(&mut self, results: &Results, facts: &Facts) {
+    fn figures(&mut self, results: &Results, facts: &SummaryContext) {
         let extended = results.extended.as_ref();
         if let Some(extended) = extended {
             self.main_phase(&extended.throughput);
@@ -212,8 +212,8 @@ impl SummaryText {
                 self.line("", &error.to_string());
             }
         }
-        for unread in extended.into_iter().flat_map(|extended| &extended.unread) {
-            self.line("unread output", &unread.in_words());
+        for unread in extended.into_iter().flat_map(|extended| &extended.trailing_text) {
+            self.line("unread output", &unread.describe());
         }
         let metrics = Metrics::of(results);
         if let Some(latencies) = results.workload.stable_latencies() {
@@ -238,7 +238,7 @@ impl SummaryText {
         if max > 0.0 {
             self.line("delivery error", &format!("{mean} ms mean, {p99} ms p99, {max} ms max"));
         }
-        if extended.is_repeatable && !facts.has_command {
+        if extended.is_reproducible && !facts.has_command {
             self.line("note", "this run is deterministic: pass its seed to --seed to reproduce it");
         }
         for remark in extended.remarks.iter().filter(|remark| remark.is_shown()) {
@@ -246,7 +246,7 @@ impl SummaryText {
         }
     }
 
-    fn notes_and_files(&mut self, facts: &Facts) {
+    fn notes_and_files(&mut self, facts: &SummaryContext) {
         for note in &facts.notes {
             self.line("note", note);
         }
@@ -263,7 +263,7 @@ impl SummaryText {
     }
 
     fn main_phase(&mut self, throughput: &Throughput) {
-        let mut text = throughput.in_words();
+        let mut text = throughput.describe();
         if let Some(why) = throughput.shortfall() {
             let alarm = self.screen.paint(Color::Alarm, "!!! SHORTER THAN REQUESTED");
             text = format!("{text} {alarm}: {why}");
@@ -323,12 +323,12 @@ mod tests {
     use crate::report::tests::{FixedReport, results, undecided_results};
     use gossip_gloomers_runtime::time::Duration;
 
-    fn facts() -> Facts {
-        Facts { is_measured: true, folder: Some("store/here".into()), ..Facts::default() }
+    fn facts() -> SummaryContext {
+        SummaryContext { is_measured: true, folder: Some("store/here".into()), ..SummaryContext::default() }
     }
 
-    fn summarized(results: Results, facts: &Facts) -> String {
-        let Summary { verdict, details } = summary(&assess_results(results, false), facts, Screen::File);
+    fn summarized(results: Results, facts: &SummaryContext) -> String {
+        let Summary { verdict, details } = summary(&assess_results(results, false), facts, Screen::Redirected);
         verdict + &details
     }
 
@@ -351,7 +351,8 @@ results         store/here
     fn a_main_phase_with_too_few_operations_is_marked() {
         let phase = |begun| {
             let limit = Duration::from_secs(20);
-            let throughput = Throughput { asked: 2000.0, begun, lasted: limit, limit, ..Throughput::default() };
+            let throughput =
+                Throughput { requested: 2000.0, invoked: begun, duration: limit, limit, ..Throughput::default() };
             let mut results = results(FixedReport::default());
             results.extended.as_mut().expect("a run").throughput = throughput;
             let text = summarized(results, &facts());
@@ -369,7 +370,7 @@ results         store/here
         let lines: Vec<_> = text.lines().filter(|line| line.starts_with("challenge")).collect();
         assert_eq!(lines[0], "challenge 3d    not met: 1.138 < 30 msgs/op, 232 < 400 ms median, 600 ≥ 600 ms max");
         assert!(lines[1].contains(" met:") && !lines[1].contains("not met"), "{}", lines[1]);
-        assert!(!summarized(results(FixedReport::default()), &Facts::default()).contains("challenge"));
+        assert!(!summarized(results(FixedReport::default()), &SummaryContext::default()).contains("challenge"));
     }
 
     #[test]

@@ -12,15 +12,15 @@ use crate::check::availability::AvailabilityReport;
 use crate::check::net::{NetReport, Traffic};
 use crate::check::stats::{OutcomeCounts, StatsReport};
 use crate::check::{self, Availability, CheckReport, Quantiles, Verdict, Violation};
-use crate::cli::options::Options;
+use crate::cli::options::TestOptions;
 use crate::cluster::crash_output::data_races;
 use crate::edn::Value;
 use crate::judge::testing::{assess_results, judge_history};
 use crate::judge::{Check, CheckOutcome};
-use crate::network::{BadLine, Conditions, Counts, Delivery, Latency, Muted, Network, Shape, Stderr, Unread};
+use crate::network::{BadLine, Conditions, Counts, Delivery, Latency, Muted, Network, Shape, Stderr, TrailingText};
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
-use crate::runner::{Convergence, Difference, Extended, StaleReader};
+use crate::runner::{Convergence, Divergence, ExtendedResults, StaleReader};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
@@ -85,7 +85,7 @@ pub(super) fn results(report: FixedReport) -> Results {
         stats: StatsReport { total, ..StatsReport::default() },
         net: Some(NetReport { counts, invocations: 1000 }),
         workload: Box::new(report),
-        extended: Some(Extended::default()),
+        extended: Some(ExtendedResults::default()),
         ..undecided_results()
     }
 }
@@ -94,7 +94,7 @@ pub(super) fn results(report: FixedReport) -> Results {
 pub(super) fn undecided_results() -> Results {
     let lines = "{:index 0, :time 0, :type :invoke, :process 0, :f :cas, :value nil}
                  {:index 1, :time 5, :type :fail, :process 0, :f :cas, :value nil}";
-    let (history, options) = (lines.parse().expect("a history"), check::Options::default());
+    let (history, options) = (lines.parse().expect("a history"), check::CheckerOptions::default());
     judge_history(WorkloadKind::LinKv, &history, &options, Some(&Counts::default()), false).results
 }
 
@@ -120,18 +120,18 @@ fn a_failed_check_has_a_reason() {
     assert_eq!(why(undecided_results(), Check::Stats), undecided_results().stats.violations()[0].sentence);
     let wanted = Some(Availability::Total);
     let unavailable =
-        Results { availability: AvailabilityReport { ok_fraction: 0.925, wanted }, ..undecided_results() };
+        Results { availability: AvailabilityReport { ok_fraction: 0.925, required: wanted }, ..undecided_results() };
     let expected = unavailable.availability.violations().remove(0).sentence;
     assert!(expected.contains("92.5"), "{expected}");
     assert_eq!(why(unavailable, Check::Availability), expected);
     let violations = vec![violation("lost", "one"), violation("failed", "two")];
     let outdated = StaleReader { node: "n1".into(), state: Duration::ZERO, read: Duration::from_secs(31) };
     let mut invalid = results(FixedReport { verdict: Verdict::False, violations, ..FixedReport::default() });
-    invalid.extended.as_mut().expect("a run").outdated.push(outdated.clone());
+    invalid.extended.as_mut().expect("a run").stale_readers.push(outdated.clone());
     let why = why(invalid, Check::Workload);
     assert_eq!(why, format!("one; two; {outdated}"));
     let mut valid = results(FixedReport::default());
-    valid.extended.as_mut().expect("a run").outdated.push(outdated);
+    valid.extended.as_mut().expect("a run").stale_readers.push(outdated);
     assert!(outcomes(valid, false).iter().all(|outcome| outcome.why.is_empty()), "a passed check has no reason");
 }
 
@@ -142,7 +142,7 @@ fn a_valid_test_warns_about_findings_that_strict_would_count() {
         let extended_violations = found.into_iter().collect();
         results(FixedReport { extended_verdict, extended_violations, ..FixedReport::default() })
     };
-    let shown = |results, strict| summary::closing(&assess_results(results, strict), None, Screen::File);
+    let shown = |results, strict| summary::closing(&assess_results(results, strict), None, Screen::Redirected);
     let note = "nobody had added 9; Maelstrom ignores this, but it fails with --strict";
     assert!(shown(with(Some(Verdict::False)), false).contains(note));
     assert!(!shown(with(Some(Verdict::False)), true).contains(note), "with --strict it is a failure");
@@ -156,7 +156,7 @@ fn a_strict_test_has_more_checks() {
         results(FixedReport { extended_verdict: Some(Verdict::False), extended_violations, ..FixedReport::default() });
     let extended = results.extended.as_mut().expect("a run");
     let alone = [("n0".to_owned(), vec![Value::Int(1)]), ("n1".to_owned(), Vec::new())];
-    let difference = Difference::Values { key: Value::Int(3), alone, equal: 0 };
+    let difference = Divergence::Values { key: Value::Int(3), alone, equal: 0 };
     let expected_difference = format!("the replicas differ; first difference: {difference}");
     extended.convergence = Some(Convergence::Different(difference));
     let line = "hello".into();
@@ -164,7 +164,7 @@ fn a_strict_test_has_more_checks() {
     let written = ["Read at 0x1 by goroutine 1:", "  /a.go:7", "Previous write at 0x1 by goroutine 2:", "  /a.go:8"];
     let traces = vec![(Time::ZERO, written.map(str::to_owned).to_vec())];
     extended.races = data_races(&[("n2".into(), Stderr { traces, ..Stderr::default() })]);
-    extended.unread.push(Unread { node: "n2".into(), lines: 3, first: "{}".into() });
+    extended.trailing_text.push(TrailingText { node: "n2".into(), lines: 3, first: "{}".into() });
     let all = outcomes(results, true);
     let strict: Vec<_> = all.iter().filter(|outcome| outcome.check.is_strict()).collect();
     let checks: Vec<_> = strict.iter().map(|outcome| outcome.check.name()).collect();
@@ -208,12 +208,12 @@ fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&
     let root = tempfile::tempdir().expect("a folder");
     let mut store = RunFolder::create(root.path(), "g-set");
     let line = "-w g-set --node-count 2 --seed 7 --latency-dist uniform --latency 3";
-    let config = &Options::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line").config;
+    let config = &TestOptions::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line").config;
     let (counts, journal) = (network.counts(), network.take_journal(Time::from_millis(2)));
     let outcome = &Outcome { history: history.parse().expect("a history"), counts, journal, ..Outcome::default() };
     let run = Run { outcome, assessment: None, config, remarks, findings: &super::findings::Findings::default() };
-    store.write_page(&run);
-    assert!(store.missing().is_empty(), "{:?}", store.missing());
+    store.write_html_report(&run);
+    assert!(store.write_errors().is_empty(), "{:?}", store.write_errors());
     move |name| {
         let _kept = &root;
         std::fs::read_to_string(store.path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))

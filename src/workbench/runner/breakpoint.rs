@@ -8,13 +8,13 @@ use gossip_gloomers_runtime::time::Duration;
 
 /// The state of a test that is suspended at a breakpoint.
 #[derive(Debug)]
-pub struct Moment {
+pub struct TestSnapshot {
     /// The current time, measured from the start of the history.
     pub at: Duration,
     /// A description of each node's state.
     pub states: Vec<String>,
     /// The messages in flight to nodes and services, each with its due time, earliest first.
-    pub under_way: Vec<(Duration, String)>,
+    pub in_flight: Vec<(Duration, String)>,
 }
 
 /// How to continue from a breakpoint.
@@ -84,7 +84,7 @@ impl Test<'_> {
         Ok(())
     }
 
-    fn snapshot(&mut self) -> Moment {
+    fn snapshot(&mut self) -> TestSnapshot {
         let Self { router, recorder, .. } = self;
         let count = router.nodes();
         let state = |node: usize| match router.cluster.status(node) {
@@ -98,8 +98,8 @@ impl Test<'_> {
         let receivers = 0..count + Services::NAMES.len();
         let waiting = receivers.flat_map(|receiver| router.network.in_flight(receiver));
         let mut under_way: Vec<_> =
-            waiting.map(|(due, message)| (due.since(recorder.zero), message.in_words())).collect();
+            waiting.map(|(due, message)| (due.since(recorder.zero), message.describe())).collect();
         under_way.sort();
-        Moment { at: router.cluster.now().since(recorder.zero), states, under_way }
+        TestSnapshot { at: router.cluster.now().since(recorder.zero), states, in_flight: under_way }
     }
 }

@@ -69,7 +69,7 @@ impl TestConfig {
 
     fn add_nodes(&self, words: &mut Arguments) {
         let count = self.nodes.len();
-        if self.nodes == Self::numbered(count) {
+        if self.nodes == Self::numbered_nodes(count) {
             words.option("node-count", Some(count.to_string()));
         } else if self.nodes.iter().all(|name| !name.contains(',') && name.trim() == name) {
             words.option("nodes", Some(self.nodes.join(",")));

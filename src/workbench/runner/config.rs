@@ -5,12 +5,12 @@
 
 use std::ops::Range;
 
-use super::Subject;
+use super::NodeSource;
 use crate::check::{Availability, txn};
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Conditions, Delivery, Latency, Shape};
-use crate::scenario::{Action, Scenario, in_words};
+use crate::scenario::{Scenario, ScenarioAction, format_duration};
 use crate::services::Services;
 use crate::workload::client::INIT_TIMEOUT;
 use crate::workload::topology::Topology;
@@ -42,7 +42,7 @@ pub struct TestConfig {
     /// The workload to run.
     pub workload: WorkloadKind,
     /// The nodes under test.
-    pub subject: Subject,
+    pub subject: NodeSource,
     /// The node IDs, in order.
     pub nodes: Vec<String>,
     /// The command-line arguments passed to each node.
@@ -114,7 +114,7 @@ impl Default for TestConfig {
     fn default() -> Self {
         Self {
             workload: WorkloadKind::LinKv,
-            subject: Subject::Builtin,
+            subject: NodeSource::Builtin,
             nodes: (1..=5).map(|number| format!("n{number}")).collect(),
             arguments: Vec::new(),
             concurrency: 5,
@@ -147,7 +147,7 @@ impl Default for TestConfig {
 
 /// A reason why a configuration is invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Problem {
+pub enum ConfigProblem {
     /// An option has an invalid value. Holds the option's name and its requirement, worded to follow "must".
     Value(&'static str, String),
     /// A consistency model is unknown. Holds the error message.
@@ -187,7 +187,7 @@ fn must(option: &str) -> String {
 
 impl TestConfig {
     /// Returns the default node IDs: n0, n1, and so on.
-    pub fn numbered(count: usize) -> Vec<String> {
+    pub fn numbered_nodes(count: usize) -> Vec<String> {
         (0..count).map(|index| format!("n{index}")).collect()
     }
 
@@ -204,14 +204,14 @@ impl TestConfig {
 
     /// Returns whether the test injects any fault.
     pub fn has_faults(&self) -> bool {
-        let has_steps = self.scenario.steps().iter().any(|step| !matches!(step.action, Action::Send { .. }));
+        let has_steps = self.scenario.steps().iter().any(|step| !matches!(step.action, ScenarioAction::Send { .. }));
         !self.nemesis.is_empty() || self.loss > 0.0 || self.duplication > 0.0 || has_steps
     }
 
     /// Returns whether the nodes get disks unless `--durable=false` is given. The nemesis may kill all nodes at once,
     /// and without disks the built-in nodes would then lose acknowledged writes.
     pub fn has_disks_by_default(&self) -> bool {
-        self.subject == Subject::Builtin && self.nemesis.contains(&Fault::Kill) && self.workload.node().stores()
+        self.subject == NodeSource::Builtin && self.nemesis.contains(&Fault::Kill) && self.workload.node().stores()
     }
 
     /// Returns the settings of the simulated network.
@@ -221,7 +221,7 @@ impl TestConfig {
     }
 
     /// Returns all problems with this configuration, except those that [`TestConfig::misfit`] reports.
-    pub fn problems(&self) -> Vec<Problem> {
+    pub fn problems(&self) -> Vec<ConfigProblem> {
         let is_probability = |number: f64| (0.0..=1.0).contains(&number);
         let shortest = Duration::from_nanos(1);
         let available = match self.availability {
@@ -245,10 +245,10 @@ impl TestConfig {
             ("duplication", is_probability(self.duplication)),
         ];
         let wrong = values.into_iter().filter(|(_, good)| !good);
-        let mut problems: Vec<_> = wrong.map(|(name, _)| Problem::Value(name, must(name))).collect();
+        let mut problems: Vec<_> = wrong.map(|(name, _)| ConfigProblem::Value(name, must(name))).collect();
         let models = txn::check_models(&self.consistency_models);
-        problems.extend(models.err().map(|problem| Problem::Models(problem.to_string())));
-        problems.extend(self.conflicts().into_iter().map(Problem::Conflict));
+        problems.extend(models.err().map(|problem| ConfigProblem::Models(problem.to_string())));
+        problems.extend(self.conflicts().into_iter().map(ConfigProblem::Conflict));
         problems
     }
 
@@ -281,7 +281,7 @@ impl TestConfig {
         for step in self.scenario.steps() {
             let virtual_only = step.action.fault().is_some_and(Fault::is_virtual) && !self.virtual_time;
             // A step that selects a message by its sequence number applies regardless of its time.
-            let is_timed = !matches!(step.action, Action::Message { number: Some(_), .. });
+            let is_timed = !matches!(step.action, ScenarioAction::Message { number: Some(_), .. });
             let why = if step.at >= self.time_limit && is_timed {
                 format!("must come before the end of the main phase (--time-limit {})", self.time_limit.as_secs_f64())
             } else if virtual_only {
@@ -289,7 +289,7 @@ impl TestConfig {
             } else {
                 continue;
             };
-            conflicts.push(format!("--scenario: \"{}\" at {} {why}", step.text, in_words(step.at)));
+            conflicts.push(format!("--scenario: \"{}\" at {} {why}", step.text, format_duration(step.at)));
         }
         let operations = self.rate * self.time_limit.as_secs_f64();
         if self.virtual_time && operations > MAX_VIRTUAL_OPERATIONS {
@@ -303,11 +303,11 @@ impl TestConfig {
 
     /// Returns the problems with the latency distribution and the workload. Requires that [`Self::problems`] found
     /// none.
-    pub fn misfit(&self) -> Vec<Problem> {
+    pub fn workload_problems(&self) -> Vec<ConfigProblem> {
         let Latency { shape, mean_ms } = self.latency;
-        let no_latency = (mean_ms == 0 && shape != Shape::Constant).then_some(Problem::NoLatency);
+        let no_latency = (mean_ms == 0 && shape != Shape::Constant).then_some(ConfigProblem::NoLatency);
         let fits = self.workload.begin(&self.workload_options()).fits(self.nodes.len(), self.concurrency);
-        no_latency.into_iter().chain(fits.err().map(|error| Problem::Conflict(error.to_string()))).collect()
+        no_latency.into_iter().chain(fits.err().map(|error| ConfigProblem::Conflict(error.to_string()))).collect()
     }
 }
 

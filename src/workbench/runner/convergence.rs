@@ -10,7 +10,7 @@ use super::{RequestRecord, RequestResult, Test, TestError};
 use crate::cluster::Status;
 use crate::edn::Value;
 use crate::history::Op;
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 use crate::workload::ConvergenceProbe;
 use crate::workload::client::ErrorPolicy;
 use gossip_gloomers_runtime::time::Duration;
@@ -35,12 +35,12 @@ pub enum Convergence {
     /// All replicas returned the same state.
     Equal,
     /// The replicas differ or could not be compared. Holds the first difference.
-    Different(Difference),
+    Different(Divergence),
 }
 
 /// A difference between replicas. The key is nil in workloads that have no keys.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Difference {
+pub enum Divergence {
     /// Two nodes returned different values.
     Values {
         /// The key that was read.
@@ -51,7 +51,7 @@ pub enum Difference {
         equal: usize,
     },
     /// A node did not reply successfully.
-    Silent {
+    Unresponsive {
         /// The key that was read.
         key: Value,
         /// The node's ID.
@@ -63,7 +63,7 @@ pub enum Difference {
     Aborted(String),
 }
 
-impl Difference {
+impl Divergence {
     /// Converts the difference to a map for `results.edn`.
     pub fn to_edn(&self) -> Value {
         match self {
@@ -71,7 +71,7 @@ impl Difference {
                 let alone = alone.iter().map(|(node, values)| (node.as_str().into(), Value::Vector(values.clone())));
                 Value::Map(std::iter::once((Value::keyword("key"), key.clone())).chain(alone).collect())
             }
-            Self::Silent { key, node, error } => {
+            Self::Unresponsive { key, node, error } => {
                 Value::record([("key", key.clone()), ("node", node.as_str().into()), ("error", error.clone())])
             }
             Self::Aborted(why) => Value::record([("error", why.as_str().into())]),
@@ -79,15 +79,15 @@ impl Difference {
     }
 }
 
-impl Display for Difference {
+impl Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let of = |key: &Value| if key.is_nil() { String::new() } else { format!("key {}: ", key.to_json()) };
-        let brief = |value: &Value| cut(&value.to_json(), MAX_CHARS);
+        let brief = |value: &Value| truncate_chars(&value.to_json(), MAX_CHARS);
         match self {
             Self::Values { key, alone, .. } => {
                 let lists = alone.iter().filter(|(_, values)| !values.is_empty()).map(|(node, values)| {
                     let values = values.iter().map(brief).collect::<Vec<_>>().join(", ");
-                    format!("only {node} has {}", cut(&values, MAX_LIST_CHARS))
+                    format!("only {node} has {}", truncate_chars(&values, MAX_LIST_CHARS))
                 });
                 let lists: Vec<_> = lists.collect();
                 let detail = if lists.is_empty() {
@@ -97,7 +97,7 @@ impl Display for Difference {
                 };
                 write!(f, "{}{} and {} differ: {detail}", of(key), alone[0].0, alone[1].0)
             }
-            Self::Silent { key, node, error } => {
+            Self::Unresponsive { key, node, error } => {
                 let error = error.as_str().or(error.as_keyword()).map_or_else(|| brief(error), str::to_owned);
                 write!(f, "{}{node} did not return its state ({error})", of(key))
             }
@@ -128,7 +128,7 @@ impl Test<'_> {
             return None;
         }
         let difference = self.probe_replicas(&probes, history.len());
-        let difference = difference.unwrap_or_else(|failure| Some(Difference::Aborted(failure.to_string())));
+        let difference = difference.unwrap_or_else(|failure| Some(Divergence::Aborted(failure.to_string())));
         Some(difference.map_or(Convergence::Equal, Convergence::Different))
     }
 
@@ -137,7 +137,7 @@ impl Test<'_> {
         &mut self,
         probes: &[Box<dyn ConvergenceProbe>],
         max_values: usize,
-    ) -> Result<Option<Difference>, TestError> {
+    ) -> Result<Option<Divergence>, TestError> {
         self.recover()?;
         let running = (0..self.config.nodes.len()).filter(|node| self.router.cluster.status(*node) == Status::Alive);
         let running: Vec<usize> = running.collect();
@@ -192,7 +192,7 @@ impl Test<'_> {
                     Err(_) if *failures + 1 < MAX_ATTEMPTS => *failures += 1,
                     Err(failure) => {
                         let (key, node) = (probe.key(), self.config.nodes[*node].clone());
-                        silent.get_or_insert(Difference::Silent { key, node, error: failure.error });
+                        silent.get_or_insert(Divergence::Unresponsive { key, node, error: failure.error });
                     }
                 }
                 // Once a node has failed, wait for the outstanding requests but send no more.
@@ -205,7 +205,7 @@ impl Test<'_> {
         Ok(silent.or_else(|| self.first_difference(probes, &replicas)))
     }
 
-    fn first_difference(&self, probes: &[Box<dyn ConvergenceProbe>], replicas: &[ReplicaReader]) -> Option<Difference> {
+    fn first_difference(&self, probes: &[Box<dyn ConvergenceProbe>], replicas: &[ReplicaReader]) -> Option<Divergence> {
         let (first, others) = replicas.split_first()?;
         let differs = |at: usize| others.iter().find(|other| other.replies[at] != first.replies[at]);
         let (at, other) = (0..probes.len()).find_map(|at| Some((at, differs(at)?)))?;
@@ -215,6 +215,6 @@ impl Test<'_> {
             (self.config.nodes[of.node].clone(), alone.take(MAX_LISTED).cloned().collect())
         };
         let equal = (at + 1..probes.len()).filter(|at| differs(*at).is_none()).count() + at;
-        Some(Difference::Values { key: probes[at].key(), alone: [shown(first, other), shown(other, first)], equal })
+        Some(Divergence::Values { key: probes[at].key(), alone: [shown(first, other), shown(other, first)], equal })
     }
 }

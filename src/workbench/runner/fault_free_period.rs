@@ -8,7 +8,7 @@
 //! recorded in the history. The exception is `--check-progress` with a workload that has neither final reads nor a
 //! comparison, where the period is the last part of the history.
 
-use super::{Convergence, Difference, Outcome, RECOVERY, Test, TestError};
+use super::{Convergence, Divergence, Outcome, RECOVERY, Test, TestError};
 use crate::generator::Stagger;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
@@ -75,10 +75,10 @@ impl Test<'_> {
             outcome.extended.convergence = self.compare(outcome.history.ops());
         }
         let can_continue =
-            !matches!(outcome.extended.convergence, Some(Convergence::Different(Difference::Aborted(_))));
+            !matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Aborted(_))));
         if (is_required || is_suspect) && can_continue {
             match self.run_fault_free_period() {
-                Err(error) if error.is_requested() => outcome.cut_short = Some(error),
+                Err(error) if error.is_requested() => outcome.aborted_by = Some(error),
                 result => self.log.aborted = result.err().map(|error| error.to_string()),
             }
         }

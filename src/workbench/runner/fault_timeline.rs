@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::nemesis::{Fault, Turn};
+use crate::nemesis::{Fault, FaultTransition};
 use gossip_gloomers_runtime::time::Duration;
 
 /// A source of faults that can be switched on and off.
@@ -27,10 +27,10 @@ pub struct FaultTimeline {
 
 impl FaultTimeline {
     /// Records that the nemesis injects or heals a fault.
-    pub fn on_turn(&mut self, turn: Turn, now: Duration) {
+    pub fn on_transition(&mut self, turn: FaultTransition, now: Duration) {
         // A partition of either kind replaces the previous one, and healing either kind restores the whole network.
         let fault = if turn.fault() == Fault::OneWay { Fault::Partition } else { turn.fault() };
-        self.set(FaultSource::Nemesis(fault), matches!(turn, Turn::Begins(_)), now);
+        self.set(FaultSource::Nemesis(fault), matches!(turn, FaultTransition::Begins(_)), now);
     }
 
     /// Records whether the network drops or duplicates messages at random from now on.
@@ -76,13 +76,13 @@ mod tests {
     fn a_span_is_fault_free_only_a_margin_after_the_last_of_overlapping_faults() {
         let at = Duration::from_secs;
         let mut free = FaultTimeline::default();
-        free.on_turn(Turn::Begins(Fault::OneWay), at(5));
+        free.on_transition(FaultTransition::Begins(Fault::OneWay), at(5));
         free.on_network(true, at(6));
-        free.on_turn(Turn::Ends(Fault::Partition), at(7));
+        free.on_transition(FaultTransition::Ends(Fault::Partition), at(7));
         free.on_network(false, at(8));
-        free.on_turn(Turn::Ends(Fault::Kill), at(9));
+        free.on_transition(FaultTransition::Ends(Fault::Kill), at(9));
         free.on_message(at(30));
-        free.on_turn(Turn::Begins(Fault::Pause), at(50));
+        free.on_transition(FaultTransition::Begins(Fault::Pause), at(50));
         let covers = |from, to| free.covers(at(from)..at(to), at(10));
         assert!(covers(0, 5) && covers(18, 30) && covers(40, 45));
         assert!(!covers(4, 6) && !covers(17, 20) && !covers(29, 31) && !covers(39, 45) && !covers(70, 71));

@@ -3,7 +3,7 @@
 use super::{RECOVERY, Test, TestError};
 use crate::cluster::{Skew, Status};
 use crate::edn::Value;
-use crate::nemesis::{Effect, Fault, NemesisAction, Turn, isolated, lag_value, skew_value};
+use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction, isolated, lag_value, skew_value};
 use crate::workload::client::ClientReply;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -29,28 +29,28 @@ impl PendingRestart {
 impl Test<'_> {
     /// Executes a nemesis operation. A restart completes later, once [`Test::on_restarted`] has seen every reply.
     pub(super) fn inject(&mut self, action: NemesisAction) -> Result<(), TestError> {
-        let NemesisAction { turn, wanted, effect } = action;
+        let NemesisAction { transition: turn, invocation_value: wanted, effect } = action;
         let f = turn.name();
         self.record_nemesis(f, wanted);
-        self.log.fault_free.on_turn(turn, self.elapsed());
+        self.log.fault_free.on_transition(turn, self.elapsed());
         let everyone = 0..self.config.nodes.len();
         let done = match effect {
-            Effect::Cut(grudges) => {
+            FaultEffect::Partition(grudges) => {
                 self.router.network.cut(&grudges);
                 isolated(&grudges, &self.config.nodes)
             }
-            Effect::Heal => {
+            FaultEffect::Heal => {
                 self.router.network.cut(&[]);
                 Value::keyword("network-healed")
             }
-            Effect::Pause(victims) => self.apply_to_nodes(victims, |test, node| Ok(test.pause(node)))?,
-            Effect::Resume => self.apply_to_nodes(everyone, |test, node| Ok(test.resume(node)))?,
-            Effect::Kill(victims) => self.apply_to_nodes(victims, |test, node| Ok(test.kill(node)))?,
-            Effect::Start => self.apply_to_nodes(everyone, Self::restart_node)?,
-            Effect::Slow(lags) => self.apply_with_argument(lags, Self::slow),
-            Effect::EndSlow => self.apply_with_argument(everyone.map(|node| (node, Duration::ZERO)), Self::slow),
-            Effect::Skew(skews) => self.apply_with_argument(skews, Self::skew),
-            Effect::EndSkew => self.apply_with_argument(everyone.map(|node| (node, Skew::default())), Self::skew),
+            FaultEffect::Pause(victims) => self.apply_to_nodes(victims, |test, node| Ok(test.pause(node)))?,
+            FaultEffect::Resume => self.apply_to_nodes(everyone, |test, node| Ok(test.resume(node)))?,
+            FaultEffect::Kill(victims) => self.apply_to_nodes(victims, |test, node| Ok(test.kill(node)))?,
+            FaultEffect::Restart => self.apply_to_nodes(everyone, Self::restart_node)?,
+            FaultEffect::Slow(lags) => self.apply_with_argument(lags, Self::slow),
+            FaultEffect::EndSlow => self.apply_with_argument(everyone.map(|node| (node, Duration::ZERO)), Self::slow),
+            FaultEffect::Skew(skews) => self.apply_with_argument(skews, Self::skew),
+            FaultEffect::EndSkew => self.apply_with_argument(everyone.map(|node| (node, Skew::default())), Self::skew),
         };
         if self.restart.is_over() {
             self.record_nemesis(f, done);
@@ -89,7 +89,7 @@ impl Test<'_> {
         }
         if self.restart.is_over() {
             let done = std::mem::take(&mut self.restart.done);
-            self.record_nemesis(Turn::Ends(Fault::Kill).name(), done);
+            self.record_nemesis(FaultTransition::Ends(Fault::Kill).name(), done);
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The interface through which progress displays and other callers observe a running test.
 
-use super::{Moment, Resume};
+use super::{Resume, TestSnapshot};
 use crate::cluster::OutputTail;
 use crate::history::Op;
 use crate::network::Muted;
@@ -39,7 +39,7 @@ pub trait Watch {
         None
     }
     /// Called at a breakpoint, and again after each result that does not resume the test.
-    fn on_stop(&mut self, _snapshot: &Moment) -> Resume {
+    fn on_stop(&mut self, _snapshot: &TestSnapshot) -> Resume {
         Resume::Until(None)
     }
     /// Called with the reply to a request that was sent by the scenario or from the interactive prompt.

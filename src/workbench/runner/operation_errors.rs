@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use crate::workload::client::Reason;
+use crate::workload::client::FailureReason;
 
 /// The maximum number of distinct reasons, so that a node that keeps producing new ones cannot flood the summary.
 const MAX_REASONS: usize = 40;
@@ -21,19 +21,19 @@ pub struct OperationError {
     /// The error message of the first operation in the group.
     pub example: String,
     /// Whether a correct node may return this error.
-    pub is_ordinary: bool,
+    pub is_expected: bool,
     kind: String,
 }
 
 impl OperationErrors {
     /// Records a failed operation.
-    pub fn note(&mut self, f: &'static str, reason: &Reason) {
+    pub fn note(&mut self, f: &'static str, reason: &FailureReason) {
         let kind = if self.0.len() < MAX_REASONS { reason.kind() } else { "other".to_owned() };
         if let Some(error) = self.0.iter_mut().find(|error| error.f == f && error.kind == kind) {
             error.count += 1;
         } else {
             let (example, is_ordinary) = (reason.to_string(), reason.is_ordinary());
-            self.0.push(OperationError { f, count: 1, example, is_ordinary, kind });
+            self.0.push(OperationError { f, count: 1, example, is_expected: is_ordinary, kind });
         }
     }
 
@@ -58,11 +58,11 @@ mod tests {
     #[test]
     fn each_operation_and_reason_has_a_count_and_its_first_example() {
         let mut errors = OperationErrors::default();
-        let error = |text: &str| Reason::Error { code: Some(11), text: text.into() };
+        let error = |text: &str| FailureReason::Error { code: Some(11), text: text.into() };
         errors.note("read", &error("no leader"));
         errors.note("write", &error("no leader"));
         errors.note("read", &error("still no leader"));
-        errors.note("read", &Reason::TimeoutHints(TimeoutHints::default()));
+        errors.note("read", &FailureReason::TimeoutHints(TimeoutHints::default()));
         let text: Vec<_> = errors.iter().map(ToString::to_string).collect();
         let expected = [
             "2 × read: error 11 (temporarily-unavailable): no leader",
@@ -76,7 +76,7 @@ mod tests {
     fn the_number_of_groups_is_bounded_and_every_error_is_counted() {
         let mut errors = OperationErrors::default();
         for code in 0..1_000 {
-            errors.note("read", &Reason::Error { code: Some(code), text: Value::Nil });
+            errors.note("read", &FailureReason::Error { code: Some(code), text: Value::Nil });
         }
         assert_eq!(errors.iter().count(), MAX_REASONS + 1);
         assert_eq!(errors.iter().map(|error| error.count).sum::<usize>(), 1_000);

@@ -6,7 +6,7 @@ use crate::cluster::{Halt, OutputTail};
 use crate::edn::Value;
 use crate::history::History;
 use crate::nemesis::NemesisAction;
-use crate::network::{Counts, Delivery, Journal, Muted, Unread};
+use crate::network::{Counts, Delivery, Journal, Muted, TrailingText};
 use gossip_gloomers_runtime::time::Duration;
 
 /// A node that exited or crashed before the end of the test.
@@ -28,7 +28,7 @@ pub struct Crash {
 pub struct Outcome {
     /// The error that aborted the test after its first operation. If set, faults may still be active and the final
     /// operations may be missing.
-    pub cut_short: Option<TestError>,
+    pub aborted_by: Option<TestError>,
     /// The operations of the clients and the nemesis.
     pub history: History,
     /// Message counts.
@@ -42,12 +42,12 @@ pub struct Outcome {
     /// The estimated cost of the test, in approximate microseconds on an idle machine.
     pub work: u64,
     /// Additional results that Maelstrom does not record.
-    pub extended: Extended,
+    pub extended: ExtendedResults,
 }
 
 /// The results that a test records in addition to Maelstrom's. They are stored under the `:gloomers` key.
 #[derive(Debug, Clone, Default)]
-pub struct Extended {
+pub struct ExtendedResults {
     /// The seed of every random choice.
     pub seed: u64,
     /// Whether the test ran in virtual time.
@@ -55,7 +55,7 @@ pub struct Extended {
     /// Whether the test ran in virtual time and never depended on the real clock.
     pub is_exact: bool,
     /// Whether running again with the same seed reproduces the test.
-    pub is_repeatable: bool,
+    pub is_reproducible: bool,
     /// The delivery model of the network.
     pub delivery: Delivery,
     /// How many of the requested operations were invoked in the main phase.
@@ -65,17 +65,17 @@ pub struct Extended {
     /// The nodes whose output was ignored after they printed an invalid line.
     pub muted: Vec<Muted>,
     /// The nodes that printed extra text after a message on the same line. The extra text was ignored.
-    pub unread: Vec<Unread>,
+    pub trailing_text: Vec<TrailingText>,
     /// The data races that a race detector in the nodes reported on stderr.
     pub races: Vec<DataRace>,
     /// The failed operations, grouped by type and reason.
     pub errors: OperationErrors,
     /// The nodes whose last read from seq-kv was stale.
-    pub outdated: Vec<StaleReader>,
+    pub stale_readers: Vec<StaleReader>,
     /// Whether all replicas were equal at the end; `None` if they were not compared.
     pub convergence: Option<Convergence>,
     /// The reason why the test was aborted, if it was.
-    pub cut_short: Option<String>,
+    pub abort_reason: Option<String>,
     /// Notes about the run that do not affect the verdict.
     pub remarks: Vec<Remark>,
     /// The bodies of the scenario's requests, which are not in the history.

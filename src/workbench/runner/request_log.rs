@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use super::fault_timeline::FaultTimeline;
 use crate::workload::Data;
-use crate::workload::client::Reason;
+use crate::workload::client::FailureReason;
 use gossip_gloomers_runtime::time::Duration;
 
 /// The requests of one test. Times are measured from the start of the history.
@@ -66,12 +66,12 @@ pub enum RequestResult {
 
 impl RequestResult {
     /// Classifies a failed request. `is_regular` returns whether an error code is an expected result of the operation.
-    pub(super) fn of_failure(reason: &Reason, is_regular: impl Fn(i64) -> bool) -> Self {
+    pub(super) fn of_failure(reason: &FailureReason, is_regular: impl Fn(i64) -> bool) -> Self {
         match reason {
-            Reason::TimeoutHints(_) => Self::Timeout,
-            Reason::Error { code: Some(code), .. } if is_regular(*code) => Self::Declined,
+            FailureReason::TimeoutHints(_) => Self::Timeout,
+            FailureReason::Error { code: Some(code), .. } if is_regular(*code) => Self::Declined,
             _ if reason.is_definite() => Self::Refused,
-            Reason::Error { .. } | Reason::Malformed { .. } => Self::Error,
+            FailureReason::Error { .. } | FailureReason::Malformed { .. } => Self::Error,
         }
     }
 

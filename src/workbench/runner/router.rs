@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use super::{Lateness, Watch};
 use crate::cluster::{Cluster, Halt, Status};
 use crate::json;
-use crate::network::{LONGEST_LINE, Message, Network, client_name, client_number};
+use crate::network::{MAX_LINE_BYTES, Message, Network, client_id, client_name};
 use crate::quote::quote;
 use crate::services::Services;
-use crate::workload::client::{Client, ClientReply, Request, StrayMessage, Unfinished};
+use crate::workload::client::{Client, ClientReply, PartialLine, Request, StrayMessage};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// If a node completed a line this recently, partial output means that it is still writing, not that it omitted a
@@ -101,7 +101,7 @@ impl<'a> Router<'a> {
     pub(super) fn send_request(&mut self, id: usize, request: &Request) {
         let now = self.cluster.now();
         let client = &mut self.clients[id];
-        let body = client.ask(request, now);
+        let body = client.start_request(request, now);
         let node = std::rc::Rc::clone(self.network.name(client.node));
         let sent = self.network.send(&client_name(id), &node, &body, now);
         assert!(sent.is_ok(), "an open client and a node are both registered with the network");
@@ -243,9 +243,9 @@ impl<'a> Router<'a> {
 }
 
 /// Describes a node's output after its last newline, if there is any.
-fn unfinished(bytes: &[u8]) -> Option<Unfinished> {
-    let is_whole = bytes.len() <= LONGEST_LINE;
-    (!bytes.is_empty()).then(|| Unfinished {
+fn unfinished(bytes: &[u8]) -> Option<PartialLine> {
+    let is_whole = bytes.len() <= MAX_LINE_BYTES;
+    (!bytes.is_empty()).then(|| PartialLine {
         bytes: bytes.len(),
         is_whole,
         text: quote(&String::from_utf8_lossy(bytes)),
@@ -255,12 +255,12 @@ fn unfinished(bytes: &[u8]) -> Option<Unfinished> {
 /// Returns whether a message replies to a request that its recipient never sent or that has already completed. Such a
 /// reply may have been meant for another client.
 fn is_stray(node: usize, sent: &Message, clients: &[Client]) -> bool {
-    let short = sent.array.as_ref().map(|array| array.leave_out(&sent.body));
+    let short = sent.array.as_ref().map(|array| array.elide(&sent.body));
     let body = short.as_deref().unwrap_or(&sent.body);
     if !body.contains("in_reply_to") {
         return false;
     }
-    let receiver = sent.client.or_else(|| client_number(&sent.dest)).and_then(|id| clients.get(id));
+    let receiver = sent.client.or_else(|| client_id(&sent.dest)).and_then(|id| clients.get(id));
     let Some(receiver) = receiver.filter(|receiver| receiver.node == node) else { return true };
     let members = json::members(body).unwrap_or_default();
     let in_reply_to = members.iter().find(|(key, _)| key == "in_reply_to").and_then(|(_, id)| id.get().parse().ok());
@@ -311,7 +311,7 @@ mod tests {
         let client = |node, replied| {
             let mut client = Client::new(0, node, "c0");
             for id in 1..=5 {
-                client.ask(&request, Time::ZERO);
+                client.start_request(&request, Time::ZERO);
                 if id <= replied {
                     client.receive(&"n0".into(), &format!(r#"{{"in_reply_to":{id}}}"#), None).expect("a reply");
                 }
@@ -321,7 +321,7 @@ mod tests {
         let clients = [client(0, 4), client(0, 5), client(1, 4)];
         let to = |dest: &str, body: &str| {
             let mut message = Message::default();
-            message.client = client_number(dest).filter(|id| *id < 2);
+            message.client = client_id(dest).filter(|id| *id < 2);
             (message.src, message.dest, message.body) = ("n0".into(), dest.into(), body.into());
             message
         };

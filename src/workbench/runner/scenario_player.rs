@@ -1,8 +1,8 @@
 //! Executes the steps of a scenario at their scheduled times.
 
 use super::{Test, TestError};
-use crate::nemesis::{Fault, Turn};
-use crate::scenario::{Action, Scenario, ScenarioStep};
+use crate::nemesis::{Fault, FaultTransition};
+use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
 use crate::workload::client::{ClientReply, Request, Schema};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -35,8 +35,8 @@ impl ScenarioPlayer {
     /// Returns the bodies of the requests that have been sent.
     pub(super) fn sent_bodies(&self) -> impl Iterator<Item = &str> {
         self.scenario.steps()[..self.done].iter().filter_map(|step| match &step.action {
-            Action::Send { body, .. } => Some(&**body),
-            Action::Fault(_) | Action::Message { .. } | Action::Loss(_) => None,
+            ScenarioAction::Send { body, .. } => Some(&**body),
+            ScenarioAction::Fault(_) | ScenarioAction::Message { .. } | ScenarioAction::Loss(_) => None,
         })
     }
 
@@ -53,14 +53,15 @@ impl ScenarioPlayer {
     /// Returns the time of the next step that the main phase must wait for. This excludes steps that select a message
     /// by its sequence number, since they apply regardless of their time.
     pub(super) fn next_timed_step(&self) -> Option<Duration> {
-        let is_timed = |step: &&ScenarioStep| !matches!(step.action, Action::Message { number: Some(_), .. });
+        let is_timed = |step: &&ScenarioStep| !matches!(step.action, ScenarioAction::Message { number: Some(_), .. });
         self.scenario.steps()[self.done..].iter().find(is_timed).map(|step| step.at)
     }
 
     /// Returns whether any executed step has injected this kind of fault.
     pub(super) fn has_injected(&self, fault: Fault) -> bool {
+        let begins = FaultTransition::Begins(fault);
         let injects =
-            |step: &ScenarioStep| matches!(&step.action, Action::Fault(action) if action.turn == Turn::Begins(fault));
+            |step: &ScenarioStep| matches!(&step.action, ScenarioAction::Fault(it) if it.transition == begins);
         self.scenario.steps()[..self.done].iter().any(injects)
     }
 
@@ -74,7 +75,7 @@ impl Test<'_> {
     /// Schedules the faults that select a message by its sequence number, which counts from the start of the test.
     pub(super) fn plan_messages(&mut self) {
         for step in self.config.scenario.steps() {
-            if let Action::Message { ends, number: Some(number), message_fault } = step.action {
+            if let ScenarioAction::Message { ends, number: Some(number), message_fault } = step.action {
                 self.router.network.plan(ends, Some(number), message_fault);
             }
         }
@@ -86,13 +87,13 @@ impl Test<'_> {
             let ScenarioStep { action, .. } = self.scenario.scenario.steps()[self.scenario.done].clone();
             self.scenario.done += 1;
             match action {
-                Action::Fault(action) => self.inject(action)?,
-                Action::Message { ends, number, message_fault } => {
+                ScenarioAction::Fault(action) => self.inject(action)?,
+                ScenarioAction::Message { ends, number, message_fault } => {
                     self.log.fault_free.on_message(self.elapsed());
                     self.router.network.plan(ends, number, message_fault);
                 }
-                Action::Loss(share) => self.set_message_loss(share),
-                Action::Send { node, body } => {
+                ScenarioAction::Loss(share) => self.set_message_loss(share),
+                ScenarioAction::Send { node, body } => {
                     let client = self.router.open_client(node, node);
                     self.scenario.waiting.push(client);
                     self.router.send_request(client, &Request { body, reply: ANY_REPLY, timeout: REQUEST_TIMEOUT });
@@ -106,6 +107,6 @@ impl Test<'_> {
     pub(super) fn on_scenario_reply(&mut self, client: usize, node: usize, reply: ClientReply) {
         // The client stays open, because a late reply to a closed client would mute the node.
         self.scenario.waiting.retain(|waiting| *waiting != client);
-        self.router.watch.on_answer(&self.config.nodes[node], &reply.in_words());
+        self.router.watch.on_answer(&self.config.nodes[node], &reply.describe());
     }
 }

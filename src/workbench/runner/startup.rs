@@ -108,8 +108,8 @@ impl Test<'_> {
             }
             self.router.turn(round.next_due())?;
             while let Some((node, _, reply)) = self.router.next_reply() {
-                if let Err(reason) = reply.in_shape(|members| request.reply.fault(members)) {
-                    return Err(self.startup_error(node, reason.of_request(request_type)));
+                if let Err(reason) = reply.validate(|members| request.reply.violation(members)) {
+                    return Err(self.startup_error(node, reason.describe_request(request_type)));
                 }
                 round.on_reply(node);
             }
@@ -139,7 +139,7 @@ impl Test<'_> {
     pub(super) fn init_problem(&self, node: usize, reply: ClientReply) -> Option<String> {
         let has_no_hints = |silence: &TimeoutHints| silence.stray.is_none() && silence.unfinished.is_none();
         let is_silent = matches!(&reply, ClientReply::TimedOut(silence) if has_no_hints(silence));
-        let reason = reply.in_shape(|members| INIT_OK.wrong_type(members)).err()?;
+        let reason = reply.validate(|members| INIT_OK.wrong_type(members)).err()?;
         let printed = !self.router.cluster.output_tail(node).stdout.is_empty();
         let hint = match (is_silent, printed) {
             (true, false) => {
@@ -150,7 +150,7 @@ impl Test<'_> {
             (false, _) => "",
         };
         let held_up = self.router.cluster.held_up(node).map(|what| format!("; {what}"));
-        Some(reason.of_request("init") + held_up.as_deref().unwrap_or(hint))
+        Some(reason.describe_request("init") + held_up.as_deref().unwrap_or(hint))
     }
 
     /// Builds the error for a node that failed to initialize, adding its exit status if it has exited.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{TestConfig, TestError};
 use crate::cluster::builtin::engines;
 #[cfg(feature = "command")]
-use crate::cluster::processes::{Interrupts, Processes};
+use crate::cluster::processes::{Processes, SignalHandlers};
 use crate::cluster::program::{Folders, Launch, executable};
 use crate::cluster::simulated::SimulatedCluster;
 use crate::cluster::traced::TracedCluster;
@@ -16,7 +16,7 @@ use crate::network::jitter::Jitter;
 
 /// The implementation under test.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum Subject {
+pub enum NodeSource {
     /// The built-in node for the workload.
     #[default]
     Builtin,
@@ -46,7 +46,7 @@ impl fmt::Debug for ClusterFactory {
     }
 }
 
-impl Subject {
+impl NodeSource {
     /// Returns in-process nodes that `create` builds from the node count, the seed and the nodes' arguments.
     pub fn engines(
         create: impl Fn(usize, u64, &[String]) -> Result<SimulatedCluster, String> + Send + Sync + 'static,
@@ -55,7 +55,7 @@ impl Subject {
     }
 
     /// Returns the program given by `--bin`, or the built-in node if the option is absent.
-    pub fn of_bin(bin: Option<&String>) -> Self {
+    pub fn from_bin(bin: Option<&String>) -> Self {
         bin.map_or(Self::Builtin, |bin| Self::Program(bin.into()))
     }
 
@@ -68,7 +68,7 @@ impl Subject {
 /// The operating system resources that a test may use. With the defaults, a test leaves no files behind and can run
 /// only in virtual time.
 #[derive(Debug, Default)]
-pub struct Host<'a> {
+pub struct HostResources<'a> {
     /// An existing folder for the nodes' stderr.
     pub logs: Option<PathBuf>,
     /// The folder in which durable nodes keep their data after the test.
@@ -76,35 +76,35 @@ pub struct Host<'a> {
     /// Whether to copy the nodes' stderr to our own.
     pub log_stderr: bool,
     /// The signal handlers, which are required to run processes in real time.
-    pub interrupts: Option<&'a Interrupts>,
+    pub interrupts: Option<&'a SignalHandlers>,
 }
 
 /// A placeholder: without the `command` feature, tests never run in real time and need no signal handlers.
 #[cfg(not(feature = "command"))]
 #[derive(Debug)]
-pub enum Interrupts {}
+pub enum SignalHandlers {}
 
 impl TestConfig {
     /// Describes the nodes for a report: the program's path, or for example `built-in echo node (no --bin)`.
-    pub fn tested(&self) -> String {
+    pub fn describe_nodes(&self) -> String {
         match &self.subject {
-            Subject::Builtin => format!("built-in {} node (no --bin)", self.workload.name()),
-            Subject::Program(path) => path.display().to_string(),
-            Subject::Engines(_) => "in-process nodes".to_owned(),
+            NodeSource::Builtin => format!("built-in {} node (no --bin)", self.workload.name()),
+            NodeSource::Program(path) => path.display().to_string(),
+            NodeSource::Engines(_) => "in-process nodes".to_owned(),
         }
     }
 
     /// Returns the jitter to use if the user does not choose one. Programs need jitter: without it their operations
     /// take no virtual time, so they never overlap and no race can occur.
     pub const fn default_jitter(&self) -> Jitter {
-        if self.virtual_time && matches!(self.subject, Subject::Program(_)) { Jitter::Quiet } else { Jitter::None }
+        if self.virtual_time && matches!(self.subject, NodeSource::Program(_)) { Jitter::Quiet } else { Jitter::None }
     }
 
     /// Builds the cluster for this test without starting any node. Dropping the cluster kills its processes.
     ///
     /// # Errors
     /// Fails if the program cannot be executed or traced, or if the nodes reject their arguments.
-    pub fn cluster<'a>(&self, host: &Host<'a>) -> Result<Box<dyn Cluster + 'a>, TestError> {
+    pub fn cluster<'a>(&self, host: &HostResources<'a>) -> Result<Box<dyn Cluster + 'a>, TestError> {
         if self.virtual_time && self.subject.program().is_none() {
             return Ok(Box::new(self.simulated_cluster()?));
         }
@@ -127,9 +127,9 @@ impl TestConfig {
     pub fn simulated_cluster(&self) -> Result<SimulatedCluster, TestError> {
         let Self { seed, arguments, .. } = self;
         let cluster = match &self.subject {
-            Subject::Builtin => engines(*self.workload.node(), self.nodes.len(), *seed, arguments, self.durable),
-            Subject::Engines(ClusterFactory(create)) => create(self.nodes.len(), *seed, arguments),
-            Subject::Program(_) => Err("an external program cannot run in-process; use Simulation::run".to_owned()),
+            NodeSource::Builtin => engines(*self.workload.node(), self.nodes.len(), *seed, arguments, self.durable),
+            NodeSource::Engines(ClusterFactory(create)) => create(self.nodes.len(), *seed, arguments),
+            NodeSource::Program(_) => Err("an external program cannot run in-process; use Simulation::run".to_owned()),
         };
         cluster.map_err(TestError::InvalidConfig)
     }
@@ -146,8 +146,8 @@ impl TestConfig {
         path.map_err(TestError::InvalidConfig)
     }
 
-    fn launch(&self, host: &Host<'_>) -> Result<Launch, TestError> {
-        let subcommand = ["node", self.workload.name()].into_iter().filter(|_| self.subject == Subject::Builtin);
+    fn launch(&self, host: &HostResources<'_>) -> Result<Launch, TestError> {
+        let subcommand = ["node", self.workload.name()].into_iter().filter(|_| self.subject == NodeSource::Builtin);
         let arguments = subcommand.map(str::to_owned).chain(self.arguments.iter().cloned()).collect();
         let folders = match host.data.as_ref().filter(|_| self.durable) {
             // The path must be absolute, because nodes run in another working directory.

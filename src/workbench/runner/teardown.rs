@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use super::router::Router;
-use super::{Crash, Extended, Outcome, Phase, Remark, StaleReader, Test, TestError};
+use super::{Crash, ExtendedResults, Outcome, Phase, Remark, StaleReader, Test, TestError};
 use crate::cluster::Status;
 use crate::cluster::crash_output::{data_races, excerpt};
 use crate::nemesis::Fault;
-use crate::network::Death;
+use crate::network::CrashRecord;
 
 impl Test<'_> {
     /// Returns the nodes that are down although the nemesis did not kill them.
@@ -37,11 +37,11 @@ impl Test<'_> {
         let Router { cluster, network, .. } = &self.router;
         let reported = cluster.remarks().into_iter().chain(network.traces()).chain(network.spoofing_remarks());
         remarks.extend(reported.map(Remark::Reported));
-        let death = |Crash { node, status, after, output_tail }: &Crash| Death {
+        let death = |Crash { node, status, after, output_tail }: &Crash| CrashRecord {
             at: self.recorder.zero + *after,
             node: node.as_str().into(),
             status: status.clone(),
-            wrote: excerpt(&output_tail.stderr),
+            stderr_excerpt: excerpt(&output_tail.stderr),
         };
         let deaths = crashes.iter().map(death).collect();
         self.router.network.log(false, false);
@@ -53,37 +53,37 @@ impl Test<'_> {
             (Rc::from(name.as_str()), written)
         });
         let stderr = stderr.filter(|(_, stderr)| !stderr.times.is_empty()).collect();
-        let journal = self.router.network.take_journal(self.recorder.zero).with_deaths(deaths).with_stderr(stderr);
+        let journal = self.router.network.take_journal(self.recorder.zero).with_crashes(deaths).with_stderr(stderr);
         let transfers = self.router.cluster.transfers();
-        let messages = self.router.network.counts().all.msg + journal.unheard().len();
+        let messages = self.router.network.counts().all.msg + journal.ignored_messages().len();
         let journal = journal.with_transfers(&self.config.nodes, messages, &transfers);
         if self.config.nemesis.contains(&Fault::Partition)
             && journal.partitions_dropped_nothing(self.config.nodes.len())
         {
             remarks.push(Remark::PartitionsDroppedNothing);
         }
-        let extended = Extended {
+        let extended = ExtendedResults {
             seed: self.config.seed,
             virtual_time: self.config.virtual_time,
             is_exact,
-            is_repeatable: is_exact && cut_short.is_none() && self.scenario.is_unchanged(&self.config.scenario),
+            is_reproducible: is_exact && cut_short.is_none() && self.scenario.is_unchanged(&self.config.scenario),
             delivery: self.config.delivery,
             throughput: self.throughput.clone(),
             lateness: self.router.lateness.clone(),
             muted: self.router.network.muted().to_vec(),
-            unread: self.router.network.unread().to_vec(),
+            trailing_text: self.router.network.unread().to_vec(),
             races: data_races(journal.stderr()),
             errors: std::mem::take(&mut self.recorder.errors),
-            outdated,
+            stale_readers: outdated,
             convergence: None,
-            cut_short: cut_short.as_ref().map(ToString::to_string),
+            abort_reason: cut_short.as_ref().map(ToString::to_string),
             remarks,
             sent: self.scenario.sent_bodies().map(str::to_owned).collect(),
             cause: None,
             faults: std::mem::take(&mut self.recorder.faults),
         };
         Outcome {
-            cut_short,
+            aborted_by: cut_short,
             history: std::mem::take(&mut self.recorder.history),
             counts: self.router.network.counts(),
             crashes,

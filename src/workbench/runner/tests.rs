@@ -132,7 +132,7 @@ impl Cluster for Scripted {
 
 fn config(count: usize) -> TestConfig {
     TestConfig {
-        nodes: TestConfig::numbered(count),
+        nodes: TestConfig::numbered_nodes(count),
         concurrency: count,
         rate: 100.0,
         time_limit: Duration::from_secs(8),
@@ -381,7 +381,7 @@ fn a_test_ends_when_every_node_has_crashed() {
     let outcome = test(&config, WorkloadKind::Echo, &mut cluster).expect("a history");
     assert_eq!(outcome.crashes.len(), 3);
     let last = outcome.history.ops().last().expect("an operation");
-    assert!(last.time < 1_000_000_000 && outcome.cut_short.is_none(), "{last:?}");
+    assert!(last.time < 1_000_000_000 && outcome.aborted_by.is_none(), "{last:?}");
 }
 
 #[test]

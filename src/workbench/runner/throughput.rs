@@ -15,11 +15,11 @@ const MAX_PROMPT_LATENCY: Duration = Duration::from_millis(25);
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Throughput {
     /// The expected number of operations: the rate multiplied by the time limit.
-    pub asked: f64,
+    pub requested: f64,
     /// The number of operations that clients invoked.
-    pub begun: u64,
+    pub invoked: u64,
     /// The time from the first client or nemesis operation until the last one completed.
-    pub lasted: Duration,
+    pub duration: Duration,
     /// The time limit.
     pub limit: Duration,
     /// The number of client threads.
@@ -34,25 +34,25 @@ pub struct Throughput {
 
 impl Throughput {
     /// Formats the invoked and expected counts, as in `1969 of about 2000 operations in 20.0 s`.
-    pub fn in_words(&self) -> String {
-        let Self { asked, begun, lasted, .. } = self;
+    pub fn describe(&self) -> String {
+        let Self { requested: asked, invoked: begun, duration: lasted, .. } = self;
         let decimals = usize::from(*asked < 10.0 && asked.fract() > 0.0);
         format!("{begun} of about {asked:.decimals$} operations in {:.1} s", lasted.as_secs_f64())
     }
 
     /// Returns the initial statistics for a test with the given rate, time limit and thread count.
-    pub(super) fn asked(rate: f64, limit: Duration, threads: usize) -> Self {
-        Self { asked: rate * limit.as_secs_f64(), limit, threads, ..Self::default() }
+    pub(super) fn requested(rate: f64, limit: Duration, threads: usize) -> Self {
+        Self { requested: rate * limit.as_secs_f64(), limit, threads, ..Self::default() }
     }
 
     /// Records that a client invokes an operation that was due at `due`.
     pub(super) fn on_invoke(&mut self, due: Option<Time>, phase_began: Option<Time>, now: Time) {
-        if self.begun == 0 {
+        if self.invoked == 0 {
             self.late_start = phase_began.map_or(Duration::ZERO, |began| now.since(began));
         } else {
             self.overdue += due.map_or(Duration::ZERO, |due| now.since(due));
         }
-        self.begun += 1;
+        self.invoked += 1;
     }
 
     /// Records an interval in which an operation was due but no thread was free.
@@ -63,23 +63,24 @@ impl Throughput {
     /// Returns whether each client invoked an operation at least once per [`MAX_PROMPT_LATENCY`] on average. Here as in
     /// Maelstrom, a few clients cannot reach a rate of 1,000 if each operation takes several milliseconds.
     #[expect(clippy::cast_precision_loss, reason = "counts of operations")]
-    pub(crate) fn has_prompt_answers(&self) -> bool {
-        self.begun as f64 >= self.threads as f64 * self.limit.div_duration_f64(MAX_PROMPT_LATENCY)
+    pub(crate) fn has_prompt_replies(&self) -> bool {
+        self.invoked as f64 >= self.threads as f64 * self.limit.div_duration_f64(MAX_PROMPT_LATENCY)
     }
 
     /// Returns an explanation if significantly fewer operations were invoked than requested.
     #[expect(clippy::cast_precision_loss, reason = "counts of operations")]
     pub fn shortfall(&self) -> Option<String> {
-        let begun = self.begun as f64;
+        let begun = self.invoked as f64;
         if begun
-            >= (self.asked * MIN_FRACTION).min(self.asked - TOLERATED_DEVIATIONS * GAP_DEVIATION * self.asked.sqrt())
+            >= (self.requested * MIN_FRACTION)
+                .min(self.requested - TOLERATED_DEVIATIONS * GAP_DEVIATION * self.requested.sqrt())
         {
             return None;
         }
-        let half_of_missing = self.limit.mul_f64((1.0 - begun / self.asked) / 2.0);
+        let half_of_missing = self.limit.mul_f64((1.0 - begun / self.requested) / 2.0);
         let late = self.overdue.saturating_sub(self.saturated);
-        Some(if self.lasted < self.limit.mul_f64(MIN_FRACTION) {
-            let (lasted, limit) = (self.lasted.as_secs_f64(), self.limit.as_secs_f64());
+        Some(if self.duration < self.limit.mul_f64(MIN_FRACTION) {
+            let (lasted, limit) = (self.duration.as_secs_f64(), self.limit.as_secs_f64());
             format!("the main phase was stopped after {lasted:.1} s of {limit:.0} s")
         } else if self.saturated >= half_of_missing {
             let threads = match self.threads {
@@ -106,7 +107,14 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(20);
 
     fn run(begun: u64) -> Throughput {
-        Throughput { asked: 2000.0, begun, lasted: LIMIT, limit: LIMIT, threads: 5, ..Throughput::default() }
+        Throughput {
+            requested: 2000.0,
+            invoked: begun,
+            duration: LIMIT,
+            limit: LIMIT,
+            threads: 5,
+            ..Throughput::default()
+        }
     }
 
     #[test]
@@ -114,27 +122,27 @@ mod tests {
         assert_eq!(run(2100).shortfall(), None);
         assert_eq!(run(1600).shortfall(), None);
         assert!(run(1599).shortfall().is_some());
-        let few = |asked, begun| Throughput { asked, begun, ..run(0) }.shortfall().is_some();
+        let few = |asked, begun| Throughput { requested: asked, invoked: begun, ..run(0) }.shortfall().is_some();
         assert!(few(80.0, 54) && few(20.0, 11) && few(250.0, 180));
     }
 
     #[test]
     fn the_requested_count_is_shown_as_approximate() {
-        assert_eq!(run(1994).in_words(), "1994 of about 2000 operations in 20.0 s");
-        let seldom = Throughput { asked: 0.2, begun: 1, ..run(1) };
-        assert_eq!(seldom.in_words(), "1 of about 0.2 operations in 20.0 s");
+        assert_eq!(run(1994).describe(), "1994 of about 2000 operations in 20.0 s");
+        let seldom = Throughput { requested: 0.2, invoked: 1, ..run(1) };
+        assert_eq!(seldom.describe(), "1 of about 0.2 operations in 20.0 s");
     }
 
     #[test]
     fn random_variation_in_a_small_count_is_not_a_shortfall() {
-        let few = |begun| Throughput { asked: 4.0, begun, ..run(0) }.shortfall();
+        let few = |begun| Throughput { requested: 4.0, invoked: begun, ..run(0) }.shortfall();
         assert_eq!(few(1), None);
         assert_eq!(Throughput::default().shortfall(), None, "no operations were requested");
     }
 
     #[test]
     fn replies_are_prompt_if_each_client_gets_forty_per_second() {
-        assert!(run(4_000).has_prompt_answers() && !run(3_999).has_prompt_answers());
+        assert!(run(4_000).has_prompt_replies() && !run(3_999).has_prompt_replies());
     }
 
     #[test]
@@ -145,7 +153,7 @@ mod tests {
             (Throughput { saturated: second * 15, threads: 1, ..run(500) }, "the only client thread was busy"),
             (Throughput { overdue: second * 12, ..run(500) }, "too busy: operations were delayed by 12.0 s"),
             (Throughput { late_start: second * 15, ..run(500) }, "the first operation started 15.0 s late"),
-            (Throughput { lasted: second * 3, ..run(300) }, "was stopped after 3.0 s of 20 s"),
+            (Throughput { duration: second * 3, ..run(300) }, "was stopped after 3.0 s of 20 s"),
         ] {
             let why = run.shortfall().expect("far fewer operations than requested");
             assert!(why.contains(expected), "{why}");

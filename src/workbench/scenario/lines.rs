@@ -1,35 +1,35 @@
 //! Converts the actions of the nemesis into scenario lines that replay them.
 
-use super::in_words;
+use super::format_duration;
 use crate::cluster::Skew;
-use crate::nemesis::{Effect, Grudges};
+use crate::nemesis::{FaultEffect, Grudges};
 
 /// Returns the scenario lines that have this effect on these nodes.
-pub fn lines(effect: &Effect, nodes: &[String]) -> Vec<String> {
+pub fn lines(effect: &FaultEffect, nodes: &[String]) -> Vec<String> {
     let names = |indices: &[usize]| indices.iter().map(|index| &*nodes[*index]).collect::<Vec<_>>().join(" ");
     match effect {
-        Effect::Cut(grudges) => cut(grudges, names).into_iter().collect(),
-        Effect::Kill(victims) if !victims.is_empty() => vec![format!("kill {}", names(victims))],
-        Effect::Pause(victims) if !victims.is_empty() => vec![format!("pause {}", names(victims))],
-        Effect::Kill(_) | Effect::Pause(_) => Vec::new(),
-        Effect::Heal => vec!["heal".to_owned()],
-        Effect::Start => vec!["start".to_owned()],
-        Effect::Resume => vec!["resume".to_owned()],
-        Effect::Slow(lags) => {
-            lags.iter().map(|(node, lag)| format!("slow {} {}", nodes[*node], in_words(*lag))).collect()
+        FaultEffect::Partition(grudges) => cut(grudges, names).into_iter().collect(),
+        FaultEffect::Kill(victims) if !victims.is_empty() => vec![format!("kill {}", names(victims))],
+        FaultEffect::Pause(victims) if !victims.is_empty() => vec![format!("pause {}", names(victims))],
+        FaultEffect::Kill(_) | FaultEffect::Pause(_) => Vec::new(),
+        FaultEffect::Heal => vec!["heal".to_owned()],
+        FaultEffect::Restart => vec!["start".to_owned()],
+        FaultEffect::Resume => vec!["resume".to_owned()],
+        FaultEffect::Slow(lags) => {
+            lags.iter().map(|(node, lag)| format!("slow {} {}", nodes[*node], format_duration(*lag))).collect()
         }
-        Effect::EndSlow => vec!["end-slow".to_owned()],
-        Effect::Skew(skews) => {
+        FaultEffect::EndSlow => vec!["end-slow".to_owned()],
+        FaultEffect::Skew(skews) => {
             skews.iter().map(|(node, skew)| format!("skew {} {}", nodes[*node], rate(*skew))).collect()
         }
-        Effect::EndSkew => vec!["end-skew".to_owned()],
+        FaultEffect::EndSkew => vec!["end-skew".to_owned()],
     }
 }
 
 /// Formats a clock skew, for example `1.05 +3600s`.
 fn rate(Skew { faster_ppm, ahead }: Skew) -> String {
     let rate = 1.0 + f64::from(faster_ppm) / 1e6;
-    if ahead.is_zero() { format!("{rate:.6}") } else { format!("{rate:.6} +{}", in_words(ahead)) }
+    if ahead.is_zero() { format!("{rate:.6}") } else { format!("{rate:.6} +{}", format_duration(ahead)) }
 }
 
 /// Formats a partition by its sides if it is symmetric, and as one-way partitions otherwise. Returns `None` if no
@@ -67,7 +67,7 @@ mod tests {
 
     use super::*;
     use crate::nemesis::{Fault, Nemesis, NemesisAction};
-    use crate::scenario::Action;
+    use crate::scenario::ScenarioAction;
 
     #[test]
     fn scenario_lines_replay_every_nemesis_action() {
@@ -80,8 +80,8 @@ mod tests {
                 let lines = lines(&effect, &nodes);
                 let again: Vec<_> = lines
                     .iter()
-                    .map(|line| match Action::parse(line, &nodes) {
-                        Ok(Action::Fault(action)) => action.effect,
+                    .map(|line| match ScenarioAction::parse(line, &nodes) {
+                        Ok(ScenarioAction::Fault(action)) => action.effect,
                         other => panic!("{line}: {other:?}"),
                     })
                     .collect();
@@ -91,19 +91,19 @@ mod tests {
                     indices
                 };
                 let is_same = match (&effect, &again[..]) {
-                    (Effect::Cut(grudges), [Effect::Cut(again)]) => {
+                    (FaultEffect::Partition(grudges), [FaultEffect::Partition(again)]) => {
                         grudges.iter().map(sorted).eq(again.iter().cloned())
                     }
-                    (Effect::Kill(victims), [Effect::Kill(again)])
-                    | (Effect::Pause(victims), [Effect::Pause(again)]) => sorted(victims) == *again,
-                    (Effect::Slow(lags), again) => {
-                        lags.iter().map(|lag| Effect::Slow(vec![*lag])).eq(again.iter().cloned())
+                    (FaultEffect::Kill(victims), [FaultEffect::Kill(again)])
+                    | (FaultEffect::Pause(victims), [FaultEffect::Pause(again)]) => sorted(victims) == *again,
+                    (FaultEffect::Slow(lags), again) => {
+                        lags.iter().map(|lag| FaultEffect::Slow(vec![*lag])).eq(again.iter().cloned())
                     }
-                    (Effect::Skew(skews), again) => {
-                        skews.iter().map(|skew| Effect::Skew(vec![*skew])).eq(again.iter().cloned())
+                    (FaultEffect::Skew(skews), again) => {
+                        skews.iter().map(|skew| FaultEffect::Skew(vec![*skew])).eq(again.iter().cloned())
                     }
                     (effect, [again]) => effect == again,
-                    (Effect::Cut(grudges), _) => grudges.iter().all(Vec::is_empty),
+                    (FaultEffect::Partition(grudges), _) => grudges.iter().all(Vec::is_empty),
                     (_, _) => false,
                 };
                 assert!(is_same, "{effect:?}: {lines:?}");

@@ -6,67 +6,77 @@ fn nodes() -> Vec<String> {
     ["n0", "n1", "n2", "n3"].map(str::to_owned).to_vec()
 }
 
-fn effect(line: &str) -> (Turn, Effect) {
-    match Action::parse(line, &nodes()).unwrap_or_else(|why| panic!("{line}: {why}")) {
-        Action::Fault(NemesisAction { turn, effect, .. }) => (turn, effect),
-        Action::Message { .. } | Action::Loss(_) | Action::Send { .. } => panic!("{line} is not a fault"),
+fn effect(line: &str) -> (FaultTransition, FaultEffect) {
+    match ScenarioAction::parse(line, &nodes()).unwrap_or_else(|why| panic!("{line}: {why}")) {
+        ScenarioAction::Fault(NemesisAction { transition: turn, effect, .. }) => (turn, effect),
+        ScenarioAction::Message { .. } | ScenarioAction::Loss(_) | ScenarioAction::Send { .. } => {
+            panic!("{line} is not a fault")
+        }
     }
 }
 
 #[test]
 fn a_partition_separates_its_sides_and_leaves_unlisted_nodes_connected() {
     let (turn, grudges) = effect("cut n0 n3 | n1");
-    assert_eq!(turn, Turn::Begins(Fault::Partition));
-    assert_eq!(grudges, Effect::Cut(vec![vec![1], vec![0, 3], vec![], vec![1]]));
-    assert_eq!(effect("cut n0|n1|n2").1, Effect::Cut(vec![vec![1, 2], vec![0, 2], vec![0, 1], vec![]]));
+    assert_eq!(turn, FaultTransition::Begins(Fault::Partition));
+    assert_eq!(grudges, FaultEffect::Partition(vec![vec![1], vec![0, 3], vec![], vec![1]]));
+    assert_eq!(effect("cut n0|n1|n2").1, FaultEffect::Partition(vec![vec![1, 2], vec![0, 2], vec![0, 1], vec![]]));
 }
 
 #[test]
 fn a_one_way_partition_drops_messages_to_the_right_hand_side() {
     let (turn, grudges) = effect("cut n0 n1 > n2");
-    assert_eq!(turn, Turn::Begins(Fault::OneWay));
-    assert_eq!(grudges, Effect::Cut(vec![vec![], vec![], vec![0, 1], vec![]]));
+    assert_eq!(turn, FaultTransition::Begins(Fault::OneWay));
+    assert_eq!(grudges, FaultEffect::Partition(vec![vec![], vec![], vec![0, 1], vec![]]));
 }
 
 #[test]
 fn every_fault_can_be_started_and_ended() {
     for (line, turn, expected) in [
-        ("heal", Turn::Ends(Fault::Partition), Effect::Heal),
-        ("kill n2 n1 n2", Turn::Begins(Fault::Kill), Effect::Kill(vec![1, 2])),
-        ("start", Turn::Ends(Fault::Kill), Effect::Start),
-        ("pause n0", Turn::Begins(Fault::Pause), Effect::Pause(vec![0])),
-        ("resume", Turn::Ends(Fault::Pause), Effect::Resume),
-        ("slow n1 200ms", Turn::Begins(Fault::Slow), Effect::Slow(vec![(1, Duration::from_millis(200))])),
-        ("end-slow", Turn::Ends(Fault::Slow), Effect::EndSlow),
+        ("heal", FaultTransition::Ends(Fault::Partition), FaultEffect::Heal),
+        ("kill n2 n1 n2", FaultTransition::Begins(Fault::Kill), FaultEffect::Kill(vec![1, 2])),
+        ("start", FaultTransition::Ends(Fault::Kill), FaultEffect::Restart),
+        ("pause n0", FaultTransition::Begins(Fault::Pause), FaultEffect::Pause(vec![0])),
+        ("resume", FaultTransition::Ends(Fault::Pause), FaultEffect::Resume),
+        (
+            "slow n1 200ms",
+            FaultTransition::Begins(Fault::Slow),
+            FaultEffect::Slow(vec![(1, Duration::from_millis(200))]),
+        ),
+        ("end-slow", FaultTransition::Ends(Fault::Slow), FaultEffect::EndSlow),
         (
             " skew n3  0.95 ",
-            Turn::Begins(Fault::Skew),
-            Effect::Skew(vec![(3, Skew { faster_ppm: -50_000, ahead: Duration::ZERO })]),
+            FaultTransition::Begins(Fault::Skew),
+            FaultEffect::Skew(vec![(3, Skew { faster_ppm: -50_000, ahead: Duration::ZERO })]),
         ),
-        ("end-skew", Turn::Ends(Fault::Skew), Effect::EndSkew),
+        ("end-skew", FaultTransition::Ends(Fault::Skew), FaultEffect::EndSkew),
     ] {
         assert_eq!(effect(line), (turn, expected), "{line}");
     }
-    let sent = Action::parse(r#"send n1 {"type": "read", "key": 1}"#, &nodes());
-    assert_eq!(sent, Ok(Action::Send { node: 1, body: r#"{"type": "read", "key": 1}"#.into() }));
+    let sent = ScenarioAction::parse(r#"send n1 {"type": "read", "key": 1}"#, &nodes());
+    assert_eq!(sent, Ok(ScenarioAction::Send { node: 1, body: r#"{"type": "read", "key": 1}"#.into() }));
 }
 
 #[test]
 fn a_single_message_can_be_dropped_duplicated_or_delayed() {
     for (line, ends, number, message_fault) in [
-        ("lose n0 > n1 59", [0, 1], Some(59), MessageFault::Lost),
-        ("repeat n3>n2", [3, 2], None, MessageFault::Repeated),
-        ("lose lin-kv > n2 1", [4, 2], Some(1), MessageFault::Lost),
-        ("delay n0 > n1 7 by 200ms", [0, 1], Some(7), MessageFault::Takes(Duration::from_millis(200))),
-        ("delay n0 > n1 by 0s", [0, 1], None, MessageFault::Takes(Duration::ZERO)),
+        ("lose n0 > n1 59", [0, 1], Some(59), MessageFault::Dropped),
+        ("repeat n3>n2", [3, 2], None, MessageFault::Duplicated),
+        ("lose lin-kv > n2 1", [4, 2], Some(1), MessageFault::Dropped),
+        ("delay n0 > n1 7 by 200ms", [0, 1], Some(7), MessageFault::Delayed(Duration::from_millis(200))),
+        ("delay n0 > n1 by 0s", [0, 1], None, MessageFault::Delayed(Duration::ZERO)),
     ] {
-        assert_eq!(Action::parse(line, &nodes()), Ok(Action::Message { ends, number, message_fault }), "{line}");
+        assert_eq!(
+            ScenarioAction::parse(line, &nodes()),
+            Ok(ScenarioAction::Message { ends, number, message_fault }),
+            "{line}"
+        );
     }
-    assert_eq!(Action::parse("loss 0.25", &nodes()), Ok(Action::Loss(0.25)));
+    assert_eq!(ScenarioAction::parse("loss 0.25", &nodes()), Ok(ScenarioAction::Loss(0.25)));
     for (line, told) in
         [("delay n0 > n1 7", "a message and a latency"), ("loss 2", "from 0 to 1"), ("loss NaN", "from 0 to 1")]
     {
-        assert!(Action::parse(line, &nodes()).is_err_and(|error| error.to_string().contains(told)), "{line}");
+        assert!(ScenarioAction::parse(line, &nodes()).is_err_and(|error| error.to_string().contains(told)), "{line}");
     }
 }
 
@@ -95,7 +105,7 @@ fn an_invalid_action_gets_a_specific_error() {
         (r#"send n1 {"type":"read"} x"#, "text after the request: x"),
         (r#"send n1 {"type":"read","msg_id":1}"#, "omit \"msg_id\""),
     ] {
-        let error = Action::parse(line, &nodes()).expect_err(line).to_string();
+        let error = ScenarioAction::parse(line, &nodes()).expect_err(line).to_string();
         assert!(error.contains(why), "{line}: {error}");
     }
 }
@@ -109,11 +119,11 @@ fn steps_are_sorted_by_time_and_round_trip_through_toml() {
     assert_eq!(times(&scenario), [r#"send n1 {"type":"read"}"#, "heal"]);
     let at = Duration::from_nanos(1_234_567_891);
     let text = "cut n0 | n1".to_owned();
-    scenario.add(ScenarioStep { at, action: Action::parse(&text, &nodes()).expect("valid"), text });
+    scenario.add(ScenarioStep { at, action: ScenarioAction::parse(&text, &nodes()).expect("valid"), text });
     assert_eq!(times(&scenario)[1], "cut n0 | n1");
     for body in ["{\"type\":\"it's\"}", r#"{"type":"a\\b"}"#, "{\"type\":\t\"read\"}"] {
         let text = format!("send n1 {body}");
-        scenario.add(ScenarioStep { at, action: Action::parse(&text, &nodes()).expect("valid"), text });
+        scenario.add(ScenarioStep { at, action: ScenarioAction::parse(&text, &nodes()).expect("valid"), text });
     }
     assert!(scenario.to_toml().contains(r#"do = 'send n1 {"type":"read"}'"#), "{}", scenario.to_toml());
     assert_eq!(Scenario::parse(&scenario.to_toml(), &nodes()), Ok((scenario, None)));
@@ -145,15 +155,15 @@ fn unknown_keys_are_ignored_with_a_warning() {
 #[test]
 fn a_duration_needs_a_unit() {
     for (text, ns) in [("1.62s", 1_620_000_000), ("100ms", 100_000_000), ("250us", 250_000)] {
-        assert_eq!(duration(text), Ok(Duration::from_nanos(ns)), "{text}");
+        assert_eq!(parse_duration(text), Ok(Duration::from_nanos(ns)), "{text}");
     }
-    assert!(["", "s", "3", "-1s", "1m", "inf", "NaN"].into_iter().all(|text| duration(text).is_err()));
+    assert!(["", "s", "3", "-1s", "1m", "inf", "NaN"].into_iter().all(|text| parse_duration(text).is_err()));
 }
 
 #[test]
 fn a_duration_is_formatted_to_the_nanosecond_without_trailing_zeros() {
     for (ns, text) in [(0, "0s"), (1_582_196_000, "1.582196s"), (1, "0.000000001s"), (60_000_000_000, "60s")] {
-        assert_eq!(in_words(Duration::from_nanos(ns)), text);
-        assert_eq!(duration(text), Ok(Duration::from_nanos(ns)), "{text}");
+        assert_eq!(format_duration(Duration::from_nanos(ns)), text);
+        assert_eq!(parse_duration(text), Ok(Duration::from_nanos(ns)), "{text}");
     }
 }

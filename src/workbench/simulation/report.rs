@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::Verdict;
-use crate::check::Budget;
+use crate::check::SearchBudget;
 use crate::edn::{Value, pretty};
 use crate::history::History;
 use crate::judge::{Assessment, Failure, assess};
@@ -27,7 +27,7 @@ pub struct Report {
 impl Report {
     pub(super) fn new(replay: String, config: &TestConfig, outcome: Outcome) -> Self {
         let crash = Failure::of_crashes(&outcome.crashes);
-        let assessment = assess(&outcome, config, Budget::default());
+        let assessment = assess(&outcome, config, SearchBudget::default());
         let edn = assessment.to_edn();
         Self { replay, assessment, crash, edn, history: outcome.history, counts: outcome.counts }
     }

@@ -10,8 +10,8 @@ use crate::quote::one_line;
 use crate::runner::TestConfig;
 use crate::shrink::{FaultKind, Scope, shrink};
 use crate::terminal;
-use crate::trials::{Judged, Limits, Original, Trials, run_and_judge};
-use crate::workers::IsCancelled;
+use crate::trials::{JudgedRun, Limits, OriginalFailure, Trials, run_and_judge};
+use crate::workers::IsCanceled;
 
 /// The maximum number of runs used to shrink one failure of the built-in nodes.
 pub const MAX_TRIES: usize = 300;
@@ -76,9 +76,9 @@ pub(crate) fn print_command_on_panic() {
 
 /// Runs and checks a test. Returns `None` if the test was canceled.
 #[must_use]
-pub fn run_case(config: &TestConfig, is_canceled: &IsCancelled<'_>) -> Option<CaseOutcome> {
+pub fn run_case(config: &TestConfig, is_canceled: &IsCanceled<'_>) -> Option<CaseOutcome> {
     COMMAND.replace(config.command(None));
-    let Judged { outcome, judgement } = run_and_judge(config, None, is_canceled).ok()?;
+    let JudgedRun { outcome, judgement } = run_and_judge(config, None, is_canceled).ok()?;
     let results = judgement.assessment().map(|assessment| &assessment.results);
     let measured = results.filter(|_| judgement.verdict() == Verdict::True);
     Some(CaseOutcome {
@@ -97,9 +97,9 @@ pub(super) fn shrink_case(
     config: &TestConfig,
     failure: &Failure,
     min_nodes: usize,
-    is_canceled: &IsCancelled<'_>,
+    is_canceled: &IsCanceled<'_>,
 ) -> ShrunkFailure {
-    let original = Original { config, signature: &failure.signature };
+    let original = OriginalFailure { config, signature: &failure.signature };
     let try_variant = |variant: &TestConfig, max_work| {
         COMMAND.replace(variant.command(None));
         original.try_variant(variant, max_work, is_canceled, |_, failure| failure)

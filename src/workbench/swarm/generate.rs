@@ -51,7 +51,7 @@ impl Swarm {
             workload: self.workload,
             subject: self.subject.clone(),
             arguments: self.arguments.clone(),
-            nodes: TestConfig::numbered(nodes),
+            nodes: TestConfig::numbered_nodes(nodes),
             concurrency: threads * nodes,
             latency: Latency { shape: if mean_ms > 0 { shape } else { Shape::Constant }, mean_ms },
             rate: one_of(&RATES, rng),
@@ -88,14 +88,14 @@ fn probability(rng: &mut ChaCha8Rng) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runner::Subject;
+    use crate::runner::NodeSource;
     use crate::workload::WorkloadKind;
 
     #[test]
     fn every_seed_generates_a_valid_configuration() {
         for workload in WorkloadKind::ALL {
             for config in (0..100).map(|seed| Swarm::of(workload).config(seed)) {
-                assert!(config.problems().is_empty() && config.misfit().is_empty(), "{config:?}");
+                assert!(config.problems().is_empty() && config.workload_problems().is_empty(), "{config:?}");
             }
         }
     }
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_program_always_has_jitter_unless_the_swarm_turns_it_off() {
-        let swarm = Swarm { subject: Subject::Program("node".into()), ..Swarm::of(WorkloadKind::GCounter) };
+        let swarm = Swarm { subject: NodeSource::Program("node".into()), ..Swarm::of(WorkloadKind::GCounter) };
         assert!((0..100).all(|seed| swarm.config(seed).jitter != Jitter::None));
         let swarm = Swarm { jitter: Some(Jitter::None), ..swarm };
         assert!((0..100).all(|seed| swarm.config(seed).jitter == Jitter::None));

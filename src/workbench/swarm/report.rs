@@ -12,7 +12,7 @@ use crate::check::Verdict;
 use crate::format::Version;
 use crate::judge::{Failure, Signature};
 use crate::quote::one_line;
-use crate::report::junit::{self, CaseResult, Reason, Suite};
+use crate::report::junit::{self, CaseResult, FailureDetails, Suite};
 use crate::report::markdown;
 use crate::report::screen::Screen;
 use crate::runner::TestConfig;
@@ -89,7 +89,7 @@ impl fmt::Display for FailedCase {
 /// Writes a label and its text. Long text wraps within the text column.
 fn write_row(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {
     let row = format!("{label:<width$} {text}", width = LABEL_WIDTH - 1);
-    writeln!(f, "{}", Screen::File.wrap(&row, LABEL_WIDTH))
+    writeln!(f, "{}", Screen::Redirected.wrap(&row, LABEL_WIDTH))
 }
 
 /// Writes a command on a line of its own, unwrapped so that it can be copied.
@@ -130,9 +130,9 @@ pub struct ExtraFault {
 
 impl ShrunkCase {
     fn of(ShrunkFailure { config, failure, needs, tries }: ShrunkFailure) -> Self {
-        let extra = needs.into_iter().filter(|fault| *fault != FaultKind::OF_CHALLENGES).map(|fault| {
+        let extra = needs.into_iter().filter(|fault| *fault != FaultKind::USED_BY_CHALLENGES).map(|fault| {
             let left_out_by = match fault {
-                FaultKind::Nemesis(_) => format!("--nemesis {}", FaultKind::OF_CHALLENGES),
+                FaultKind::Nemesis(_) => format!("--nemesis {}", FaultKind::USED_BY_CHALLENGES),
                 FaultKind::Loss | FaultKind::Duplication => format!("--{fault} 0"),
             };
             ExtraFault { fault: fault.to_string(), left_out_by }
@@ -353,7 +353,7 @@ impl SwarmReport {
     pub fn to_suite(&self) -> Suite {
         let failed = self.failures.iter().map(|failed @ FailedCase { case, failure, .. }| {
             let lines: Vec<_> = [failure.clone(), case.command.clone()].into_iter().chain(failed.notes()).collect();
-            let reason = Reason { message: failure.clone(), text: lines.join("\n") };
+            let reason = FailureDetails { message: failure.clone(), text: lines.join("\n") };
             junit::Case { name: format!("seed {}", case.seed), result: CaseResult::Failed(reason) }
         });
         let undecided = (self.undecided > 0).then(|| junit::Case {
@@ -519,7 +519,7 @@ mod tests {
         let suite = report(1, 1, [7, 9]).to_suite();
         let names: Vec<_> = suite.cases.iter().map(|case| &*case.name).collect();
         assert_eq!(names, ["seed 7", "seed 9", "undecided seeds (1)", "valid seeds (30)"]);
-        let CaseResult::Failed(Reason { text, .. }) = &suite.cases[0].result else { panic!("{suite:?}") };
+        let CaseResult::Failed(FailureDetails { text, .. }) = &suite.cases[0].result else { panic!("{suite:?}") };
         assert_eq!(text, "something is lost\ngloomers test --seed 7");
     }
 

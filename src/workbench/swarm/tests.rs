@@ -9,7 +9,7 @@ use crate::cli::tests::gloomers;
 use crate::judge::Failure;
 use crate::network::{Delivery, Latency, Shape};
 use crate::report::finish::VALID;
-use crate::runner::{Host, TestConfig, Unwatched, execute};
+use crate::runner::{HostResources, TestConfig, Unwatched, execute};
 use gossip_gloomers_runtime::time::Duration;
 
 fn swarm(workload: WorkloadKind, seeds: u64, jobs: usize) -> Swarm {
@@ -271,7 +271,7 @@ fn invalid_arguments_exit_with_254_and_help_exits_with_0() {
 
 /// Runs a test and returns its history as EDN.
 fn history(config: &TestConfig) -> Vec<u8> {
-    let outcome = execute(config, &Host::default(), &mut Unwatched).expect("the test runs");
+    let outcome = execute(config, &HostResources::default(), &mut Unwatched).expect("the test runs");
     let mut bytes = Vec::new();
     outcome.history.write(crate::history::Format::Edn, &mut bytes).expect("writing to memory cannot fail");
     bytes

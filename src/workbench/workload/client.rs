@@ -9,11 +9,11 @@ use serde_json::value::RawValue;
 use crate::edn::Value;
 use crate::history::OpKind;
 use crate::json;
-use crate::network::Array;
+use crate::network::EmbeddedList;
 use crate::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-pub use reason::{Mismatch, Reason, StrayMessage, TimeoutHints, Unfinished};
+pub use reason::{FailureReason, Mismatch, PartialLine, StrayMessage, TimeoutHints};
 
 /// The timeout for `init_ok`, unless `--init-timeout` is given.
 pub const INIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -94,7 +94,7 @@ pub struct OperationFailure {
     /// The value of the `:exception` field, if there is one.
     pub exception: Option<Value>,
     /// The detailed reason, for reports.
-    pub reason: Box<Reason>,
+    pub reason: Box<FailureReason>,
 }
 
 /// Error codes with their names, and whether they are definite (protocol §2.3).
@@ -129,21 +129,21 @@ impl ErrorPolicy {
         answer: ClientReply,
         schema: &Schema,
     ) -> Result<Vec<(Box<str>, Value)>, OperationFailure> {
-        answer.in_shape(|members| schema.fault(members)).map_err(|reason| self.failure(f, reason))
+        answer.validate(|members| schema.violation(members)).map_err(|reason| self.failure(f, reason))
     }
 
-    fn failure(&self, f: &str, reason: Reason) -> OperationFailure {
+    fn failure(&self, f: &str, reason: FailureReason) -> OperationFailure {
         let unsure = if self.idempotent.contains(&f) { OpKind::Fail } else { OpKind::Info };
         let understood =
             |kind, error, reason| OperationFailure { kind, error, exception: None, reason: Box::new(reason) };
         match &reason {
-            Reason::Malformed { fault, .. } => {
+            FailureReason::Malformed { fault, .. } => {
                 let data = Value::record([("fault", Value::str(fault.as_str()))]);
                 exception(&format!("Malformed RPC response. It cannot be used: {fault}."), Some(data), reason)
             }
-            Reason::TimeoutHints(_) if self.maps_errors => understood(unsure, keyword("net-timeout"), reason),
-            Reason::TimeoutHints(_) => exception("Client read timeout", None, reason),
-            Reason::Error { code, text } => {
+            FailureReason::TimeoutHints(_) if self.maps_errors => understood(unsure, keyword("net-timeout"), reason),
+            FailureReason::TimeoutHints(_) => exception("Client read timeout", None, reason),
+            FailureReason::Error { code, text } => {
                 let (_, name, definite) = code.and_then(named).unwrap_or((-1, "unknown", false));
                 if !self.maps_errors {
                     let text = if let Value::Str(text) = text { format!(": {text}") } else { String::new() };
@@ -163,30 +163,30 @@ impl ClientReply {
     /// # Errors
     ///
     /// Returns the reason why there is no valid reply.
-    pub fn in_shape(
+    pub fn validate(
         self,
         fault: impl FnOnce(&[(Box<str>, Value)]) -> Option<String>,
-    ) -> Result<Vec<(Box<str>, Value)>, Reason> {
+    ) -> Result<Vec<(Box<str>, Value)>, FailureReason> {
         match self {
             Self::Reply(members) => match fault(&members) {
                 None => Ok(members),
-                Some(fault) => Err(Reason::Malformed { fault, body: quote(&object(members)) }),
+                Some(fault) => Err(FailureReason::Malformed { fault, body: quote(&object(members)) }),
             },
             Self::Unreadable { why, body } => {
-                Err(Reason::Malformed { fault: format!("the reply cannot be read ({why})"), body })
+                Err(FailureReason::Malformed { fault: format!("the reply cannot be read ({why})"), body })
             }
-            Self::TimedOut(timeout_hints) => Err(Reason::TimeoutHints(timeout_hints)),
-            Self::Error { code, text } => Err(Reason::Error { code, text }),
+            Self::TimedOut(timeout_hints) => Err(FailureReason::TimeoutHints(timeout_hints)),
+            Self::Error { code, text } => Err(FailureReason::Error { code, text }),
         }
     }
 }
 
 impl ClientReply {
     /// Formats the reply's body, or the reason why there is no valid reply.
-    pub fn in_words(self) -> String {
-        match self.in_shape(|_| None) {
+    pub fn describe(self) -> String {
+        match self.validate(|_| None) {
             Ok(members) => object(members),
-            Err(reason) => reason.of_request("send"),
+            Err(reason) => reason.describe_request("send"),
         }
     }
 }
@@ -199,7 +199,7 @@ fn object(members: Vec<(Box<str>, Value)>) -> String {
 impl Schema {
     /// Describes the first way in which a reply violates the schema. The text is recorded in histories.
     #[must_use]
-    pub fn fault(&self, members: &[(Box<str>, Value)]) -> Option<String> {
+    pub fn violation(&self, members: &[(Box<str>, Value)]) -> Option<String> {
         if let Some(fault) = self.wrong_type(members) {
             return Some(fault);
         }
@@ -260,7 +260,7 @@ fn keyword(name: &'static str) -> Value {
 }
 
 /// Builds the failure for an unhandled exception, in the form in which Clojure prints exceptions.
-fn exception(message: &str, data: Option<Value>, reason: Reason) -> OperationFailure {
+fn exception(message: &str, data: Option<Value>, reason: FailureReason) -> OperationFailure {
     let text = Value::Str(message.into());
     let via = Value::Map(vec![
         (keyword("type"), Value::Symbol("clojure.lang.ExceptionInfo".into())),
@@ -316,7 +316,7 @@ impl Client {
     }
 
     /// Starts a request at `now` and returns the body to send.
-    pub fn ask(&mut self, request: &Request, now: Time) -> String {
+    pub fn start_request(&mut self, request: &Request, now: Time) -> String {
         self.sent += 1;
         self.waiting = Some(Waiting { deadline: now + request.timeout, timeout: request.timeout, stray: None });
         let open = request.body.strip_suffix('}').expect("a request body is a JSON object");
@@ -337,9 +337,9 @@ impl Client {
 
     /// Handles a message from `src`. `array` is the long integer list in the body, if the network has already parsed
     /// one. Returns `None` if the message is not the reply to the outstanding request.
-    pub fn receive(&mut self, src: &Rc<str>, body: &str, array: Option<&Array>) -> Option<ClientReply> {
+    pub fn receive(&mut self, src: &Rc<str>, body: &str, array: Option<&EmbeddedList>) -> Option<ClientReply> {
         let waiting = self.waiting.as_mut()?;
-        let short = array.map(|array| array.leave_out(body));
+        let short = array.map(|array| array.elide(body));
         let text = short.as_deref().unwrap_or(body);
         let members = json::members(text).ok()?;
         let member = |name: &str| members.iter().find(|(key, _)| key == name).map(|(_, value)| value.get());
@@ -380,9 +380,9 @@ impl Client {
     }
 
     /// Remembers a message that the client's node sent to another destination, if it may have been meant as the reply.
-    pub fn note_misdirected(&mut self, src: &Rc<str>, dest: &Rc<str>, body: &str, array: Option<&Array>) {
+    pub fn note_misdirected(&mut self, src: &Rc<str>, dest: &Rc<str>, body: &str, array: Option<&EmbeddedList>) {
         let Some(waiting) = &mut self.waiting else { return };
-        let short = array.map(|array| array.leave_out(body));
+        let short = array.map(|array| array.elide(body));
         let Ok(members) = json::members(short.as_deref().unwrap_or(body)) else { return };
         let member = |name: &str| members.iter().find(|(key, _)| key == name).map(|(_, value)| value.get());
         if mismatch(member("in_reply_to"), self.sent).is_some() {
@@ -395,7 +395,7 @@ impl Client {
     }
 
     /// Times the request out if its deadline has passed. `unfinished` returns the node's output after its last newline.
-    pub fn expire(&mut self, now: Time, unfinished: impl FnOnce() -> Option<Unfinished>) -> Option<ClientReply> {
+    pub fn expire(&mut self, now: Time, unfinished: impl FnOnce() -> Option<PartialLine>) -> Option<ClientReply> {
         let Waiting { timeout, stray, .. } = self.waiting.take_if(|waiting| waiting.deadline <= now)?;
         Some(ClientReply::TimedOut(TimeoutHints { timeout, stray, unfinished: unfinished() }))
     }

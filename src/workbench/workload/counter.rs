@@ -7,7 +7,7 @@ use super::descriptor::Checked;
 use super::roles::{Body, Role};
 use super::shape::is_read;
 use super::{Agreement, Data, Descriptor, LossOnKill, SwarmRules};
-use crate::check::{Options, counter, keyed};
+use crate::check::{CheckerOptions, counter, keyed};
 use crate::history::History;
 use crate::workload::client::{ErrorPolicy, is_integer};
 use gossip_gloomers_runtime::nodes::program;
@@ -42,7 +42,7 @@ pub(super) const PN_COUNTER: Descriptor = Descriptor {
 };
 
 /// Checks one counter, or one for each `:key`.
-fn check(history: &History, options: &Options) -> Checked {
+fn check(history: &History, options: &CheckerOptions) -> Checked {
     keyed::check(history, keyed::by_field(history), |history| counter::check(history, &options.sent))
 }
 

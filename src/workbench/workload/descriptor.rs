@@ -4,7 +4,7 @@
 
 use super::roles::Body;
 use super::{Workload, WorkloadOptions, broadcast, counter, echo, g_set, kafka, lin_kv, txn, unique_ids};
-use crate::check::{Caveat, CheckError, CheckReport, Options};
+use crate::check::{Caveat, CheckError, CheckReport, CheckerOptions};
 use crate::history::{History, Op};
 use crate::nemesis::Fault;
 use gossip_gloomers_runtime::nodes::program::Program;
@@ -26,7 +26,7 @@ pub struct Descriptor {
     /// Returns whether a client operation belongs to this workload.
     pub owns: fn(&Op) -> bool,
     /// Checks a history.
-    pub check: fn(&History, &Options) -> Checked,
+    pub check: fn(&History, &CheckerOptions) -> Checked,
     /// The kind of data that the clients write and read.
     pub data: Data,
     /// The roles of the fields in the workload's requests and replies.
@@ -238,7 +238,7 @@ impl WorkloadKind {
     ///
     /// # Errors
     /// Fails if the checker cannot decide.
-    pub(crate) fn check(self, history: &History, options: &Options) -> Checked {
+    pub(crate) fn check(self, history: &History, options: &CheckerOptions) -> Checked {
         match history.unpaired() {
             Some(unpaired) => Err(unpaired.clone().into()),
             None => (self.descriptor().check)(history, options),

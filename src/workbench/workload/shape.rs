@@ -12,7 +12,7 @@ pub use fields::{BadField, with_initial_as_nil};
 use super::{Data, Descriptor, WorkloadKind};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
-use crate::quote::{cut, quote};
+use crate::quote::{quote, truncate_chars};
 
 /// The maximum length of a quoted value, in characters.
 const MAX_QUOTED: usize = 60;
@@ -63,7 +63,8 @@ fn admit(workload: WorkloadKind, history: &History) -> Result<(), WrongWorkload>
         WorkloadKind::ALL.into_iter().filter(|kind| foreign(*kind).is_none()).map(WorkloadKind::name).collect();
     let others = if others.is_empty() { String::new() } else { format!("; try -w {}", others.join(" or -w ")) };
     let &Descriptor { name: workload, operations: known, .. } = workload.descriptor();
-    let text = format!(":{} :{} {}", op.kind.name(), quote(&op.f), cut(&quote(&op.value.to_string()), MAX_QUOTED));
+    let text =
+        format!(":{} :{} {}", op.kind.name(), quote(&op.f), truncate_chars(&quote(&op.value.to_string()), MAX_QUOTED));
     Err(WrongWorkload::Operation { index: op.index, op: text, workload, known, others })
 }
 

@@ -13,7 +13,7 @@ pub(super) const MAX_INTERVALS: usize = 1 << 12;
 
 /// The result of checking the non-final reads.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct EarlierReads {
+pub struct NonFinalReads {
     /// The reads that no subset of the adds explains.
     pub impossible: Vec<Op>,
     /// Whether some read was compared only with the range of the sums.
@@ -21,10 +21,10 @@ pub struct EarlierReads {
 }
 
 /// Checks the non-final reads. Each integer in `sent` counts as a possible add from outside the history.
-pub(super) fn check(history: &History, sent: &[Value]) -> EarlierReads {
+pub(super) fn check(history: &History, sent: &[Value]) -> NonFinalReads {
     let mut sums = Sums { intervals: vec![(0, 0)], is_range: false };
     sent.iter().filter_map(Value::as_int).for_each(|delta| sums.add(delta));
-    let mut reads = EarlierReads::default();
+    let mut reads = NonFinalReads::default();
     for (position, op) in history.client_ops() {
         if op.f == "add" && op.kind == OpKind::Invoke {
             let has_failed = history.partner(position).is_some_and(|end| history.ops()[end].kind == OpKind::Fail);

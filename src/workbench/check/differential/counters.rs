@@ -6,7 +6,7 @@ use rand::RngExt as _;
 
 use super::generate::{Rng, Service, one_of};
 use super::{Verdict, compare, run_differential};
-use crate::check::counter::{self, CounterReport, EarlierReads};
+use crate::check::counter::{self, CounterReport, NonFinalReads};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
@@ -64,8 +64,8 @@ fn oracle(history: &History) -> Option<(Verdict, CounterReport)> {
         finals.into_iter().filter(|op| op.value.as_int().is_none_or(|value| !sums.contains(&value))).cloned().collect();
     let impossible =
         with(OpKind::Ok, "read").into_iter().filter(|read| !read.is_final() && !is_possible(history, read));
-    let earlier = EarlierReads { impossible: impossible.cloned().collect(), is_approximate: false };
-    Some((Verdict::from(wrong.is_empty()), CounterReport { final_reads, acceptable, wrong, earlier }))
+    let earlier = NonFinalReads { impossible: impossible.cloned().collect(), is_approximate: false };
+    Some((Verdict::from(wrong.is_empty()), CounterReport { final_reads, acceptable, wrong, non_final: earlier }))
 }
 
 /// Returns whether a read's value is a subset sum of the adds that were invoked before it completed and did not fail.
@@ -87,7 +87,7 @@ fn the_counter_checker_agrees_with_the_oracle() {
         let judge = |history: &History| {
             let expected = oracle(history);
             let has_gaps = expected.as_ref().is_some_and(|(_, report)| report.acceptable.len() > 1);
-            let is_impossible = expected.as_ref().is_some_and(|(_, report)| !report.earlier.impossible.is_empty());
+            let is_impossible = expected.as_ref().is_some_and(|(_, report)| !report.non_final.impossible.is_empty());
             let mut kinds = compare(counter::check(history, &[]), expected)?;
             kinds.extend(is_impossible.then_some("impossible read"));
             kinds.extend(has_gaps.then_some("with gaps"));

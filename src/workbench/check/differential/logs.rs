@@ -7,7 +7,7 @@ use rand::RngExt as _;
 
 use super::generate::{Rng, Service, one_of};
 use super::{CheckReport as _, Verdict, run_differential, transitive_closure};
-use crate::check::kafka::{self, KafkaReport, LogAnomaly, LogCase, Sequence};
+use crate::check::kafka::{self, KafkaReport, LogAnomaly, LogCase, MessagePair};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
 
@@ -407,7 +407,7 @@ fn details(case: &LogCase) -> Vec<String> {
         | LogCase::LostWrite { key, value, .. }
         | LogCase::AbortedRead { key, value, .. }
         | LogCase::PrecommittedRead { key, value, .. } => key_and(key, value),
-        LogCase::Sequence(Sequence { key, delta, .. }) => key_and(key, &Value::Int(*delta)),
+        LogCase::Sequence(MessagePair { key, delta, .. }) => key_and(key, &Value::Int(*delta)),
         LogCase::RealtimeCycle { .. } | LogCase::CycleExists { .. } | LogCase::EmptyGraph => String::new(),
         LogCase::Unseen(unseen) => {
             let of_log = |(key, _, messages): &(Value, usize, Vec<Value>)| {

@@ -4,7 +4,7 @@ use rand::RngExt as _;
 
 use super::generate::{Rng, Service, one_of};
 use super::{CheckReport as _, Verdict, run_differential};
-use crate::check::Budget;
+use crate::check::SearchBudget;
 use crate::check::linearizable::{self, KeyOutcome};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
@@ -123,8 +123,8 @@ fn oracle(history: &History) -> Violations {
 #[test]
 fn the_linearizability_checker_agrees_with_the_oracle() {
     let judge = |history: &History| {
-        let report =
-            linearizable::check(history, &Value::Nil, &Budget::default()).map_err(|problem| problem.to_string())?;
+        let report = linearizable::check(history, &Value::Nil, &SearchBudget::default())
+            .map_err(|problem| problem.to_string())?;
         let violation = |outcome: &KeyOutcome| match outcome {
             KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
             KeyOutcome::Violation(violation) => Some(violation.op.index),

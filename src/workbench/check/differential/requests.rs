@@ -63,7 +63,7 @@ fn echoes(history: &History) -> (Verdict, EchoReport) {
         let received = end.value.clone();
         let is_echo = received.get("echo").is_some_and(|echo| echo.to_string() == op.value.to_string());
         let answered = (end.kind == OpKind::Ok).then_some(end.index);
-        (!is_echo).then(|| WrongEcho { sent: op.value.clone(), received, answered })
+        (!is_echo).then(|| WrongEcho { sent: op.value.clone(), received, reply_index: answered })
     });
     let report = EchoReport(wrong.collect());
     (Verdict::from(report.0.is_empty()), report)

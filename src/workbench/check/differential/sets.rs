@@ -6,7 +6,7 @@ use rand::seq::SliceRandom as _;
 use super::generate::{Rng, Service, one_of};
 use super::{Verdict, compare, run_differential};
 use crate::check::Quantiles;
-use crate::check::set_full::{self, SetReport, Stale};
+use crate::check::set_full::{self, SetReport, StaleElement};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
@@ -114,7 +114,7 @@ fn oracle(history: &History, add: &str) -> (Verdict, SetReport) {
     // A stable ascending sort that is then reversed puts ties in descending order.
     late.sort_by_key(|outcome| outcome.latency_ms);
     let op = |op: &Op| Op { f: if op.f == "broadcast" { "add".into() } else { op.f.clone() }, ..op.clone() };
-    let worst = late.iter().rev().take(8).map(|outcome| Stale {
+    let worst = late.iter().rev().take(8).map(|outcome| StaleElement {
         element: outcome.element.clone(),
         latency_ms: outcome.latency_ms,
         known: outcome.known.map(op),

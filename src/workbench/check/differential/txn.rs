@@ -14,7 +14,7 @@ use rand::RngExt as _;
 use super::generate::{Rng, generate};
 use super::{CheckReport as _, Verdict, run_differential};
 use crate::check::txn::{TxnReport, check_append, check_register};
-use crate::check::{Budget, CheckError};
+use crate::check::{CheckError, SearchBudget};
 use crate::history::{History, Op, OpKind};
 use database::{Database, mops, transactions};
 use naive::{MODELS, Model, Naive};
@@ -25,7 +25,7 @@ fn database(is_list: bool, is_buggy: bool) -> Database {
 
 fn check(history: &History, is_list: bool, model: &str) -> Result<TxnReport, CheckError> {
     let check = if is_list { check_append } else { check_register };
-    check(history, &[model.to_owned()], &Budget::default())
+    check(history, &[model.to_owned()], &SearchBudget::default())
 }
 
 /// Returns the cycle classes in `names` that no other class in `names` implies.

@@ -97,14 +97,14 @@ pub enum LogCase {
     /// A message that a transaction both sends and polls.
     PrecommittedRead { key: Value, value: Value, op: Op },
     /// Two messages out of order.
-    Sequence(Sequence),
+    Sequence(MessagePair),
     /// All messages that were never polled.
     Unseen(UnseenMessages),
 }
 
 /// Two messages that should be adjacent, or in order.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Sequence {
+pub struct MessagePair {
     /// The key of the log.
     pub key: Value,
     /// The two messages. A message is nil if its poll returned nothing.
@@ -247,7 +247,7 @@ impl LogCase {
 /// The consistency model that a real-time cycle rules out.
 const MODEL: &str = "strong-read-committed";
 
-impl Sequence {
+impl MessagePair {
     fn to_edn(&self, anomaly: LogAnomaly) -> Value {
         let mut entries = vec![("key", self.key.clone())];
         if anomaly != LogAnomaly::PollSkip {
@@ -264,7 +264,7 @@ impl Sequence {
         Value::record(entries)
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "no other anomaly has a `Sequence` as its case")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other anomaly has a `MessagePair` as its case")]
     fn sentence(&self, anomaly: LogAnomaly) -> String {
         let key = plain(&self.key);
         let process = self.ops.first().map_or(Value::Nil, |op| op.process.to_value());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::orders::LogOrders;
 use super::record::{LogHistory, LogOp, Pairs};
-use super::{CasesByAnomaly, LogAnomaly, LogCase, Sequence};
+use super::{CasesByAnomaly, LogAnomaly, LogCase, MessagePair};
 use crate::edn::Value;
 use crate::history::OpKind;
 
@@ -36,7 +36,7 @@ impl SequenceChecker<'_, '_> {
         };
         let Some(anomaly) = anomaly else { return };
         let message = |message: usize| self.record.messages[message].clone();
-        self.errors.entry(anomaly).or_default().push(LogCase::Sequence(Sequence {
+        self.errors.entry(anomaly).or_default().push(LogCase::Sequence(MessagePair {
             key: self.record.keys[key].clone(),
             values: pair.map(|of| of.map_or(Value::Nil, message)),
             delta,

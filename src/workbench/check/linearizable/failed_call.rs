@@ -2,7 +2,7 @@
 
 use super::calls::{RegisterCall, RegisterCalls, RegisterOp};
 use super::search::{LinearizationSearch, SearchOutcome, Unlinearizable};
-use crate::check::Budget;
+use crate::check::SearchBudget;
 use crate::edn::Value;
 use crate::history::History;
 
@@ -17,7 +17,7 @@ pub(super) fn cause(
     history: &History,
     calls: &RegisterCalls,
     violation: &Unlinearizable,
-    budget: &Budget,
+    budget: &SearchBudget,
 ) -> Option<RegisterCall> {
     let culprit = &calls.all[violation.call];
     let (RegisterOp::Read(found) | RegisterOp::Cas(found, _)) = culprit.effect else { return None };

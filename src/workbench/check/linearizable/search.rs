@@ -22,7 +22,7 @@ use std::fmt::{self, Display};
 use thiserror::Error;
 
 use super::calls::{RegisterCall, RegisterOp};
-use crate::check::Budget;
+use crate::check::SearchBudget;
 
 /// The maximum number of open calls on one key, limited by the width of the `u128` masks. Maelstrom retires a key after
 /// 20 processes.
@@ -94,13 +94,13 @@ impl GaveUp {
 #[derive(Debug)]
 struct StepBudget<'a> {
     left: u64,
-    budget: &'a Budget,
+    budget: &'a SearchBudget,
 }
 
 impl StepBudget<'_> {
     fn spend(&mut self) -> Result<(), SearchLimit> {
         self.left = self.left.checked_sub(1).ok_or(SearchLimit::Steps)?;
-        if self.left.is_multiple_of(STEPS_PER_DEADLINE_CHECK) && self.budget.is_over() {
+        if self.left.is_multiple_of(STEPS_PER_DEADLINE_CHECK) && self.budget.is_exhausted() {
             Err(SearchLimit::Time)
         } else {
             Ok(())
@@ -240,12 +240,12 @@ pub(super) struct LinearizationSearch<'a> {
 
 impl<'a> LinearizationSearch<'a> {
     /// Creates a search that gives up after [`MAX_STEPS`] steps or at the deadline.
-    pub(super) fn new(budget: &'a Budget) -> Self {
+    pub(super) fn new(budget: &'a SearchBudget) -> Self {
         Self::within(MAX_STEPS, budget)
     }
 
     /// Creates a search that gives up after `left` steps or at the deadline.
-    pub(super) fn within(left: u64, budget: &'a Budget) -> Self {
+    pub(super) fn within(left: u64, budget: &'a SearchBudget) -> Self {
         Self { open: Open::default(), steps: StepBudget { left, budget } }
     }
 

@@ -8,12 +8,12 @@ use crate::check::{CheckReport, Verdict};
 use crate::history::OpKind;
 
 fn results<L: AsRef<str>>(lines: &[L]) -> Value {
-    check(&run(lines), &Value::Nil, &Budget::default()).unwrap_or_else(|error| panic!("{error}")).to_edn()
+    check(&run(lines), &Value::Nil, &SearchBudget::default()).unwrap_or_else(|error| panic!("{error}")).to_edn()
 }
 
 #[test]
 fn the_initial_value_is_configurable_and_suggested_from_the_first_read() {
-    let report = |lines: &[&str], initial| check(&run(lines), &initial, &Budget::default()).expect("well formed");
+    let report = |lines: &[&str], initial| check(&run(lines), &initial, &SearchBudget::default()).expect("well formed");
     for lines in [["0 ok read [7 0]", "0 ok cas [7 [0 2]]"], ["0 ok cas [7 [0 2]]", "0 ok read [8 0]"]] {
         assert_eq!(report(&lines, Value::Int(0)).verdict(), Verdict::True);
         assert_eq!(report(&lines, Value::Int(1)).verdict(), Verdict::False);
@@ -48,8 +48,8 @@ fn concurrent_writes(key: usize, writes: usize) -> Vec<String> {
 fn a_timeout_reports_the_undecided_keys() {
     let lines: Vec<_> = [concurrent_writes(0, 2), concurrent_writes(1, 14)].concat();
     let history = run(&lines);
-    assert_eq!(check(&history, &Value::Nil, &Budget::default()).expect("well formed").verdict(), Verdict::True);
-    let result = check(&history, &Value::Nil, &Budget::until(|| true)).expect("well formed").to_edn();
+    assert_eq!(check(&history, &Value::Nil, &SearchBudget::default()).expect("well formed").verdict(), Verdict::True);
+    let result = check(&history, &Value::Nil, &SearchBudget::until(|| true)).expect("well formed").to_edn();
     let error =
         "the search gave up on 1 of 2 keys: key 1: the search timed out (raise the limit with --check-timeout SECONDS)";
     assert_eq!(Verdict::of(&result), Verdict::Unknown);
@@ -59,7 +59,7 @@ fn a_timeout_reports_the_undecided_keys() {
 #[test]
 fn a_violation_is_reported_even_without_time_to_minimize_its_window() {
     let stale = ["0 ok write [0 1]", "1 ok write [0 2]", "2 ok read [0 1]"];
-    let result = check(&run(&stale), &Value::Nil, &Budget::until(|| true)).expect("well formed").to_edn();
+    let result = check(&run(&stale), &Value::Nil, &SearchBudget::until(|| true)).expect("well formed").to_edn();
     assert!(Verdict::of(&result) == Verdict::False && result.get("error").is_none(), "{result}");
 }
 
@@ -104,7 +104,7 @@ fn a_cas_with_a_failed_precondition_is_suspected_last() {
         "2 fail cas [0 [1 2]] :error :precondition-failed",
         "0 ok read [0 2]",
     ];
-    let report = check(&crate::check::tests::run(&lines), &Value::Nil, &Budget::default()).expect("a report");
+    let report = check(&crate::check::tests::run(&lines), &Value::Nil, &SearchBudget::default()).expect("a report");
     assert!(report.paragraphs()[0].title.contains("error :temporarily-unavailable"), "{:?}", report.paragraphs());
 }
 
@@ -113,7 +113,7 @@ fn a_rejected_cas_cannot_take_effect_after_its_completion() {
     let is_named = |error: &str| {
         let refused = format!("1 fail cas [0 [1 2]] :error :{error}");
         let lines = [&refused, "0 ok write [0 1]", "0 ok read [0 2]"];
-        let report = check(&crate::check::tests::run(&lines), &Value::Nil, &Budget::default()).expect("a report");
+        let report = check(&crate::check::tests::run(&lines), &Value::Nil, &SearchBudget::default()).expect("a report");
         report.paragraphs()[0].title.contains("definite error")
     };
     assert_eq!(["temporarily-unavailable", "key-does-not-exist"].map(is_named), [true, false]);
@@ -138,7 +138,7 @@ fn a_failed_write_is_blamed_if_it_makes_the_history_linearizable() {
 
 #[test]
 fn a_key_missing_after_an_acknowledged_write_fails_only_the_extended_check() {
-    let report = |lines: &[&str]| check(&run(lines), &Value::Nil, &Budget::default()).expect("well formed");
+    let report = |lines: &[&str]| check(&run(lines), &Value::Nil, &SearchBudget::default()).expect("well formed");
     let missing = report(&["0 ok read [0 nil]", "0 ok write [0 1]", "1 ok read [0 nil]", "1 ok read [0 1]"]);
     assert_eq!((missing.verdict(), missing.extended_verdict()), (Verdict::True, Some(Verdict::False)));
     let [violation] = &missing.extended_violations()[..] else { panic!("expected exactly one violation") };
@@ -208,7 +208,7 @@ fn keys_are_checked_independently() {
 #[test]
 fn malformed_register_operations_are_errors() {
     for line in ["0 invoke read 7", "0 invoke write nil", "0 invoke jump [0 1]", "0 invoke cas [0 1]"] {
-        assert!(check(&run(&[line]), &Value::Nil, &Budget::default()).is_err(), "{line}");
+        assert!(check(&run(&[line]), &Value::Nil, &SearchBudget::default()).is_err(), "{line}");
     }
 }
 
@@ -225,7 +225,7 @@ fn too_many_concurrent_operations_give_an_unknown_verdict() {
 fn a_correct_register_is_linearizable_until_a_read_is_corrupted() {
     for seed in 0..300 {
         let history = generate(seed, 240, |_| registers(0.0));
-        let verdict = |history| check(history, &Value::Nil, &Budget::default()).expect("well formed").verdict();
+        let verdict = |history| check(history, &Value::Nil, &SearchBudget::default()).expect("well formed").verdict();
         assert_eq!(verdict(&history), Verdict::True, "seed {seed}");
         let mut ops = history.ops().to_vec();
         let mut reads: Vec<_> = ops.iter_mut().filter(|op| op.f == "read" && op.kind == OpKind::Ok).collect();
@@ -242,7 +242,7 @@ fn breadth_first_and_depth_first_search_agree() {
     for seed in 0..1_000 {
         let history = generate(seed, 24, |_| registers(0.1));
         for (_, calls) in calls::by_key(&history, &Value::Nil).expect("well formed") {
-            let budget = Budget::default();
+            let budget = SearchBudget::default();
             let [breadth_first, depth_first] =
                 [LinearizationSearch::new(&budget), LinearizationSearch::within(0, &budget)]
                     .map(|search| search.run(&calls.all));

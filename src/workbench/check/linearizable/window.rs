@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use super::calls::{RegisterCall, RegisterCalls, RegisterOp};
 use super::search::{Event, LinearizationSearch, SearchOutcome, Unlinearizable, events};
-use crate::check::{Budget, quoted};
+use crate::check::{SearchBudget, quoted};
 use crate::edn::Value;
 use crate::history::History;
-use crate::quote::{cut, quote};
+use crate::quote::{quote, truncate_chars};
 
 /// The maximum number of acknowledged writes and cas calls that may be open at the start of a window. Each one doubles
 /// the work.
@@ -50,14 +50,14 @@ pub(super) struct Window {
 
 /// Returns the shortest window that proves the violation. If none is found before the deadline, returns the window that
 /// spans just the violating call.
-pub(super) fn shortest(calls: &RegisterCalls, violation: &Unlinearizable, budget: &Budget) -> Window {
+pub(super) fn shortest(calls: &RegisterCalls, violation: &Unlinearizable, budget: &SearchBudget) -> Window {
     let all = events(&calls.all);
     let culprit = violation.call;
     if violation.has_unwritten_value {
         return window(calls, culprit, &[culprit], &[Event::Begin(culprit)], WindowKind::UnwrittenValue);
     }
     let end = all.iter().position(|event| *event == Event::End(culprit)).map_or(all.len(), |at| at + 1);
-    for begin in (end.saturating_sub(MAX_EVENTS)..end).rev().take_while(|_| !budget.is_over()) {
+    for begin in (end.saturating_sub(MAX_EVENTS)..end).rev().take_while(|_| !budget.is_exhausted()) {
         let (open, within) = (open_at(&all, begin), &all[begin..end]);
         if fails(calls, within, &open, budget) {
             return narrowed(calls, culprit, open, within.to_vec(), budget);
@@ -68,7 +68,7 @@ pub(super) fn shortest(calls: &RegisterCalls, violation: &Unlinearizable, budget
     window(calls, culprit, &open_at(&all, own), &all[own..end], WindowKind::NeedsEarlierHistory)
 }
 
-fn fails(calls: &RegisterCalls, within: &[Event], open: &[usize], budget: &Budget) -> bool {
+fn fails(calls: &RegisterCalls, within: &[Event], open: &[usize], budget: &SearchBudget) -> bool {
     let undecided = open.iter().filter(|call| calls.all[**call].completion.is_some());
     if undecided.filter(|call| !calls.all[**call].effect.is_read()).count() > MAX_OPEN_BEFORE {
         return false;
@@ -97,7 +97,7 @@ fn narrowed(
     culprit: usize,
     mut open: Vec<usize>,
     mut within: Vec<Event>,
-    budget: &Budget,
+    budget: &SearchBudget,
 ) -> Window {
     let mut reads: Vec<usize> = within.iter().map(|event| event.call()).chain(open.iter().copied()).collect();
     reads.sort_unstable();
@@ -214,7 +214,7 @@ fn caption_for_failed_call(
     let error = end
         .error
         .as_ref()
-        .map_or_else(String::new, |error| format!(" {}", cut(&quote(&error.to_string()), MAX_ERROR_CHARS)));
+        .map_or_else(String::new, |error| format!(" {}", truncate_chars(&quote(&error.to_string()), MAX_ERROR_CHARS)));
     format!(
         "key {}: process {}'s {} would be explained by process {}'s {}, but that operation failed with the \
          definite error{error} (operation {}), so it must not take effect",

@@ -1,6 +1,6 @@
 //! Converts a set report into results, violation summaries and explanations.
 
-use super::{SetReport, SetViolation, Stale};
+use super::{SetReport, SetViolation, StaleElement};
 use crate::check::{CheckReport, Paragraph, Quantiles, Verdict, Violation, in_words};
 use crate::edn::Value;
 use crate::history::Op;
@@ -28,7 +28,7 @@ impl CheckReport for SetReport {
             ("never-read", Some(list(&self.never_read))),
             ("stale-count", Some(count(&self.stale))),
             ("stale", Some(list(&self.stale))),
-            ("worst-stale", Some(Value::List(self.worst_stale.iter().map(Stale::to_edn).collect()))),
+            ("worst-stale", Some(Value::List(self.worst_stale.iter().map(StaleElement::to_edn).collect()))),
             ("stable-latencies", self.stable_latencies.map(Quantiles::to_edn)),
             ("lost-latencies", self.lost_latencies.map(Quantiles::to_edn)),
             // Maelstrom's check for duplicates within a read never fires (protocol §13.3).
@@ -66,7 +66,7 @@ impl CheckReport for SetReport {
     fn paragraphs(&self) -> Vec<Paragraph> {
         self.extended
             .iter()
-            .flat_map(|of| of.sentences().map(|sentence| Paragraph::labelled(of.anomaly.name(), sentence)))
+            .flat_map(|of| of.sentences().map(|sentence| Paragraph::labeled(of.anomaly.name(), sentence)))
             .collect()
     }
 
@@ -84,7 +84,7 @@ impl SetReport {
     }
 }
 
-impl Stale {
+impl StaleElement {
     fn to_edn(&self) -> Value {
         let op = |op: &Option<Op>| op.as_ref().map_or(Value::Nil, Op::to_value);
         Value::record([

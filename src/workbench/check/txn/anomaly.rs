@@ -250,7 +250,7 @@ impl Anomaly {
     }
 
     /// Returns a short description of the anomaly for users.
-    pub fn in_plain_words(self) -> String {
+    pub fn description(self) -> String {
         if let Some(rule) = self.cycle_rule() {
             return format!("transactions form a dependency cycle, which {} prohibits", rule.model);
         }
@@ -311,7 +311,7 @@ mod tests {
         by_name.sort_by_key(of);
         by_order.sort();
         assert_eq!(by_name, by_order);
-        assert!(by_order.iter().all(|anomaly| !anomaly.in_plain_words().starts_with(anomaly.name())));
+        assert!(by_order.iter().all(|anomaly| !anomaly.description().starts_with(anomaly.name())));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::anomaly::{Anomaly, CycleRule};
-use super::cycles::Unsearched;
+use super::cycles::CycleSearchTimeout;
 use super::graph::{PROCESS, REALTIME, RW, WR, WW};
 use super::transactions::{Transactions, TxnWorkload};
 use crate::check::quoted;
@@ -21,13 +21,13 @@ pub enum TxnCase {
     /// No transaction depends on another.
     EmptyGraph,
     /// The progress of the unfinished search for cycles.
-    Unsearched(Unsearched),
+    SearchTimeout(CycleSearchTimeout),
     /// A dependency cycle.
     Cycle(TxnCycle),
     /// A strongly connected component, which must contain a cycle.
     Component(Component),
     /// A read that returned an illegal value.
-    Read { op: Op, place: usize, fault: ReadFault },
+    Read { op: Op, place: usize, fault: ReadAnomaly },
     /// Two reads of a key in which neither list is a prefix of the other.
     IncompatibleOrder { key: Value, values: [Value; 2] },
     /// An acknowledged append that follows an aborted append in the same list.
@@ -37,13 +37,13 @@ pub enum TxnCase {
     /// Values of a key whose version order is cyclic, as inferred from overwrites or from what processes observed.
     CyclicVersions { key: Value, values: Vec<Value> },
     /// A reply that does not match its request. `wrong` holds the indices of the steps that differ.
-    Changed { op: Op, requested: Value, wrong: Vec<usize> },
+    MismatchedReply { op: Op, requested: Value, wrong: Vec<usize> },
 }
 
 /// The reason why a read is illegal.
 #[allow(missing_docs, reason = "the fields are described on the variants and named after the keys in the results")]
 #[derive(Debug, Clone, PartialEq)]
-pub enum ReadFault {
+pub enum ReadAnomaly {
     /// The value is an aborted or intermediate write. `own` is set if the write is in the reader's own request.
     Dirty { writer: Op, element: Option<Value>, own: bool },
     /// The list contains duplicate elements, given here with their counts.
@@ -78,9 +78,9 @@ pub struct CycleEdge {
     /// The dependency type, such as [`RW`] or [`REALTIME`].
     pub label: u8,
     /// The evidence for a data dependency, or `None` for a process or real-time edge.
-    pub reason: Option<EdgeEvidence>,
+    pub evidence: Option<EdgeEvidence>,
     /// The invocation of the later transaction.
-    pub began: Op,
+    pub target_invocation: Op,
 }
 
 /// The key, versions and steps that prove a data dependency.
@@ -135,7 +135,7 @@ impl TxnCase {
         let ellipsis = || Value::Symbol("...".into());
         let entries = match self {
             Self::EmptyGraph => return true.into(),
-            Self::Unsearched(unsearched) => return Value::str(unsearched.to_string()),
+            Self::SearchTimeout(unsearched) => return Value::str(unsearched.to_string()),
             Self::Cycle(cycle) => cycle.to_edn(anomaly, workload),
             Self::Component(component) => component.to_edn(anomaly),
             Self::Read { op, place: index, fault } => {
@@ -156,7 +156,7 @@ impl TxnCase {
                 let sources = Value::Vector(["initial-state", "wfr-keys"].map(Value::keyword).into());
                 vec![("key", key.clone()), ("scc", Value::Set(values.clone())), ("sources", sources)]
             }
-            Self::Changed { op, requested, .. } => vec![("op", op.to_value()), ("asked", requested.clone())],
+            Self::MismatchedReply { op, requested, .. } => vec![("op", op.to_value()), ("asked", requested.clone())],
         };
         Value::record(entries)
     }
@@ -165,7 +165,7 @@ impl TxnCase {
     pub(super) fn lines(&self, anomaly: Anomaly, workload: TxnWorkload) -> Vec<String> {
         let line = match self {
             Self::EmptyGraph => return Vec::new(),
-            Self::Unsearched(unsearched) => unsearched.to_string(),
+            Self::SearchTimeout(unsearched) => unsearched.to_string(),
             Self::Cycle(cycle) => return cycle.lines(),
             Self::Component(component) => return component.lines(),
             Self::Read { op, place: index, fault } => {
@@ -203,13 +203,13 @@ impl TxnCase {
                     format!("the values {values} of key {key} overwrote each other in a cycle")
                 }
             }
-            Self::Changed { op, requested, wrong } => return changed(op, requested, wrong, workload),
+            Self::MismatchedReply { op, requested, wrong } => return changed(op, requested, wrong, workload),
         };
         vec![line]
     }
 }
 
-impl ReadFault {
+impl ReadAnomaly {
     fn to_edn(&self) -> Vec<(&'static str, Value)> {
         match self {
             Self::Dirty { writer, element, .. } => {
@@ -308,7 +308,7 @@ impl TxnCycle {
         lines.extend(self.edges.iter().enumerate().map(|(index, edge)| {
             let (a, b) = (short(index), short(index + 1));
             let ops = [index, index + 1].map(|index| &self.transactions[index % count]);
-            format!("{a} < {b}: {}", edge.in_words([&a, &b], ops))
+            format!("{a} < {b}: {}", edge.describe([&a, &b], ops))
         }));
         lines
     }
@@ -317,8 +317,8 @@ impl TxnCycle {
 impl CycleEdge {
     fn to_edn(&self, from: &Op, workload: TxnWorkload) -> Value {
         let kind = ("type", Value::keyword(name_of(self.label)));
-        match (self.label, &self.reason) {
-            (REALTIME, _) => Value::record([kind, ("a'", from.to_value()), ("b", self.began.to_value())]),
+        match (self.label, &self.evidence) {
+            (REALTIME, _) => Value::record([kind, ("a'", from.to_value()), ("b", self.target_invocation.to_value())]),
             (PROCESS, _) => Value::record([kind, ("process", from.process.to_value())]),
             (_, None) => Value::record([kind]),
             (label, Some(EdgeEvidence { key, value, next, steps })) => {
@@ -341,8 +341,8 @@ impl CycleEdge {
     }
 
     /// Explains why the transaction named `a` must precede the one named `b`, quoting the relevant steps from `ops`.
-    pub fn in_words(&self, [a, b]: [&str; 2], ops: [&Op; 2]) -> String {
-        let Some(EdgeEvidence { key, value, next, steps }) = &self.reason else {
+    pub fn describe(&self, [a, b]: [&str; 2], ops: [&Op; 2]) -> String {
+        let Some(EdgeEvidence { key, value, next, steps }) = &self.evidence else {
             return match self.label {
                 REALTIME => format!("{a} completed before {b} was invoked"),
                 PROCESS => format!("The same process executed {a} before {b}"),

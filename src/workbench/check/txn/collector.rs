@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::TxnHistory;
 use super::anomaly::{Anomaly, CycleRule};
 use super::case::{self, Component, CycleEdge, EdgeEvidence, TxnCase};
-use super::cycles::{CycleSearchResult, GraphCycle, Unsearched, search};
+use super::cycles::{CycleSearchResult, CycleSearchTimeout, GraphCycle, search};
 use super::graph::Graph;
 
 /// The maximum number of cases per anomaly that get an explanation.
@@ -19,7 +19,7 @@ pub(super) struct Collector<'a> {
     input: TxnHistory<'a>,
     pub(super) found: CasesByAnomaly,
     /// The progress of the search for cycles, if it did not finish.
-    pub(super) unsearched: Option<Unsearched>,
+    pub(super) unsearched: Option<CycleSearchTimeout>,
 }
 
 impl<'a> Collector<'a> {
@@ -40,7 +40,7 @@ impl<'a> Collector<'a> {
         let CycleSearchResult { cycles, components, unsearched } = search(graph, budget);
         self.unsearched = unsearched;
         if let Some(unsearched) = unsearched {
-            self.add(Anomaly::Timeout, TxnCase::Unsearched(unsearched));
+            self.add(Anomaly::Timeout, TxnCase::SearchTimeout(unsearched));
         }
         let ops = |numbers: &[u32]| numbers.iter().map(|txn_id| self.input.op(*txn_id)).collect::<Vec<_>>();
         let component = |(rule, numbers): (&'static CycleRule, Vec<u32>)| {
@@ -52,7 +52,7 @@ impl<'a> Collector<'a> {
         let cycle = |GraphCycle { anomaly, transactions: numbers, labels }: GraphCycle| {
             let edge = |(pair, label): (&[u32], &u8)| {
                 let began = history.ops()[transactions.of(pair[1]).begin].clone();
-                CycleEdge { label: *label, reason: explain_edge(pair[0], pair[1], *label), began }
+                CycleEdge { label: *label, evidence: explain_edge(pair[0], pair[1], *label), target_invocation: began }
             };
             let edges = numbers.windows(2).zip(&labels).map(edge).collect();
             (anomaly, TxnCase::Cycle(case::TxnCycle { transactions: ops(&numbers[..labels.len()]), edges }))

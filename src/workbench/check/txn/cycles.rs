@@ -13,7 +13,7 @@ use super::anomaly::{
 };
 use super::graph::{Components, Edge, Graph, NO_VERTEX, RW};
 use super::models::{ModelNames, stronger};
-use crate::check::Budget;
+use crate::check::SearchBudget;
 
 /// The number of candidate edges, per class and component, that are tried in search of a shorter cycle.
 const MAX_CANDIDATES: usize = 128;
@@ -32,7 +32,7 @@ pub(super) struct GraphCycle {
     "the cycle search timed out with {done} of {all} strongly connected components searched; raise the limit \
      with --check-timeout SECONDS"
 )]
-pub struct Unsearched {
+pub struct CycleSearchTimeout {
     /// The number of components that were searched.
     pub done: usize,
     /// The number of components.
@@ -47,16 +47,16 @@ pub(super) struct CycleSearchResult {
     /// Components that violate a cycle rule, whether or not a specific cycle is reported for them.
     pub(super) components: Vec<(&'static CycleRule, Vec<u32>)>,
     /// The progress made, if the search timed out.
-    pub(super) unsearched: Option<Unsearched>,
+    pub(super) unsearched: Option<CycleSearchTimeout>,
 }
 
 /// Searches all components of a graph.
-pub(super) fn search(graph: &Graph, budget: &Budget) -> CycleSearchResult {
+pub(super) fn search(graph: &Graph, budget: &SearchBudget) -> CycleSearchResult {
     let mut search = CycleSearchResult::default();
     let mut numbers = vec![NO_VERTEX; graph.len()];
     let components = Components::new(graph, |_| true).nontrivial();
     for (done, members) in components.iter().enumerate() {
-        search.unsearched = Some(Unsearched { done, all: components.len() });
+        search.unsearched = Some(CycleSearchTimeout { done, all: components.len() });
         let part = graph.subgraph(members, &mut numbers);
         let named = |vertices: &[u32]| vertices.iter().map(|vertex| members[*vertex as usize]).collect();
         let mut redundant = ModelNames::new();
@@ -68,7 +68,7 @@ pub(super) fn search(graph: &Graph, budget: &Budget) -> CycleSearchResult {
                 redundant.extend(stronger([rule.model]));
                 search.components.push((rule, named(&vertices)));
             }
-            if budget.is_over() {
+            if budget.is_exhausted() {
                 return search;
             }
         }
@@ -82,7 +82,7 @@ pub(super) fn search(graph: &Graph, budget: &Budget) -> CycleSearchResult {
                 let (transactions, labels) = (named(&vertices), labels_of(&part, &vertices));
                 search.cycles.push(GraphCycle { anomaly: class.anomaly, transactions, labels });
             }
-            if budget.is_over() {
+            if budget.is_exhausted() {
                 return search;
             }
         }
@@ -114,7 +114,7 @@ fn labels_of(part: &Graph, cycle: &[u32]) -> Vec<u8> {
 
 /// Returns a short cycle of the given class, with the first vertex repeated at the end. Returns `None` if there is
 /// none, or if the deadline passes before one is found.
-fn cycle(part: &Graph, class: CycleClass, budget: &Budget) -> Option<Vec<u32>> {
+fn cycle(part: &Graph, class: CycleClass, budget: &SearchBudget) -> Option<Vec<u32>> {
     let allowed = |edge: &Edge| edge.label & class.labels != 0;
     let plain = |edge: &Edge| allowed(edge) && edge.label != RW;
     let is_nonadjacent = class.anti_dependencies == AntiDependencies::Nonadjacent;
@@ -136,7 +136,7 @@ fn cycle(part: &Graph, class: CycleClass, budget: &Budget) -> Option<Vec<u32>> {
     let mut paths = paths::PathSearch::new(graph.len());
     let mut shortest: Option<Vec<u32>> = None;
     for (tried, (from, to)) in candidates.into_iter().enumerate() {
-        if tried >= MAX_CANDIDATES && shortest.is_some() || budget.is_over() {
+        if tried >= MAX_CANDIDATES && shortest.is_some() || budget.is_exhausted() {
             break;
         }
         let longest = shortest.as_ref().map_or(usize::MAX, |cycle| cycle.len() - 2);

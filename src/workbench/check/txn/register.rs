@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::anomaly::Anomaly;
-use super::case::{EdgeEvidence, ReadFault, TxnCase};
+use super::case::{EdgeEvidence, ReadAnomaly, TxnCase};
 use super::collector::Collector;
 use super::graph::{Components, Edges, Graph, NO_VERTEX, PROCESS, REALTIME, RW, WR, WW};
 use super::steps::{dirty_reads, lost_updates};
@@ -279,7 +279,7 @@ pub(super) fn find(register: &RegisterAnalysis, input: TxnHistory<'_>, collector
             };
             let expected = state.insert(step.key, seen).flatten().filter(|value| !transactions.is_falsy(*value));
             if let Some(expected) = expected.filter(|expected| seen != Some(*expected)) {
-                let fault = ReadFault::Internal { expected: transactions.value(expected).clone(), whole: true };
+                let fault = ReadAnomaly::Internal { expected: transactions.value(expected).clone(), whole: true };
                 collector.add(Anomaly::Internal, input.read(txn_id, index, fault));
                 break;
             }

@@ -1,7 +1,7 @@
 //! The report of the transaction checkers: Maelstrom's results, plus the extended results under `:gloomers`.
 
 use super::anomaly::{Anomaly, AnomalySet, EXTENDED, UNDECIDED};
-use super::case::{ReadFault, TxnCase};
+use super::case::{ReadAnomaly, TxnCase};
 use super::collector::{CasesByAnomaly, Collector, MAX_EXPLAINED};
 use super::guarantees::ExtraChecks;
 use super::models::{ModelNames, boundary, ruled_out};
@@ -118,7 +118,7 @@ impl TxnReport {
     #[must_use]
     pub fn suspected_initial_value(&self) -> Option<Value> {
         let mut values = self.cases(Anomaly::Invented).iter().filter_map(|case| {
-            if let TxnCase::Read { fault: ReadFault::Invented { value, .. }, .. } = case { Some(value) } else { None }
+            if let TxnCase::Read { fault: ReadAnomaly::Invented { value, .. }, .. } = case { Some(value) } else { None }
         });
         let first = values.next()?;
         values.all(|value| value.same(first)).then(|| first.clone())
@@ -144,7 +144,7 @@ impl TxnReport {
     fn paragraphs_of(&self, anomaly: Anomaly) -> Vec<Paragraph> {
         let cases = self.cases(anomaly);
         let paragraph = |(index, case): (usize, &TxnCase)| {
-            let heading = (index == 0).then(|| anomaly.in_plain_words());
+            let heading = (index == 0).then(|| anomaly.description());
             let label = (index == 0).then(|| format!("{} × {}", cases.len(), anomaly.name()));
             let lines = heading.into_iter().chain(case.lines(anomaly, self.workload));
             Paragraph { label, ..Paragraph::new(anomaly.name(), lines) }
@@ -239,7 +239,7 @@ fn violation(anomaly: Anomaly, count: usize) -> Violation {
 }
 
 fn heading(anomaly: Anomaly, count: usize) -> String {
-    format!("{count} × {}: {}", anomaly.name(), anomaly.in_plain_words())
+    format!("{count} × {}: {}", anomaly.name(), anomaly.description())
 }
 
 fn keywords(anomalies: &[Anomaly]) -> Value {

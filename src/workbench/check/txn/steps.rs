@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::TxnHistory;
 use super::anomaly::Anomaly;
-use super::case::{ReadFault, TxnCase};
+use super::case::{ReadAnomaly, TxnCase};
 use super::collector::Collector;
 use super::transactions::{MicroOp, MicroOpKind, Transactions, Txn, writes};
 use crate::edn::Value;
@@ -17,7 +17,7 @@ impl TxnHistory<'_> {
     }
 
     /// Creates the case for an illegal read.
-    pub(super) fn read(self, txn_id: u32, mop_index: usize, fault: ReadFault) -> TxnCase {
+    pub(super) fn read(self, txn_id: u32, mop_index: usize, fault: ReadAnomaly) -> TxnCase {
         TxnCase::Read { op: self.op(txn_id), place: mop_index, fault }
     }
 }
@@ -33,7 +33,7 @@ pub(super) fn dirty_reads(input: TxnHistory<'_>, collector: &mut Collector<'_>) 
                 let own = writer == transaction.begin;
                 let writer = input.history.ops()[writer].clone();
                 let element = input.workload.is_list().then(|| transactions.value(value).clone());
-                collector.add(anomaly, input.read(txn_id, mop_index, ReadFault::Dirty { writer, element, own }));
+                collector.add(anomaly, input.read(txn_id, mop_index, ReadAnomaly::Dirty { writer, element, own }));
             };
             for value in seen {
                 if let Some(writer) = aborted.get(&(step.key, *value)) {
@@ -59,7 +59,7 @@ pub(super) fn invented(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
             for value in seen.iter().filter(|value| !written.contains(&(step.key, **value))) {
                 if reported.insert((step.key, *value)) {
                     let (key, value) = (transactions.key(step.key).clone(), transactions.value(*value).clone());
-                    let fault = ReadFault::Invented { key, value };
+                    let fault = ReadAnomaly::Invented { key, value };
                     collector.add(Anomaly::Invented, input.read(txn_id, mop_index, fault));
                 }
             }
@@ -84,7 +84,7 @@ pub(super) fn reads_after_nil(input: TxnHistory<'_>, collector: &mut Collector<'
             }
         });
         if let Some(mop_index) = mop_index {
-            collector.add(Anomaly::Internal, input.read(txn_id, mop_index, ReadFault::AfterNil));
+            collector.add(Anomaly::Internal, input.read(txn_id, mop_index, ReadAnomaly::AfterNil));
         }
     }
 }
@@ -101,7 +101,8 @@ pub(super) fn mismatched_replies(input: TxnHistory<'_>, collector: &mut Collecto
         let wrong: Vec<usize> = wrong.collect();
         if !wrong.is_empty() || transaction.requested.len() != transaction.steps.len() {
             let requested = input.history.ops()[transaction.begin].value.clone();
-            collector.add(Anomaly::MismatchedReply, TxnCase::Changed { op: input.op(txn_id), requested, wrong });
+            collector
+                .add(Anomaly::MismatchedReply, TxnCase::MismatchedReply { op: input.op(txn_id), requested, wrong });
         }
     }
 }

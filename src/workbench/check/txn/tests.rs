@@ -9,7 +9,7 @@ use super::super::tests::read;
 use super::*;
 use crate::check::tests::lines_of;
 
-type Checker = fn(&History, &[String], &Budget) -> Result<TxnReport, CheckError>;
+type Checker = fn(&History, &[String], &SearchBudget) -> Result<TxnReport, CheckError>;
 
 /// Returns the history lines for transactions that run serially. Each is written as `process outcome value`.
 fn serial(transactions: &[&str]) -> Vec<String> {
@@ -31,7 +31,7 @@ fn ended(transaction: &str) -> String {
 }
 
 fn try_check<L: AsRef<str>>(checker: Checker, lines: &[L], model: &str) -> Result<TxnReport, CheckError> {
-    checker(&read(lines), &[model.to_owned()], &Budget::default())
+    checker(&read(lines), &[model.to_owned()], &SearchBudget::default())
 }
 
 fn append_report<L: AsRef<str>>(lines: &[L], model: &str) -> TxnReport {
@@ -49,7 +49,7 @@ const CROSSED: [&str; 2] = ["0 ok [[:append 1 1] [:r 2 [1]]]", "1 ok [[:append 2
 fn a_cycle_search_timeout_is_unknown_unless_another_anomaly_was_found() {
     let try_check = |transactions: &[&str], model: &str| {
         let history = read(&concurrent(transactions));
-        check_append(&history, &[model.to_owned()], &Budget::until(|| true))
+        check_append(&history, &[model.to_owned()], &SearchBudget::until(|| true))
             .expect("the history is well formed")
             .to_edn()
     };

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use super::TxnHistory;
 use super::anomaly::Anomaly;
-use super::case::{ReadFault, TxnCase};
+use super::case::{ReadAnomaly, TxnCase};
 use super::collector::Collector;
 use super::guarantees::{Guarantee, HistoryLimits};
 use super::register::cycles_of;
@@ -180,11 +180,11 @@ pub(super) fn find(input: TxnHistory<'_>, guarantees: &BTreeSet<Guarantee>, coll
                     examined.has_read |= versions.by_key.contains_key(&step.key);
                     if let Some((value, writer)) = pass.premature(process, txn_id, index, &read) {
                         let (value, writer) = (input.transactions.value(value).clone(), input.op(writer));
-                        let case = input.read(txn_id, index, ReadFault::Premature { value, writer });
+                        let case = input.read(txn_id, index, ReadAnomaly::Premature { value, writer });
                         collector.add(Anomaly::PrematureRead, case);
                     } else if let Some((anomaly, (value, source))) = pass.broken(process, txn_id, index, &read) {
                         let (value, source) = (input.transactions.value(value).clone(), input.op(source));
-                        collector.add(anomaly, input.read(txn_id, index, ReadFault::Missed { value, source }));
+                        collector.add(anomaly, input.read(txn_id, index, ReadAnomaly::Missed { value, source }));
                     }
                     pass.observe(process, txn_id, &read);
                 }

@@ -4,20 +4,20 @@ use std::ffi::OsString;
 use std::io;
 
 use super::programs::{Program, Programs};
-use crate::check::Budget;
-use crate::cli::options::Options;
+use crate::check::SearchBudget;
+use crate::cli::options::TestOptions;
 use crate::cli::output::warn;
 use crate::cli::{Output, create_store, run_in_folder};
 use crate::cluster::Halt;
-use crate::cluster::processes::Interrupts;
+use crate::cluster::processes::SignalHandlers;
 use crate::judge::{Judgement, judge};
 use crate::network::jitter::Jitter;
 use crate::quote::shell_word;
 use crate::report::challenges::{Challenge, ChallengeResult, Grade, Shortcoming};
-use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, NameOfRun, VALID, finish};
-use crate::report::junit::{Case, CaseResult, Reason};
+use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, RunPath, VALID, finish};
+use crate::report::junit::{Case, CaseResult, FailureDetails};
 use crate::report::screen::Screen;
-use crate::runner::{Host, TestConfig, TestError, Unwatched, execute};
+use crate::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
 
 /// The settings shared by all challenges of one command.
 pub(super) struct ChallengeRunner {
@@ -27,7 +27,7 @@ pub(super) struct ChallengeRunner {
     /// Overrides the default jitter in virtual time.
     pub(super) jitter: Option<Jitter>,
     /// The Ctrl-C handler. Present only when the nodes run as separate processes.
-    pub(super) interrupts: Option<Interrupts>,
+    pub(super) interrupts: Option<SignalHandlers>,
 }
 
 /// The result of running, or trying to run, one challenge.
@@ -77,10 +77,10 @@ impl ChallengeRun {
         let text = format!("{replay}\n{printed}");
         let result = match result {
             Ok(result) if challenge.is_met(&result) => CaseResult::Passed,
-            Ok(result) => CaseResult::Failed(Reason { message: result.against(&challenge), text }),
+            Ok(result) => CaseResult::Failed(FailureDetails { message: result.against(&challenge), text }),
             Err(NotRun::NoProgram) => CaseResult::Skipped("no program".to_owned()),
             Err(NotRun::Interrupted) => CaseResult::Skipped("interrupted".to_owned()),
-            Err(NotRun::Failed(message)) => CaseResult::Undecided(Reason { message, text }),
+            Err(NotRun::Failed(message)) => CaseResult::Undecided(FailureDetails { message, text }),
         };
         Case { name: challenge.name.to_owned(), result }
     }
@@ -111,7 +111,7 @@ impl ChallengeRunner {
         // For built-in nodes, the table shows commands that Maelstrom also accepts, so `words` omits these options.
         let implied = ["--virtual-time".to_owned(), "--seed".to_owned(), self.seed.to_string()];
         let implied = implied.into_iter().filter(|_| self.interrupts.is_none());
-        let options = match Options::parse(implied.chain(words).map(OsString::from)) {
+        let options = match TestOptions::parse(implied.chain(words).map(OsString::from)) {
             Ok(options) => options,
             Err(rejection) => {
                 return Ok(ChallengeRun { result: Err(NotRun::Failed(rejection.to_string())), ..attempt });
@@ -156,9 +156,9 @@ impl ChallengeRunner {
 /// Runs a challenge against the built-in nodes in virtual time. It skips the check for shortcomings because these nodes
 /// are known to retain and replicate writes.
 fn run_without_files(challenge: &Challenge, config: &TestConfig) -> Result<ChallengeResult, NotRun> {
-    let outcome =
-        execute(config, &Host::default(), &mut Unwatched).map_err(|error| NotRun::Failed(error.to_string()))?;
-    match judge(&outcome, config, Budget::default()) {
+    let outcome = execute(config, &HostResources::default(), &mut Unwatched)
+        .map_err(|error| NotRun::Failed(error.to_string()))?;
+    match judge(&outcome, config, SearchBudget::default()) {
         Judgement::Checked(assessment) => Ok(ChallengeResult::of(challenge, &assessment, None)),
         Judgement::Broken(failure) => Err(NotRun::Failed(failure.description)),
     }
@@ -167,14 +167,14 @@ fn run_without_files(challenge: &Challenge, config: &TestConfig) -> Result<Chall
 /// Runs a challenge exactly as `gloomers test` does, including writing a run folder.
 fn run_as_test(
     challenge: &Challenge,
-    mut options: Options,
-    interrupts: &Interrupts,
+    mut options: TestOptions,
+    interrupts: &SignalHandlers,
     output: &Output<'_>,
     printed: &mut Vec<u8>,
 ) -> io::Result<Result<ChallengeResult, NotRun>> {
     // The table already shows progress and failures.
     options.quiet = true;
-    options.report.name = NameOfRun::Folder;
+    options.report.run_path = RunPath::Folder;
     if let Err(why) = options.config.executable() {
         return Ok(Err(NotRun::Failed(why.to_string())));
     }
@@ -185,9 +185,10 @@ fn run_as_test(
         Err(failure) => return Ok(Err(NotRun::Failed(failure.to_string()))),
     };
     let shortcoming = Shortcoming::of(&outcome.history, outcome.extended.convergence.as_ref());
-    let missing_before = store.missing().len();
-    let finished = finish(outcome, &options.config, &options.report, &mut store, (printed, Screen::File), &|_| None)?;
-    for why in &store.missing()[missing_before..] {
+    let missing_before = store.write_errors().len();
+    let finished =
+        finish(outcome, &options.config, &options.report, &mut store, (printed, Screen::Redirected), &|_| None)?;
+    for why in &store.write_errors()[missing_before..] {
         warn(why);
     }
     Ok(match (finished.status, finished.assessment) {

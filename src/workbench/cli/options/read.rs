@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::arguments::{JudgementArguments, TestArguments};
-use super::{ArgumentError, Options, Rejection, ValueError, did_you_mean};
+use super::{ArgumentError, Rejection, TestOptions, ValueError, did_you_mean};
 use crate::check::{Availability, txn};
 use crate::cluster::can_trace;
 use crate::experiments::MAX_RUNS;
@@ -12,7 +12,7 @@ use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Delivery, Shape};
 use crate::report::finish::ReportOptions;
-use crate::runner::{MAX_NODES, Problem, Rules, Subject, TestConfig};
+use crate::runner::{ConfigProblem, MAX_NODES, NodeSource, Rules, TestConfig};
 use crate::scenario::{self, Scenario};
 use crate::text_file;
 use crate::workload::WorkloadKind;
@@ -87,14 +87,14 @@ impl<'a> OptionReader<'a> {
     }
 
     /// Returns the error message for a problem found in the complete configuration.
-    fn describe(&self, problem: Problem) -> String {
+    fn describe(&self, problem: ConfigProblem) -> String {
         match problem {
-            Problem::Value(option, must) => {
+            ConfigProblem::Value(option, must) => {
                 let text = self.given.iter().find(|(name, _)| *name == option).map_or("", |(_, text)| text);
                 invalid(option, text, ValueError::parser(format_args!("Must {must}")))
             }
-            Problem::NoLatency => "--latency-dist uniform and exponential require a --latency above 0".to_owned(),
-            Problem::Models(sentence) | Problem::Conflict(sentence) => sentence,
+            ConfigProblem::NoLatency => "--latency-dist uniform and exponential require a --latency above 0".to_owned(),
+            ConfigProblem::Models(sentence) | ConfigProblem::Conflict(sentence) => sentence,
         }
     }
 
@@ -111,7 +111,7 @@ impl<'a> OptionReader<'a> {
         }
         match (&arguments.cluster.node_count, &arguments.cluster.nodes) {
             (Some(text), _) => match text.parse() {
-                Ok(count) if (1..=MAX_NODES).contains(&count) => nodes.extend(TestConfig::numbered(count)),
+                Ok(count) if (1..=MAX_NODES).contains(&count) => nodes.extend(TestConfig::numbered_nodes(count)),
                 Ok(_) | Err(_) => self.errors.push(invalid("node-count", text, ValueError::Number("node-count"))),
             },
             (None, Some(list)) => nodes.extend(split_list(list).map(str::to_owned)),
@@ -149,14 +149,14 @@ fn read_disks(arguments: &TestArguments, config: &mut TestConfig) -> Option<Stri
 }
 
 /// Converts arguments to options, or returns all errors.
-pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Rejection> {
+pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, Rejection> {
     let TestArguments { subject, cluster, time, output, .. } = arguments;
     let mut reader = OptionReader::default();
     let mut config = TestConfig { virtual_time: time.virtual_time, ..TestConfig::default() };
     let workload = subject.workload.as_deref().map_or(Ok(config.workload), workload_named);
     let workload = workload.map_err(|error| reader.errors.push(error.to_string())).ok();
     config.workload = workload.unwrap_or(config.workload);
-    config.subject = Subject::of_bin(subject.bin.as_ref());
+    config.subject = NodeSource::from_bin(subject.bin.as_ref());
     config.rules = rules(arguments);
     config.arguments.clone_from(&arguments.arguments);
     let nodes = reader.nodes(arguments);
@@ -220,7 +220,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
     let unnamed = unnamed.then(|| format!("no -w was given, so the workload is {}", config.workload.name()));
     // The workload's own requirements can be checked only once all other options are valid.
     if reader.errors.is_empty() {
-        let misfit: Vec<_> = config.misfit().into_iter().map(|problem| reader.describe(problem)).collect();
+        let misfit: Vec<_> = config.workload_problems().into_iter().map(|problem| reader.describe(problem)).collect();
         let hint = unnamed.as_ref().map(|note| format!("Choose a workload, such as -w echo ({note}). "));
         let hint = hint.unwrap_or_default();
         reader.errors.extend(misfit.into_iter().map(|why| hint.clone() + &why));
@@ -229,7 +229,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<Options, Reje
         return Err(Rejection::Errors(reader.errors));
     }
     let ignored = arguments.ignored.given().map(|name| format!("--{name} has no effect in gloomers"));
-    Ok(Options {
+    Ok(TestOptions {
         config,
         report: ReportOptions {
             junit: output.junit.as_ref().map(Into::into),
@@ -295,7 +295,7 @@ fn read_stepping<'a>(
     });
     reader.notes.extend(ignored);
     let mut until = time.interactive.then_some(Duration::ZERO);
-    reader.set(&mut until, "until", time.until.as_ref(), |text| Ok(Some(scenario::duration(text)?)));
+    reader.set(&mut until, "until", time.until.as_ref(), |text| Ok(Some(scenario::parse_duration(text)?)));
     if until.is_some() && !*virtual_time {
         let error = "--until and --interactive require --virtual-time: a real-time test cannot be paused";
         reader.errors.push(error.to_owned());

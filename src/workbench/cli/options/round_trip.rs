@@ -10,7 +10,7 @@ use crate::cluster::can_trace;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Delivery, Latency, Shape};
-use crate::runner::{Rules, Subject, TestConfig};
+use crate::runner::{NodeSource, Rules, TestConfig};
 use crate::scenario::Scenario;
 use crate::swarm::Swarm;
 use crate::workload::WorkloadKind;
@@ -45,7 +45,7 @@ prop_compose! {
         workload in select(&WorkloadKind::ALL[..]),
         program in proptest::option::of((select(&AWKWARD[..]), subsequence(&AWKWARD[..], 0..3))),
         nodes in prop_oneof![
-            (1_usize..6).prop_map(TestConfig::numbered),
+            (1_usize..6).prop_map(TestConfig::numbered_nodes),
             subsequence(&AWKWARD[..], 1..4).prop_map(|names| names.into_iter().map(str::to_owned).collect()),
         ],
         threads in select(&[(1, 0), (2, 0), (4, 0), (1, 1)][..]),
@@ -58,7 +58,7 @@ prop_compose! {
         let program = program.filter(|_| can_trace().is_ok());
         TestConfig {
             workload,
-            subject: program.as_ref().map_or(Subject::Builtin, |(path, _)| Subject::Program(path.into())),
+            subject: program.as_ref().map_or(NodeSource::Builtin, |(path, _)| NodeSource::Program(path.into())),
             arguments: program.into_iter().flat_map(|(_, arguments)| arguments).map(str::to_owned).collect(),
             concurrency: threads.0 * nodes.len() + threads.1,
             nodes,
@@ -109,7 +109,7 @@ prop_compose! {
             availability,
             consistency_models: models.into_iter().map(str::to_owned).collect(),
             rules: Rules { is_strict, excuses_faults, checks_progress },
-            durable: durable && (cluster.subject != Subject::Builtin || cluster.workload.node().stores()),
+            durable: durable && (cluster.subject != NodeSource::Builtin || cluster.workload.node().stores()),
             power_loss: power_loss && virtual_time,
             virtual_time,
             jitter: if virtual_time { jitter } else { Jitter::None },
@@ -123,7 +123,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
     fn a_printed_command_parses_back_to_the_same_test(config in config()) {
-        prop_assume!(config.problems().is_empty() && config.misfit().is_empty());
+        prop_assume!(config.problems().is_empty() && config.workload_problems().is_empty());
         prop_assert_eq!(read_back(&config), config);
     }
 }

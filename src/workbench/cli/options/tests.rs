@@ -13,8 +13,8 @@ use crate::workload::WorkloadKind;
 use crate::workload::topology::Topology;
 use gossip_gloomers_runtime::time::Duration;
 
-fn parse(line: &str) -> Result<Options, Rejection> {
-    Options::parse(line.split_whitespace().map(OsString::from))
+fn parse(line: &str) -> Result<TestOptions, Rejection> {
+    TestOptions::parse(line.split_whitespace().map(OsString::from))
 }
 
 fn valid_config(line: &str) -> TestConfig {
@@ -30,7 +30,7 @@ fn errors(line: &str) -> Vec<String> {
 
 #[test]
 fn the_defaults_match_maelstrom() {
-    let Options { config: options, test_count, .. } = parse("-w echo").expect("valid input");
+    let TestOptions { config: options, test_count, .. } = parse("-w echo").expect("valid input");
     assert_eq!(options.nodes, ["n1", "n2", "n3", "n4", "n5"]);
     assert_eq!((options.concurrency, options.rate, options.time_limit), (5, 5.0, Duration::from_secs(60)));
     assert_eq!(options.init_timeout, Duration::from_secs(10));
@@ -87,7 +87,7 @@ fn nodes_are_ordered_by_file_then_list_then_individual_options() {
     assert_eq!(valid_config(&format!("-w echo -n z --nodes x,y --nodes-file {file}")).nodes, ["a", "b", "x", "y", "z"]);
     assert_eq!(valid_config("-w echo --nodes x,y --node-count 2 --node z").nodes, ["n0", "n1", "z"]);
     let spaced = ["-w", "echo", "--nodes", "x, y"].map(OsString::from);
-    assert_eq!(Options::parse(spaced).expect("valid input").config.nodes, ["x", "y"]);
+    assert_eq!(TestOptions::parse(spaced).expect("valid input").config.nodes, ["x", "y"]);
     assert_eq!(valid_config("-w echo -n x -n y").nodes, ["x", "y"]);
     assert_eq!(errors("-w echo --nodes-file /nonexistent").len(), 1);
     assert_eq!(
@@ -101,7 +101,7 @@ fn nodes_are_ordered_by_file_then_list_then_individual_options() {
 fn node_names_are_arbitrary_but_must_be_unique() {
     let nodes = ["c", "cat", "c01", "c+1", "c1x", "C1", "n/1", "–"].map(str::to_owned);
     let words = ["-w", "echo", "--nodes", &nodes.join(",")].map(OsString::from);
-    assert_eq!(Options::parse(words).expect("valid input").config.nodes, nodes);
+    assert_eq!(TestOptions::parse(words).expect("valid input").config.nodes, nodes);
     for (list, why) in [
         ("a,a", "two nodes named \"a\""),
         ("a,,b", "name is empty"),
@@ -324,7 +324,7 @@ fn help_is_not_an_error() {
 fn models_are_split_at_commas_with_or_without_spaces() {
     let models = |text: &str| {
         let line = ["-w", "echo", "--consistency-models", text].map(OsString::from);
-        Options::parse(line).map(|options| options.config.consistency_models)
+        TestOptions::parse(line).map(|options| options.config.consistency_models)
     };
     assert_eq!(models("PL-2 , prefix ,\tserializable").expect("valid input"), ["PL-2", "prefix", "serializable"]);
     for text in ["PL-2,prefix", "PL-2, prefix", "PL-2 ,prefix", "PL-2 , prefix "] {
@@ -344,7 +344,9 @@ fn models_are_split_at_commas_with_or_without_spaces() {
 fn an_unknown_model_is_rejected_for_every_workload() {
     for workload in WorkloadKind::ALL {
         let line = ["-w", workload.name(), "--concurrency", "10", "--consistency-models", "serialisable"];
-        let Err(Rejection::Errors(errors)) = Options::parse(line.map(OsString::from)) else { panic!("{workload:?}") };
+        let Err(Rejection::Errors(errors)) = TestOptions::parse(line.map(OsString::from)) else {
+            panic!("{workload:?}")
+        };
         assert!(errors.iter().any(|error| error.contains("\"serialisable\"")), "{errors:?}");
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::
 fn add(merged: &mut Option<SwarmReport>, file: &Path) -> Result<(), ShardFileError> {
     let text = text_file::read(file)?;
     let report: SwarmReport = serde_json::from_str(&text)?;
-    if let Some(ignored) = format::ignored(&serde_json::from_str(&text)?, &report) {
+    if let Some(ignored) = format::unknown_keys_note(&serde_json::from_str(&text)?, &report) {
         warn(format_args!("{}: {ignored}", file.display()));
     }
     match merged {

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use super::frames::StackFrame;
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 use gossip_gloomers_runtime::time::Time;
 
 /// The maximum number of traces kept per node. A node rarely has more than one kind of error.
@@ -159,7 +159,7 @@ impl Trace {
             // Keep the first line, which names the error, and the last lines, which give the root cause.
             self.lines.remove(1);
         }
-        self.lines.push(cut(line.trim_end(), MAX_CHARS));
+        self.lines.push(truncate_chars(line.trim_end(), MAX_CHARS));
     }
 
     /// Keeps the innermost frame in the user's own code, or the innermost frame if all are in libraries.
@@ -268,7 +268,7 @@ impl TraceParser {
             self.above.pop_front();
         }
         if !line.trim().is_empty() {
-            self.above.push_back(cut(line, MAX_CHARS));
+            self.above.push_back(truncate_chars(line, MAX_CHARS));
         }
     }
 

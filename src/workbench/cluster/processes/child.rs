@@ -14,7 +14,7 @@ use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::log::Log;
 use crate::cluster::program::output::{MAX_STDERR_LINE, Output, READS_TO_DRAIN, flush};
 use crate::cluster::{OutputTail, Status};
-use crate::network::Lines;
+use crate::network::LineSplitter;
 use gossip_gloomers_runtime::time::Time;
 
 /// The number of queued bytes that triggers an immediate write: the default capacity of a Linux pipe.
@@ -59,8 +59,8 @@ impl Child {
             stdin: process.stdin.take().map(Sender::from),
             outgoing: Vec::new(),
             stdin_full: false,
-            stdout: Output::new(process.stdout.take().map(Receiver::from), Lines::default()),
-            stderr: Output::new(process.stderr.take().map(Receiver::from), Lines::up_to(MAX_STDERR_LINE)),
+            stdout: Output::new(process.stdout.take().map(Receiver::from), LineSplitter::default()),
+            stderr: Output::new(process.stderr.take().map(Receiver::from), LineSplitter::up_to(MAX_STDERR_LINE)),
             log,
             by,
             process,

@@ -10,10 +10,10 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 
-/// Handlers for the signals that terminate this process. While a [`Caught`] exists, these signals make a pipe readable.
-/// At other times they terminate the process as usual.
+/// Handlers for the signals that terminate this process. While a [`SignalGuard`] exists, these signals make a pipe
+/// readable. At other times they terminate the process as usual.
 #[derive(Debug)]
-pub struct Interrupts {
+pub struct SignalHandlers {
     pipe: UnixStream,
     children: UnixStream,
     uncaught: Arc<AtomicBool>,
@@ -22,9 +22,9 @@ pub struct Interrupts {
 
 /// A guard that keeps termination signals caught until it is dropped.
 #[derive(Debug)]
-pub struct Caught<'a>(&'a Interrupts);
+pub struct SignalGuard<'a>(&'a SignalHandlers);
 
-impl Interrupts {
+impl SignalHandlers {
     /// Installs the signal handlers. This needs to be done only once per process.
     pub fn new() -> io::Result<Self> {
         let (pipe, signalled) = UnixStream::pair()?;
@@ -42,9 +42,9 @@ impl Interrupts {
     }
 
     /// Catches termination signals until the returned guard is dropped.
-    pub fn catch(&self) -> Caught<'_> {
+    pub fn catch(&self) -> SignalGuard<'_> {
         self.uncaught.store(false, Ordering::SeqCst);
-        Caught(self)
+        SignalGuard(self)
     }
 
     /// Returns the pipe that becomes readable when a termination signal arrives.
@@ -70,7 +70,7 @@ impl Interrupts {
     }
 }
 
-impl Caught<'_> {
+impl SignalGuard<'_> {
     /// Returns whether a termination signal has ever arrived.
     pub fn is_raised(&self) -> bool {
         self.0.raised.load(Ordering::Relaxed)
@@ -88,7 +88,7 @@ impl Caught<'_> {
     }
 }
 
-impl Drop for Caught<'_> {
+impl Drop for SignalGuard<'_> {
     fn drop(&mut self) {
         self.0.uncaught.store(true, Ordering::SeqCst);
     }

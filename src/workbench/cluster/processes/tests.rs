@@ -6,7 +6,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns a cluster with one node, n1, that is not started. Its signal handlers last until the process exits.
 fn launched(program: &str, arguments: &[&str], logs: &std::path::Path) -> Processes<'static> {
-    let interrupts = Box::leak(Box::new(Interrupts::new().expect("signals")));
+    let interrupts = Box::leak(Box::new(SignalHandlers::new().expect("signals")));
     let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
     let launch = Launch { logs: Some(logs.to_owned()), ..Launch::new(program.into(), arguments) };
     Processes::new(launch, vec!["n1".into()], interrupts).expect("a poll")

@@ -95,12 +95,12 @@ pub(in crate::cluster) fn incomplete_logs<'a>(logs: impl Iterator<Item = (&'a st
             *dropped += log.file.dropped;
         }
     }
-    incomplete.iter().map(|(reason, (nodes, dropped))| reason.in_words(nodes, *dropped)).collect()
+    incomplete.iter().map(|(reason, (nodes, dropped))| reason.describe(nodes, *dropped)).collect()
 }
 
 impl Incomplete {
     /// Formats a remark about the nodes whose logs are incomplete for this reason.
-    fn in_words(&self, nodes: &[&str], dropped: u64) -> String {
+    fn describe(&self, nodes: &[&str], dropped: u64) -> String {
         let (logs, was) = match nodes {
             [node] => (format!("the log of {node}"), "was"),
             nodes => (format!("the logs of {}", nodes.join(", ")), "were"),
@@ -134,7 +134,7 @@ mod tests {
         let text = std::fs::read_to_string(&path).expect("text");
         assert!(text.ends_with("x\n[gloomers] Log truncated at 64 MiB; the node wrote more.\n"));
         assert_eq!(
-            Incomplete::Full.in_words(&["n1"], 25),
+            Incomplete::Full.describe(&["n1"], 25),
             "the log of n1 was truncated at 64 MiB; 25 bytes of stderr output were dropped"
         );
     }

@@ -6,7 +6,7 @@ use std::io::{self, Read as _, Write as _};
 use mio::unix::pipe::{Receiver, Sender};
 
 use super::log::Log;
-use crate::network::Lines;
+use crate::network::LineSplitter;
 use gossip_gloomers_runtime::time::Time;
 
 /// The number of lines kept from each of stdout and stderr for a crash report.
@@ -50,12 +50,12 @@ pub(in crate::cluster) struct Output {
     pub(in crate::cluster) pipe: Option<Receiver>,
     /// Whether there may be more to read.
     pub(in crate::cluster) ready: bool,
-    pub(in crate::cluster) lines: Lines,
+    pub(in crate::cluster) lines: LineSplitter,
     pub(in crate::cluster) recent: RecentLines,
 }
 
 impl Output {
-    pub(in crate::cluster) fn new(pipe: Option<Receiver>, lines: Lines) -> Self {
+    pub(in crate::cluster) fn new(pipe: Option<Receiver>, lines: LineSplitter) -> Self {
         Self { pipe, ready: false, lines, recent: RecentLines::default() }
     }
 

@@ -32,7 +32,7 @@ impl StderrCapture {
     /// Records a line that the node wrote.
     pub(super) fn record_line(&mut self, now: Time, line: &[u8]) {
         if self.copied {
-            terminal::note(format_args!("{} stderr: {}", self.node, String::from_utf8_lossy(line)));
+            terminal::print_stderr_line(format_args!("{} stderr: {}", self.node, String::from_utf8_lossy(line)));
         }
         let line = printable(line);
         self.traces.read(now, &line);

@@ -13,7 +13,7 @@ fn records(bodies: &[(u64, &str)]) -> Vec<MessageRecord> {
         array: None,
         sent: Time::from_millis(*ms),
         fates: std::iter::empty().collect(),
-        twice: false,
+        is_duplicated: false,
     };
     (0..).zip(bodies).map(record).collect()
 }

@@ -1,7 +1,7 @@
 //! Tests the progress check on request logs that contain stalls, and on logs that only resemble stalls.
 
 use super::*;
-use crate::nemesis::{Fault, Turn};
+use crate::nemesis::{Fault, FaultTransition};
 use crate::runner::RequestResult::{Declined, Error, Refused, Success, Timeout};
 use crate::workload::WorkloadKind;
 
@@ -12,8 +12,8 @@ type Request = (usize, &'static str, u64, RequestResult);
 fn log(partition: Option<(u64, u64)>, requests: &[Request]) -> RequestLog {
     let mut log = RequestLog::default();
     if let Some((from, to)) = partition {
-        log.fault_free.on_turn(Turn::Begins(Fault::Partition), Duration::from_secs(from));
-        log.fault_free.on_turn(Turn::Ends(Fault::Partition), Duration::from_secs(to));
+        log.fault_free.on_transition(FaultTransition::Begins(Fault::Partition), Duration::from_secs(from));
+        log.fault_free.on_transition(FaultTransition::Ends(Fault::Partition), Duration::from_secs(to));
     }
     log.requests.extend(requests.iter().map(|&(node, f, second, result)| {
         let sent = Duration::from_secs(second);
@@ -25,7 +25,7 @@ fn log(partition: Option<(u64, u64)>, requests: &[Request]) -> RequestLog {
 }
 
 fn config(workload: WorkloadKind) -> TestConfig {
-    TestConfig { workload, nodes: TestConfig::numbered(2), ..TestConfig::default() }
+    TestConfig { workload, nodes: TestConfig::numbered_nodes(2), ..TestConfig::default() }
 }
 
 fn anomalies(workload: WorkloadKind, partition: Option<(u64, u64)>, requests: &[Request]) -> Vec<&'static str> {

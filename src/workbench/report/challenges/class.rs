@@ -46,7 +46,7 @@ impl ClassTable {
     }
 
     /// Formats the header.
-    pub fn head(&self) -> String {
+    pub fn header(&self) -> String {
         let titles = |part: fn(&'static str) -> &'static str| {
             self.challenges.iter().map(|name| self.padded(part(name), name)).collect::<String>()
         };
@@ -118,14 +118,14 @@ mod tests {
             .map(|name| ALL.iter().find(|challenge| challenge.name == name).expect("the challenge exists"));
         let result = |verdict, msgs_per_op| {
             let metrics = Metrics { msgs_per_op: Some(msgs_per_op), median_ms: Some(90.0), max_ms: Some(99.0) };
-            ChallengeResult { verdict, metrics, shortcoming: None, answered: (5, 5) }
+            ChallengeResult { verdict, metrics, shortcoming: None, success_count: (5, 5) }
         };
         let table = ClassTable::new(format, ["ada", "benjamin"].into_iter(), &challenges);
         let rows = [
             ("ada", [Ok(result(Verdict::True, 1.0)), Ok(result(Verdict::True, 31.0)), Err(Grade::NoProgram)]),
             ("benjamin", [Ok(result(Verdict::False, 1.0)), Ok(result(Verdict::Unknown, 1.0)), Err(Grade::NotRun)]),
         ];
-        let mut text = table.head();
+        let mut text = table.header();
         for (name, results) in rows {
             text += &table.name(name);
             for (challenge, result) in challenges.iter().zip(&results) {
@@ -158,7 +158,7 @@ benjamin  invalid  unknown  not run  1 of 3
         let all: Vec<_> = ALL.iter().collect();
         let table = ClassTable::new(TableFormat::Text, ["ada"].into_iter(), &all);
         let cells: String = ALL.iter().map(|challenge| table.cell(challenge, Err(Grade::NoProgram))).collect();
-        let text = table.head() + &table.name("ada") + &cells + &table.end(0);
+        let text = table.header() + &table.name("ada") + &cells + &table.end(0);
         let expected = "\
 + met, o missed, x invalid, ? unknown, - no program, ! not run
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 use crate::judge::{Check, CheckOutcome};
-use crate::runner::{Convergence, Difference};
+use crate::runner::{Convergence, Divergence};
 
 /// The number of reads among which at least one must return a value, unless the nodes store nothing. A register is
 /// written 16 times before it is retired, so only one read in 17 precedes the first write.
@@ -41,7 +41,7 @@ impl Shortcoming {
     /// Finds a shortcoming in a run's transactions, regardless of the verdict. Replicas are compared only in virtual
     /// time.
     pub fn of(history: &History, convergence: Option<&Convergence>) -> Option<Self> {
-        let shares_nothing = matches!(convergence, Some(Convergence::Different(Difference::Values { equal: 0, .. })));
+        let shares_nothing = matches!(convergence, Some(Convergence::Different(Divergence::Values { equal: 0, .. })));
         match reads(history) {
             Reads::Few => None,
             Reads::Empty => Some(Self::NothingStored),
@@ -106,7 +106,7 @@ mod tests {
         let echo = history(&["0 invoke echo \"a\"", "0 ok echo \"a\""]);
         let different = |equal| {
             let alone = [("n0".to_owned(), Vec::new()), ("n1".to_owned(), Vec::new())];
-            Some(Convergence::Different(Difference::Values { key: Value::Int(5), alone, equal }))
+            Some(Convergence::Different(Divergence::Values { key: Value::Int(5), alone, equal }))
         };
         for (history, convergence, expected) in [
             (found("nil"), Some(Convergence::Equal), Some(Shortcoming::NothingStored)),

@@ -31,7 +31,7 @@ pub struct Table(pub TableFormat);
 
 impl Table {
     /// Formats the header.
-    pub fn head(self) -> String {
+    pub fn header(self) -> String {
         match self.0 {
             TableFormat::Text => aligned(["challenge", "result", "limit", "measured"]),
             TableFormat::Markdown => {
@@ -139,12 +139,12 @@ pub(super) fn comparison(challenge: &Challenge, attempt: &ChallengeResult) -> St
 
 fn limit(challenge: &Challenge) -> String {
     let metrics = format_metrics(&challenge.limits);
-    if metrics.is_empty() { challenge.demand.to_owned() } else { metrics }
+    if metrics.is_empty() { challenge.requirement.to_owned() } else { metrics }
 }
 
 /// Formats the metrics. Adds the number of successful operations if there are no metrics or if some operations failed.
 fn measured(attempt: &ChallengeResult) -> String {
-    let ChallengeResult { metrics: found, answered: (ok, count), .. } = attempt;
+    let ChallengeResult { metrics: found, success_count: (ok, count), .. } = attempt;
     let costs = found.msgs_per_op.is_some_and(|cost| cost > 0.0) || found.median_ms.is_some();
     let metrics = costs.then(|| format_metrics(found));
     let answered = (!costs || ok < count).then(|| format!("{ok} of {count} ok"));
@@ -165,7 +165,7 @@ mod tests {
 
     fn attempt(msgs_per_op: f64) -> ChallengeResult {
         let metrics = Metrics { msgs_per_op: Some(msgs_per_op), median_ms: Some(232.0), max_ms: Some(459.0) };
-        ChallengeResult { verdict: Verdict::True, metrics, shortcoming: None, answered: (53, 53) }
+        ChallengeResult { verdict: Verdict::True, metrics, shortcoming: None, success_count: (53, 53) }
     }
 
     fn challenge(name: &str) -> &'static Challenge {
@@ -185,7 +185,8 @@ mod tests {
                         | [7.75 msgs/op, 333 / 533 ms](https://github.com/";
         assert!(row.starts_with(expected) && row.ends_with(") |\n"), "{row}");
         assert!(line_of(table, challenge("3d"), Ok(&attempt(30.0))).contains("| valid, missed |"));
-        let incomplete = line_of(table, challenge("3d"), Ok(&ChallengeResult { answered: (52, 53), ..attempt(1.138) }));
+        let incomplete =
+            line_of(table, challenge("3d"), Ok(&ChallengeResult { success_count: (52, 53), ..attempt(1.138) }));
         assert!(
             incomplete.contains("| valid, missed |") && incomplete.contains("459 ms, 52 of 53 ok |"),
             "{incomplete}"
@@ -201,7 +202,11 @@ mod tests {
         );
         let none = Metrics { msgs_per_op: Some(0.0), ..Metrics::default() };
         let echoed = |ok| {
-            line_of(table, challenge("1"), Ok(&ChallengeResult { metrics: none, answered: (ok, 53), ..attempt(0.0) }))
+            line_of(
+                table,
+                challenge("1"),
+                Ok(&ChallengeResult { metrics: none, success_count: (ok, 53), ..attempt(0.0) }),
+            )
         };
         assert!(echoed(53).ends_with("| valid | every request succeeds | 53 of 53 ok | |\n"), "{}", echoed(53));
         assert!(echoed(52).contains("| valid, missed |"), "{}", echoed(52));
@@ -216,7 +221,7 @@ mod tests {
             let slow = Metrics { msgs_per_op: Some(12.345), median_ms: Some(1234.0), max_ms: Some(12345.0) };
             let slow = ChallengeResult { metrics: slow, ..attempt(0.0) };
             let rows = ALL.iter().map(|challenge| line_of(table, challenge, Ok(&slow)));
-            std::iter::once(table.head()).chain(rows).collect::<String>()
+            std::iter::once(table.header()).chain(rows).collect::<String>()
         };
         let markdown = lines(TableFormat::Markdown);
         assert_eq!(markdown.lines().nth(1), Some("|---|---|---|---|---|---|"));

@@ -4,17 +4,17 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use super::*;
-use crate::cli::options::Options;
+use crate::cli::options::TestOptions;
 use crate::cluster::OutputTail;
 use crate::cluster::crash_output::excerpt;
 use crate::experiments::{Deviation, Trace};
-use crate::network::{BadLine, Death, Journal, Muted};
-use crate::runner::{Crash, Extended};
+use crate::network::{BadLine, CrashRecord, Journal, Muted};
+use crate::runner::{Crash, ExtendedResults};
 use gossip_gloomers_runtime::time::Time;
 
-fn options(line: &str) -> Options {
+fn options(line: &str) -> TestOptions {
     let line = format!("{line} --seed 7");
-    Options::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line")
+    TestOptions::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line")
 }
 
 fn outcome() -> Outcome {
@@ -27,9 +27,15 @@ fn finished(outcome: Outcome, line: &str) -> (u8, String, tempfile::TempDir) {
     let root = tempfile::tempdir().expect("a folder");
     let mut store = RunFolder::create(root.path(), "unique-ids");
     let mut text = Vec::new();
-    let Finished { status, .. } =
-        finish(outcome, &options(line).config, &options(line).report, &mut store, (&mut text, Screen::File), &|_| None)
-            .expect("written");
+    let Finished { status, .. } = finish(
+        outcome,
+        &options(line).config,
+        &options(line).report,
+        &mut store,
+        (&mut text, Screen::Redirected),
+        &|_| None,
+    )
+    .expect("written");
     (status, String::from_utf8(text).expect("text"), root)
 }
 
@@ -44,9 +50,9 @@ fn crashed(nodes: &[(&str, &str)]) -> Outcome {
     let crashes: Vec<_> = nodes.iter().map(crash).collect();
     let death = |Crash { node, status, after, output_tail }: &Crash| {
         let (at, wrote) = (Time::ZERO + *after, excerpt(&output_tail.stderr));
-        Death { at, node: node.as_str().into(), status: status.clone(), wrote }
+        CrashRecord { at, node: node.as_str().into(), status: status.clone(), stderr_excerpt: wrote }
     };
-    let journal = Journal::default().with_deaths(crashes.iter().map(death).collect());
+    let journal = Journal::default().with_crashes(crashes.iter().map(death).collect());
     Outcome { crashes, journal, ..outcome() }
 }
 
@@ -71,7 +77,7 @@ fn duplicate_ids() -> Outcome {
                  {:index 1, :time 5, :type :ok, :process 0, :f :generate, :value 1}
                  {:index 2, :time 6, :type :invoke, :process 0, :f :generate, :value nil}
                  {:index 3, :time 9, :type :ok, :process 0, :f :generate, :value 1}";
-    let extended = Extended { is_repeatable: true, ..Extended::default() };
+    let extended = ExtendedResults { is_reproducible: true, ..ExtendedResults::default() };
     Outcome { history: lines.parse().expect("a history"), extended, ..Outcome::default() }
 }
 
@@ -88,9 +94,9 @@ fn a_failure_is_reported_as_verdict_then_command_then_figures_then_closing_line(
 
 #[test]
 fn a_minimal_test_replaces_the_original_in_the_command() {
-    let Options { config, report, .. } = options("-w unique-ids --virtual-time");
+    let TestOptions { config, report, .. } = options("-w unique-ids --virtual-time");
     let minimal = TestConfig { rate: 2.0, ..config.clone() };
-    let find = |_: &Failed<'_>| {
+    let find = |_: &FailedTest<'_>| {
         Some(Cause {
             needs: Vec::new(),
             is_minimal: true,
@@ -105,7 +111,7 @@ fn a_minimal_test_replaces_the_original_in_the_command() {
     };
     let (root, mut text) = (tempfile::tempdir().expect("a folder"), Vec::new());
     let mut store = RunFolder::create(root.path(), "unique-ids");
-    finish(duplicate_ids(), &config, &report, &mut store, (&mut text, Screen::File), &find).expect("written");
+    finish(duplicate_ids(), &config, &report, &mut store, (&mut text, Screen::Redirected), &find).expect("written");
     let text = String::from_utf8(text).expect("text");
     let title = "To reproduce the failure in a minimal test:";
     assert_order(&text, &["verdict", "cause: ", title, &minimal.command(None), "operations", "Analysis invalid!"]);
@@ -150,8 +156,8 @@ fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
         (TestError::InvalidConfig("no more".into()), BROKEN, "The test did not run to completion."),
     ] {
         let why = failure.to_string();
-        let extended = Extended { cut_short: Some(why.clone()), ..Extended::default() };
-        let cut = Outcome { cut_short: Some(failure), extended, ..outcome() };
+        let extended = ExtendedResults { abort_reason: Some(why.clone()), ..ExtendedResults::default() };
+        let cut = Outcome { aborted_by: Some(failure), extended, ..outcome() };
         let (status, text, root) = finished(cut, "-w unique-ids");
         assert_eq!(status, expected, "{text}");
         let warning = format!("!!! CUT SHORT: The test ended early, after 0.0 s ({why})");
@@ -170,14 +176,20 @@ fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
 fn the_summary_lists_remarks_and_files_that_could_not_be_written() {
     let root = tempfile::tempdir().expect("a folder");
     let mut store = RunFolder::create(root.path(), "unique-ids");
-    store.miss("cannot write history.edn: no room".into());
+    store.record_error("cannot write history.edn: no room".into());
     let mut noted = outcome();
     noted.extended.remarks.push(Remark::Reported("the log of n1 holds the first 64 MiB".into()));
     let mut text = Vec::new();
     let line = "-w unique-ids --junit /nonexistent/junit.xml";
-    let Finished { status, assessment } =
-        finish(noted, &options(line).config, &options(line).report, &mut store, (&mut text, Screen::File), &|_| None)
-            .expect("written");
+    let Finished { status, assessment } = finish(
+        noted,
+        &options(line).config,
+        &options(line).report,
+        &mut store,
+        (&mut text, Screen::Redirected),
+        &|_| None,
+    )
+    .expect("written");
     let text = String::from_utf8(text).expect("text");
     assert_eq!(status, VALID, "{text}");
     assert!(text.contains("note            the log of n1 holds the first 64 MiB\n"), "{text}");

@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::MAX_VALUE_CHARS;
 use super::chunks::ChunkWriter;
-use crate::edn::{Growth, Ints};
+use crate::edn::{DeltaEncoder, Ints};
 use crate::network::{Fate, MessageRecord};
-use crate::quote::cut;
+use crate::quote::truncate_chars;
 use crate::runner::Outcome;
 
 /// The maximum number of long-list elements to store in their original order. Later lists are sorted first, so that a
@@ -63,10 +63,10 @@ impl<'a> Messages<'a> {
     pub(super) fn of(outcome: &'a Outcome) -> (Self, Bodies) {
         let journal = &outcome.journal;
         let mut records: Vec<&MessageRecord> =
-            journal.passages().iter().chain(journal.unheard()).chain(journal.transfers()).collect();
+            journal.records().iter().chain(journal.ignored_messages()).chain(journal.transfers()).collect();
         records.sort_by_key(|record| record.sent);
         let mut messages = Self {
-            total: outcome.counts.all.msg + journal.unheard().len() + journal.transfers().len(),
+            total: outcome.counts.all.msg + journal.ignored_messages().len() + journal.transfers().len(),
             fates: Fate::ALL.iter().map(|fate| fate.name()).collect(),
             ..Self::default()
         };
@@ -87,20 +87,20 @@ impl<'a> Messages<'a> {
             let (took, fate) = copy(0);
             messages.took_us.push(took);
             messages.fate.push(fate);
-            if record.twice {
+            if record.is_duplicated {
                 let (took, fate) = copy(1);
                 messages.again.push((index, took, fate));
             }
         }
         messages.names = names.all;
-        messages.types = types.all.iter().map(|kind| cut(kind, MAX_VALUE_CHARS)).collect();
+        messages.types = types.all.iter().map(|kind| truncate_chars(kind, MAX_VALUE_CHARS)).collect();
         (messages, Bodies::of(&records))
     }
 }
 
 impl Bodies {
     fn of(records: &[&MessageRecord]) -> Self {
-        let (mut as_sent, mut sorted) = (Growth::up_to(MAX_ELEMENTS), Growth::up_to(MAX_ELEMENTS));
+        let (mut as_sent, mut sorted) = (DeltaEncoder::up_to(MAX_ELEMENTS), DeltaEncoder::up_to(MAX_ELEMENTS));
         let (mut texts, mut lists, mut chunks) = (String::new(), Vec::new(), ChunkWriter::default());
         for (message, record) in records.iter().enumerate() {
             chunks.write(&record.body, &mut texts);

@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use super::mutants::{assert_found, engine};
 use crate::cluster::simulated::SimulatedCluster;
 use crate::judge::Signature;
-use crate::runner::Subject;
+use crate::runner::NodeSource;
 use crate::swarm::report::FailedCase;
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::engine::StateMachine;
@@ -51,8 +51,8 @@ impl StateMachine for MisreadingNode {
 }
 
 /// Creates a cluster in which every node alters the gossip messages that it receives.
-fn misreading(program: Program, misread: fn() -> Misread) -> Subject {
-    Subject::engines(move |count, seed, _| {
+fn misreading(program: Program, misread: fn() -> Misread) -> NodeSource {
+    NodeSource::engines(move |count, seed, _| {
         Ok(SimulatedCluster::with_factory(count, seed, move |_, incarnation, seed| {
             Box::new(MisreadingNode { engine: engine(program, incarnation, seed, None), misread: misread() })
         }))

@@ -3,17 +3,17 @@
 use serde_json::{Value as Json, json};
 
 use super::{Swarm, failure, report, swarm};
-use crate::cluster::simulated::{SimulatedCluster, Start};
+use crate::cluster::simulated::{SimulatedCluster, StartParams};
 use crate::judge::Signature;
 use crate::nemesis::Fault;
-use crate::runner::{Subject, TestConfig};
+use crate::runner::{NodeSource, TestConfig};
 use crate::swarm::case::{MAX_TRIES, shrink_case};
 use crate::swarm::report::FailedCase;
 use crate::swarm::{MIN_NODES, SwarmPhase, SwarmReport};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
 use gossip_gloomers_runtime::nodes::program::{self, Program};
-use gossip_gloomers_runtime::raft::checked::Shown;
+use gossip_gloomers_runtime::raft::checked::SharedInvariants;
 use gossip_gloomers_runtime::storage::{Batch, Stored};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_runtime::wire::PADDING;
@@ -21,7 +21,7 @@ use gossip_gloomers_runtime::wire::PADDING;
 /// Creates a built-in node. The node has a disk if `stored` is `Some`.
 pub(super) fn engine(program: Program, incarnation: u64, seed: u64, stored: Option<Stored>) -> Box<dyn StateMachine> {
     let config = EngineConfig { incarnation, seed, options: () };
-    program.engine(&[], config, stored, &Shown::default()).expect("an empty argument list is valid")
+    program.engine(&[], config, stored, &SharedInvariants::default()).expect("an empty argument list is valid")
 }
 
 fn broadcast(incarnation: u64, seed: u64) -> Box<dyn StateMachine> {
@@ -29,7 +29,7 @@ fn broadcast(incarnation: u64, seed: u64) -> Box<dyn StateMachine> {
 }
 
 /// Asserts that the swarm finds and shrinks a failure in the mutant, and finds no failure in the correct nodes.
-pub(super) fn assert_found(workload: WorkloadKind, mutant: Subject, seeds: u64) -> SwarmReport {
+pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u64) -> SwarmReport {
     let correct = swarm(workload, seeds, 2);
     let swarm = Swarm { subject: mutant, ..correct.clone() };
     let found = report(&swarm);
@@ -100,7 +100,7 @@ fn an_acknowledgement_before_the_merge_is_found() {
             Box::new(AcknowledgesFirst { engine: broadcast(incarnation, seed), unmerged: None })
         }))
     };
-    assert_found(WorkloadKind::Broadcast, Subject::engines(mutant), 10);
+    assert_found(WorkloadKind::Broadcast, NodeSource::engines(mutant), 10);
 }
 
 /// Creates nodes that reuse the same incarnation number after every restart.
@@ -112,12 +112,12 @@ fn reusing_incarnations(count: usize, seed: u64, _: &[String]) -> Result<Simulat
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
 fn reusing_an_incarnation_number_after_a_restart_is_found() {
-    assert_found(WorkloadKind::Broadcast, Subject::engines(reusing_incarnations), 10);
+    assert_found(WorkloadKind::Broadcast, NodeSource::engines(reusing_incarnations), 10);
 }
 
 #[test]
 fn a_swarm_that_runs_out_of_time_reports_its_failures_without_shrinking() {
-    let swarm = Swarm { subject: Subject::engines(reusing_incarnations), ..swarm(WorkloadKind::Broadcast, 10, 2) };
+    let swarm = Swarm { subject: NodeSource::engines(reusing_incarnations), ..swarm(WorkloadKind::Broadcast, 10, 2) };
     let report = swarm.run(&|_| {}, &|phase| phase == SwarmPhase::Shrinking, &|| false);
     assert_eq!(report.tests, 10);
     assert!(!report.failures.is_empty() && report.failures.iter().all(|failed| failed.shrunk.is_none()), "{report}");
@@ -128,13 +128,13 @@ fn a_node_that_ignores_what_it_stored_is_found() {
     let swarm = Swarm { durable: true, faults: Some(vec![Fault::Kill]), ..swarm(WorkloadKind::UniqueIds, 20, 2) };
     let run = |forgets: bool| {
         let nodes = move |count: usize, seed: u64, _: &[String]| {
-            Ok(SimulatedCluster::with_disks(count, seed, move |Start { seed, stored, .. }| {
+            Ok(SimulatedCluster::with_disks(count, seed, move |StartParams { seed, stored, .. }| {
                 let stored = stored.filter(|_| !forgets).unwrap_or_default();
                 // A constant incarnation number simulates a clock that is set back before each start.
                 engine(program::UNIQUE_IDS, 1, seed, Some(stored))
             }))
         };
-        report(&Swarm { subject: Subject::engines(nodes), ..swarm.clone() })
+        report(&Swarm { subject: NodeSource::engines(nodes), ..swarm.clone() })
     };
     let (found, passed) = (run(true), run(false));
     let is_duplicate = |failed: &FailedCase| failed.signature == Some(Signature::new("workload", ["duplicated"]));
@@ -176,12 +176,12 @@ impl StateMachine for SkipsSyncs {
 fn assert_skipping_is_found(workload: WorkloadKind) {
     let program = *workload.node();
     let nodes = move |count: usize, seed: u64, _: &[String]| {
-        Ok(SimulatedCluster::with_disks(count, seed, move |Start { incarnation, seed, stored, .. }| {
+        Ok(SimulatedCluster::with_disks(count, seed, move |StartParams { incarnation, seed, stored, .. }| {
             Box::new(SkipsSyncs { engine: engine(program, incarnation, seed, stored), wake_ups: 0 })
         }))
     };
     let swarm = Swarm { durable: true, faults: Some(vec![Fault::Kill]), ..swarm(workload, 20, 2) };
-    let mutants = Swarm { subject: Subject::engines(nodes), ..swarm.clone() };
+    let mutants = Swarm { subject: NodeSource::engines(nodes), ..swarm.clone() };
     let found = (1..=1_000).find(|seed| failure(&mutants.config(*seed)).is_some()).expect("some seed finds it");
     assert_eq!(failure(&swarm.config(found)), None, "seed {found}");
 }

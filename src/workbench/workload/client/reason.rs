@@ -10,7 +10,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 /// The reason why an operation did not succeed.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Reason {
+pub enum FailureReason {
     /// No reply arrived before the timeout.
     TimeoutHints(TimeoutHints),
     /// The reply violates its schema.
@@ -37,12 +37,12 @@ pub struct TimeoutHints {
     /// A message that may have been meant as the reply.
     pub stray: Option<Box<StrayMessage>>,
     /// The node's output after its last newline.
-    pub unfinished: Option<Unfinished>,
+    pub unfinished: Option<PartialLine>,
 }
 
 /// Output that does not end in a newline, and is therefore not yet a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unfinished {
+pub struct PartialLine {
     /// The number of bytes that have been read.
     pub bytes: usize,
     /// Whether `bytes` covers all of the output.
@@ -151,7 +151,7 @@ impl Display for StrayMessage {
     }
 }
 
-impl Display for Unfinished {
+impl Display for PartialLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { bytes, is_whole, text } = self;
         let more = if *is_whole { "" } else { "more than " };
@@ -172,7 +172,7 @@ impl Display for TimeoutHints {
     }
 }
 
-impl Display for Reason {
+impl Display for FailureReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TimeoutHints(timeout_hints) => timeout_hints.fmt(f),
@@ -189,7 +189,7 @@ impl Display for Reason {
     }
 }
 
-impl Reason {
+impl FailureReason {
     /// Returns a label for grouping reasons of the same kind.
     #[must_use]
     pub fn kind(&self) -> String {
@@ -221,7 +221,7 @@ impl Reason {
     /// Describes the failure of a request that every node must reply to, such as `init`. The caller puts the node's
     /// name in front of the text.
     #[must_use]
-    pub fn of_request(&self, asked: &str) -> String {
+    pub fn describe_request(&self, asked: &str) -> String {
         match self {
             Self::TimeoutHints(TimeoutHints { timeout, stray, unfinished }) => {
                 let mut words = format!("did not reply to {asked} within {} s", timeout.as_secs_f64());
@@ -260,7 +260,7 @@ fn describe_code(code: Option<i64>) -> String {
 mod tests {
     use super::*;
 
-    fn stray(mismatch: Mismatch) -> Reason {
+    fn stray(mismatch: Mismatch) -> FailureReason {
         let stray = StrayMessage {
             src: "n0".into(),
             dest: "c2".into(),
@@ -269,7 +269,7 @@ mod tests {
             body: "{}".into(),
             mismatch,
         };
-        Reason::TimeoutHints(TimeoutHints {
+        FailureReason::TimeoutHints(TimeoutHints {
             timeout: Duration::from_secs(5),
             stray: Some(Box::new(stray)),
             unfinished: None,
@@ -294,36 +294,38 @@ mod tests {
                 format!("no reply within 5 s; n0 sent echo_ok to c2 with in_reply_to {words}: {{}}")
             );
             let of_init = format!("did not reply to init within 5 s; it sent {{}} instead: in_reply_to is {words}");
-            assert_eq!(reason.of_request("init"), of_init);
+            assert_eq!(reason.describe_request("init"), of_init);
         }
     }
 
     #[test]
     fn an_error_is_described_with_its_name_and_text() {
-        let error = |code, text| Reason::Error { code, text };
+        let error = |code, text| FailureReason::Error { code, text };
         for (reason, words) in [
             (error(Some(13), "no disk".into()), "error 13 (crash): no disk"),
             (error(Some(1000), Value::Nil), "error 1000 (a custom code)"),
             (error(None, Value::ints(vec![1])), "an error whose code is not an integer: [1]"),
         ] {
             assert_eq!(reason.to_string(), words);
-            assert_eq!(reason.of_request("topology"), format!("replied to topology with {words}"));
+            assert_eq!(reason.describe_request("topology"), format!("replied to topology with {words}"));
         }
     }
 
     #[test]
     fn swapped_addresses_and_a_missing_newline_are_reported() {
-        let Reason::TimeoutHints(timeout_hints) = stray(Mismatch::Elsewhere) else { panic!("expected a timeout") };
+        let FailureReason::TimeoutHints(timeout_hints) = stray(Mismatch::Elsewhere) else {
+            panic!("expected a timeout")
+        };
         let stray = timeout_hints
             .stray
             .clone()
             .map(|stray| Box::new(StrayMessage { src: "c2".into(), dest: "n0".into(), ..*stray }));
-        let swapped = Reason::TimeoutHints(TimeoutHints { stray, ..timeout_hints.clone() });
+        let swapped = FailureReason::TimeoutHints(TimeoutHints { stray, ..timeout_hints.clone() });
         assert!(swapped.to_string().contains("n0 sent echo_ok with src c2 and dest n0 (swapped?): {}"));
-        let unfinished = Some(Unfinished { bytes: 75, is_whole: true, text: "{\"src\"".into() });
-        let open = Reason::TimeoutHints(TimeoutHints { stray: None, unfinished, ..timeout_hints });
+        let unfinished = Some(PartialLine { bytes: 75, is_whole: true, text: "{\"src\"".into() });
+        let open = FailureReason::TimeoutHints(TimeoutHints { stray: None, unfinished, ..timeout_hints });
         let words =
             "did not reply to init within 5 s; it wrote 75 bytes without a newline; is stdout flushed? {\"src\"";
-        assert_eq!(open.of_request("init"), words);
+        assert_eq!(open.describe_request("init"), words);
     }
 }

@@ -13,7 +13,7 @@ fn request() -> Request {
 
 fn receive(body: &str) -> Option<ClientReply> {
     let mut client = Client::new(0, 0, "c2");
-    client.ask(&request(), Time::ZERO);
+    client.start_request(&request(), Time::ZERO);
     client.receive(&"n0".into(), body, None)
 }
 
@@ -26,7 +26,7 @@ fn timed_out() -> ClientReply {
 fn timeout_hints(asked: usize, bodies: &[&str]) -> String {
     let mut client = Client::new(0, 0, "c2");
     for _ in 0..asked {
-        client.ask(&request(), Time::ZERO);
+        client.start_request(&request(), Time::ZERO);
     }
     for body in bodies {
         assert_eq!(client.receive(&"n0".into(), body, None), None);
@@ -48,9 +48,9 @@ fn named(name: &'static str, text: Value) -> Value {
 #[test]
 fn msg_id_starts_at_one_and_is_the_last_field() {
     let mut client = Client::new(0, 0, "c2");
-    assert_eq!(client.ask(&request(), Time::ZERO), r#"{"type":"read","msg_id":1}"#);
+    assert_eq!(client.start_request(&request(), Time::ZERO), r#"{"type":"read","msg_id":1}"#);
     assert_eq!(client.expire(Time::ZERO + TIMEOUT, || None), Some(timed_out()));
-    assert_eq!(client.ask(&request(), Time::ZERO), r#"{"type":"read","msg_id":2}"#);
+    assert_eq!(client.start_request(&request(), Time::ZERO), r#"{"type":"read","msg_id":2}"#);
 }
 
 #[test]
@@ -82,9 +82,9 @@ fn a_timeout_reports_the_message_received_instead_of_a_reply() {
     );
     assert_eq!(timeout_hints(2, &[late, body, late]), message, "the most informative message is kept");
     let mut client = Client::new(0, 0, "c2");
-    client.ask(&request(), Time::ZERO);
+    client.start_request(&request(), Time::ZERO);
     client.receive(&"n0".into(), body, None);
-    client.ask(&request(), Time::ZERO);
+    client.start_request(&request(), Time::ZERO);
     assert_eq!(client.expire(Time::ZERO + TIMEOUT, || None), Some(timed_out()), "a new request clears the hints");
 }
 
@@ -95,7 +95,7 @@ fn a_timeout_reports_a_reply_sent_to_the_wrong_destination() {
         ("c2", "n0", "n0 sent read_ok with src c2 and dest n0 (swapped?)"),
     ] {
         let mut client = Client::new(0, 0, "c2");
-        client.ask(&request(), Time::ZERO);
+        client.start_request(&request(), Time::ZERO);
         client.note_misdirected(&"n0".into(), &"c7".into(), r#"{"type":"other","in_reply_to":9}"#, None);
         client.note_misdirected(&src.into(), &dest.into(), r#"{"type":"read_ok","in_reply_to":1}"#, None);
         let answer = client.expire(Time::ZERO + TIMEOUT, || None).expect("the request times out");

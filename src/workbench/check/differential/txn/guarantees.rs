@@ -10,7 +10,7 @@ use super::{check, database};
 use crate::check::CheckReport as _;
 use crate::check::differential::generate::{Rng, Service, generate};
 use crate::check::differential::run_differential;
-use crate::check::txn::{Anomaly, ReadFault, TxnCase, TxnReport, model_names};
+use crate::check::txn::{Anomaly, ReadAnomaly, TxnCase, TxnReport, model_names};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -110,7 +110,7 @@ fn a_non_nil_read_is_reported_iff_the_previous_step_on_its_key_read_nil() {
             let found = |model| {
                 let cases = |report: TxnReport| {
                     let internal = report.cases(Anomaly::Internal);
-                    internal.iter().any(|case| matches!(case, TxnCase::Read { fault: ReadFault::AfterNil, .. }))
+                    internal.iter().any(|case| matches!(case, TxnCase::Read { fault: ReadAnomaly::AfterNil, .. }))
                 };
                 check(history, is_list, model).is_ok_and(cases)
             };

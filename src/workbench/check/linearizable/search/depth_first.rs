@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use super::{
     Event, GaveUp, MAX_CONFIGS, MAX_STEPS, Open, SearchLimit, SearchOutcome, SearchState, StepBudget, Unlinearizable,
 };
-use crate::check::Budget;
+use crate::check::SearchBudget;
 use crate::check::linearizable::calls::{RegisterCall, RegisterOp};
 
 /// The open calls at a completion, in the order in which to try them.
@@ -29,7 +29,12 @@ struct Branch {
 }
 
 /// Searches for a linearization that begins in `start`.
-pub(super) fn search(calls: &[RegisterCall], events: &[Event], start: SearchState, budget: &Budget) -> SearchOutcome {
+pub(super) fn search(
+    calls: &[RegisterCall],
+    events: &[Event],
+    start: SearchState,
+    budget: &SearchBudget,
+) -> SearchOutcome {
     let gave_up = |at, bound| SearchOutcome::GaveUp(GaveUp::at(events, at, bound));
     let Some((search_events, last_open)) = search_events(calls, events) else { return gave_up(0, SearchLimit::Open) };
     let mut seen: HashSet<(usize, u32, u128)> = HashSet::new();

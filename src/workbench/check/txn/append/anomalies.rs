@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use super::AppendAnalysis;
 use crate::check::txn::TxnHistory;
 use crate::check::txn::anomaly::Anomaly;
-use crate::check::txn::case::{ReadFault, TxnCase};
+use crate::check::txn::case::{ReadAnomaly, TxnCase};
 use crate::check::txn::collector::Collector;
 use crate::check::txn::steps::{dirty_reads, lost_updates};
 use crate::check::txn::transactions::{MicroOpKind, Txn};
@@ -42,7 +42,7 @@ fn duplicates(input: TxnHistory<'_>, txn_id: u32, index: usize, list: &[u32], co
     }
     let counts = counts.into_iter().filter(|(_, count)| *count > 1);
     let counts = counts.map(|(element, count)| (input.transactions.value(element).clone(), count)).collect();
-    collector.add(Anomaly::DuplicateElements, input.read(txn_id, index, ReadFault::Duplicates(counts)));
+    collector.add(Anomaly::DuplicateElements, input.read(txn_id, index, ReadAnomaly::Duplicates(counts)));
 }
 
 /// The list that a transaction's next read of a key must return. Unless `whole` is set, only a suffix is known.
@@ -66,7 +66,7 @@ fn internal(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector: &m
                     let agrees = if expected.whole { list == expected.list } else { list.ends_with(&expected.list) };
                     if !agrees || nil {
                         let (whole, expected) = (expected.whole, input.transactions.list(&expected.list));
-                        let fault = ReadFault::Internal { expected, whole };
+                        let fault = ReadAnomaly::Internal { expected, whole };
                         collector.add(Anomaly::Internal, input.read(txn_id, index, fault));
                         return;
                     }
@@ -85,7 +85,7 @@ fn future_read(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector:
             read.key == step.key && matches!(&read.action, MicroOpKind::Read(Some(list)) if list.contains(&element))
         });
         if let Some(index) = read {
-            let fault = ReadFault::Future(input.transactions.value(element).clone());
+            let fault = ReadAnomaly::Future(input.transactions.value(element).clone());
             collector.add(Anomaly::FutureRead, input.read(txn_id, index, fault));
             return;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::check::Budget;
+use crate::check::SearchBudget;
 use crate::check::txn::graph::{Components, Edge, Graph};
 
 /// Returns the `edges` whose source is reachable from their target via `allowed` edges. Stops early once `wanted` edges
@@ -12,7 +12,7 @@ pub(super) fn with_path_back(
     edges: &[(u32, u32)],
     allowed: impl Fn(&Edge) -> bool,
     wanted: usize,
-    budget: &Budget,
+    budget: &SearchBudget,
 ) -> Vec<(u32, u32)> {
     let components = Components::new(graph, &allowed);
     // Edges between components lead to lower component IDs, so descending ID order is a topological order.
@@ -37,7 +37,7 @@ pub(super) fn with_path_back(
                 found.push(*edge);
             }
         }
-        if found.len() >= wanted || budget.is_over() {
+        if found.len() >= wanted || budget.is_exhausted() {
             break;
         }
     }

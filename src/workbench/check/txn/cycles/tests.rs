@@ -11,7 +11,7 @@ fn graph(edges: &[(u32, u32, u8)]) -> Graph {
 }
 
 fn found(edges: &[(u32, u32, u8)]) -> Vec<(&'static str, Vec<u32>)> {
-    let cycles = search(&graph(edges), &Budget::default()).cycles.into_iter();
+    let cycles = search(&graph(edges), &SearchBudget::default()).cycles.into_iter();
     cycles.map(|cycle| (cycle.anomaly.name(), cycle.transactions)).collect()
 }
 
@@ -60,7 +60,7 @@ fn only_the_most_specific_cycles_of_a_component_are_reported() {
 fn a_cycle_rules_out_a_model_even_if_reported_as_another_class() {
     // This happens with registers, where every inferred overwrite is also a read.
     let graph = Graph::new(2, vec![(0, 1, WW), (0, 1, WR), (1, 0, WW), (1, 0, WR)], &[WR, WW, RW]);
-    let found = search(&graph, &Budget::default());
+    let found = search(&graph, &SearchBudget::default());
     assert_eq!(found.cycles.iter().map(|cycle| cycle.anomaly.name()).collect::<Vec<_>>(), ["G1c"]);
     let components = found.components.iter().map(|(rule, _)| rule.anomaly.name());
     assert_eq!(components.collect::<Vec<_>>(), ["PL-1-cycle-exists"]);
@@ -71,9 +71,9 @@ fn a_timed_out_search_reports_its_progress() {
     let graph = graph(&[(0, 1, WW), (1, 0, WW), (2, 3, RW), (3, 2, RW)]);
     for (max_checks, done) in [(0, 0), (1_000, 2)] {
         let checks = std::cell::Cell::new(0);
-        let budget = Budget::until(move || checks.replace(checks.get() + 1) >= max_checks);
+        let budget = SearchBudget::until(move || checks.replace(checks.get() + 1) >= max_checks);
         let left = search(&graph, &budget).unsearched;
-        assert_eq!(left, (done < 2).then_some(Unsearched { done, all: 2 }), "{max_checks} deadline checks");
+        assert_eq!(left, (done < 2).then_some(CycleSearchTimeout { done, all: 2 }), "{max_checks} deadline checks");
     }
 }
 
@@ -109,7 +109,8 @@ proptest! {
             worst.dedup();
             worst
         };
-        let ours = worst(search(&graph, &Budget::default()).cycles.into_iter().map(|cycle| cycle.anomaly).collect());
+        let cycles = search(&graph, &SearchBudget::default()).cycles;
+        let ours = worst(cycles.into_iter().map(|cycle| cycle.anomaly).collect());
         let known = classes().map(|class| class.anomaly);
         let names: Vec<Anomaly> = known.filter(|name| every.contains(name)).collect();
         prop_assert_eq!(ours, worst(names));

@@ -18,7 +18,7 @@ pub(super) fn extended(result: &Value) -> (Verdict, Vec<String>) {
 #[test]
 fn a_cycle_search_timeout_is_unknown_for_registers() {
     let lines = concurrent(&["0 ok [[:w 1 1] [:r 2 1]]", "1 ok [[:w 2 1] [:r 1 1]]"]);
-    let result = check_register(&read(&lines), &["read-uncommitted".to_owned()], &Budget::until(|| true));
+    let result = check_register(&read(&lines), &["read-uncommitted".to_owned()], &SearchBudget::until(|| true));
     let result = result.expect("the history is well formed").to_edn();
     assert_eq!(Verdict::of(&result), Verdict::Unknown, "{result}");
     assert!(result.get("error").is_some(), "{result}");

@@ -6,12 +6,12 @@ use super::Ints;
 
 /// Encodes each list as a delta against the sender's previous list, which is often a prefix of it.
 #[derive(Debug)]
-pub struct Growth<'a> {
+pub struct DeltaEncoder<'a> {
     last: HashMap<&'a str, Ints>,
     elements_left: usize,
 }
 
-impl<'a> Growth<'a> {
+impl<'a> DeltaEncoder<'a> {
     /// Creates an encoder whose deltas may contain at most `elements` elements in total.
     #[must_use]
     pub fn up_to(elements: usize) -> Self {
