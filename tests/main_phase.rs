@@ -17,7 +17,7 @@ pub(crate) const WORKLOADS: [&str; 10] = [
 ];
 
 /// Returns the times, in seconds, of all invocations in `history` that precede `end_s`.
-pub(crate) fn begun_s(history: &str, end_s: f64) -> Vec<f64> {
+pub(crate) fn invocation_times_s(history: &str, end_s: f64) -> Vec<f64> {
     let invocations = history.lines().filter(|line| line.contains(":type :invoke"));
     let times = invocations.map(|line| {
         let (_, rest) = line.split_once(":time ").expect("each operation has a time");

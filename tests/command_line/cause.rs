@@ -77,7 +77,7 @@ const WORKLOADS: [&str; 8] =
     ["broadcast", "g-set", "g-counter", "pn-counter", "kafka", "lin-kv", "txn-list-append", "txn-rw-register"];
 
 /// Returns the command line for a test of built-in nodes that fails for many seeds.
-pub(crate) fn of_builtin(seed: usize) -> String {
+pub(crate) fn builtin_test(seed: usize) -> String {
     format!(
         "test -w {} --node-count 3 --rate 20 --time-limit 6 --nemesis kill,pause --nemesis-interval 1 --loss 0.05 \
          --durable=false --virtual-time --quiet --seed {seed}",
@@ -121,7 +121,7 @@ const NO_CAUSE: &str = "no cause reported";
 /// Asserts that each failing test is reproduced by its reported cause, and that a minimal cause needs all its faults.
 ///
 /// Checks the first `count` failing tests. The `SEEDS` environment variable overrides `count`.
-pub(crate) fn causes_hold(count: usize, tests: impl Iterator<Item = String>) {
+pub(crate) fn verify_causes(count: usize, tests: impl Iterator<Item = String>) {
     let count = std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().expect("SEEDS is a number"));
     let mut kinds = BTreeMap::from([(NO_CAUSE, 0)]);
     for kind in tests.filter_map(|line| verify_cause(&line)).take(count) {
@@ -133,7 +133,7 @@ pub(crate) fn causes_hold(count: usize, tests: impl Iterator<Item = String>) {
 
 #[test]
 fn every_cause_reproduces_its_failure_and_needs_all_its_faults() {
-    causes_hold(8, (1..).map(of_builtin));
+    verify_causes(8, (1..).map(builtin_test));
 }
 
 #[test]

@@ -24,7 +24,7 @@ static MISSING: LazyLock<Option<&str>> = LazyLock::new(|| {
         return Some("python3");
     }
     let run = Run::of("broadcast_once.py", "-w broadcast --node-count 1 --time-limit 1", 1);
-    let is_forbidden = run.status == 255 && run.printed.contains("does not let one process control another");
+    let is_forbidden = run.status == 255 && run.printed.contains("does not allow tracing processes");
     is_forbidden.then_some("ptrace")
 });
 
