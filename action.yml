@@ -24,7 +24,7 @@ inputs:
     description: This job's share of the seeds, such as 3/16, or `merge` to combine the reports of all shards
     default: 1/1
   real-time:
-    description: Run in real time, which nodes that use sockets require
+    description: Run in real time instead of virtual time
     default: "false"
   version:
     description: The gloomers release, such as v0.1.0. Defaults to the action's version, built from source if unreleased
