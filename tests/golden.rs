@@ -33,7 +33,7 @@ fn digest(bytes: &[u8]) -> u64 {
 fn masked(output: &[u8]) -> String {
     let mut text = String::new();
     for line in String::from_utf8_lossy(output).lines() {
-        let label = ["results  ", "took  ", "store/"].into_iter().find(|label| line.starts_with(label));
+        let label = ["results  ", "report  ", "took  "].into_iter().find(|label| line.starts_with(label));
         writeln!(text, "{}", label.map_or(line, |label| label.trim_end())).expect("writing to a String cannot fail");
     }
     text
