@@ -74,17 +74,30 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 const LANGUAGES: [(&str, &str); 5] =
     [("python", "py"), ("go", "go"), ("typescript", "ts"), ("java", "java"), ("rust", "rs")];
 
+/// Recreates the path from the repository's root to `programs` inside `tree`, and returns the innermost folder. All
+/// other entries along the way are symlinked, so that relative paths work but runs are stored outside the repository.
+fn mirror(programs: &Path, tree: &Path) -> PathBuf {
+    let (mut source, mut copy) = (PathBuf::from(ROOT), tree.to_owned());
+    let mut names = programs.strip_prefix(ROOT).expect("the programs are in the repository").iter();
+    loop {
+        let next = names.next();
+        for file in files(&source) {
+            let name = file.file_name().expect("the path has a file name");
+            if Some(name) != next && name != "store" {
+                symlink(&file, copy.join(name)).expect("create a symlink");
+            }
+        }
+        let Some(next) = next else { return copy };
+        source.push(next);
+        copy.push(next);
+        fs::create_dir(&copy).expect("create a folder");
+    }
+}
+
 /// Runs a block's commands in order, and describes the first mismatch with the page.
 fn run(block: &str, programs: &Path) -> Option<String> {
     let (tree, path) = (tempfile::tempdir().expect("create a folder"), tempfile::tempdir().expect("create a folder"));
-    let link = |file: PathBuf, folder: &Path| {
-        symlink(&file, folder.join(file.file_name().expect("the path has a file name"))).expect("create a symlink");
-    };
-    let here = tree.path().join("here");
-    fs::create_dir(&here).expect("create a folder");
-    files(programs).into_iter().filter(|file| !file.ends_with("store")).for_each(|file| link(file, &here));
-    let parent = programs.parent().filter(|folder| folder.starts_with(ROOT));
-    parent.map(files).unwrap_or_default().into_iter().for_each(|file| link(file, tree.path()));
+    let here = mirror(programs, tree.path());
     symlink(env!("CARGO_BIN_EXE_gloomers"), path.path().join("gloomers")).expect("create a symlink");
     let search_path = format!("{}:{}", path.path().display(), std::env::var("PATH").expect("PATH is set"));
     commands(block).into_iter().find_map(|(command, shown)| {
