@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use gossip_gloomers::simulation::{Simulation, Value, Watch};
 
-/// Why a measurement failed.
+/// The reason why a measurement failed.
 pub(crate) type Error = Box<dyn std::error::Error>;
 
 /// The metrics of one run.

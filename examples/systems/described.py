@@ -23,7 +23,7 @@ def check(table, where, needed, optional):
     kinds = needed | optional
     for key, value in table.items():
         if key not in kinds:
-            raise ValueError(f"{where}{key} is unknown; there are {', '.join(kinds)}")
+            raise ValueError(f"{where}{key} is unknown; the keys are {', '.join(kinds)}")
         if not isinstance(value, kinds[key]):
             raise ValueError(f"{where}{key} must be of type {kinds[key].__name__}")
     for key in needed:
@@ -48,7 +48,7 @@ def load(path):
             try:
                 operation[key] = re.compile(operation.get(key, "(?!)"))
             except re.error as error:
-                raise ValueError(f"{name}.{key} is no regular expression: {error}") from None
+                raise ValueError(f"{name}.{key} is not a valid regular expression: {error}") from None
     if described["read"]["ok"].groups != 1:
         raise ValueError("read.ok must have one group, which is the value")
     return described

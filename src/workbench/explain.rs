@@ -290,16 +290,16 @@ fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> 
 /// A user's question about a run, whether it passed or failed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Question {
-    /// How did this value travel through the cluster?
+    /// Asks for the path of a value through the cluster.
     Value {
         /// The key that the value belongs to, in workloads that have keys.
         key: Option<Value>,
         /// The value to trace.
         value: Value,
     },
-    /// What happened to the operation with this index?
+    /// Asks for the trace of the operation with this index.
     Operation(u64),
-    /// What did this node do?
+    /// Asks for a summary of the activity of this node.
     Node(String),
 }
 

@@ -31,19 +31,19 @@ pub struct JudgedRun {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Unfinished {
     /// The caller canceled the test.
-    Cancelled,
+    Canceled,
     /// The test exceeded its work budget.
     OverBudget,
 }
 
 struct Limited<'a> {
-    is_cancelled: &'a IsCanceled<'a>,
+    is_canceled: &'a IsCanceled<'a>,
     max_work: Option<u64>,
 }
 
 impl Watch for Limited<'_> {
     fn is_interrupted(&self) -> bool {
-        (self.is_cancelled)()
+        (self.is_canceled)()
     }
 
     fn work_limit(&self) -> Option<u64> {
@@ -55,10 +55,10 @@ impl Watch for Limited<'_> {
 pub fn run_and_judge(
     config: &TestConfig,
     max_work: Option<u64>,
-    is_cancelled: &IsCanceled<'_>,
+    is_canceled: &IsCanceled<'_>,
 ) -> Result<JudgedRun, Unfinished> {
-    let mut outcome = match execute(config, &HostResources::default(), &mut Limited { is_cancelled, max_work }) {
-        _ if is_cancelled() => return Err(Unfinished::Cancelled),
+    let mut outcome = match execute(config, &HostResources::default(), &mut Limited { is_canceled, max_work }) {
+        _ if is_canceled() => return Err(Unfinished::Canceled),
         Err(TestError::Halt(Halt::Stopped)) => return Err(Unfinished::OverBudget),
         Err(error) => {
             let outcome = Outcome { work: FAILED_START_WORK, ..Outcome::default() };
@@ -104,10 +104,10 @@ impl OriginalFailure<'_> {
         self,
         variant: &TestConfig,
         max_work: Option<u64>,
-        is_cancelled: &IsCanceled<'_>,
+        is_canceled: &IsCanceled<'_>,
         keep: impl FnOnce(&Outcome, Failure) -> T,
     ) -> Result<(Trial<T>, u64), Unfinished> {
-        let JudgedRun { outcome, judgement } = run_and_judge(variant, max_work, is_cancelled)?;
+        let JudgedRun { outcome, judgement } = run_and_judge(variant, max_work, is_canceled)?;
         // In a short test, even a correct node may reject every `cas`.
         let is_coincidence = self.signature.is_of(Check::Stats)
             && variant.time_limit < self.config.time_limit
@@ -215,7 +215,7 @@ impl<'a, T: Send> Trials<'a, T> {
             let (trial, work) = match result {
                 Ok((trial, work)) => (Some(trial), work),
                 Err(Unfinished::OverBudget) => (None, u64::MAX),
-                Err(Unfinished::Cancelled) => return,
+                Err(Unfinished::Canceled) => return,
             };
             self.runs += 1;
             self.work = self.work.saturating_add(work);

@@ -19,7 +19,7 @@ const PERIOD_TENTHS: u32 = 37;
 /// The maximum gossip period before the latency has been measured.
 const INITIAL_PERIOD: Duration = Duration::from_millis(370);
 
-/// How long a node may delay an acknowledgement. After that, it sends one in its next slot.
+/// How long a node may delay an acknowledgment. After that, it sends one in its next slot.
 const ACKNOWLEDGE_WITHIN: Duration = Duration::from_secs(2);
 
 /// The maximum interval between audits.
@@ -31,7 +31,7 @@ const AUDIT_INTERVAL: Duration = Duration::from_secs(3);
 /// guarantee of 2T + 4L + 1 s that holds while no node is suspected. Recovery can add these delays first:
 ///
 /// - A restarted node has to settle.
-/// - A dropped message is detected after the maximum acknowledgement delay (twice, if an earlier message is
+/// - A dropped message is detected after the maximum acknowledgment delay (twice, if an earlier message is
 ///   acknowledged last), and may take three attempts to retransmit.
 /// - A suspected node is rediscovered within three probes: one to the unreachable hub, one from that hub, and one to a
 ///   node that only one of the hub's followers knows about.

@@ -84,7 +84,7 @@ fn partition_hub(seed: u64, alone: bool, times: &mut Times) {
     let pairs = all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to)));
     let links: BTreeSet<_> = pairs.filter(|(from, to)| across(from, to)).collect();
     cluster.schedule(Duration::ZERO, Action::Partition(links));
-    // Append an operation on each side, so that the nodes notice the missing acknowledgements.
+    // Append an operation on each side, so that the nodes notice the missing acknowledgments.
     cluster.schedule(Duration::from_millis(1), Action::Append(rest[0]));
     cluster.schedule(Duration::from_millis(1), Action::Append(0));
     cluster.advance(FAILOVER_TIME);
@@ -134,7 +134,7 @@ fn an_idle_follower_detects_an_unreachable_hub_a_second_time() {
         let mut cluster = Cluster::new(5, Network::constant(Duration::from_millis(100)), direct, Rng::new(1));
         cluster.advance(Duration::from_secs(2));
         cluster.append(1);
-        // n1 is waiting for an acknowledgement, and may act as the hub until n0 resumes.
+        // n1 is waiting for an acknowledgment, and may act as the hub until n0 resumes.
         cluster.schedule(Duration::from_secs(1), Action::Pause(0));
         cluster.schedule(Duration::from_secs(1) + pause, Action::Resume(0));
         cluster.advance(pause + Duration::from_secs(10));

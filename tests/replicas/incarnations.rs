@@ -79,7 +79,7 @@ fn operations_from_every_incarnation_are_applied() {
 }
 
 #[test]
-fn an_acknowledgement_for_a_previous_incarnation_with_a_later_clock_is_ignored() {
+fn an_acknowledgment_for_a_previous_incarnation_with_a_later_clock_is_ignored() {
     let network = Network::constant(Duration::from_millis(10));
     let mut cluster = Cluster::new(2, network, Settings::default(), Rng::new(1));
     cluster.append(0);

@@ -1,7 +1,7 @@
 //! Tests how often operations are sent to replicas that already hold them.
 //!
 //! In every test, [`super::oracle::Oracle::on_send`] checks that a node never resends an operation after receiving its
-//! acknowledgement. Redundant sends can still happen while acknowledgements are in transit, and these tests put a limit
+//! acknowledgment. Redundant sends can still happen while acknowledgments are in transit, and these tests put a limit
 //! on them.
 
 use std::time::Duration;

@@ -55,7 +55,11 @@ impl CheckReport for AvailabilityReport {
             return Vec::new();
         }
         let percent = Value::single(self.ok_fraction).as_float().unwrap_or_default() * 100.0;
-        let sentence = format!("{percent:.1} % of the operations succeeded, which is below the required availability");
+        let required = match self.required {
+            Some(Availability::AtLeast(fraction)) => fraction.to_string(),
+            Some(Availability::Total) | None => "total".to_owned(),
+        };
+        let sentence = format!("{percent:.1}% of the operations succeeded, too few for --availability {required}");
         vec![Violation { anomaly: "unavailable", count: 1, sentence }]
     }
 }

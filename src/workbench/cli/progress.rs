@@ -269,7 +269,7 @@ impl Watch for TestProgress<'_> {
     }
 
     fn on_answer(&mut self, node: &str, answer: &str) {
-        self.print_verbatim(&format!("send to {node}: {answer}"));
+        self.print_verbatim(&format!("extra request to {node}: {answer}"));
     }
 
     fn is_interrupted(&self) -> bool {

@@ -162,7 +162,7 @@ fn print_error(out: &mut dyn Write, error: impl std::fmt::Display) {
 fn show_messages(moment: &TestSnapshot, out: &mut dyn Write) {
     for (due, message) in moment.in_flight.iter().take(MAX_MESSAGES) {
         let left = due.saturating_sub(moment.at);
-        writeln!(out, "in {:>9}  {}", format!("{:.1} ms", left.as_secs_f64() * 1e3), truncated(message)).ok();
+        writeln!(out, "arrives in {:>9}  {}", format!("{:.1} ms", left.as_secs_f64() * 1e3), truncated(message)).ok();
     }
     match moment.in_flight.len() {
         0 => writeln!(out, "no messages in flight").ok(),

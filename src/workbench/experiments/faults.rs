@@ -138,7 +138,7 @@ impl Incident {
         let incident =
             |(index, record, number, (message_fault, is_partitioned)): (usize, &MessageRecord, u32, _)| Self {
                 id: record.id,
-                at: Duration::from_micros(u64::try_from(journal.us(record.sent)).unwrap_or_default()),
+                at: Duration::from_micros(journal.us(record.sent).max(0).unsigned_abs()),
                 src: record.src.to_string(),
                 dest: record.dest.to_string(),
                 number,
@@ -273,7 +273,7 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
             FaultTransition::Ends(fault) => {
                 for (_, index) in open.extract_if(.., |(other, _)| *other == fault || other.cuts() && fault.cuts()) {
                     let InjectedFault { description, .. } = &mut faults[index];
-                    *description = format!("{description}, until {:.2} s", first.at.as_secs_f64());
+                    *description = format!("{description} (until {:.2} s)", first.at.as_secs_f64());
                     faults[index].steps.extend(steps.iter().cloned());
                 }
             }

@@ -44,7 +44,7 @@ fn find(
 
 /// Returns a search that cannot run any experiments.
 fn search(config: &TestConfig) -> CauseSearch<'static> {
-    CauseSearch::new(config, &|_, _| Err(Unfinished::Cancelled), Limits { runs: 0, work: None, threads: 1 })
+    CauseSearch::new(config, &|_, _| Err(Unfinished::Canceled), Limits { runs: 0, work: None, threads: 1 })
 }
 
 fn trial(fails: bool, trace: Trace) -> Trial<Trace> {

@@ -103,7 +103,8 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanati
     CrashGroup::of(evidence.journal).into_iter().map(|deaths| deaths.explain(evidence))
 }
 
-/// Summarizes the crashes in one line, such as `n0 to n4 crashed, starting at 1.31 s (exit status: 1): KeyError: 'n1'`.
+/// Summarizes the crashes in one line, such as `n0 through n4 crashed, starting at 1.31 s (exit status: 1): KeyError:
+/// 'n1'`.
 #[must_use]
 pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
     let (all, nodes) = (CrashGroup::of(evidence.journal), &evidence.setting.nodes);

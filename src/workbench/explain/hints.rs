@@ -300,7 +300,7 @@ facts! {
             format!("{node}'s cas {cas} failed, but {node} returned the ID without retrying (operation {op})."),
         /// A node generated IDs from `first` to `last`, was killed, and continued with `next`.
         IdsRepeatAfterRestart { outage: Outage, first: String, last: String, next: String } => format!(
-            "between the two requests, {}. {}.",
+            "between the two duplicates, {}. {}.",
             outage.describe(),
             if next == first {
                 format!("It then started over from its first ID, {next}")

@@ -380,8 +380,8 @@ impl<'a> Journey<'a> {
 /// Returns a step for a message that carried the value but did not deliver it in time.
 fn too_late(evidence: &Evidence<'_>, record: &MessageRecord) -> ExplanationStep {
     let MessageRecord { id, src, dest, .. } = record;
-    let arrival = record.arrivals().next().map(|at| format!("it did not arrive until {}", seconds(evidence.us(at))));
-    let end = arrival.unwrap_or_else(|| "that was too late".to_owned());
+    let arrival = record.arrivals().next().map(|at| format!("it arrived too late, at {}", seconds(evidence.us(at))));
+    let end = arrival.unwrap_or_else(|| "it did not arrive in time".to_owned());
     let sentence = format!("{src} sent the value to {dest} (message {id}), but {end}.");
     ExplanationStep::sent(evidence, record, sentence).on(src)
 }

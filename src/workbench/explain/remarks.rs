@@ -77,9 +77,8 @@ facts! {
         Muted { time_us: i64, reason: String } => format!("It was muted because it printed {reason}."),
         /// The messages of one type sent by or to the node.
         Traffic { node: String, is_sender: bool, message_type: String, count: usize, arrived: usize } => format!(
-            "{node} {} {}, of which {arrived} arrived.",
-            if *is_sender { "sent" } else { "was sent" },
-            counted(*count, &format!("{message_type} message"))
+            "Messages of type {message_type} {} {node}: {count} sent, {arrived} delivered.",
+            if *is_sender { "from" } else { "to" }
         ),
         /// The operations of the node's clients.
         Outcomes { node: String, counts: Vec<OutcomeCount> } => {

@@ -43,7 +43,7 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
         if count > 1 {
             let all = evidence.history.pairs().filter(|(begin, _)| begin.f == first.f).count();
             explanation.title =
-                format!("{count} of {all} {} operations did not succeed ({error}), starting with this one:", first.f);
+                format!("{count} of {all} {} operations did not succeed ({error}). The first was:", first.f);
         }
         let is_decisive = is_total || stats.never_succeeded().any(|(never, _)| never == &*first.f);
         if is_decisive { &mut decisive } else { &mut others }.push(explanation);
@@ -155,14 +155,14 @@ fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> 
         let Some(reply) = reply_to(evidence, &records[first..], record) else {
             let came = record.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
             let is_ignored = came && evidence.truncated_at().is_none() && record.member("msg_id").is_some();
-            steps.push(message_step(evidence, record, if is_ignored { " but got no reply" } else { "" }));
+            steps.push(message_step(evidence, record, if is_ignored { ". No reply arrived" } else { "" }));
             continue;
         };
         steps.push(message_step(evidence, record, ""));
         if !reply.has_arrived() {
             steps.push(message_step(evidence, reply, ""));
         } else if reply.kind().as_deref() == Some("error") {
-            steps.push(message_step(evidence, reply, &format!(" and contained {}", error_text(reply))));
+            steps.push(message_step(evidence, reply, &format!(". It contained {}", error_text(reply))));
         }
     }
     if sent.len() > MAX_LISTED {

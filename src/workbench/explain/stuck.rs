@@ -175,7 +175,7 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     }
     let waits = chain.iter().map(|call| format!("waiting for {}", call.dest)).collect::<Vec<_>>().join(", which is ");
     let title = format!("since {}, {} has been {waits}", seconds(since), chain[0].src);
-    let mut steps: Vec<_> = chain.iter().map(|call| message_step(evidence, call, " but got no reply")).collect();
+    let mut steps: Vec<_> = chain.iter().map(|call| message_step(evidence, call, ". No reply arrived")).collect();
     let names: Vec<&str> = chain.iter().map(|call| &*call.src).collect();
     steps.push(Remark::AnsweredNobody { nodes: of_nodes(&names, &evidence.setting.nodes) }.step());
     Some(Explanation::new(Topic::Waiting, title, steps))
@@ -234,7 +234,7 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let mut steps = last_received(evidence, node, last, "Before going silent, it last received");
     steps.extend(last_received(evidence, node, next?, "Next, it received"));
     if steps.iter().all(|step| !step.messages.contains(&left[0].id)) {
-        steps.push(message_step(evidence, left[0], " but got no reply"));
+        steps.push(message_step(evidence, left[0], ". No reply arrived"));
     }
     Some(Explanation::new(Topic::Stopped, title, steps))
 }

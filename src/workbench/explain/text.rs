@@ -64,7 +64,7 @@ impl Explanation {
             truncate_chars(&format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()), MAX_CHARS)
         };
         let mut lines =
-            vec![ReportLine::Title(truncate_chars(&format!("{}: {}", self.topic.name(), self.title), MAX_CHARS))];
+            vec![ReportLine::Title(truncate_chars(&format!("{}: {}", self.topic.label(), self.title), MAX_CHARS))];
         lines.extend(self.hints.iter().map(hint).chain(self.steps.iter().map(line)).map(ReportLine::Step));
         if lines.len() > max_lines {
             // The conclusion is at the end, so omit the middle.

@@ -51,7 +51,13 @@ pub enum Topic {
 }
 
 impl Topic {
-    /// Returns the name used in reports and in JSON.
+    /// Returns the label that precedes the explanation's title in a printed report.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        if matches!(self, Self::NoSuccess) { "unsuccessful" } else { self.name() }
+    }
+
+    /// Returns the name that identifies the topic in JSON.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

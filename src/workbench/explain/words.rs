@@ -38,7 +38,8 @@ pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     }
 }
 
-/// A set of nodes in cluster order. It is displayed as `n0 to n4` if they are consecutive, and otherwise as a [`list`].
+/// A set of nodes in cluster order. It is displayed as `n0 through n4` if they are consecutive, and otherwise as a
+/// [`list`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct NodeList {
@@ -50,7 +51,7 @@ pub struct NodeList {
 impl Display for NodeList {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match &self.names[..] {
-            [first, _, .., last] if self.is_range => write!(f, "{first} to {last}"),
+            [first, _, .., last] if self.is_range => write!(f, "{first} through {last}"),
             names => f.write_str(&list(names)),
         }
     }
@@ -112,8 +113,8 @@ mod tests {
     fn consecutive_nodes_are_shown_as_a_range() {
         let all: Vec<_> = (0..25).map(|number| format!("n{number}")).collect();
         let named = |some: &[&str]| of_nodes(some, &all).to_string();
-        assert_eq!([named(&["n2", "n0", "n1"]), named(&["n1", "n0"])], ["n0 to n2", "n0 and n1"]);
+        assert_eq!([named(&["n2", "n0", "n1"]), named(&["n1", "n0"])], ["n0 through n2", "n0 and n1"]);
         assert_eq!([named(&["n0", "n2", "n3"]), named(&["n9"])], ["n0, n2 and n3", "n9"]);
-        assert_eq!(named(&all.iter().map(String::as_str).collect::<Vec<_>>()), "n0 to n24");
+        assert_eq!(named(&all.iter().map(String::as_str).collect::<Vec<_>>()), "n0 through n24");
     }
 }

@@ -232,7 +232,7 @@ fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
             Convergence::Equal => Vec::new(),
             Convergence::Different(first) => {
                 let anomaly = if matches!(first, Divergence::Values { .. }) { "different" } else { NOT_COMPARED };
-                vec![violation(anomaly, format!("the replicas differ; first difference: {first}"))]
+                vec![violation(anomaly, format!("the replicas did not converge ({first})"))]
             }
         };
         CheckOutcome::of(Check::Converged, &violations, &["results.edn", "node-logs"])

@@ -15,7 +15,7 @@ use crate::scenario::{Scenario, ScenarioStep, format_duration};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The start of the title if the test fails without any fault.
-const NO_FAULT: &str = "no injected fault is needed";
+const NO_FAULT: &str = "the failure needs no injected fault";
 
 /// The file in a run's folder that holds the scenario.
 const SCENARIO: &str = "cause.toml";
@@ -50,8 +50,8 @@ fn explanation(cause: &Cause) -> Explanation {
     let test = format!("a test with {} on {}", counted(operations, "operation"), counted(config.nodes.len(), "node"));
     let title = match (needs.len(), is_minimal) {
         (0, false) => "not found".to_owned(),
-        (0, true) if *deviation == Deviation::Operations => format!("{NO_FAULT}: {test} fails in the same way"),
-        (0, true) => format!("{NO_FAULT}, and no smaller test was found that fails in the same way"),
+        (0, true) if *deviation == Deviation::Operations => format!("{NO_FAULT}. Even {test} fails this way."),
+        (0, true) => format!("{NO_FAULT}. No smaller test was found that fails this way."),
         (1, true) if needs[0].count() > 1 => {
             format!(
                 "some of these message faults, which were not tested individually. Without them, the test {passes}."
@@ -74,7 +74,7 @@ fn explanation(cause: &Cause) -> Explanation {
         if idle > 0 && !steps.is_empty() {
             steps.push(ExplanationStep::remark(format!(
                 "Not shown: {} that returned no data.",
-                counted(idle, "operation")
+                counted(idle, "more operation")
             )));
         }
     }
@@ -93,7 +93,7 @@ fn explanation(cause: &Cause) -> Explanation {
     }));
     if *deviation == Deviation::Messages {
         steps.push(ExplanationStep::remark(
-            "Times and message types refer to the reduced test, which has no other faults.",
+            "Times and message numbers refer to a rerun of the test with no other faults.",
         ));
     }
     if *is_cut_short {

@@ -181,7 +181,7 @@ pub fn finish(
     let was_stopped = outcome.aborted_by.as_ref().is_some_and(TestError::is_requested);
     let has_failed = judgement.verdict() == Verdict::False || !has_passed && !was_stopped;
     if reproduction.is_none() && has_failed && config.virtual_time {
-        reproduction = Some(original_test(&outcome, config, store));
+        reproduction = Some(original_test(&outcome, judgement.verdict(), config, store));
     }
     let (edn, broken, status) = match &mut judgement {
         Judgement::Checked(assessment) => {
@@ -226,13 +226,19 @@ pub fn finish(
 const REPRODUCE: &str = "To reproduce the failure:";
 
 /// Returns the command that runs the unreduced test again, and the line that introduces it.
-fn original_test(outcome: &Outcome, config: &TestConfig, store: &mut RunFolder) -> (&'static str, String) {
+fn original_test(
+    outcome: &Outcome,
+    verdict: Verdict,
+    config: &TestConfig,
+    store: &mut RunFolder,
+) -> (&'static str, String) {
     let scenario = &config.scenario;
     let file = (!scenario.steps().is_empty()).then(|| store.share("scenario.toml", &scenario.to_toml()));
-    let title = if outcome.extended.is_reproducible {
-        REPRODUCE
-    } else {
-        "To run the test again with the same seed and options:"
+    let title = match (outcome.extended.is_reproducible, verdict) {
+        (false, _) => "To run the test again with the same seed and options:",
+        // A stalled or inconclusive run exits with 0, so there is no failure to reproduce.
+        (true, Verdict::True) => "To replay this run:",
+        (true, Verdict::False | Verdict::Unknown) => REPRODUCE,
     };
     (title, config.command(file.as_deref()))
 }

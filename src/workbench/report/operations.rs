@@ -162,7 +162,7 @@ pub(super) fn seconds(us: i64) -> f64 {
 }
 
 fn index(window: i64) -> usize {
-    usize::try_from(window).unwrap_or_default()
+    usize::try_from(window.max(0)).expect("the number of windows is small")
 }
 
 #[cfg(test)]

@@ -112,16 +112,20 @@ pub fn hanging_indent(message: &str) -> String {
     if is_indented { message.to_owned() } else { message.replace('\n', "\n  ") }
 }
 
-/// Splits `text` at each space that is not between a pair of backticks.
+/// Splits `text` at each space, except between a pair of backticks and between a number and its time unit.
 fn unbreakable_words(text: &str) -> impl Iterator<Item = &str> {
     let (mut backticks_left, mut is_quoted) = (text.matches('`').count(), false);
-    text.split(move |c| {
+    let mut position = 0;
+    text.split(move |c: char| {
+        let (before, after) = (&text[..position], &text[position + c.len_utf8()..]);
+        position += c.len_utf8();
         if c == '`' {
             backticks_left -= 1;
             // A backtick without a partner, as in a node's output, quotes nothing.
             is_quoted = !is_quoted && backticks_left > 0;
         }
-        c == ' ' && !is_quoted
+        let is_unit = || matches!(after.split(|c: char| !c.is_alphanumeric()).next(), Some("s" | "ms"));
+        c == ' ' && !is_quoted && !(before.ends_with(|c: char| c.is_ascii_digit()) && is_unit())
     })
 }
 
@@ -160,6 +164,11 @@ mod tests {
             assert_eq!(screen.wrap(&full, 2), full);
             assert_eq!(screen.wrap(&format!("{full}s"), 2), format!("{}\n  ends", "x".repeat(116)));
         }
+    }
+
+    #[test]
+    fn a_time_stays_with_its_unit() {
+        assert_eq!(NARROW.wrap("it lasted until 7.13 s.", 2), "it lasted until\n  7.13 s.");
     }
 
     #[test]

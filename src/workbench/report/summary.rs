@@ -70,7 +70,8 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
     details.notes_and_files(facts);
     let mut look_at: Vec<&str> = Vec::new();
     for file in assessment.not_passed().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
-        if !look_at.contains(&&**file) {
+        // The HTML report has its own line.
+        if !look_at.contains(&&**file) && file != "report.html" {
             look_at.push(file);
         }
     }
@@ -91,7 +92,9 @@ pub fn crash_summary(nodes: &str, facts: &SummaryContext, screen: Screen) -> Sum
 /// Returns one sentence for each strict finding that does not affect the verdict, except for the caveat.
 pub fn warnings(assessment: &Assessment) -> Vec<String> {
     let others = assessment.warnings.iter().filter(|warning| Some(*warning) != assessment.caveat());
-    others.map(|warning| format!("{}; Maelstrom ignores this, but it fails with --strict", warning.brief())).collect()
+    others
+        .map(|warning| format!("{}; Maelstrom ignores this, but --strict would fail the test", warning.brief()))
+        .collect()
 }
 
 /// Formats the [`warnings`] as labeled lines.
@@ -108,8 +111,8 @@ pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, screen: S
     // The report of a run that was cut short already starts with a warning that its findings are unreliable.
     let warnings = if cut_short.is_none() { warning_lines(assessment, screen) } else { String::new() };
     let line = match (cut_short, assessment.caveat().map(|caveat| caveat.check)) {
-        (Some(TestError::Halt(Halt::Interrupted)), _) => "Interrupted; all nodes have been stopped.",
-        (Some(TestError::Halt(Halt::Stopped)), _) => "Stopped as requested; all nodes have been stopped.",
+        (Some(TestError::Halt(Halt::Interrupted)), _) => "Interrupted. All nodes have been stopped.",
+        (Some(TestError::Halt(Halt::Stopped)), _) => "The test was stopped as requested.",
         (Some(_), _) => "The test did not run to completion.",
         (None, Some(Check::Progress)) => "Maelstrom's rules pass this run, but it stalled.",
         (None, Some(_)) => "Maelstrom's rules pass this run, but it is inconclusive.",
@@ -176,7 +179,7 @@ impl SummaryText {
         };
         let maelstrom = assessment.results.verdict().word();
         let qualifier = if assessment.caveat().is_some() {
-            format!("; Maelstrom's verdict is {maelstrom}, but the test fails with --strict")
+            format!("; Maelstrom's verdict is {maelstrom}, but --strict would fail the test")
         } else if assessment.verdict != Verdict::True && assessment.not_passed().all(|it| it.check.is_strict()) {
             format!(" with --strict; Maelstrom's verdict is {maelstrom}")
         } else {
@@ -239,7 +242,7 @@ impl SummaryText {
             self.line("delivery error", &format!("{mean} ms mean, {p99} ms p99, {max} ms max"));
         }
         if extended.is_reproducible && !facts.has_command {
-            self.line("note", "this run is deterministic: pass its seed to --seed to reproduce it");
+            self.line("note", "pass this run's seed to --seed to replay it");
         }
         for remark in extended.remarks.iter().filter(|remark| remark.is_shown()) {
             self.line("note", &remark.to_string());
@@ -276,10 +279,7 @@ impl SummaryText {
         let text = match convergence {
             None => return,
             Some(Convergence::Equal) => "equal when compared after the test".to_owned(),
-            Some(Convergence::Different(first)) => {
-                let different = self.screen.paint(Color::Red, "different");
-                format!("{different}; first difference: {}", one_line(&first.to_string()))
-            }
+            Some(Convergence::Different(first)) => self.screen.paint(Color::Red, &first.to_string()),
         };
         self.painted("replicas", &text);
     }
@@ -390,7 +390,7 @@ results         store/here
         let text = summarized(undecided_results(), &facts());
         assert!(text.starts_with("verdict         invalid\n                stats check: "), "{text}");
         assert!(text.contains("\n                workload check: ") && text.contains(":cas nil"), "{text}");
-        assert!(text.ends_with("\nlook at         history.txt, report.html, node-logs, results.edn\n"), "{text}");
+        assert!(text.ends_with("\nlook at         history.txt, node-logs, results.edn\n"), "{text}");
     }
 
     #[test]

@@ -143,7 +143,7 @@ fn a_valid_test_warns_about_findings_that_strict_would_count() {
         results(FixedReport { extended_verdict, extended_violations, ..FixedReport::default() })
     };
     let shown = |results, strict| summary::closing(&assess_results(results, strict), None, Screen::Redirected);
-    let note = "nobody had added 9; Maelstrom ignores this, but it fails with --strict";
+    let note = "nobody had added 9; Maelstrom ignores this, but --strict would fail the test";
     assert!(shown(with(Some(Verdict::False)), false).contains(note));
     assert!(!shown(with(Some(Verdict::False)), true).contains(note), "with --strict it is a failure");
     assert!(!shown(with(Some(Verdict::True)), false).contains(note));
@@ -155,9 +155,9 @@ fn a_strict_test_has_more_checks() {
     let mut results =
         results(FixedReport { extended_verdict: Some(Verdict::False), extended_violations, ..FixedReport::default() });
     let extended = results.extended.as_mut().expect("a run");
-    let alone = [("n0".to_owned(), vec![Value::Int(1)]), ("n1".to_owned(), Vec::new())];
-    let difference = Divergence::Values { key: Value::Int(3), alone, equal: 0 };
-    let expected_difference = format!("the replicas differ; first difference: {difference}");
+    let unique_values = [("n0".to_owned(), vec![Value::Int(1)]), ("n1".to_owned(), Vec::new())];
+    let difference = Divergence::Values { key: Value::Int(3), unique_values, equal: 0 };
+    let expected_difference = format!("the replicas did not converge ({difference})");
     extended.convergence = Some(Convergence::Different(difference));
     let line = "hello".into();
     extended.muted.push(Muted { node: "n1".into(), line, reason: BadLine::NotAnObject, late_reply: false });

@@ -46,7 +46,7 @@ pub enum Divergence {
         /// The key that was read.
         key: Value,
         /// Each of the two nodes, with a sample of the values that the other node lacks.
-        alone: [(String, Vec<Value>); 2],
+        unique_values: [(String, Vec<Value>); 2],
         /// The number of probes on which all nodes agreed.
         equal: usize,
     },
@@ -67,9 +67,10 @@ impl Divergence {
     /// Converts the difference to a map for `results.edn`.
     pub fn to_edn(&self) -> Value {
         match self {
-            Self::Values { key, alone, .. } => {
-                let alone = alone.iter().map(|(node, values)| (node.as_str().into(), Value::Vector(values.clone())));
-                Value::Map(std::iter::once((Value::keyword("key"), key.clone())).chain(alone).collect())
+            Self::Values { key, unique_values, .. } => {
+                let unique_values =
+                    unique_values.iter().map(|(node, values)| (node.as_str().into(), Value::Vector(values.clone())));
+                Value::Map(std::iter::once((Value::keyword("key"), key.clone())).chain(unique_values).collect())
             }
             Self::Unresponsive { key, node, error } => {
                 Value::record([("key", key.clone()), ("node", node.as_str().into()), ("error", error.clone())])
@@ -84,8 +85,8 @@ impl Display for Divergence {
         let of = |key: &Value| if key.is_nil() { String::new() } else { format!("key {}: ", key.to_json()) };
         let brief = |value: &Value| truncate_chars(&value.to_json(), MAX_CHARS);
         match self {
-            Self::Values { key, alone, .. } => {
-                let lists = alone.iter().filter(|(_, values)| !values.is_empty()).map(|(node, values)| {
+            Self::Values { key, unique_values, .. } => {
+                let lists = unique_values.iter().filter(|(_, values)| !values.is_empty()).map(|(node, values)| {
                     let values = values.iter().map(brief).collect::<Vec<_>>().join(", ");
                     format!("only {node} has {}", truncate_chars(&values, MAX_LIST_CHARS))
                 });
@@ -95,7 +96,7 @@ impl Display for Divergence {
                 } else {
                     lists.join("; ")
                 };
-                write!(f, "{}{} and {} differ: {detail}", of(key), alone[0].0, alone[1].0)
+                write!(f, "{}{} and {} differ: {detail}", of(key), unique_values[0].0, unique_values[1].0)
             }
             Self::Unresponsive { key, node, error } => {
                 let error = error.as_str().or(error.as_keyword()).map_or_else(|| brief(error), str::to_owned);
@@ -211,10 +212,14 @@ impl Test<'_> {
         let (at, other) = (0..probes.len()).find_map(|at| Some((at, differs(at)?)))?;
         let shown = |of: &ReplicaReader, beside: &ReplicaReader| {
             let (mine, theirs) = (&of.replies[at], &beside.replies[at]);
-            let alone = mine.iter().filter(|value| !theirs.contains(value));
-            (self.config.nodes[of.node].clone(), alone.take(MAX_LISTED).cloned().collect())
+            let unique_values = mine.iter().filter(|value| !theirs.contains(value));
+            (self.config.nodes[of.node].clone(), unique_values.take(MAX_LISTED).cloned().collect())
         };
         let equal = (at + 1..probes.len()).filter(|at| differs(*at).is_none()).count() + at;
-        Some(Divergence::Values { key: probes[at].key(), alone: [shown(first, other), shown(other, first)], equal })
+        Some(Divergence::Values {
+            key: probes[at].key(),
+            unique_values: [shown(first, other), shown(other, first)],
+            equal,
+        })
     }
 }

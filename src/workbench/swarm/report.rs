@@ -76,7 +76,8 @@ impl fmt::Display for FailedCase {
         let Self { case, failure, shrunk, .. } = self;
         write_row(f, &format!("seed {}", case.seed), failure)?;
         write_command(f, &case.command)?;
-        if let Some(ShrunkCase { case, failure: shrunk_failure, tries, .. }) = shrunk {
+        let smaller = shrunk.as_ref().filter(|shrunk| shrunk.case.command != case.command);
+        if let Some(ShrunkCase { case, failure: shrunk_failure, tries, .. }) = smaller {
             let outcome = if shrunk_failure == failure { "the same failure" } else { shrunk_failure };
             write_row(f, "  shrunk", format_args!("after {}: {outcome}", counted(*tries, "run")))?;
             write_command(f, &case.command)?;

@@ -89,7 +89,7 @@ impl Context<'_> {
     }
 
     /// Returns the steps about successful operations.
-    pub(super) fn acknowledgements(&self) -> impl DoubleEndedIterator<Item = &Value> {
+    pub(super) fn acknowledgments(&self) -> impl DoubleEndedIterator<Item = &Value> {
         self.steps.iter().filter(|step| step["claim"] == "operation" && step["kind"] == "ok")
     }
 }

@@ -77,7 +77,7 @@ impl Oracle {
     }
 
     fn was_acknowledged_early(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (node, op) = (fact.text("node"), self.op(context.acknowledgements().next()?));
+        let (node, op) = (fact.text("node"), self.op(context.acknowledgments().next()?));
         let mut own = self.carriers(context).filter(|message| message["src"] == *node);
         let is_out = own.any(|message| self.deliveries(message).any(|at| at <= op.us));
         let is_killed = self.outages(node, "killed").any(|us| fact["killed_us"] == us && us >= op.us);

@@ -162,9 +162,9 @@ impl Oracle {
                     && from.iter().all(is_right)
                     && from.iter().map(|it| &it["message"]).eq(step.list("messages"))
             }
-            "never-acknowledged" => context.acknowledgements().next().is_none(),
+            "never-acknowledged" => context.acknowledgments().next().is_none(),
             "in-every-read" => {
-                let known = context.acknowledgements().next_back()?.int("time_us");
+                let known = context.acknowledgments().next_back()?.int("time_us");
                 let mut reads =
                     self.pairs().filter(|(begin, end)| end.f == "read" && end.kind == "ok" && begin.us > known);
                 reads.all(|(_, end)| contains(&end.json(), &context.value().value))
@@ -224,7 +224,7 @@ impl Oracle {
     }
 
     fn were_delivered(&self, fact: &Value, context: &Context<'_>) -> bool {
-        let since = context.acknowledgements().next().map_or(0, |step| step.int("time_us"));
+        let since = context.acknowledgments().next().map_or(0, |step| step.int("time_us"));
         let span = since..=context.next_time("lacks");
         let later = self.between_servers().filter(|it| it["dest"] == fact["node"] && span.contains(&self.sent_us(it)));
         let later: Vec<_> = later.collect();

@@ -26,7 +26,7 @@ const MAX_COLUMNS: usize = 64;
 /// The maximum length of a quoted error in characters.
 const MAX_ERROR_CHARS: usize = 80;
 
-/// Why the last call of a window cannot be linearized.
+/// The reason why the last call of a window cannot be linearized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WindowKind {
     /// The window's calls have no linearization, regardless of the register's earlier value.

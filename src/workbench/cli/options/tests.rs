@@ -168,8 +168,8 @@ fn a_mistyped_option_gets_a_suggestion() {
 #[test]
 fn incompatible_options_are_rejected_before_the_test_starts() {
     for (line, why) in [
-        ("", "choose a --concurrency of 2n"),
-        ("-w lin-kv --concurrency 3n", "choose a --concurrency of 2n"),
+        ("", "use --concurrency 2n"),
+        ("-w lin-kv --concurrency 3n", "use --concurrency 2n"),
         ("-w lin-kv --node-count 11 --concurrency 2n", "at most 10 nodes"),
         ("-w echo --latency-dist uniform", "require a --latency above 0"),
         ("-w echo --latency-dist exponential --latency 0", "require a --latency above 0"),

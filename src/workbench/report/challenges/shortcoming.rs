@@ -105,8 +105,8 @@ mod tests {
         let early = history(&["0 invoke txn [[:r 5 nil]]", "0 ok txn [[:r 5 nil]]"]);
         let echo = history(&["0 invoke echo \"a\"", "0 ok echo \"a\""]);
         let different = |equal| {
-            let alone = [("n0".to_owned(), Vec::new()), ("n1".to_owned(), Vec::new())];
-            Some(Convergence::Different(Divergence::Values { key: Value::Int(5), alone, equal }))
+            let unique_values = [("n0".to_owned(), Vec::new()), ("n1".to_owned(), Vec::new())];
+            Some(Convergence::Different(Divergence::Values { key: Value::Int(5), unique_values, equal }))
         };
         for (history, convergence, expected) in [
             (found("nil"), Some(Convergence::Equal), Some(Shortcoming::NothingStored)),

@@ -144,15 +144,15 @@ fn crashes_with_the_same_cause_are_reported_together() {
     let all = [("n0", "port 81: busy"), ("n1", "port 82: busy"), ("n2", "port 83: busy"), ("n3", "no disk")];
     let (_, text, _root) = finished(crashed(&all), "-w unique-ids --node-count 4");
     assert!(text.starts_with("verdict         none, because every node crashed\n"), "{text}");
-    assert_eq!(["n0 to n2", "port 81: busy", "no disk"].map(|text| text.matches(text).count()), [1; 3], "{text}");
+    assert_eq!(["n0 through n2", "port 81: busy", "no disk"].map(|part| text.matches(part).count()), [1; 3], "{text}");
     assert!(!text.contains("port 82") && text.lines().count() < 20, "{text}");
 }
 
 #[test]
 fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
     for (failure, expected, closing) in [
-        (TestError::Halt(Halt::Interrupted), INTERRUPTED, "Interrupted; all nodes have been stopped."),
-        (TestError::Halt(Halt::Stopped), UNKNOWN, "Stopped as requested; all nodes have been stopped."),
+        (TestError::Halt(Halt::Interrupted), INTERRUPTED, "Interrupted. All nodes have been stopped."),
+        (TestError::Halt(Halt::Stopped), UNKNOWN, "The test was stopped as requested."),
         (TestError::InvalidConfig("no more".into()), BROKEN, "The test did not run to completion."),
     ] {
         let why = failure.to_string();
@@ -244,6 +244,6 @@ fn a_strict_finding_is_a_warning_directly_above_the_closing_line() {
     let (status, text, _root) = finished(outcome, "-w broadcast");
     assert!(status == VALID && text.starts_with("verdict         valid\n") && text.contains("looks good"), "{text}");
     let (_, warning) = text.split_once("\n\nwarning         ").expect("a warning");
-    let expected = "9; Maelstrom ignores this, but it fails with --strict Everything looks good!";
+    let expected = "9; Maelstrom ignores this, but --strict would fail the test Everything looks good!";
     assert!(unwrapped(warning).contains(expected), "{text}");
 }

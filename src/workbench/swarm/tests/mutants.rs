@@ -94,7 +94,7 @@ impl StateMachine for AcknowledgesFirst {
 
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
-fn an_acknowledgement_before_the_merge_is_found() {
+fn an_acknowledgment_before_the_merge_is_found() {
     let mutant = |count: usize, seed: u64, _: &[String]| {
         Ok(SimulatedCluster::with_factory(count, seed, |_, incarnation, seed| {
             Box::new(AcknowledgesFirst { engine: broadcast(incarnation, seed), unmerged: None })
