@@ -4,6 +4,7 @@ mod action;
 pub(crate) mod cause;
 mod check;
 mod earlier;
+mod layout;
 mod scenario;
 mod schema;
 mod swarm;
@@ -21,6 +22,17 @@ fn gloomers(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
     let output = command.args(arguments).current_dir(folder).output().expect("gloomers starts");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Returns whether `output` contains `phrase`, regardless of how the output is wrapped and indented.
+fn mentions(output: &str, phrase: &str) -> bool {
+    let unwrap = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    unwrap(output).contains(&unwrap(phrase))
+}
+
+/// Counts the messages in `output`. An indented line continues the previous message.
+fn count_messages(output: &str) -> usize {
+    output.lines().filter(|line| !line.starts_with(' ')).count()
 }
 
 /// Writes an executable shell script.
@@ -99,7 +111,7 @@ fn the_documented_options_match_the_help_of_every_command() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/options.md");
     let commands = ["test", "explain", "check", "challenges", "swarm", "swarm merge", "node", "completions", "man"];
     let sections = commands.map(|command| format!("\n## gloomers {command}\n\n```text\n{}```\n", help(command)));
-    let expected = format!("# Options\n\nWhat `--help` prints for each command.\n{}", sections.concat());
+    let expected = format!("# Options\n\nThis page shows the `--help` output of each command.\n{}", sections.concat());
     if std::env::var_os("GOLDEN").is_some_and(|value| value == "write") {
         std::fs::write(path, &expected).expect("the file is writable");
     }
@@ -148,7 +160,7 @@ fn explain_shows_the_error_of_a_test_that_could_not_start() {
         assert_eq!(status, Some(255), "{text}");
         let error = text.lines().find_map(|line| line.strip_prefix("The test could not be run: ")).expect("an error");
         let explained = explain();
-        assert!(explained.starts_with("store/echo/") && explained.contains(error), "{is_first}: {explained}");
+        assert!(explained.starts_with("store/echo/") && mentions(&explained, error), "{is_first}: {explained}");
         let (status, text) = gloomers(folder.path(), &["test", "-w", "echo", "--time-limit", "1", "--virtual-time"]);
         assert_eq!(status, Some(0), "{text}");
         let expected = "tested          built-in echo node (no --bin)\nThere is nothing to explain in store/echo/2";

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::script;
+use super::{mentions, script};
 
 /// Runs the action in `folder`, with `programs` first on the `PATH`. Returns its exit code and output.
 fn action(folder: &Path, programs: &Path, inputs: &[(&str, &str)]) -> (Option<i32>, String) {
@@ -84,7 +84,7 @@ fn the_first_failure_is_replayed_even_if_the_program_path_has_special_characters
     for (bin, tests, seeds) in [(name, "challenges --only 1", "0"), (&node, "echo --node-count 1 --time-limit 2", "1")]
     {
         let (status, text) = action(folder.path(), programs, &[("BIN", bin), ("TESTS", tests), ("SEEDS", seeds)]);
-        if text.contains("does not let one process control another") {
+        if mentions(&text, "does not allow tracing processes") {
             return crate::skip::skip("the action in virtual time", "ptrace");
         }
         let summary = fs::read_to_string(folder.path().join("summary.md")).expect("a summary");

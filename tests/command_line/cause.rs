@@ -5,11 +5,14 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::gloomers;
+use super::{gloomers, mentions};
 
 /// A failing test: with `--durable=false`, built-in nodes lose acknowledged writes when a majority is killed.
 const FAILURE: &str = "test -w lin-kv --node-count 3 --concurrency 2n --rate 30 --time-limit 10 --nemesis kill,pause \
                        --nemesis-interval 1 --durable=false --virtual-time --quiet --seed 7";
+
+/// The heading of a minimal cause that consists of a single fault.
+const ONE_FAULT: &str = "cause: this fault reproduces the failure. Without it, the test passes.";
 
 fn run(folder: &Path, line: &str) -> (Option<i32>, String) {
     gloomers(folder, &line.split_whitespace().collect::<Vec<_>>())
@@ -24,13 +27,12 @@ fn results(folder: &Path) -> Value {
 fn a_failed_test_reports_its_minimal_cause_and_a_command_that_reproduces_it() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (status, output) = run(folder.path(), FAILURE);
-    let cause =
-        "\ncause: it takes one thing; without it, the same test is valid\n   0.60 s  kill n0 n2, until 3.03 s\n";
-    assert!(status == Some(1) && output.contains(cause), "{output}");
+    let cause = format!("\n{ONE_FAULT}\n   0.60 s  kill n0 n2, until 3.03 s\n");
+    assert!(status == Some(1) && output.contains(&cause), "{output}");
     let cause = &results(folder.path())["gloomers"]["cause"];
     assert_eq!((&cause["needs"][0]["what"], &cause["smallest"]), (&"kill n0 n2, until 3.03 s".into(), &true.into()));
     let (_, explained) = run(folder.path(), "explain");
-    assert!(explained.contains("cause: it takes one thing"), "{explained}");
+    assert!(mentions(&explained, ONE_FAULT), "{explained}");
     let (_, command) = explained.split_once("\ngloomers ").expect("a command");
     let command = command.lines().next().expect("a line");
     assert_eq!(cause["command"], format!("gloomers {command}"));
@@ -40,7 +42,7 @@ fn a_failed_test_reports_its_minimal_cause_and_a_command_that_reproduces_it() {
     let last = all.last().expect("the cause");
     assert_eq!((&last["command"], last["steps"][0]["time_us"].is_i64()), (&cause["command"], true), "{last}");
     let (status, output) = run(folder.path(), &format!("{command} --quiet"));
-    assert!(status == Some(1) && output.contains("without it, the same test is valid"), "{command}: {output}");
+    assert!(status == Some(1) && mentions(&output, ONE_FAULT), "{command}: {output}");
     let (command, _) = command.split_once(" --scenario").expect("the command has a scenario");
     assert_eq!(run(folder.path(), &format!("{command} --quiet")).0, Some(0), "{command}");
 }
@@ -98,7 +100,7 @@ fn verify_cause(line: &str) -> Option<&'static str> {
     let outcome = |command: &str| run(folder.path(), &format!("{command} --quiet --experiments 0")).0;
     assert_eq!(outcome(command), status, "{line}: {cause}");
     let Some((command, _)) = command.split_once(" --scenario") else { return Some("no fault") };
-    if !scenario.contains("the same test is valid\n") {
+    if !mentions(&scenario.replace("\n#", " "), ", the test passes.") {
         return Some(if cause["smallest"] == true {
             "sufficient; subsets may fail differently"
         } else {
@@ -131,6 +133,12 @@ pub(crate) fn verify_causes(count: usize, tests: impl Iterator<Item = String>) {
     assert!(2 * kinds[NO_CAUSE] <= count, "{kinds:?}");
 }
 
+/// [`verify_cause`] recognizes a minimal cause by its wording, so a rewording could silently disable that check.
+#[test]
+fn the_oracle_recognizes_a_minimal_cause() {
+    assert_eq!(verify_cause(FAILURE), Some("minimal"));
+}
+
 #[test]
 fn every_cause_reproduces_its_failure_and_needs_all_its_faults() {
     verify_causes(8, (1..).map(builtin_test));
@@ -140,7 +148,7 @@ fn every_cause_reproduces_its_failure_and_needs_all_its_faults() {
 fn a_search_that_runs_out_of_experiments_reports_that_it_found_no_cause() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (_, output) = run(folder.path(), &format!("{FAILURE} --experiments 1"));
-    assert!(output.contains("cause: not found") && output.contains("it had to end after 1 run."), "{output}");
+    assert!(output.contains("cause: not found") && mentions(&output, "stopped early, after 1 run."), "{output}");
     assert_eq!(results(folder.path())["gloomers"]["cause"], Value::Null);
 }
 

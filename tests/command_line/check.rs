@@ -5,7 +5,7 @@ mod input;
 use std::fs;
 use std::io::Write as _;
 
-use super::gloomers;
+use super::{count_messages, gloomers, mentions};
 
 const BAD_ARGUMENTS: i32 = 254;
 
@@ -71,17 +71,17 @@ fn an_unknown_verdict_exits_with_2() {
 #[test]
 fn an_empty_history_or_the_wrong_workload_exits_with_254_and_a_reason() {
     for strict in ["", " --strict"] {
-        for (ops, expected) in [(&[][..], "nothing to judge"), (&UNREAD[..], "it may be one of broadcast")] {
+        for (ops, expected) in [(&[][..], "nothing to check"), (&UNREAD[..], "try -w broadcast")] {
             let (status, output) = run(ops, &format!("HISTORY -w lin-kv{strict}"));
-            assert_eq!((status, output.lines().count()), (BAD_ARGUMENTS, 1), "{output}");
-            assert!(output.contains(expected), "{output}");
+            assert_eq!((status, count_messages(&output)), (BAD_ARGUMENTS, 1), "{output}");
+            assert!(mentions(&output, expected), "{output}");
         }
     }
     let (status, output) = run(&[], "HISTORY -w lin-kv --json");
     let document: serde_json::Value = serde_json::from_str(&output).expect("JSON");
     assert!(
         status == BAD_ARGUMENTS
-            && document["error"].as_str().is_some_and(|expected| expected.contains("nothing to judge"))
+            && document["error"].as_str().is_some_and(|expected| expected.contains("nothing to check"))
     );
 }
 
@@ -92,10 +92,10 @@ fn unpaired_operations_exit_with_2_and_a_reason_even_in_a_strict_check() {
     let end = "{:index 2, :time 3, :type :ok, :process 0, :f :write, :value [0 4]}";
     let busy = [&busy[..], &[end]].concat();
     for strict in ["", " --strict"] {
-        for (ops, expected) in [(stray, "no operation under way"), (&busy[..], "is not over")] {
+        for (ops, expected) in [(stray, "has no pending operation"), (&busy[..], "is still pending")] {
             let (status, output) = run(ops, &format!("HISTORY -w lin-kv{strict}"));
             assert_eq!(status, 2, "{output}");
-            assert!(output.contains(expected), "{output}");
+            assert!(mentions(&output, expected), "{output}");
         }
     }
 }
@@ -105,10 +105,10 @@ fn the_extended_verdict_counts_only_if_strict() {
     let arguments = "HISTORY -w txn-rw-register --consistency-models strict-serializable";
     let (status, output) = run(&INVENTED, arguments);
     assert_eq!(status, 0, "{output}");
-    assert!(output.contains("a read saw what nobody ever wrote; Maelstrom does not count this"), "{output}");
+    assert!(mentions(&output, "a read returned a value that was never written; Maelstrom ignores this"), "{output}");
     let (status, output) = run(&INVENTED, &format!("{arguments} --strict"));
     assert_eq!(status, 1, "{output}");
-    assert!(output.contains("read key 1 as 9, but nobody ever wrote 9 to it"), "{output}");
+    assert!(mentions(&output, "the read of key 1 returned 9, but 9 was never written to that key"), "{output}");
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn the_linearizability_search_stops_at_the_timeout_and_reports_its_progress() {
     assert_eq!(run(&writes, "HISTORY -w lin-kv").0, 0);
     let (status, output) = run(&writes, "HISTORY -w lin-kv --check-timeout 0");
     assert_eq!(status, 2, "{output}");
-    assert!(output.contains("1 of 1 keys could not be decided: key 7: no answer within the time limit"), "{output}");
+    assert!(mentions(&output, "the search gave up on 1 of 1 key: key 7: the search timed out"), "{output}");
     assert_eq!(run(&writes, "HISTORY -w lin-kv --check-timeout soon").0, BAD_ARGUMENTS);
 }
 
@@ -143,7 +143,7 @@ fn bad_arguments_and_unreadable_histories_exit_with_254() {
     assert_eq!(run(&WRITE, "--help").0, 0);
     assert_eq!(run(&["{:type :ok"], "HISTORY -w echo").0, BAD_ARGUMENTS);
     let (status, output) = run(&[], "/nonexistent/history.edn -w echo");
-    assert_eq!((status, output.lines().count()), (BAD_ARGUMENTS, 1), "{output}");
+    assert_eq!((status, count_messages(&output)), (BAD_ARGUMENTS, 1), "{output}");
     assert!(output.contains("/nonexistent/history.edn"), "{output}");
 }
 
@@ -193,7 +193,7 @@ fn histories_are_accepted_in_all_common_formats() {
                    {:process 1, :type :ok, :value [[:append 1 2] [:append 2 1]]}
                    {:process 2, :type :ok, :value [[:r 1 [1 2]]]}]";
     let (status, output) = check_file("elle.edn", cycle.as_bytes(), "txn-list-append");
-    assert!(status == 1 && output.contains("1 × G1c"), "{status} {output}");
+    assert!(status == 1 && mentions(&output, "1 × G1c"), "{status} {output}");
 }
 
 #[test]
@@ -204,18 +204,18 @@ fn the_error_for_an_unreadable_file_names_its_format_or_the_bad_line() {
         (
             "cut.edn.gz",
             &compressed[..compressed.len() - 12],
-            "line 2 of the history cannot be read: the packed file is cut short",
+            "line 2 of the history cannot be read: the compressed file is truncated",
         ),
         ("cut.edn", &edn.as_bytes()[..edn.len() - 9], "line 2, column "),
-        ("a.zip", b"PK\x03\x04\x14", "it is a ZIP archive; unpack it first"),
-        ("test.jepsen", b"JEPSEN\0\0", "history.edn has the history as text"),
+        ("a.zip", b"PK\x03\x04\x14", "it is a ZIP archive; extract it first"),
+        ("test.jepsen", b"JEPSEN\0\0", "Jepsen's binary format; use history.edn instead"),
         ("a.csv", b"type,process,f,value\ninvoke,0,read,\n", "line 1 of the history is neither a map, such as"),
         ("latin.edn", b"{:type :info, :process :nemesis, :f :\xe9t\xe9}", "line 1 of the history cannot be read"),
-        ("empty.edn", b"", "nothing to judge"),
+        ("empty.edn", b"", "nothing to check"),
     ] {
         let (status, output) = check_file(name, bytes, "lin-kv");
         assert!(
-            status == BAD_ARGUMENTS && output.contains(expected) && output.lines().count() == 1,
+            status == BAD_ARGUMENTS && mentions(&output, expected) && count_messages(&output) == 1,
             "{name}: {status} {output}"
         );
     }
@@ -230,5 +230,6 @@ fn a_transaction_that_reads_its_own_later_write_is_reported_first() {
         "{:type :ok, :process 1, :f :txn, :value [[:r 7 4] [:w 7 5]]}",
     ];
     let (_, output) = run(&ops, "HISTORY -w txn-rw-register");
-    assert!(output.trim_start().starts_with("G1c: ") && !output.contains("precedes the 4"), "{output}");
+    let (_verdict, explanations) = output.split_once("\n\n").expect("explanations follow the verdict");
+    assert!(explanations.starts_with("G1c: ") && !mentions(&output, "precedes the value 4"), "{output}");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::gloomers;
+use super::{gloomers, mentions};
 
 const EARLIER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/earlier");
 
@@ -44,8 +44,7 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
         assert_eq!((status, &results["workload"]["lost"][0]), (Some(1), &Value::from(lost)), "{release}");
 
         let (status, text) = gloomers(folder.path(), &["explain", &run]);
-        let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(status == Some(0) && details.iter().all(|detail| unwrapped.contains(detail)), "{release}: {text}");
+        assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
     }
 }
 

@@ -4,6 +4,8 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use super::mentions;
+
 const TEST: &str = "test --quiet -w broadcast --seed 3 --node-count 3 --rate 20 --time-limit 3 --latency 50";
 
 /// The exit code and output of a run.
@@ -101,7 +103,7 @@ fn until_prints_the_nodes_and_the_messages_in_flight_and_exits_with_2() {
         assert!(line.is_some_and(|line| line.contains(" { ")), "{node}: {}", stopped.stderr);
     }
     assert!(stopped.stderr.contains(" -> "), "a message should be in flight: {}", stopped.stderr);
-    assert_eq!(stopped.stdout.lines().rev().nth(1), Some("Stopped where it was to; all nodes have been ended."));
+    assert_eq!(stopped.stdout.lines().last(), Some("Stopped as requested; all nodes have been stopped."));
     let operations = file(folder.path(), "history.edn").lines().count();
     assert!(operations > 5, "the partial history should be saved");
 }
@@ -140,7 +142,7 @@ fn until_warns_if_the_test_ends_first() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let outcome = run(folder.path(), "--virtual-time --until 99s", "");
     assert_eq!(outcome.status, 0, "{}", outcome.stdout);
-    assert!(outcome.stderr.contains("the test ended before 99s, where --until was to stop it"), "{}", outcome.stderr);
+    assert!(mentions(&outcome.stderr, "the test ended before it reached --until 99s"), "{}", outcome.stderr);
 }
 
 #[test]
@@ -151,10 +153,10 @@ fn a_bad_command_at_the_prompt_prints_an_error_and_the_session_continues() {
     assert_eq!(session.status, 0, "{}{}", session.stdout, session.stderr);
     for expected in [
         "there is no node \"n9\"",
-        "a time is missing",
+        "expected a time",
         "\"fast\" is not a time",
         "unknown command \"explode\"",
-        "quit stands alone",
+        "quit takes no arguments",
         "run 100ms ",
     ] {
         assert!(session.stderr.contains(expected), "{expected}: {}", session.stderr);
@@ -195,7 +197,7 @@ fn requests_to_a_killed_node_do_not_keep_the_test_from_ending() {
 fn an_invalid_scenario_is_rejected_before_anything_starts() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (text, clock, expected) in [
-        ("[[step]]\nat = \"9s\"\ndo = \"heal\"", "", "\"heal\" at 9s is not before the end of the main phase"),
+        ("[[step]]\nat = \"9s\"\ndo = \"heal\"", "", "\"heal\" at 9s must come before the end of the main phase"),
         ("[[step]]\nat = \"1s\"\ndo = \"slow n1 20ms\"", "", "\"slow n1 20ms\" at 1s needs --virtual-time"),
         ("[[step]]\nat = \"1s\"\ndo = \"kill n7\"", "--virtual-time", "step 1: there is no node \"n7\""),
         ("version = 9", "--virtual-time", "written by a later version of gloomers"),
@@ -203,17 +205,17 @@ fn an_invalid_scenario_is_rejected_before_anything_starts() {
         std::fs::write(folder.path().join("bad.toml"), text).expect("the file is writable");
         let outcome = run(folder.path(), &format!("{clock} --scenario bad.toml"), "");
         assert_eq!(outcome.status, 254, "{}{}", outcome.stdout, outcome.stderr);
-        assert!(outcome.stdout.contains(expected), "{expected}: {}", outcome.stdout);
+        assert!(mentions(&outcome.stdout, expected), "{expected}: {}", outcome.stdout);
     }
     for (options, expected) in [
-        ("--virtual-time --scenario none.toml", "Cannot be read"),
-        ("--interactive", "need --virtual-time"),
-        ("--until 1s", "need --virtual-time"),
+        ("--virtual-time --scenario none.toml", "Cannot read the file"),
+        ("--interactive", "require --virtual-time"),
+        ("--until 1s", "require --virtual-time"),
         ("--virtual-time --until soon", "\"soon\" is not a time"),
     ] {
         let outcome = run(folder.path(), options, "");
         assert_eq!(outcome.status, 254, "{options}: {}{}", outcome.stdout, outcome.stderr);
-        assert!(outcome.stdout.contains(expected), "{options}: {}", outcome.stdout);
+        assert!(mentions(&outcome.stdout, expected), "{options}: {}", outcome.stdout);
     }
     assert!(!folder.path().join("store").exists());
 }
@@ -246,7 +248,7 @@ fn a_value_sent_by_a_scenario_is_not_reported_as_unexpected() {
         let mut later = Command::new(env!("CARGO_BIN_EXE_gloomers"));
         let output = later.args(command.split(' ')).current_dir(folder.path()).output().expect("gloomers starts");
         let stdout = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && !stdout.contains("nobody"), "{command}: {stdout}");
+        assert!(output.status.success() && !mentions(&stdout, "no client had"), "{command}: {stdout}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::gloomers;
+use super::{gloomers, mentions};
 
 /// Options for a swarm in which most seeds fail once replication is disabled (see [`swarm`]).
 const FAILING: &str = "-w broadcast --jobs 2 --quiet --time-limit 2 --node-count 2-3";
@@ -34,12 +34,12 @@ fn merging_all_shards_gives_the_report_of_the_unsharded_swarm() {
         let line = format!("-w g-set --seeds 9 --jobs 2 --quiet --shard {shard}/3 --json {shard}.json");
         let (status, text) = swarm(folder.path(), &line, false);
         assert_eq!((status, whole), (0, 0), "{text}");
-        assert!(text.contains(&format!("seeds           3, shard {shard}/3 of 1 to 9\n")), "{text}");
+        assert!(text.contains(&format!("seeds           3 (range 1 to 9, shard {shard}/3)\n")), "{text}");
     }
     let (status, merged) = swarm(folder.path(), "merge 3.json 1.json 2.json --json all.json", false);
     assert_eq!(status, 0, "{merged}");
     assert_eq!(lines(&merged), lines(&report));
-    assert!(merged.contains("seeds           9, 3 of 3 shards of 1 to 9\n"), "{merged}");
+    assert!(merged.contains("seeds           9 (range 1 to 9, 3 of 3 shards)\n"), "{merged}");
     let (status, again) = swarm(folder.path(), "merge all.json", false);
     assert_eq!((status, again), (0, merged));
 }
@@ -54,15 +54,15 @@ fn merge_reports_missing_shards_and_unusable_files() {
     }
     fs::write(folder.path().join("text"), "hello").expect("a file");
     for (files, status, expected) in [
-        ("1-3 2-3", 2, "incomplete      shard 3 of 3 (interrupted or missing)\n"),
-        ("1-3", 2, "incomplete      shard 2, 3 of 3 (interrupted or missing)\n"),
-        ("1-3 1-3", 254, "1-3 cannot be merged: shard 1 is in another file as well"),
-        ("1-3 3-3", 254, "3-3 cannot be merged: it is of another swarm"),
-        ("1-3 text", 254, "text cannot be merged: it cannot be read as a report of `gloomers swarm --json`"),
+        ("1-3 2-3", 2, "incomplete shard 3 of 3 (interrupted or missing)"),
+        ("1-3", 2, "incomplete shards 2, 3 of 3 (interrupted or missing)"),
+        ("1-3 1-3", 254, "1-3 cannot be merged: shard 1 also appears in another file"),
+        ("1-3 3-3", 254, "3-3 cannot be merged: it belongs to a different swarm"),
+        ("1-3 text", 254, "text cannot be merged: it is not a readable report from `gloomers swarm --json`"),
         ("nothing", 254, "nothing cannot be merged: No such file"),
     ] {
         let (actual, text) = swarm(folder.path(), &format!("merge {files}"), false);
-        assert!(actual == status && text.contains(expected), "{files}: {actual}, {text}");
+        assert!(actual == status && mentions(&text, expected), "{files}: {actual}, {text}");
     }
 }
 

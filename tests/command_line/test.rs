@@ -2,7 +2,7 @@
 
 use gossip_gloomers::simulation::Workload;
 
-use super::{gloomers, without_files};
+use super::{count_messages, gloomers, mentions, without_files};
 
 struct Outcome {
     status: i32,
@@ -27,17 +27,17 @@ fn run(line: &str) -> Outcome {
 #[test]
 fn bad_arguments_exit_with_254_and_print_one_error_each() {
     let result = run("-w echo --rate x --latency x");
-    assert_eq!((result.status, result.output.lines().count()), (254, 2), "{}", result.output);
+    assert_eq!((result.status, count_messages(&result.output)), (254, 2), "{}", result.output);
     let result = run("-w broadcast --virtual-time -- --max-staleness soon");
     assert_eq!(result.status, 254);
-    assert!(result.output.contains("\"soon\" is not a duration"), "{}", result.output);
+    assert!(mentions(&result.output, "\"soon\" is not a duration"), "{}", result.output);
 }
 
 #[test]
 fn the_default_workload_rejects_the_default_concurrency_before_anything_starts() {
     let result = run("");
-    assert_eq!((result.status, result.output.lines().count()), (254, 1), "{}", result.output);
-    assert!(result.output.contains("--concurrency of 2n"), "{}", result.output);
+    assert_eq!((result.status, count_messages(&result.output)), (254, 1), "{}", result.output);
+    assert!(mentions(&result.output, "use --concurrency 2n"), "{}", result.output);
     assert_eq!(std::fs::read_dir(result.folder.path()).expect("a folder").count(), 0, "no store should be created");
 }
 
@@ -80,11 +80,12 @@ fn the_summary_precedes_maelstroms_closing_line_and_full_results_need_verbose() 
     assert_eq!(result.status, 0, "{}", result.output);
     let first = "tested          built-in broadcast node (no --bin)\nseed            3\n";
     assert!(result.output.starts_with(&format!("{first}verdict         valid\nmain phase      ")), "{}", result.output);
-    let [path, closing, "", folder] = result.output.lines().rev().take(4).collect::<Vec<_>>()[..] else {
+    let [closing, "", path, folder] = result.output.lines().rev().take(4).collect::<Vec<_>>()[..] else {
         panic!("{}", result.output)
     };
     assert_eq!(closing, "Everything looks good! ヽ(‘ー`)ノ");
     let folder = folder.strip_prefix("results         ").expect("the results folder");
+    let path = path.strip_prefix("report          ").expect("the path of the report");
     assert!(path == format!("{folder}/report.html") && result.folder.path().join(path).is_file(), "{path}");
     assert!(!result.output.contains(":valid?"), "{}", result.output);
     let result = run(&format!("{line} --verbose"));
@@ -105,7 +106,7 @@ fn the_verdict_determines_the_exit_code() {
     assert_eq!(run(virtual_echo).status, 0);
     let result = run("-w broadcast --virtual-time --seed 1 --node-count 2 --time-limit 1 --rate 0");
     assert_eq!(result.status, 2, "{}", result.output);
-    assert!(result.output.contains("verdict         unknown, because of workload\n"), "{}", result.output);
+    assert!(mentions(&result.output, "verdict unknown workload check: "), "{}", result.output);
 }
 
 #[test]
@@ -121,13 +122,13 @@ fn built_in_nodes_pass_the_determinism_check() {
     let result = run(line);
     assert_eq!(result.status, 0, "{}", result.output);
     assert!(
-        result.output.ends_with("\ndeterminism     a second run is the same, byte for byte\n"),
+        result.output.ends_with("\ndeterminism     a second run was identical, byte for byte\n"),
         "{}",
         result.output
     );
     assert!(result.folder.path().join("store/latest/messages.jsonl.zst").exists());
     let result = run("-w echo --check-determinism");
-    assert_eq!((result.status, result.output.lines().count()), (254, 1), "{}", result.output);
+    assert_eq!((result.status, count_messages(&result.output)), (254, 1), "{}", result.output);
 }
 
 #[test]
@@ -151,13 +152,14 @@ const UNAVAILABLE: &str = "-w unique-ids --virtual-time --seed 3 --node-count 3 
 fn a_failed_test_reports_which_check_failed_why_and_what_to_look_at() {
     let result = run(UNAVAILABLE);
     assert_eq!(result.status, 1, "{}", result.output);
-    assert!(result.output.contains("verdict         invalid, because of availability\n"), "{}", result.output);
-    assert!(result.output.contains(" % of the operations succeeded, less than was demanded\n"), "{}", result.output);
+    assert!(mentions(&result.output, "verdict invalid availability check: "), "{}", result.output);
+    let reason = "% of the operations succeeded, which is below the required availability";
+    assert!(mentions(&result.output, reason), "{}", result.output);
     let files = result.output.lines().find_map(|line| line.strip_prefix("look at         ")).expect("files to look at");
     for file in files.split(", ") {
         assert!(result.folder.path().join("store/latest").join(file).exists(), "{file}");
     }
-    assert!(result.file("report.html").contains("less than was demanded"));
+    assert!(result.file("report.html").contains(reason));
 }
 
 #[test]
@@ -191,5 +193,5 @@ fn each_check_is_a_test_case_in_the_junit_report() {
 fn the_leader_of_a_busy_cluster_replies_to_its_own_clients_in_time() {
     let options = "--node-count 5 --concurrency 40n --rate 200 --time-limit 3 --latency 50 --virtual-time --seed 1";
     let result = run(&format!("-w lin-kv {options}"));
-    assert!(result.status == 0 && !result.output.contains("error 11"), "{}", result.output);
+    assert!(result.status == 0 && !mentions(&result.output, "error 11"), "{}", result.output);
 }

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::gloomers;
+use super::{gloomers, mentions};
 use crate::skip::skip;
 
 /// A string with line breaks, terminal escapes, GitHub workflow commands, markup and shell syntax. It contains no slash
@@ -32,7 +32,7 @@ impl Fixture {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let probe = ["test", "-w", "echo", "--virtual-time", "--bin", "/usr/bin/true"];
         let (status, text) = gloomers(folder.path(), &probe);
-        if status == Some(254) || text.contains("does not let one process control another") {
+        if status == Some(254) || mentions(&text, "does not allow tracing processes") {
             skip("hostile text", "ptrace");
             return None;
         }
@@ -269,7 +269,7 @@ fn input_files_parse_the_same_in_every_encoding_and_line_ending_style() {
         assert!(outputs[0].0 != Some(254) && outputs.iter().all(|other| *other == outputs[0]), "{line}: {outputs:#?}");
         fs::write(folder.path().join("file"), b"\n# caf\xe9\n").expect("the file is writable");
         let (status, output) = run(&format!("{line} file"));
-        assert!(status == Some(254) && output.contains("line 2 is not text"), "{line}: {output}");
+        assert!(status == Some(254) && mentions(&output, "line 2 is not valid UTF-8 or UTF-16"), "{line}: {output}");
     }
 }
 
@@ -297,5 +297,5 @@ fn the_report_does_not_link_to_a_journal_that_could_not_be_written() {
     gloomers(folder.path(), &[&test[..], &["--bin", "./node"]].concat());
     assert!(!html().contains(JOURNAL) && html().contains("\"node-logs/a_b.log\""));
     let (status, error) = gloomers(folder.path(), &["explain"]);
-    assert!(status == Some(254) && error.contains("could not write it"), "{error}");
+    assert!(status == Some(254) && mentions(&error, "could not write it"), "{error}");
 }

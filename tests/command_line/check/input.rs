@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use super::{BAD_ARGUMENTS, gloomers, run};
+use super::{BAD_ARGUMENTS, gloomers, mentions, run};
 
 /// Checks a history written in shorthand: `process type f value`, then any other fields, as in `0 ok read 3 :key 1`.
 ///
@@ -33,7 +33,7 @@ fn check(ops: &[&str], arguments: &str) -> (i32, String) {
 #[track_caller]
 fn assert_check(ops: &[&str], arguments: &str, status: i32, expected: &str) {
     let (actual, output) = check(ops, arguments);
-    assert!(actual == status && output.contains(expected), "{ops:?} {arguments}: status {actual}\n{output}");
+    assert!(actual == status && mentions(&output, expected), "{ops:?} {arguments}: status {actual}\n{output}");
     assert_eq!(output.contains("Everything looks good"), status == 0, "{output}");
 }
 
@@ -67,7 +67,7 @@ fn a_history_in_which_nothing_is_read_is_unknown() {
         assert_check(&[&format!("0 ok {op}")], workload, 2, "no successful operation read anything");
     }
     assert_check(&["0 ok write 1", "0 ok read nil"], "lin-kv", 2, "every successful read returned nil");
-    assert_check(&["0 ok write 1", "0 ok read nil"], "lin-kv --strict", 1, "found missing");
+    assert_check(&["0 ok write 1", "0 ok read nil"], "lin-kv --strict", 1, "found a key missing");
     let (_, json) = check(&["0 ok write 1"], "lin-kv --json");
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert!(json["valid"] == "unknown" && json["workload"]["valid"] == true, "{json}");
@@ -88,19 +88,24 @@ fn each_key_has_its_own_register_set_or_counter() {
 
     let sets = ["0 ok add 1 :key 7", "0 ok add 2 :key 8", "0 ok read #{1} :key 7"];
     assert_check(&[&sets[..], &["0 ok read #{2} :key 8"]].concat(), "g-set", 0, "");
-    assert_check(&[&sets[..], &["0 ok read #{1} :key 8"]].concat(), "g-set", 1, "key 8: values lost");
+    assert_check(&[&sets[..], &["0 ok read #{1} :key 8"]].concat(), "g-set", 1, "key 8: 1 acknowledged value was lost");
 
     let counters = ["0 ok add 1 :key 7", "0 ok add 2 :key 8", "0 ok read 1 :key 7 :final? true"];
     assert_check(&counters, "g-counter", 2, "no successful read of key 8");
     assert_check(&[&counters[..], &["0 ok read 2 :key 8 :final? true"]].concat(), "g-counter", 0, "");
-    assert_check(&[&counters[..], &["0 ok read 3 :key 8 :final? true"]].concat(), "g-counter", 1, "key 8: final reads");
+    assert_check(
+        &[&counters[..], &["0 ok read 3 :key 8 :final? true"]].concat(),
+        "g-counter",
+        1,
+        "key 8: the final reads",
+    );
 }
 
 #[test]
 fn an_unsupported_field_is_rejected_by_name() {
     for (ops, workload, expected) in [
         (&["0 ok write 1 :key 7", "0 ok read 1"][..], "lin-kv", "has no :key"),
-        (&["0 invoke write 1 :key 7", "0 ok write 1 :key 8"], "lin-kv", "a different :key from its invocation"),
+        (&["0 invoke write 1 :key 7", "0 ok write 1 :key 8"], "lin-kv", "a different :key than its invocation"),
         (&["0 invoke read [1 nil]", "0 ok read [0 1]"], "lin-kv", "a different key in its :value"),
         (&["0 invoke read [1 nil]", "0 ok read [0 #{1}]"], "g-set", "a different key in its :value"),
         (&["0 invoke read [1 nil] :key 7"], "lin-kv", "another key in its :value"),
@@ -111,9 +116,9 @@ fn an_unsupported_field_is_rejected_by_name() {
         (&["0 ok add _", "0 ok read [nil]"], "g-set", "has no :value"),
         (&["0 ok echo _"], "echo", "has no :value"),
         (&["0 ok generate _"], "unique-ids", "has no :value"),
-        (&["0 invoke add 1", "0 ok add 5"], "g-counter", "a different :value from its invocation"),
+        (&["0 invoke add 1", "0 ok add 5"], "g-counter", "a different :value than its invocation"),
         (&["0 ok read 0 :final? \"yes\""], "g-counter", "neither true nor false"),
-        (&["0 ok poll [[:poll {9 [1 2]}]]"], "kafka", "is not an operation of kafka"),
+        (&["0 ok poll [[:poll {9 [1 2]}]]"], "kafka", "does not belong to the kafka workload"),
     ] {
         assert_check(ops, workload, BAD_ARGUMENTS, expected);
     }
@@ -145,7 +150,7 @@ fn a_consistency_model_is_checked_or_reported_as_unchecked() {
     for models in ["read-your-writes", "PRAM", "causal", "sequential", "linearizable", "PL-2,causal"] {
         assert_check(&forgetful, &with(models), 1, "missed-own-write");
     }
-    assert_check(&forgetful, &with("monotonic-writes"), 0, "monotonic-writes is checked only in part");
+    assert_check(&forgetful, &with("monotonic-writes"), 0, "monotonic-writes is only partially checked");
     assert_check(&forgetful, &with("1SR"), 2, "1SR is not checked");
     assert_check(&forgetful, &with("1SR,serializable"), 0, "1SR is not checked");
 }
@@ -191,11 +196,11 @@ fn an_add_that_never_completed_may_or_may_not_count() {
 fn a_test_reports_which_models_it_does_not_check() {
     let store = tempfile::tempdir().expect("a temporary folder");
     for (workload, note) in
-        [("txn-list-append", "causal is checked only in part"), ("echo", "--consistency-models has no effect")]
+        [("txn-list-append", "causal is only partially checked"), ("echo", "--consistency-models has no effect")]
     {
         let line = format!("test -w {workload} --virtual-time --seed 1 --time-limit 3 --consistency-models causal");
         let (status, output) = gloomers(store.path(), &line.split(' ').collect::<Vec<_>>());
-        assert!(status == Some(0) && output.contains(note), "{output}");
+        assert!(status == Some(0) && mentions(&output, note), "{output}");
     }
 }
 
@@ -207,12 +212,12 @@ fn an_unused_option_or_field_gets_a_note() {
     }
     let stale = ["0 ok write 1", "0 ok write 2", "1 ok read 1"];
     assert_check(&stale, "lin-kv --consistency-models sequential", 1, "always checked for linearizability");
-    assert_check(&["0 ok generate 1 :shard 2"], "unique-ids", 0, "fields of the operations: :shard");
+    assert_check(&["0 ok generate 1 :shard 2"], "unique-ids", 0, "operation fields: :shard");
     assert_check(
         &["0 invoke generate nil :time 5", "0 ok generate 1 :time 4"],
         "unique-ids",
         0,
-        ":time decreases at 1 of",
+        ":time goes backward at 1 of",
     );
     let (_, output) = check(&["0 ok write 1", "0 ok read 1"], "lin-kv --strict --check-timeout 5 --initial-value 0");
     assert!(!output.contains("note") && !output.contains("results"), "{output}");
@@ -237,12 +242,12 @@ fn registers_start_with_the_initial_value() {
 #[test]
 fn the_statistics_rule_is_reported_separately_and_can_be_disabled() {
     let refused = ["0 ok write 1", "0 fail cas [3 4]", "0 ok read 1"];
-    assert_check(&refused, "lin-kv", 1, "The history is linearizable, but fails Maelstrom's statistics rule");
-    assert_check(&refused, "lin-kv --no-stats", 0, "statistics rule was not counted");
+    assert_check(&refused, "lin-kv", 1, "The history is linearizable, but it fails Maelstrom's statistics rule");
+    assert_check(&refused, "lin-kv --no-stats", 0, "statistics rule was not applied");
     assert_check(&refused[..2], "lin-kv", 1, "The history is linearizable, but");
     assert_check(&refused[..2], "lin-kv --no-stats", 0, "no read or cas succeeded");
     let (status, output) = check(&[&refused[..], &["0 ok read 2"]].concat(), "lin-kv");
-    assert!(status == 1 && !output.contains("is linearizable"), "{output}");
+    assert!(status == 1 && !mentions(&output, "is linearizable"), "{output}");
 }
 
 #[test]
