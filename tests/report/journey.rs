@@ -47,17 +47,17 @@ fn two_clicks_lead_from_the_verdict_to_the_journey_of_the_lost_value() {
     browser.click(&center_of("#explanations li:first-child a"));
     settle(&mut browser);
     let title = browser.text("#journey h3");
-    assert!(title.starts_with("12 was acknowledged, but"), "{title}");
+    assert!(title.starts_with("value 12 was acknowledged but"), "{title}");
     let steps = browser.text("#journey ol");
-    assert!(steps.contains("Value 12 was acknowledged by n3 at 2.77 s (operation 45)."), "{steps}");
-    assert!(browser.text("#journey ul").contains("no retry after a drop"));
+    assert!(steps.starts_with("2.767 s") && steps.contains("n3 acknowledged value 12 (operation 45)."), "{steps}");
+    assert!(browser.text("#journey ul").contains("dropped message not retried"));
     let shown = browser.evaluate("find('diagram').getBoundingClientRect().top < innerHeight");
     assert_eq!(shown, true, "the diagram should be in view");
     // The highlighted messages come from the explanation. They include message 111 to n0, which the partition dropped.
     let highlighted = browser.evaluate("[...diagram.journey.messages].map((i) => messages.id[i])");
     assert!(highlighted.as_array().expect("message IDs").contains(&json!(111)), "{highlighted}");
     let fate = browser.evaluate("fateInWords(messages.byId.get(111))");
-    assert_eq!(fate, "dropped: cut [n0 n1 n2 | n3 n4]");
+    assert_eq!(fate, "dropped: partition [n0 n1 n2 | n3 n4]");
     assert!(count_pixels(&mut browser, "bad") > 50, "the diagram should show why the message was dropped");
     // All other messages are gray until the journey is closed.
     let gray = "diagram.inView().every((i) => lineColour(i) === colour('faint'))";
@@ -102,12 +102,12 @@ fn search_finds_values_messages_and_operations() {
     let carries = |body: &Json| body.as_str().is_some_and(|body| body.contains("12"));
     assert!(all.as_array().is_some_and(|all| all.len() > 4 && all.iter().all(carries)), "{all}");
     let message = found(&mut browser, "message", "111");
-    assert_eq!(message, "Message 111: n3 → n0, dropped: cut [n0 n1 n2 | n3 n4].");
+    assert_eq!(message, "Message 111: n3 → n0, dropped: partition [n0 n1 n2 | n3 n4].");
     assert_eq!(browser.evaluate("messages.id[diagram.selected]"), 111);
     let operation = found(&mut browser, "operation", "25");
     assert!(operation.starts_with("broadcast ok"), "{operation}");
     assert_eq!(browser.evaluate("diagram.journey.messages.size"), 2, "expected the request and its reply");
-    assert_eq!(found(&mut browser, "value", "123456"), "No message carries 123456.");
+    assert_eq!(found(&mut browser, "value", "123456"), "No message contains 123456.");
     assert_eq!(browser.evaluate("diagram.journey"), Json::Null, "a failed search should clear the previous result");
     assert_no_errors(&mut browser);
 }
