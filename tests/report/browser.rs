@@ -1,4 +1,4 @@
-//! Drives a headless Chromium through the Chrome DevTools Protocol.
+//! Drives a headless Chromium through its remote debugging protocol.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
