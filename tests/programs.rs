@@ -9,6 +9,8 @@ mod disks;
 mod kernel;
 mod overlap;
 mod pages;
+#[path = "processes/prose.rs"]
+mod prose;
 mod races;
 mod scenario;
 mod sockets;
@@ -23,6 +25,7 @@ use std::time::Duration;
 
 use gossip_gloomers::simulation::{Fault, Simulation, Workload};
 
+use self::prose::mentions;
 use crate::skip::skip;
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/programs");
@@ -37,6 +40,21 @@ struct Run {
     /// The stderr log of n0.
     log: String,
 }
+
+impl Run {
+    /// Returns whether the report contains `phrase`, regardless of line wrapping.
+    fn reports(&self, phrase: &str) -> bool {
+        mentions(&self.stdout, phrase)
+    }
+
+    /// Returns whether the report says that the seed is enough to reproduce the run. Only a test that passed says so.
+    fn is_deterministic(&self) -> bool {
+        self.reports("this run is deterministic")
+    }
+}
+
+/// The error on a system that forbids tracing.
+const TRACING_FORBIDDEN: &str = "this system does not allow tracing processes";
 
 /// Runs `gloomers test` with `options` in a temporary folder. `arguments` are passed to `program`.
 fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
@@ -67,7 +85,7 @@ fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
 static CAN_TRACE: LazyLock<bool> = LazyLock::new(|| {
     let gloomers = Path::new(env!("CARGO_BIN_EXE_gloomers"));
     let first = run(gloomers, 1, "-w echo --node-count 1 --time-limit 1", &["node".as_ref(), "echo".as_ref()]);
-    first.status != 255 || !first.stdout.contains("does not let one process control another")
+    first.status != 255 || !first.reports(TRACING_FORBIDDEN)
 });
 
 /// Returns whether the system allows tracing, and prints a skip notice if it does not.
@@ -152,16 +170,13 @@ fn executable(folder: &Path, bytes: &[u8]) -> PathBuf {
 /// The TypeScript compiler, at the path where `.ci/run` installs it.
 const ESBUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/npm/node_modules/.bin/esbuild");
 
-/// Appears in the report only if the seed is enough to reproduce the run.
-const REPLAY_HINT: &str = "repeat with --seed ";
-
 /// Asserts that the broadcast node `name` passes under partitions, and that the same seed gives the same history.
 fn assert_deterministic(name: &str) {
     let Some((_folder, program)) = program(name) else { return };
     let options = "-w broadcast --node-count 3 --rate 20 --time-limit 8 --latency 20 --nemesis partition \
                    --nemesis-interval 2";
     let first = run(&program, 7, options, &[]);
-    assert!(first.status == 0 && first.stdout.contains(REPLAY_HINT), "{name}: {}", first.stdout);
+    assert!(first.status == 0 && first.is_deterministic(), "{name}: {}", first.stdout);
     assert_eq!(run(&program, 7, options, &[]).history, first.history, "{name}");
 }
 
@@ -174,7 +189,7 @@ fn the_getting_started_nodes_are_valid() {
         assert!(book.contains(&format!("\n{text}```\n")), "docs/getting-started.md must show {name}");
         let Some((_folder, program)) = program(&source) else { continue };
         let run = run(&program, 1, "-w echo --node-count 2 --time-limit 10", &[]);
-        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{name}: {}", run.stdout);
+        assert!(run.status == 0 && run.is_deterministic(), "{name}: {}", run.stdout);
     }
 }
 
@@ -247,7 +262,7 @@ fn blocking_calls_take_their_exact_duration_in_virtual_time() {
     assert!(failed.is_empty() && first.log.contains("all claims made"), "{failed:#?}\n{}", first.stdout);
     assert_eq!(first.status, 0, "{}", first.stdout);
     // Only the write to a full pipe blocks outside the tracer's control. How often it blocks depends on real time.
-    assert!(first.stdout.contains(" times a thread waited where it is not seen (write)"), "{}", first.stdout);
+    assert!(first.reports("in a system call that is not simulated (write)"), "{}", first.stdout);
     assert_eq!(
         run(&calls, 1, options, &[&echo]).log,
         first.log,
@@ -287,7 +302,7 @@ fn static_binaries_and_programs_started_by_scripts_are_supported() {
         [format!("exec {node}"), node.to_string(), format!("cat | {node} | cat"), format!("(exec {node}); true")]
     {
         let run = run(&script(folder.path(), &lines), 1, ECHO, &[]);
-        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{lines}: {}", run.stdout);
+        assert!(run.status == 0 && run.is_deterministic(), "{lines}: {}", run.stdout);
     }
     let run = run(&calls, 1, &format!("{EXACT_ECHO} --init-timeout 60"), &[&echo]);
     assert!(!run.log.contains("FAILED") && run.log.contains("all claims made"), "{}", run.log);
@@ -310,7 +325,7 @@ fn tokio_gives_the_same_history_from_the_same_seed() {
     }
     let options = "-w echo --node-count 3 --rate 50 --time-limit 5 --latency 20";
     let first = run(&target.join("debug/examples/maelstrom-node"), 7, options, &[]);
-    assert!(first.status == 0 && first.stdout.contains(REPLAY_HINT), "{}", first.stdout);
+    assert!(first.status == 0 && first.is_deterministic(), "{}", first.stdout);
     assert_eq!(run(&target.join("debug/examples/maelstrom-node"), 7, options, &[]).history, first.history);
 }
 
@@ -332,7 +347,7 @@ fn a_wall_clock_sleep_ends_when_the_clock_jumps_forward() {
     let skewed = "-w echo --node-count 1 --time-limit 20 --nemesis skew --nemesis-interval 2";
     for (options, wakes) in [(skewed, true), ("-w echo --node-count 1 --time-limit 20", false)] {
         let Some(run) = run_trouble_with(options, "waits for a time of day", &[]) else { return };
-        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+        assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
         assert_eq!(run.log, if wakes { "woken\n" } else { "" }, "{}", run.history);
     }
 }
@@ -341,12 +356,12 @@ fn a_wall_clock_sleep_ends_when_the_clock_jumps_forward() {
 #[ignore = "slow; run by .ci/thorough"]
 fn a_syscall_loop_advances_time_and_is_killed_if_it_never_ends() {
     let Some(run) = run_trouble("asks until a time", &[]) else { return };
-    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
     for (mode, syscall) in [("asks for ever", "getpid"), ("plays for ever", "futex")] {
         let Some(run) = run_trouble(mode, &[]) else { return };
         assert_eq!(run.status, 255, "{}", run.stdout);
-        assert!(run.stdout.contains("(node): it has computed without a pause for 10 s"), "{}", run.stdout);
-        assert!(run.stdout.contains(&format!("the last that it asked of the system was {syscall}")), "{}", run.stdout);
+        assert!(run.reports("(node) has been computing without blocking for 10 s"), "{}", run.stdout);
+        assert!(run.reports(&format!("Its last system call was {syscall}.")), "{}", run.stdout);
     }
 }
 
@@ -354,7 +369,7 @@ fn a_syscall_loop_advances_time_and_is_killed_if_it_never_ends() {
 fn a_spinning_thread_does_not_starve_a_thread_that_it_woke() {
     for (mode, max_ms) in [("yields to a reader", 1), ("spins for a reader", 30)] {
         let Some(run) = run_trouble_with(EXACT_ECHO, mode, &[]) else { return };
-        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{mode}: {}", run.stdout);
+        assert!(run.status == 0 && run.is_deterministic(), "{mode}: {}", run.stdout);
         assert!(run.log.trim_end_matches(" ms\n").parse().is_ok_and(|ms: u32| ms <= max_ms), "{mode}: {}", run.log);
     }
 }
@@ -365,22 +380,23 @@ fn a_call_that_blocks_in_real_time_stalls_only_its_node_and_is_reported() {
     file.as_file().lock().expect("lock the file");
     let Some(run) = run_trouble("locks", &[file.path()]) else { return };
     assert_eq!(run.status, 255);
-    let expected = "waits in flock, which takes real time: leave out --virtual-time";
-    assert!(run.stdout.contains(expected), "{}", run.stdout);
+    let expected = "is blocked in flock, which takes real time; run without --virtual-time";
+    assert!(run.reports(expected), "{}", run.stdout);
 }
 
 #[test]
 fn a_node_that_calls_ptrace_is_reported_with_advice_to_use_real_time() {
     let Some(run) = run_trouble("traces", &[]) else { return };
-    let expected = "n0 wanted to trace a process (ptrace), which only one can; run it in real time";
-    assert!(run.status == 0 && run.stdout.contains(expected) && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    let expected = "n0 tried to use ptrace, which is unavailable in virtual time; if this matters, run it without \
+                    --virtual-time";
+    assert!(run.status == 0 && run.reports(expected) && run.is_deterministic(), "{}", run.stdout);
 }
 
 #[test]
 fn time_stands_still_while_a_node_writes_10_mib_at_once() {
     for mode in ["writes", "writes little"] {
         let Some(run) = run_trouble(mode, &[]) else { return };
-        assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{mode}: {}", run.stdout);
+        assert!(run.status == 0 && run.is_deterministic(), "{mode}: {}", run.stdout);
         assert_eq!(run.log.len(), 10 << 20, "{mode}");
     }
 }
@@ -389,7 +405,7 @@ fn time_stands_still_while_a_node_writes_10_mib_at_once() {
 fn a_node_that_does_not_read_stdin_does_not_block_the_workbench() {
     for mode in ["never reads", "closes stdin"] {
         let Some(run) = run_trouble(mode, &[]) else { return };
-        assert!(run.status == 255 && run.stdout.contains("n0 did not answer init within 10 s"), "{}", run.stdout);
+        assert!(run.status == 255 && run.reports("n0 did not reply to init within 10 s"), "{}", run.stdout);
     }
 }
 
@@ -408,12 +424,12 @@ fn a_system_that_forbids_tracing_is_reported() {
     for call in [libc::SYS_ptrace, libc::SYS_seccomp, libc::SYS_pidfd_getfd, libc::SYS_pidfd_open] {
         let (status, stdout) = run_without(call);
         assert_eq!(status, Some(255), "{call}: {stdout}");
-        assert!(stdout.contains("does not let one process control another"), "{call}: {stdout}");
-        assert!(stdout.contains("leave out --virtual-time"), "{call}: {stdout}");
+        assert!(mentions(&stdout, TRACING_FORBIDDEN), "{call}: {stdout}");
+        assert!(mentions(&stdout, "Run without --virtual-time"), "{call}: {stdout}");
     }
     let (status, stdout) = run_without(libc::SYS_personality);
     assert_eq!(status, Some(0), "{stdout}");
-    assert!(stdout.contains("this system does not let addresses be fixed"), "{stdout}");
+    assert!(mentions(&stdout, "this system does not allow disabling address randomization"), "{stdout}");
 }
 
 #[test]
@@ -436,8 +452,8 @@ fn a_32_bit_program_is_rejected() {
     let folder = tempfile::tempdir().expect("create a temporary folder");
     let run = run(&executable(folder.path(), &file), 1, ECHO, &[]);
     // The second message appears on systems that cannot execute i386 programs at all.
-    let expected = ["is a program of 32 bits", "it is a program for another system or processor"];
-    assert!(run.status == 255 && expected.iter().any(|expected| run.stdout.contains(expected)), "{}", run.stdout);
+    let expected = ["is a 32-bit program", "it was built for another operating system or architecture"];
+    assert!(run.status == 255 && expected.iter().any(|expected| run.reports(expected)), "{}", run.stdout);
 }
 
 #[test]
@@ -447,7 +463,7 @@ fn kill_pause_slow_and_skew_faults_are_deterministic() {
         "-w echo --node-count 3 --rate 20 --time-limit 30 --nemesis kill,pause,slow,skew --nemesis-interval 3";
     let first = run(&program, 5, options, &[]);
     // The checker ignores echo requests that were in flight when their node was killed.
-    assert!(first.status == 0 && first.stdout.contains(REPLAY_HINT), "{}", first.stdout);
+    assert!(first.status == 0 && first.is_deterministic(), "{}", first.stdout);
     for event in [":f :kill", ":f :pause", ":start-slow", ":start-skew", ":info"] {
         assert!(first.history.contains(event), "{event}");
     }
@@ -486,7 +502,7 @@ fn a_node_in_an_infinite_loop_is_killed_and_reported() {
     let script = script(folder.path(), "while :; do :; done");
     let run = run(&script, 1, "-w echo --node-count 1 --time-limit 2 --init-timeout 3600", &[]);
     assert_eq!(run.status, 255);
-    assert!(run.stdout.contains(" (node.sh): it has computed without a pause for 10 s"), "{}", run.stdout);
+    assert!(run.reports("(node.sh) has been computing without blocking for 10 s"), "{}", run.stdout);
 }
 
 #[test]
@@ -500,7 +516,8 @@ fn a_program_for_another_os_or_architecture_is_rejected() {
     for foreign in [&other[..], b"MZ\x90\0\x03\0\0\0", b"\xcf\xfa\xed\xfe\x07\0\0\x01"] {
         let run = run(&executable(folder.path(), foreign), 1, ECHO, &[]);
         assert_eq!(run.status, 255, "{}", run.stdout);
-        assert!(run.stdout.contains("it is a program for another system or processor; build it"), "{}", run.stdout);
+        let expected = "it was built for another operating system or architecture; rebuild it";
+        assert!(run.reports(expected), "{}", run.stdout);
     }
 }
 
@@ -511,7 +528,7 @@ fn the_crash_report_of_a_script_without_a_shebang_mentions_the_shell() {
     }
     let folder = tempfile::tempdir().expect("create a temporary folder");
     let run = run(&executable(folder.path(), b"read line\nexit 3\n"), 1, ECHO, &[]);
-    assert!(run.stdout.contains("it has no #! line, so /bin/sh ran it"), "{}", run.stdout);
+    assert!(run.reports("it has no #! line, so it was run with /bin/sh"), "{}", run.stdout);
 }
 
 #[test]
@@ -523,8 +540,8 @@ fn a_crash_is_reported_as_in_real_time() {
     for (last, expected) in [("exit 3", "exit status: 3"), ("kill -SEGV $$", "SIGSEGV")] {
         let script = script(folder.path(), &format!("read line\nsleep 1\necho so long >&2\n{last}"));
         let run = run(&script, 1, "-w echo --node-count 1 --time-limit 2", &[]);
-        assert!(run.status == 255 && run.stdout.contains(expected), "{}", run.stdout);
-        assert!(run.stdout.contains("so long"), "{}", run.stdout);
+        assert!(run.status == 255 && run.reports(expected), "{}", run.stdout);
+        assert!(run.reports("so long"), "{}", run.stdout);
     }
 }
 
@@ -534,7 +551,7 @@ fn the_determinism_check_passes_or_shows_the_first_difference() {
     let options = "-w broadcast --node-count 3 --time-limit 3 --check-determinism";
     let repeated = run(&same, 1, options, &[]);
     assert_eq!(repeated.status, 0, "{}", repeated.stdout);
-    assert!(repeated.stdout.contains("a second run is the same, byte for byte"), "{}", repeated.stdout);
+    assert!(repeated.reports("a second run was identical, byte for byte"), "{}", repeated.stdout);
     let script = folder.path().join("node.sh");
     let reply = r#"{"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1,"x":"'$uuid'"}}"#;
     let node = format!("#!/bin/sh\nread line\nread uuid < /proc/sys/kernel/random/uuid\necho '{reply}'\nread line\n");
@@ -542,8 +559,12 @@ fn the_determinism_check_passes_or_shows_the_first_difference() {
     std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("chmod");
     let other = run(&script, 1, "-w echo --node-count 1 --time-limit 1 --check-determinism", &[]);
     assert_eq!(other.status, 3, "{}", other.stdout);
-    assert!(other.stdout.contains(", differs in messages.jsonl.zst, line 3\n    first   "), "{}", other.stdout);
-    assert!(!other.stdout.contains(REPLAY_HINT), "{}", other.stdout);
+    assert!(other.reports(") differs in messages.jsonl.zst, line 3 run 1"), "{}", other.stdout);
+    assert!(!other.is_deterministic(), "{}", other.stdout);
     let shown = other.stdout.lines().filter(|line| line.contains(r#""body":{"type":"init_ok""#)).count();
-    assert!(shown >= 2 && other.stdout.contains("\n    again   "), "{}", other.stdout);
+    assert!(
+        shown >= 2 && ["\n    run 1   ", "\n    run 2   "].iter().all(|label| other.stdout.contains(label)),
+        "{}",
+        other.stdout
+    );
 }

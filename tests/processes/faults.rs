@@ -29,8 +29,8 @@ fn assert_muted(run: &Run) {
     let quoted: Vec<_> = muted.as_array().expect("an array").iter().map(|muted| &muted["line"]).collect();
     assert_eq!(quoted, [&Value::from(GARBAGE)]);
     assert_eq!(run.result("/gloomers/muted/0/node"), json!("n0"));
-    assert!(run.stdout.contains(GARBAGE), "{}", run.stdout);
-    assert!(run.stdout.contains(&format!("ends with:   at line 7 / {LAST_GARBAGE_LINE}\n")), "{}", run.stdout);
+    assert!(run.reports(GARBAGE), "{}", run.stdout);
+    assert!(run.reports(&format!("ends with:   at line 7 / {LAST_GARBAGE_LINE}")), "{}", run.stdout);
     assert_eq!(run.count("/stats/ok-count"), GOOD_REQUESTS);
     assert!(run.count("/stats/count") > GOOD_REQUESTS);
 }
@@ -61,16 +61,16 @@ pub(crate) fn missing_echo_replies_are_ignored_and_the_bad_line_is_quoted() {
 pub(crate) fn a_node_that_exits_leaves_a_history_without_a_verdict() {
     let run = Run::of_broken("exits", ECHO);
     run.assert_no_verdict();
-    assert!(run.stdout.contains(&format!("Node n0 crashed with exit status: {EXIT_STATUS}")), "{}", run.stdout);
-    let reason = run.stdout.lines().rev().nth(1).expect("a line precedes the report path");
-    assert!(
-        reason.starts_with("There is no verdict: n0 died after ") && reason.ends_with("(exit status: 3): oh no"),
-        "{reason}"
-    );
-    let notices: Vec<_> = run.stderr.match_indices("n0 died (exit status: 3): oh no\n").collect();
+    let crash = format!("n0 crashed (exit status: {EXIT_STATUS}) at");
+    for expected in ["verdict none, because n0 crashed", &crash, "n0 wrote to stderr: oh no"] {
+        assert!(run.reports(expected), "{expected}: {}", run.stdout);
+    }
+    let closing = run.stdout.lines().last().expect("the output is not empty");
+    assert!(closing.starts_with("There is no verdict: "), "{closing}");
+    let notices: Vec<_> = run.stderr.match_indices("n0 crashed (exit status: 3): oh no\n").collect();
     assert_eq!(notices.len(), 1, "{}", run.stderr);
     assert!(
-        notices[0].0 < run.stderr.find("ending the nodes").expect("the shutdown phase is logged"),
+        notices[0].0 < run.stderr.find("stopping the nodes").expect("the shutdown phase is logged"),
         "{}",
         run.stderr
     );
@@ -86,7 +86,7 @@ pub(crate) fn a_node_that_does_not_initialize_ends_the_test_before_it_starts() {
                 let run = Run::of_broken(bug, ECHO);
                 run.assert_no_verdict();
                 assert_eq!(run.file("history.edn"), None);
-                assert!(run.stdout.contains("The test could not be run: n0 "), "{}", run.stdout);
+                assert!(run.reports("The test could not be run: n0 "), "{}", run.stdout);
             });
         }
     });
@@ -95,7 +95,7 @@ pub(crate) fn a_node_that_does_not_initialize_ends_the_test_before_it_starts() {
 pub(crate) fn a_node_must_reply_to_init_within_the_given_timeout() {
     let run = Run::of_broken("ignores-init", &format!("{ECHO} --init-timeout 0.2"));
     run.assert_no_verdict();
-    assert!(run.stdout.contains("n0 did not answer init within 0.2 s"), "{}", run.stdout);
+    assert!(run.reports("n0 did not reply to init within 0.2 s"), "{}", run.stdout);
 }
 
 pub(crate) fn a_node_that_never_replies_is_invalid() {
@@ -107,31 +107,32 @@ pub(crate) fn a_node_that_never_replies_is_invalid() {
     assert_eq!(run.result("/gloomers/muted"), json!([]));
 }
 
-/// Runs a test that must abort, and returns the reason from the end of its output.
+/// Runs a test that must abort, and returns the stated reason with its wrapped lines joined.
 fn abort_reason(bug: &str, options: &str) -> String {
     let run = Run::of_broken(bug, options);
     run.assert_no_verdict();
-    run.stdout.lines().last().expect("the output is not empty").to_owned()
+    let (_, rest) = run.stdout.split_once("\nThe test could not be run: ").expect(&run.stdout);
+    rest.replace("\n    ", " ").lines().next().expect("a reason is given").to_owned()
 }
 
 pub(crate) fn a_bad_init_reply_is_diagnosed() {
     let cases = [
-        ("refuses-init", "n0 answered init with error 13 (crash): cannot start: no disk"),
-        ("init-of-another-type", "n0 answered init, but the reply has the type `init_okay`, not `init_ok`: {"),
+        ("refuses-init", "n0 replied to init with error 13 (crash): cannot start: no disk"),
+        ("init-of-another-type", "n0 replied to init, but the reply has the type `init_okay`, not `init_ok`: {"),
         ("init-without-in-reply-to", "instead: in_reply_to is missing"),
         ("init-in-reply-to-0", "instead: in_reply_to is 0, not 1"),
-        ("pretty-init", "a message must be one line"),
+        ("pretty-init", "each message must be on a single line"),
         ("swapped-init", "its src is c0 and its dest n0, which should be c0"),
-        ("dies-of-swapped-init", "n0 had sent init_ok with src c0 and dest n0 (swapped?)"),
+        ("dies-of-swapped-init", "n0 sent init_ok with src c0 and dest n0 (swapped?)"),
         ("byte-order-mark", "a byte order mark (U+FEFF) before its message"),
-        ("endless-init", "bytes without a line end; is stdout flushed? {"),
-        ("ignores-init", "n0 did not answer init within 10 s; it has printed nothing: is stdout flushed?"),
+        ("endless-init", "bytes without a newline; is stdout flushed? {"),
+        ("ignores-init", "n0 did not reply to init within 10 s; it printed nothing, so check that it flushes stdout"),
     ];
     std::thread::scope(|scope| {
         for (bug, expected) in cases {
             scope.spawn(move || {
-                let last = abort_reason(bug, ECHO);
-                assert!(last.starts_with("The test could not be run: n0 ") && last.contains(expected), "{bug}: {last}");
+                let reason = abort_reason(bug, ECHO);
+                assert!(reason.starts_with("n0 ") && reason.contains(expected), "{bug}: {reason}");
             });
         }
     });
@@ -139,10 +140,13 @@ pub(crate) fn a_bad_init_reply_is_diagnosed() {
 
 pub(crate) fn a_bad_topology_reply_is_diagnosed() {
     let options = "-w broadcast --node-count 1 --time-limit 2";
-    let last = abort_reason("refuses-topology", options);
-    assert!(last.ends_with("n0 answered topology with error 10 (not-supported): topology not supported"), "{last}");
-    let last = abort_reason("ignores-topology", options);
-    assert!(last.ends_with("n0 did not answer topology within 5 s"), "{last}");
+    let reason = abort_reason("refuses-topology", options);
+    assert!(
+        reason.ends_with("n0 replied to topology with error 10 (not-supported): topology not supported"),
+        "{reason}"
+    );
+    let reason = abort_reason("ignores-topology", options);
+    assert!(reason.ends_with("n0 did not reply to topology within 5 s"), "{reason}");
 }
 
 pub(crate) fn a_malformed_reply_is_reported_with_its_count_in_every_output() {
@@ -153,7 +157,7 @@ pub(crate) fn a_malformed_reply_is_reported_with_its_count_in_every_output() {
     run.assert_verdict(false, 1);
     let count = run.count("/stats/by-f/broadcast/count");
     let expected = format!("{count} × broadcast: the reply has the key `message`, which does not belong there: {{");
-    assert!(run.stdout.contains(&expected), "{}", run.stdout);
+    assert!(run.reports(&expected), "{}", run.stdout);
     let report = run.file("report.html").expect("read the report");
     let junit = std::fs::read_to_string(file).expect("read the JUnit file");
     for text in [report, junit] {
@@ -172,10 +176,10 @@ pub(crate) fn a_wrong_in_reply_to_is_diagnosed() {
                 let run = Run::of_broken(bug, ECHO);
                 run.assert_verdict(false, 1);
                 let silent = format!(
-                    "{} × echo: no reply within 5 s; n0 had sent echo_ok to c2 {expected}",
+                    "{} × echo: no reply within 5 s; n0 sent echo_ok to c2 {expected}",
                     run.count("/stats/info-count")
                 );
-                assert!(run.stdout.contains(&silent), "{silent}\n{}", run.stdout);
+                assert!(run.reports(&silent), "{silent}\n{}", run.stdout);
             });
         }
     });
@@ -190,9 +194,9 @@ pub(crate) fn the_last_value_of_a_duplicate_key_wins() {
 pub(crate) fn text_after_a_message_on_its_line_is_quoted_and_fails_a_strict_test() {
     std::thread::scope(|scope| {
         for (bug, quoted, strict, status) in [
-            ("two-on-a-line", "The first: {", "", 0),
-            ("two-on-a-line", "The first: {", "--strict", 1),
-            ("trailing-text", "The first: and more", "--strict", 1),
+            ("two-on-a-line", "First occurrence: {", "", 0),
+            ("two-on-a-line", "First occurrence: {", "--strict", 1),
+            ("trailing-text", "First occurrence: and more", "--strict", 1),
         ] {
             scope.spawn(move || {
                 let run = Run::of_broken(bug, &format!("{ECHO} {strict}"));
@@ -200,8 +204,8 @@ pub(crate) fn text_after_a_message_on_its_line_is_quoted_and_fails_a_strict_test
                 let lines = run.count("/gloomers/unread/0/lines");
                 assert_eq!(lines, run.count("/stats/ok-count"));
                 let expected =
-                    format!("Node n0 printed more after a message, on {lines} lines; nobody reads it. {quoted}");
-                assert!(run.stdout.contains(&expected), "{}", run.stdout);
+                    format!("Node n0 printed extra text after a message on {lines} lines, which was ignored. {quoted}");
+                assert!(run.reports(&expected), "{}", run.stdout);
             });
         }
     });

@@ -9,6 +9,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::broken;
+use crate::prose::mentions;
 use crate::run::{Run, gloomers, gloomers_on_broken};
 
 const ECHO: &str = "-w echo --node-count 1 --time-limit 1 --rate 20";
@@ -35,7 +36,7 @@ pub(crate) fn a_file_that_cannot_be_executed_ends_the_test_before_it_starts() {
         ("none", "./none cannot be executed: no such file; "),
         ("folder", "./folder cannot be executed: it is a folder; "),
         ("plain", "./plain cannot be executed: it is not executable; run chmod +x ./plain"),
-        ("lost", "./lost cannot be executed: its first line asks for /no/python, which does not exist; "),
+        ("lost", "./lost cannot be executed: its #! line names /no/python, which does not exist; "),
     ] {
         let folder = tempfile::tempdir().expect("create a temporary folder");
         fs::create_dir(folder.path().join("folder")).expect("create the folder");
@@ -45,7 +46,7 @@ pub(crate) fn a_file_that_cannot_be_executed_ends_the_test_before_it_starts() {
         command.arg("--bin").arg(format!("./{name}"));
         let run = Run::finish(command, folder);
         run.assert_no_verdict();
-        assert!(run.stdout.contains(expected), "{}", run.stdout);
+        assert!(run.reports(expected), "{}", run.stdout);
         assert_eq!(run.file("node-logs/n0.log"), None);
     }
 }
@@ -57,7 +58,7 @@ fn assert_reported_on_stderr(options: &str, stdout: Stdio, verdict: &str, status
     command.stdout(stdout);
     let run = Run::finish(command, folder);
     assert_eq!(run.status, Some(status), "{}", run.stderr);
-    assert!(run.stderr.contains("stdout cannot be written ("), "{}", run.stderr);
+    assert!(run.stderr.contains("Cannot write to stdout ("), "{}", run.stderr);
     assert!(run.stderr.contains(&format!("verdict         {verdict}")), "{}", run.stderr);
     assert_eq!(run.result("/gloomers/muted"), json!([]), "the results must still be stored");
 }
@@ -87,9 +88,9 @@ pub(crate) fn a_store_that_cannot_be_created_does_not_affect_the_verdict() {
         command.args(["--junit", "/nonexistent/junit.xml"]);
         let run = Run::finish(command, folder);
         assert_eq!(run.status, Some(0), "{}{}", run.stdout, run.stderr);
-        assert!(run.stdout.contains("verdict         valid"), "{}", run.stdout);
-        let missing = "missing         no file of this run: cannot create store/echo: ";
-        assert!(run.stdout.contains(missing) && run.stderr.contains("no file of this run: "), "{}", run.stdout);
+        assert!(run.reports("verdict         valid"), "{}", run.stdout);
+        let missing = "missing no files were saved: cannot create store/echo: ";
+        assert!(run.reports(missing) && run.stderr.contains("no files were saved: "), "{}", run.stdout);
     }
 }
 
@@ -101,8 +102,8 @@ pub(crate) fn a_file_that_is_too_large_for_the_disk_does_not_affect_the_verdict(
     command.args(["-c", &script]).current_dir(folder.path()).stdout(Stdio::piped());
     let run = Run::finish(command, folder);
     run.assert_verdict(true, 0);
-    let missing = run.stdout.lines().filter(|line| line.starts_with("missing         cannot write "));
-    assert!(missing.clone().any(|line| line.contains("report.html: File too large")), "{}", run.stdout);
+    let mut missing = run.stdout.split("\nmissing         cannot write ").skip(1);
+    assert!(missing.any(|row| mentions(row, "report.html: File too large")), "{}", run.stdout);
     assert!(
         run.file("report.html").is_none() && run.file("history.edn").is_some(),
         "only the partially written file must be removed"

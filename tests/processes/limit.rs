@@ -3,6 +3,7 @@
 use std::thread;
 
 use crate::main_phase::{WORKLOADS, invocation_times_s};
+use crate::prose::mentions;
 use crate::run::Run;
 
 pub(crate) fn clients_continue_until_the_time_limit_under_any_nemesis() {
@@ -24,7 +25,8 @@ pub(crate) fn clients_continue_until_the_time_limit_under_any_nemesis() {
 
 pub(crate) fn a_test_whose_clients_could_not_keep_up_reports_it() {
     let run = Run::of_broken("slow", "-w echo --node-count 1 --time-limit 3 --rate 100");
-    let line = run.stdout.lines().find(|line| line.starts_with("main phase")).expect("a main phase line");
-    assert!(line.contains("of about 300 operations") && line.contains("the only client thread was busy"), "{line}");
+    let (_, rest) = run.stdout.split_once("\nmain phase ").expect("a main phase row");
+    let (row, _) = rest.split_once("\noperations ").expect("an operations row");
+    assert!(mentions(row, "of about 300 operations") && mentions(row, "the only client thread was busy"), "{row}");
     assert!(run.count("/gloomers/main-phase/begun") < 100);
 }

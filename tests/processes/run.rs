@@ -7,6 +7,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::broken;
+use crate::prose::mentions;
 
 /// The output of a run.
 pub(crate) struct Run {
@@ -55,6 +56,11 @@ impl Run {
         let output = gloomers.wait_with_output().expect("wait for the child process");
         let text = |bytes| String::from_utf8(bytes).expect("the output is UTF-8");
         Self { status: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr), folder }
+    }
+
+    /// Returns whether stdout contains `phrase`, regardless of line wrapping.
+    pub(crate) fn reports(&self, phrase: &str) -> bool {
+        mentions(&self.stdout, phrase)
     }
 
     /// Returns the contents of a stored file, if the run wrote it.

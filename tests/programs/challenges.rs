@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::program;
+use super::{mentions, program};
 
 /// Runs `gloomers challenges` in `folder`, and returns its exit status and stdout.
 fn challenges(folder: &Path, options: &[&str]) -> (i32, String) {
@@ -29,10 +29,10 @@ fn programs_in_a_folder_are_matched_to_challenges_by_name() {
     std::fs::write(folder.path().join("bin/broadcast-2"), "").expect("write the file");
     let (status, table) = challenges(folder.path(), &["--bin-dir", "bin"]);
     assert_eq!(status, 0, "{table}");
-    assert_eq!(row(&table, "1"), ["1", "met", "every request answered", "52 of 52 ok"]);
+    assert_eq!(row(&table, "1"), ["1", "met", "every request succeeds", "52 of 52 ok"]);
     assert_eq!(row(&table, "3a")[1], "-");
     assert!(table.contains("\n1 of 19 met, 18 without a program\n"), "{table}");
-    assert!(table.contains("\nNot used of bin: broadcast-2 (2 is unique-ids).\n"), "{table}");
+    assert!(table.contains("\nUnused files in bin: broadcast-2 (challenge 2 is unique-ids).\n"), "{table}");
     assert!(folder.path().join("store/echo/latest/results.edn").exists(), "the run's files were not stored");
 }
 
@@ -45,9 +45,9 @@ fn a_manifest_passes_arguments_and_one_crash_does_not_stop_other_challenges() {
     let (status, table) = challenges(folder.path(), &["--manifest", "mine"]);
     assert_eq!(status, 255, "{table}");
     assert_eq!((row(&table, "1")[1], row(&table, "2")[1]), ("met", "not run"), "{table}");
-    assert!(table.contains("(exit status: 3) before it answered init"), "{table}");
-    let (status, expected) = challenges(folder.path(), &["--bin-dir", "."]);
-    assert!(status == 254 && expected.contains("has no program for any challenge"), "{expected}");
+    assert!(mentions(&table, "(exit status: 3) before replying to init"), "{table}");
+    let (status, error) = challenges(folder.path(), &["--bin-dir", "."]);
+    assert!(status == 254 && mentions(&error, "has no program for any challenge"), "{error}");
 }
 
 #[test]

@@ -7,6 +7,9 @@ use super::{program, run};
 
 const KILLS: &str = "-w unique-ids --node-count 1 --rate 20 --time-limit 30 --nemesis kill --nemesis-interval 3";
 
+/// The note on a run in which a power failure lost data.
+const DISCARDED: &str = "a simulated power failure discarded unsynced writes";
+
 #[test]
 fn a_data_folder_survives_kills_and_is_removed_after_the_test() {
     let Some((_folder, node)) = program("stored_ids.c") else { return };
@@ -20,10 +23,10 @@ fn a_power_failure_loses_only_what_was_not_synced() {
     let Some((_folder, node)) = program("stored_ids.c") else { return };
     let run = |syncs: &str| run(&node, 1, &format!("{KILLS} --power-loss"), &[Path::new(syncs)]);
     let lost = run("never");
-    assert!(lost.status == 1 && lost.stdout.contains("undid writes to counter of n0"), "{}", lost.stdout);
+    assert!(lost.status == 1 && lost.reports(&format!("{DISCARDED} to counter of n0")), "{}", lost.stdout);
     assert_eq!(run("never").history, lost.history);
     for synced in ["fdatasync", "O_SYNC"].map(run) {
-        assert!(synced.status == 0 && !synced.stdout.contains("undid"), "{}", synced.stdout);
+        assert!(synced.status == 0 && !synced.reports(DISCARDED), "{}", synced.stdout);
     }
 }
 

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use gossip_gloomers::simulation::{Simulation, Workload};
 
-use super::{ECHO, EXACT_ECHO, REPLAY_HINT, compile_c, program, run, run_trouble, run_trouble_with};
+use super::{ECHO, EXACT_ECHO, compile_c, program, run, run_trouble, run_trouble_with};
 use crate::skip::skip;
 
 #[test]
@@ -31,7 +31,7 @@ fn system_calls_return_the_same_results_as_in_real_time() {
     assert!(real.ends_with("all facts told\n"), "{real}");
     let first = run(&kernel, 1, ECHO, &[&echo]);
     assert_eq!(first.log, real);
-    assert!(first.status == 0 && first.stdout.contains(REPLAY_HINT), "{}", first.stdout);
+    assert!(first.status == 0 && first.is_deterministic(), "{}", first.stdout);
     // The random bytes come from the seed.
     let random_log = |seed| run(&kernel, seed, ECHO, &[&echo, Path::new("shows what is random")]).log;
     let random = random_log(1);
@@ -42,21 +42,21 @@ fn system_calls_return_the_same_results_as_in_real_time() {
 fn a_crash_after_requesting_io_uring_says_that_it_is_unsupported() {
     let Some(run) = run_trouble("asks for io_uring", &[]) else { return };
     let expected =
-        "exit status: 1; it had asked for io_uring, which does not exist in virtual time: leave out --virtual-time";
-    assert!(run.status == 255 && run.stdout.contains(expected), "{}", run.stdout);
+        "exit status: 1; it tried to use io_uring, which is unavailable in virtual time; run without --virtual-time";
+    assert!(run.status == 255 && run.reports(expected), "{}", run.stdout);
 }
 
 #[test]
 fn an_endless_message_flood_aborts_the_test() {
     let Some(run) = run_trouble("floods", &[]) else { return };
-    let expected = "nodes wrote more than 100000 messages within one second of the test";
-    assert!(run.status == 255 && run.stdout.contains(expected), "{}", run.stdout);
+    let expected = "the nodes sent more than 100000 messages in one second of virtual time";
+    assert!(run.status == 255 && run.reports(expected), "{}", run.stdout);
 }
 
 #[test]
 fn loops_that_poll_the_clock_terminate() {
     let Some(run) = run_trouble_with(EXACT_ECHO, "reads the clock", &[]) else { return };
-    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
     // Virtual time advances with the number of clock reads, so these durations are exact.
     assert_eq!(run.log, "waited 10, 1209 and 1000 us\n");
 }
@@ -75,13 +75,13 @@ fn cpp_random_device_is_seeded() {
 #[cfg(target_arch = "x86_64")]
 fn rdrand_and_rdseed_are_seeded_or_reported() {
     let Some((folder, echo)) = program("node_echo.c") else { return };
-    let warning = "may ask the processor for random numbers (RDRAND, RDSEED)";
+    let warning = "may get random numbers from the CPU (RDRAND, RDSEED)";
     let Some(node) = compile_c(folder.path(), "random_instructions.c", &["-DMORE"]) else { return };
     let many = run(&node, 1, ECHO, &[&echo]);
-    assert!(many.stdout.contains(warning) && !many.stdout.contains(REPLAY_HINT), "{}", many.stdout);
+    assert!(many.status == 0 && many.reports(warning) && !many.is_deterministic(), "{}", many.stdout);
     let Some(node) = compile_c(folder.path(), "random_instructions.c", &[]) else { return };
     let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]));
-    if first.stdout.contains(warning) {
+    if first.reports(warning) {
         skip("RDRAND from the seed", "hardware breakpoints");
         return;
     }
@@ -93,5 +93,5 @@ fn rdrand_and_rdseed_are_seeded_or_reported() {
 #[cfg(target_arch = "x86_64")]
 fn a_runtime_that_measures_its_own_speed_needs_no_real_clock() {
     let Some(run) = run_trouble("calibrates", &[]) else { return };
-    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
 }

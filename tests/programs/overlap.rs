@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{ECHO, REPLAY_HINT, SOURCES, can_trace, program, run};
+use super::{ECHO, SOURCES, can_trace, program, run};
 use crate::skip::skip;
 
 /// A program in `tests/programs/racy` and a test that exposes its race. The argument `fixed` removes the race.
@@ -147,7 +147,7 @@ fn syncs_and_local_sockets_take_a_short_time_unless_there_is_no_jitter() {
             microseconds.parse().is_ok_and(|microseconds: u32| expected.contains(&microseconds))
         };
         assert_eq!(run.log.lines().filter(is_expected).count(), 7, "{jitter}: {}", run.log);
-        assert!(run.status == VALID && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+        assert!(run.status == VALID && run.is_deterministic(), "{}", run.stdout);
     }
 }
 

@@ -27,8 +27,8 @@ fn a_data_race_is_reported_with_both_locations_and_fails_a_strict_test() {
         let race = format!("data race in n0, n1: read at {0}, write at {0}", place.display());
         let [lenient, strict] = ["", " --strict"].map(|strict| run(&program, 1, &format!("{options}{strict}"), &[]));
         assert_eq!((lenient.status, strict.status), (0, 1), "{}", strict.stdout);
-        assert!(lenient.stdout.contains(&format!("{race}; Maelstrom does not count this")), "{}", lenient.stdout);
-        assert!(strict.stdout.contains(&format!("--strict: {race}\n")), "{}", strict.stdout);
+        assert!(lenient.reports(&format!("{race}; Maelstrom ignores this")), "{}", lenient.stdout);
+        assert!(strict.reports(&format!("--strict: {race}")), "{}", strict.stdout);
     }
 }
 

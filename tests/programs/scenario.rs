@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::can_trace;
 use super::swarm::{shell, text};
+use super::{can_trace, mentions};
 
 const TEST: &str = "gloomers test --quiet -w broadcast --virtual-time --seed 1 --node-count 5 --rate 10 --time-limit 5 \
                     --latency 100";
@@ -29,10 +29,10 @@ fn an_interactive_session_is_explained_and_its_scenario_replays_it() {
         "send to n0: {\"type\":\"broadcast_ok\"",
         "\"broadcast_ok\", \"in_reply_to\": 1}}\n", // the last line that n0 printed
         "n0 -> n3 {\"type\": \"news\", \"batch\": {\"values\": [1000]}}",
-        "was dropped by the partition [n0 n3 | n1 n2 n4], which lasted",
     ] {
         assert!(shown.contains(expected), "{expected}: {shown}");
     }
+    assert!(mentions(&shown, "was dropped by the partition [n0 n3 | n1 n2 n4], which lasted"), "{shown}");
     let first = history(folder.path());
     let again = shell(folder.path(), &format!("cp store/latest/scenario.toml . && {test} --scenario scenario.toml"));
     assert_eq!(again.status.code(), session.status.code(), "{}", text(&again));

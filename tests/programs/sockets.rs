@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::{EXACT_ECHO, REPLAY_HINT, program, run, run_trouble};
+use super::{EXACT_ECHO, program, run, run_trouble};
 
 #[test]
 fn socket_calls_return_the_same_results_as_in_real_time() {
@@ -15,7 +15,7 @@ fn socket_calls_return_the_same_results_as_in_real_time() {
     // The program polls for data that it has just sent, which Linux delivers at once.
     let run = run(&sockets, 1, EXACT_ECHO, &[&echo]);
     assert_eq!(run.log, real);
-    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn a_node_cannot_connect_to_a_listener_outside_the_run() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind a local port");
     let port = listener.local_addr().expect("the listener is bound").port().to_string();
     let Some(run) = run_trouble("connects", &[Path::new(&port)]) else { return };
-    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
     listener.set_nonblocking(true).expect("make the listener nonblocking");
     assert!(listener.accept().is_err(), "the node reached a listener outside the run");
 }
@@ -37,7 +37,7 @@ fn nodes_connect_by_name_and_each_direction_has_the_network_latency() {
                 a datagram from ('10.0.0.2', 7000): 20 ms\none without an address: 20 ms\n\
                 connected in spite of a signal: 20 ms\nwith SA_RESTART it returns 0: 20 ms\nrefused: 20 ms\n";
     assert_eq!(run.log, expected);
-    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn a_partition_stalls_a_connection_until_tcp_retransmits() {
     let first = run(&peers, 2, options, &["asks".as_ref()]);
     // TCP retransmits a dropped segment after 0.2 s, 0.4 s, 0.8 s, and so on.
     let possible = [1_400, 3_000, 6_200, 12_600].map(|ms| format!("the longest answer took {ms} ms\n"));
-    assert!(possible.contains(&first.log) && first.stdout.contains(REPLAY_HINT), "{}{}", first.log, first.stdout);
+    assert!(possible.contains(&first.log) && first.is_deterministic(), "{}{}", first.log, first.stdout);
     assert_eq!(run(&peers, 2, options, &["asks".as_ref()]).log, first.log);
 }
 
@@ -64,6 +64,10 @@ fn packet_loss_is_reported_as_the_cause_of_a_failure() {
     let Some((_folder, peers)) = program("peers.py") else { return };
     let run =
         run(&peers, 2, "-w echo --node-count 2 --time-limit 30 --loss 0.05 --experiments 4", &["insists".as_ref()]);
-    let expected = "what servers send each other is lost at random (--loss 0.05)";
-    assert!(run.stdout.contains("cause: it takes one thing") && run.stdout.contains(expected), "{}", run.stdout);
+    let expected = "traffic between servers is dropped at random (--loss 0.05)";
+    assert!(
+        run.reports("cause: this fault reproduces the failure. Without it, the test passes.") && run.reports(expected),
+        "{}",
+        run.stdout
+    );
 }

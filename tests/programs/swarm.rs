@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use super::{can_trace, program};
+use super::{can_trace, mentions, program};
 
 /// Runs a shell command in `folder`, with the `gloomers` binary on the `PATH`.
 pub(super) fn shell(folder: &Path, line: &str) -> Output {
@@ -20,6 +20,17 @@ pub(super) fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
+/// Returns the failure and the command of the first shrunk test in a swarm's report.
+fn first_shrunk_test(report: &str) -> Option<(&str, &str)> {
+    const COMMAND: &str = "\n    gloomers test ";
+    let (original, shrunk) = report.split_once("\n  shrunk ")?;
+    let (failure, rest) = shrunk.split_at(shrunk.find(COMMAND)?);
+    let command = rest.trim_start().lines().next()?;
+    // An unchanged failure is described only once, above the original command.
+    let failure = if failure.ends_with(": the same failure") { original.split_once(COMMAND)?.0 } else { failure };
+    Some((failure, command))
+}
+
 /// Asserts that a swarm finds and shrinks `anomaly` in the program `name`, that the printed command reproduces it, and
 /// that the swarm passes when the program is given the argument `fix`.
 fn assert_bug_found(name: &str, options: &str, anomaly: &str, fix: &str) {
@@ -30,14 +41,13 @@ fn assert_bug_found(name: &str, options: &str, anomaly: &str, fix: &str) {
     let found = shell(folder.path(), &swarm);
     let report = text(&found);
     assert_eq!(found.status.code(), Some(1), "{report}");
-    let mut lines = report.lines().skip_while(|line| !line.starts_with("  shrunk in "));
-    let (failure, command) = lines.next().zip(lines.next()).unwrap_or_else(|| panic!("no shrunk test in: {report}"));
-    assert!(failure.contains(anomaly), "{report}");
+    let (failure, command) = first_shrunk_test(&report).unwrap_or_else(|| panic!("no shrunk test in: {report}"));
+    assert!(mentions(failure, anomaly), "{report}");
     let replayed = shell(folder.path(), &format!("{command} --quiet"));
-    let (_, summary) = failure.split_once(": invalid: ").expect("the verdict is invalid");
+    let (_, summary) = failure.split_once(" invalid: ").expect("the verdict is invalid");
     let summary: String = summary.chars().take_while(|letter| *letter != ';' && *letter != '…').collect();
     let summary = summary.trim_end_matches("...");
-    assert!(replayed.status.code() == Some(1) && text(&replayed).contains(summary), "{report}\n{}", text(&replayed));
+    assert!(replayed.status.code() == Some(1) && mentions(&text(&replayed), summary), "{report}\n{}", text(&replayed));
     let passed = shell(folder.path(), &format!("{swarm} -- {fix}"));
     assert_eq!(passed.status.code(), Some(0), "{}", text(&passed));
 }
@@ -46,14 +56,14 @@ fn assert_bug_found(name: &str, options: &str, anomaly: &str, fix: &str) {
 #[ignore = "slow; run by .ci/thorough"]
 fn a_broadcast_without_retries_is_found_shrunk_and_replayed() {
     let options = "-w broadcast --seeds 4 --time-limit 5 --node-count 3-5 --nemesis partition,one-way,slow,skew";
-    assert_bug_found("broken_broadcast.py", options, "values lost", "repeat");
+    assert_bug_found("broken_broadcast.py", options, "lost:", "repeat");
 }
 
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn clock_based_ids_are_found_shrunk_and_replayed() {
     let options = "-w unique-ids --seeds 8 --time-limit 5 --node-count 2 --nemesis partition,one-way,slow,skew";
-    assert_bug_found("broken_unique_ids.py", options, "values given more than once", "random");
+    assert_bug_found("broken_unique_ids.py", options, "generated more than once", "random");
 }
 
 #[test]
@@ -80,8 +90,8 @@ fn a_crash_is_a_failure_that_quotes_stderr() {
     std::fs::write(folder.path().join("node.sh"), script).expect("write the file");
     let swarm = "chmod +x node.sh; gloomers swarm -w echo --bin ./node.sh --seeds 1 --node-count 1 --quiet";
     let report = text(&shell(folder.path(), swarm));
-    let failure = "n0 ended (exit status: 3) before it answered init; it wrote to stderr: no such table";
-    assert!(report.contains(failure), "{report}");
+    let failure = "n0 exited (exit status: 3) before replying to init; it wrote to stderr: no such table";
+    assert!(mentions(&report, failure), "{report}");
 }
 
 #[test]

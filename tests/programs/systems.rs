@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value as Json, json};
 
-use super::{REPLAY_HINT, Run, can_trace, program, run};
+use super::{Run, can_trace, program, run};
 use crate::skip::skip;
 
 const SYSTEMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/systems");
@@ -36,7 +36,7 @@ fn etcd(seed: u64, options: &str, arguments: &[&Path]) -> Option<Run> {
 fn assert_valid(node: &Path, seed: u64, options: &str) {
     let after = |seconds: u32| run(node, seed, &format!("{options} {FAULTS} --time-limit {seconds}"), &[]);
     let run = Some(after(60)).filter(|run| !failed_only_for_lack_of_cas(&run.results)).unwrap_or_else(|| after(180));
-    assert!(run.status == 0 && run.stdout.contains(REPLAY_HINT), "{}", run.stdout);
+    assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
 }
 
 /// Returns whether the stats check is the only failed check, and failed only because no `cas` succeeded.
@@ -67,7 +67,7 @@ fn only_a_run_without_a_successful_cas_is_retried() {
 fn etcd_gives_the_same_history_from_the_same_seed() {
     let options = "--rate 20 --time-limit 5 --nemesis kill --nemesis-interval 2";
     let Some(first) = etcd(1, options, &[]) else { return };
-    assert!(first.status == 0 && first.stdout.contains(REPLAY_HINT), "{}", first.stdout);
+    assert!(first.status == 0 && first.is_deterministic(), "{}", first.stdout);
     assert_eq!(etcd(1, options, &[]).map(|run| run.history), Some(first.history));
 }
 
@@ -82,7 +82,7 @@ fn etcd_is_linearizable_under_faults_except_with_serializable_reads() {
             "--rate 20 --time-limit 20 --nemesis partition --nemesis-interval 4",
             &["--serializable".as_ref()],
         );
-        run.is_some_and(|run| run.stdout.contains("read served by a stale replica"))
+        run.is_some_and(|run| run.reports("read served by a stale replica"))
     };
     assert!((1..=20).any(is_stale));
 }
@@ -93,7 +93,9 @@ fn redis_loses_acknowledged_writes_in_a_failover() {
     let Some(adapter) = adapter("redis_sentinel.py", "REDIS", "redis-server") else { return };
     let options = "-w g-set --node-count 3 --durable --latency 5 --rate 20 --time-limit 30 --nemesis partition \
                    --nemesis-interval 8";
-    assert!((1..=50).any(|seed| run(&adapter, seed, options, &[]).stdout.contains("values lost, acknowledged")));
+    let has_loss =
+        |run: Run| run.reports("acknowledged value was lost") || run.reports("acknowledged values were lost");
+    assert!((1..=50).any(|seed| has_loss(run(&adapter, seed, options, &[]))));
 }
 
 #[test]
@@ -143,7 +145,7 @@ fn redis_loses_its_last_second_in_a_power_failure_and_not_in_a_kill() {
     let Some(redis) = adapter("redis.toml", "REDIS", "redis-server").filter(|_| has_tomllib()) else { return };
     let options =
         "-w lin-kv --node-count 1 --rate 20 --time-limit 10 --nemesis kill --nemesis-interval 2 --experiments 0";
-    let loses = |seed: &u64| run(&redis, *seed, &format!("{options} --power-loss"), &[]).stdout.contains(" workload: ");
+    let loses = |seed: &u64| run(&redis, *seed, &format!("{options} --power-loss"), &[]).reports("workload check:");
     let killed = run(&redis, (1..=30).find(loses).expect("some seed loses a write"), options, &[]);
     assert_eq!(killed.status, 0, "{}", killed.stdout);
 }

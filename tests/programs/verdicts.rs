@@ -5,8 +5,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::program;
 use super::swarm::{shell, text};
+use super::{mentions, program};
 
 const BROADCAST: &str =
     "-w broadcast --node-count 1 --rate 20 --time-limit 4 --virtual-time --seed 1 --quiet --bin ./node";
@@ -51,8 +51,10 @@ fn a_run_that_passes_only_maelstroms_checks_gets_a_warning_and_fails_with_strict
         let findings = results["gloomers"]["strict-findings"].as_array().expect("an array");
         let finding = findings.iter().find(|finding| finding["check"] == check).expect(&out);
         assert_eq!((status, &results["valid"]), (0, &json!(true)), "{out}");
-        let closing = out.lines().rev().nth(1).expect("the closing line is above the link");
-        assert!(closing.ends_with(finding["why"].as_str().expect("a string")) && !out.contains("looks good"), "{out}");
+        let reason = finding["why"].as_str().expect("a string");
+        assert!(mentions(&out, &format!("but the test fails with --strict {reason}")), "{out}");
+        let closing = out.lines().last().expect("the output is not empty");
+        assert!(closing.starts_with("Maelstrom's rules pass this run, but ") && !out.contains("looks good"), "{out}");
         assert!(
             !std::fs::read_to_string(folder.path().join(format!("{mode}.md")))
                 .expect("read the summary")
@@ -117,7 +119,7 @@ fn a_failure_that_needs_a_kill_names_the_option_that_disables_kills() {
     assert_eq!(status, 1, "{out}");
     let shrunk = &read_json(&folder.path().join("swarm.json"))["failures"][0]["shrunk"];
     assert_eq!(shrunk["extra_faults"], json!([{"fault": "kill", "left_out_by": "--nemesis partition"}]), "{out}");
-    assert!(out.contains("--nemesis partition leaves it out"), "{out}");
+    assert!(mentions(&out, "Disable it with --nemesis partition."), "{out}");
     assert_replays(folder.path(), &shrunk["command"], &shrunk["signature"]);
     assert_eq!(swarm("--nemesis partition").0, 0);
 }

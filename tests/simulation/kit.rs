@@ -111,10 +111,10 @@ fn invalid_configurations_are_rejected_with_a_reason() {
     for (simulation, expected) in [
         (base.clone().nodes(0), "nodes: it must be a positive integer"),
         (base.clone().concurrency(0), "concurrency: "),
-        (base.clone().rate(f64::NAN), "rate: it must be a number not below 0"),
+        (base.clone().rate(f64::NAN), "rate: it must be a non-negative number"),
         (base.clone().rate(-1.0), "rate: "),
         (base.clone().time_limit(Duration::ZERO), "time_limit: "),
-        (base.clone().latency(Duration::from_micros(1500)), "latency: it must be in whole milliseconds"),
+        (base.clone().latency(Duration::from_micros(1500)), "latency: it must be a whole number of milliseconds"),
         (base.clone().latency(Duration::MAX), "latency: "),
         (base.clone().latency_shape(Shape::Uniform), "latency_shape: random latencies need"),
         (base.clone().loss(1.5), "loss: "),
@@ -122,7 +122,7 @@ fn invalid_configurations_are_rejected_with_a_reason() {
         (base.clone().partition(Duration::ZERO), "faults: "),
         (base.clone().partition(Duration::MAX), "faults: "),
         (base.clone().keys(0, 16), "keys: "),
-        (base.clone().consistency_models(["serialisable"]), "consistency_models: no consistency model is called"),
+        (base.clone().consistency_models(["serialisable"]), "consistency_models: unknown consistency model"),
         (base.clone().arguments(["--rude"]), "unknown argument --rude"),
     ] {
         let failure = simulation.run(Workload::Echo).expect_err("an invalid configuration");
