@@ -49,7 +49,7 @@ impl Run {
 
     /// Returns whether the report says that the seed is enough to reproduce the run. Only a test that passed says so.
     fn is_deterministic(&self) -> bool {
-        self.reports("this run is deterministic")
+        self.reports("pass this run's seed to --seed to replay it")
     }
 }
 

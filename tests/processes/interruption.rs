@@ -54,9 +54,7 @@ pub(crate) fn ctrl_c_kills_every_node() {
         poll_until("gloomers to exit", || gloomers.try_wait().expect("wait for the child process"));
     let stdout = std::io::read_to_string(gloomers.stdout.take().expect("the stream is piped")).expect("read stdout");
     assert_eq!(status.code(), Some(130), "{stdout}");
-    // The punctuation depends on whether the signal arrives before or after the nodes are initialized.
-    let closing = stdout.lines().last().expect("the output is not empty");
-    assert!(closing.starts_with("Interrupted") && closing.ends_with(" nodes have been stopped."), "{stdout}");
+    assert!(stdout.contains("Interrupted. All nodes have been stopped."), "{stdout}");
     for node in nodes {
         assert_eq!(test_kill_process(node), Err(Errno::SRCH), "a node is still running");
     }
@@ -83,7 +81,7 @@ fn assert_cut_short(arguments: &str) {
     let run = Run::of_child(gloomers, folder);
     assert_eq!(run.status, Some(130), "{}", run.stdout);
     assert!(run.reports("!!! CUT SHORT: The test ended early, after "), "{}", run.stdout);
-    assert_eq!(run.stdout.lines().last(), Some("Interrupted; all nodes have been stopped."));
+    assert_eq!(run.stdout.lines().last(), Some("Interrupted. All nodes have been stopped."));
     assert_eq!(run.result("/gloomers/cut-short"), "interrupted");
     assert!(run.count("/stats/ok-count") > 0);
     assert!(run.file("report.html").expect("read the report").contains("The test ended early"));

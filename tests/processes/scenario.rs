@@ -22,5 +22,5 @@ pub(crate) fn scenario_steps_run_at_their_scheduled_times() {
         let time: i64 = time.split([',', '}']).next().and_then(|time| time.parse().ok()).expect("a number");
         assert!((0..MAX_DELAY_NS).contains(&(time - at_ms * 1_000_000)), "{fault}: {line}");
     }
-    assert!(run.stderr.contains("send to n1: {\"type\":\"read_ok\""), "{}{}", run.stdout, run.stderr);
+    assert!(run.stderr.contains("extra request to n1: {\"type\":\"read_ok\""), "{}{}", run.stdout, run.stderr);
 }

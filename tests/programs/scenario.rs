@@ -26,7 +26,7 @@ fn an_interactive_session_is_explained_and_its_scenario_replays_it() {
     let session = shell(folder.path(), &format!("printf '{typed}' | {test} --interactive"));
     let shown = text(&session);
     for expected in [
-        "send to n0: {\"type\":\"broadcast_ok\"",
+        "extra request to n0: {\"type\":\"broadcast_ok\"",
         "\"broadcast_ok\", \"in_reply_to\": 1}}\n", // the last line that n0 printed
         "n0 -> n3 {\"type\": \"news\", \"batch\": {\"values\": [1000]}}",
     ] {

@@ -157,13 +157,13 @@ fn errors_in_a_server_description_are_reported() {
     }
     let file = tempfile::NamedTempFile::new().expect("create a temporary file");
     for (original, typo, expected) in [
-        ("port =", "prot =", "prot is unknown; there are command, protocol, port"),
+        ("port =", "prot =", "prot is unknown; the keys are command, protocol, port"),
         ("port =", "# ", "port is missing"),
         ("6379", "'6379'", "port must be of type int"),
         ("\"resp\"", "'grpc'", "protocol must be http or resp"),
         ("GET $key", "GET $kye", "read.send must have the variables ['key']"),
         ("(.*)", ".*", "read.ok must have one group"),
-        ("PONG", "(", "healthy.ok is no regular expression"),
+        ("PONG", "(", "healthy.ok is not a valid regular expression"),
     ] {
         std::fs::write(&file, include_str!("../../examples/systems/redis.toml").replace(original, typo))
             .expect("write the file");
