@@ -1,7 +1,7 @@
 //! Nodes whose entire state is derived from a replicated log.
 //!
-//! Such nodes differ only in their state and in the client requests they handle, which an [`Application`] defines.
-//! [`Replica`] turns an application into a [`Node`], and routes messages from other replicas to the log.
+//! An [`Application`] defines what distinguishes one such node from another: its state and the client requests that it
+//! handles. [`Replica`] turns an application into a [`Node`], and routes messages from other replicas to the log.
 
 use std::convert::Infallible;
 use std::fmt::Debug;
@@ -187,7 +187,7 @@ pub trait Log: Debug + Sized {
     }
 }
 
-/// Implements the [`Log`] methods that both logs forward to inherent methods of the same name.
+/// Implements the [`Log`] methods that the gossip and Raft logs both forward to inherent methods of the same name.
 macro_rules! forward_events {
     () => {
         fn can_have_stored(stored: &Stored) -> bool {

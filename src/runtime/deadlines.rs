@@ -2,7 +2,7 @@
 
 use crate::time::{Duration, Time};
 
-/// At most one deadline per event. Events with equal deadlines fire in the order of their `usize` values.
+/// Holds at most one deadline per event. Events with equal deadlines fire in the order of their `usize` values.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Deadlines<E>(Vec<Option<(Time, E)>>);
 
@@ -65,9 +65,9 @@ impl<E: Copy + Into<usize>> Deadlines<E> {
 /// Tracks the timers set for deadlines. Timers cannot be canceled, so a superseded timer is ignored when it fires.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
-    /// When the next timer that is still needed fires.
+    /// The firing time of the next timer that is still needed.
     next: Option<Time>,
-    /// When the last timer fires.
+    /// The firing time of the last timer.
     last: Time,
 }
 

@@ -1,4 +1,4 @@
-//! The engine, which dispatches input lines to a node's handlers and serializes the messages they send.
+//! The engine, which dispatches input lines to a node's handlers and serializes the messages that the handlers send.
 //!
 //! The engine decodes messages, handles `init`, tracks calls and timers, and buffers output so that the host can write
 //! it with one system call. It does no I/O and reads no clock: it takes bytes and the current time, and produces bytes
@@ -16,9 +16,9 @@ use crate::wire::{
 
 /// Maximum time for which messages to peers and services are held back after `init`.
 ///
-/// If a node sends a message to a participant that is not yet registered, Maelstrom permanently stops reading its
-/// output (protocol §1.2). The first client request releases the messages early, because clients start only after all
-/// nodes have replied to `init`.
+/// If a node sends a message to a participant that is not yet registered, Maelstrom permanently stops reading the
+/// sender's output (protocol §1.2). The first client request releases the messages early, because clients start only
+/// after all nodes have replied to `init`.
 pub const SETTLE: Duration = Duration::from_millis(500);
 
 /// Maximum total size, in bytes, of the messages buffered before `init`. Further messages are dropped. With 25 nodes,
@@ -131,7 +131,7 @@ impl<N: Node> Engine<N> {
 
     fn with(config: EngineConfig<N::Options>, stored: Stored, unsaved: Option<Batch>) -> Self {
         // Call IDs must differ from those of earlier incarnations, whose responses may still arrive. A host may pass
-        // any incarnation, so one that is too large for a `msg_id` falls back to 0.
+        // any incarnation, so the IDs start at 0 if the incarnation is too large for a `msg_id`.
         let first_call = i64::try_from(config.incarnation).unwrap_or_default();
         let seed = config.seed;
         Self {
@@ -259,7 +259,8 @@ impl<N: Node> StateMachine for Engine<N> {
         self.out.unsaved()
     }
 
-    /// Discards the unsafe output, and sends an error to each client whose reply was discarded.
+    /// Discards the output that depends on the failed commit, and sends an error to each client whose reply was
+    /// discarded.
     fn on_unstored(&mut self, start: usize) {
         let Self { node, out, reader, .. } = self;
         let lost = out.lines().split_off(start);
@@ -320,7 +321,8 @@ fn on_message<N: Node>(
     Handled::Yes
 }
 
-/// Releases the messages held back for peers and services, and calls [`Node::on_settled`] if it has not been called.
+/// Releases the messages held back for peers and services, and calls [`Node::on_settled`] unless it has already been
+/// called.
 #[cold]
 fn settle<N: Node>(node: &mut N, out: &mut Outbox<N>) {
     if out.settle() {

@@ -40,7 +40,8 @@ use std::time::{Duration, Instant};
 /// blocked in `write`. The limit can be exceeded by the output that one read produces.
 pub const PENDING_LIMIT: usize = 1 << 20;
 
-/// Maximum number of reads per wake-up. This is about a megabyte of input, and bounds the delay of timers and output.
+/// Maximum number of reads per wake-up. These reads cover about a megabyte of input. The limit bounds how long timers
+/// and output are delayed.
 pub const READS_PER_WAKE: usize = 8;
 
 /// The mio tokens for stdin and stdout.
@@ -49,7 +50,7 @@ const OUTPUT: Token = Token(1);
 
 /// Runs `machine` on stdin and stdout, and returns the exit code for the process.
 ///
-/// Any I/O error results in a failure exit code. The error is logged, unless it is a closed stdout.
+/// Any I/O error results in a failure exit code. The error is logged, unless its cause is that stdout was closed.
 pub fn host<M: StateMachine>(machine: &mut M) -> ExitCode {
     exit_code(run(machine))
 }
@@ -85,7 +86,7 @@ pub fn run<M: StateMachine>(machine: &mut M) -> io::Result<()> {
 /// Runs `machine` on `input` and `output` until the input is closed and all output has been written.
 ///
 /// The two descriptors must be different, but they may refer to the same open file, such as a terminal. Their flags are
-/// restored on return. The machine's clock starts at zero.
+/// restored on return. The state machine's clock starts at zero.
 ///
 /// # Errors
 ///
@@ -164,7 +165,8 @@ impl<'fd> EventLoop<'fd> {
         self.output.write(machine.output(), self.poll.registry())
     }
 
-    /// Writes the remaining output before the process exits, waiting for a full stdout for at most `max_wait`.
+    /// Writes the remaining output before the process exits. If stdout is full, waits at most `max_wait` for it to
+    /// drain.
     fn flush_remaining<M: StateMachine>(&mut self, machine: &mut M, max_wait: Option<Duration>) -> io::Result<()> {
         let end = max_wait.map(|max_wait| self.now() + max_wait);
         loop {
@@ -197,7 +199,7 @@ impl<'fd> EventLoop<'fd> {
     fn poll(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         let mut polled = self.poll.poll(&mut self.events, timeout);
         if polled.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::Interrupted) {
-            // A stopped process resumes here. Poll again, so that pending input is read before any timer expires.
+            // A suspended process resumes here. Poll again, so that pending input is read before any timer expires.
             polled = self.poll.poll(&mut self.events, Some(Duration::ZERO));
         }
         match polled {

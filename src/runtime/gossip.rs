@@ -7,7 +7,7 @@
 //! own new operations so that they reach the hub just before that round. With n nodes, a round costs at most 2n-2
 //! messages, and an operation reaches every node within two hops plus one period.
 //!
-//! Operations are retransmitted until they are acknowledged, and acknowledgements are piggybacked on other messages.
+//! Operations are retransmitted until they are acknowledged, and acknowledgments are piggybacked on other messages.
 //! `docs/gossip.md` explains the protocol and its lower bound, and suggests an order for reading the modules.
 //!
 //! Without [storage](crate::storage), an operation is lost if every process that holds it is killed. A node's own
@@ -73,7 +73,7 @@ const BOOTSTRAP_TIMEOUT: Duration = Duration::from_millis(500);
 /// The replicated part of a node: a log of operations, and the view derived from it.
 ///
 /// An [`Application`](crate::application::Application) gets this wired up automatically. A node that has its own timers
-/// or calls stores it in a field, uses [`Settings`] as its options, and forwards these events:
+/// or calls must store the `Replicated` in a field, use [`Settings`] as its options, and forward these events:
 ///
 /// * requests of the variant `"gossip" => Gossip(Message<'a>)` to [`on_message`](Self::on_message)
 /// * the [`Tick`] timer to [`on_tick`](Self::on_tick)
@@ -117,13 +117,13 @@ impl<V: View> Replicated<V> {
     pub fn can_have_stored(stored: &Stored) -> bool {
         let records = stored.records().map(read);
         let mut operations = records.filter(|record| record.is_none_or(|(_, number, _)| number != START)).peekable();
-        // Join operations do not belong to the view, so one decodable operation is enough.
+        // The view cannot decode join operations (see `stability.rs`), so one decodable operation is enough.
         let is_ours = |record: Option<(_, _, &[u8])>| record.is_some_and(|(.., text)| V::Op::decode(text).is_some());
         stored.snapshot.is_none() && (operations.peek().is_none() || operations.any(is_ours))
     }
 
-    /// Starts replication. Call this from [`Node::on_settled`]. Otherwise it starts with the first operation or
-    /// message.
+    /// Starts replication. Call this from [`Node::on_settled`]. Otherwise replication starts with the first operation
+    /// or message.
     pub fn on_settled<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         out.disable_compaction();
         let mut record = Vec::new();
@@ -132,8 +132,8 @@ impl<V: View> Replicated<V> {
         self.replica.on_settled(out);
     }
 
-    /// Asks a peer for its complete log. Call this after [`on_settled`](Self::on_settled) in a node that must wait for
-    /// [`is_bootstrapped`](Self::is_bootstrapped) before it acts.
+    /// Asks a peer for its complete log. If the node must wait for [`is_bootstrapped`](Self::is_bootstrapped) before it
+    /// acts, call this after [`on_settled`](Self::on_settled).
     pub fn catch_up<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         let replica = &mut self.replica;
         if let Some(peer) = replica.parent.or_else(|| replica.peers().next()) {
@@ -209,7 +209,7 @@ impl<V: View> Replicated<V> {
         V::Op::decode(&self.text).is_some_and(|op| self.view.apply(me, number, op))
     }
 
-    /// Starts replication if the node has settled without calling [`Self::on_settled`].
+    /// Starts replication if the cluster has settled but the node has not called [`Self::on_settled`].
     #[inline]
     fn start<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         if self.replica.settled.is_none() && out.is_settled() {
@@ -287,7 +287,7 @@ impl<V: View> Replicated<V> {
     }
 
     /// Starts tracking causal stability. Call this once, as soon as the node's next incarnation is guaranteed to learn
-    /// about this one. No operation becomes stable until every node has called it.
+    /// about the current incarnation. No operation becomes stable until every node has called this method.
     pub fn track_stability<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         self.replica.track_stability(out);
         self.store(out);

@@ -57,7 +57,8 @@ pub use crate::outbox::{Policy, Repetition};
 /// still receives the error. Reads and timestamp requests are retried whenever no response arrives. Writes and
 /// compare-and-sets are retried only after a "temporarily unavailable" error.
 pub const DEFAULT_POLICY: Policy = Policy {
-    // The request may have arrived up to `MAX_WAIT` before it was read, and timers fire late on a busy machine.
+    // The client's request may have arrived up to `MAX_WAIT` before it was read, and timers fire late on a busy
+    // machine.
     timeout: REPLY_WITHIN.saturating_sub(MAX_WAIT).saturating_sub(Duration::from_millis(100)),
     pause: Duration::from_secs(1),
     longest_pause: Duration::from_secs(4),
@@ -146,7 +147,7 @@ impl KvClient {
     }
 }
 
-/// Requests a timestamp from lin-tso that is greater than all earlier ones. Decode the response with [`timestamp`].
+/// Asks lin-tso for a timestamp that is greater than all earlier ones. Decode the response with [`timestamp`].
 pub fn request_timestamp<N: Node>(policy: Policy, call: N::Call, out: &mut Outbox<N>) {
     let policy = Policy { repetition: Repetition::Harmless, ..policy };
     out.call_with_retry(Service::LinTso, policy, call, "ts", |_| {});

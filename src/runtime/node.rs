@@ -31,8 +31,8 @@ pub trait Node: Sized + fmt::Debug {
     /// The kind of node, such as `broadcast`. A node refuses to use a data directory written by a different kind.
     const KIND: &'static str = "";
 
-    /// Returns whether this kind of node could have written `stored`. Directories from earlier releases do not record
-    /// their owner, and are refused if this returns `false`.
+    /// Returns whether this kind of node could have written `stored`. Data directories from earlier releases do not
+    /// record their owner, so the node refuses such a directory if this returns `false`.
     #[doc(hidden)]
     #[must_use]
     fn can_have_stored(stored: &Stored) -> bool {
@@ -112,7 +112,8 @@ pub trait Options: Sized {
     /// Parses the arguments that follow the program name.
     ///
     /// # Errors
-    /// Fails if an argument is unknown or has an invalid value. The message should name it and say what is allowed.
+    /// Fails if an argument is unknown or has an invalid value. The message should name the argument and say what is
+    /// allowed.
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String>;
 }
 
@@ -152,7 +153,7 @@ impl<O> NodeContext<'_, O> {
 }
 
 /// A node in the cluster, identified by its index in `node_ids`.
-// Stores the index plus one, so that `Option<Peer>` takes no extra space. Logs contain many of them.
+// Stores the index plus one, so that `Option<Peer>` takes no extra space. A replicated log stores many such options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer(NonZeroU32);
 

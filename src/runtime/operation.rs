@@ -31,7 +31,7 @@ impl<'a> Operation<'a> for Raw<'a> {
     }
 }
 
-/// Implements [`Operation`] for each integer type, using the given function to write it.
+/// Implements [`Operation`] for each integer type, using the given function to write its values.
 macro_rules! integers {
     ($($integer:ty => $write:ident),*) => {$(
         impl Operation<'_> for $integer {
@@ -71,8 +71,8 @@ macro_rules! tuples {
 
 tuples!((A, B)(A, B, C));
 
-/// Turns an encoded operation into one JSON value on one line, and returns whether it was valid JSON. Other text
-/// becomes a JSON string.
+/// Turns an encoded operation into one JSON value on one line, and returns whether the encoding was valid JSON. Any
+/// other text becomes a JSON string.
 pub(crate) fn seal(text: &mut Vec<u8>) -> bool {
     if is_value(text) {
         return true;

@@ -35,12 +35,12 @@ pub const REPLY_WITHIN: Duration = Duration::from_secs(4);
 /// Maximum time that a node with timers waits for input before it wakes up.
 ///
 /// The regular wake-ups let the node detect that its process was suspended. Input is assumed to have arrived right
-/// after the previous wake-up, because a client may have timed out during a suspension, and replying to it would make
-/// Maelstrom stop reading the node's output. A node without timers cannot detect a suspension.
+/// after the previous wake-up, because a client may have timed out during a suspension, and replying to that client
+/// would make Maelstrom stop reading the node's output. A node without timers cannot detect a suspension.
 pub const MAX_WAIT: Duration = Duration::from_millis(500);
 
-/// For this long after a suspension, incoming lines are assumed to have been sent during it. A pipe holds only part of
-/// the backlog, and on a busy machine the rest can arrive up to half a second later.
+/// For this long after a suspension ends, incoming lines are assumed to have been sent during the suspension. A pipe
+/// holds only part of the backlog, and on a busy machine the rest can arrive up to half a second later.
 const BACKLOG_WINDOW: Duration = Duration::from_millis(600);
 
 /// Maximum number of pending calls. Further calls fail immediately without being sent.
@@ -108,7 +108,8 @@ impl Unsent {
 enum SnapshotOwner {
     /// The node takes its own snapshots.
     Node,
-    /// The node's replicated log takes the snapshots. The node's own records are kept here and rewritten with each one.
+    /// The node's replicated log takes the snapshots. The node's own records are kept here and rewritten with each
+    /// snapshot.
     ReplicatedLog(Vec<Vec<u8>>),
     /// The write-ahead log is never compacted.
     Disabled,
@@ -118,11 +119,11 @@ enum SnapshotOwner {
 #[derive(Debug)]
 pub struct Outbox<N: Node> {
     output: Output,
-    /// The time at which input last arrived. Lines with the same arrival time form one batch.
+    /// The time at which input last arrived. Lines with the same arrival time form one input batch.
     batch: Time,
     /// The start of the most recent suspension, and the time until which input counts as its backlog.
     suspended: Option<(Time, Time)>,
-    /// The earliest time at which a message in the current batch may have arrived.
+    /// The earliest time at which a message in the current input batch may have arrived.
     received: Time,
     wheel: Wheel<Due<N::Timer>>,
     calls: HashMap<i64, N::Call>,
@@ -190,8 +191,8 @@ impl<N: Node> Outbox<N> {
     /// call. After a restart, [`Stored::records`](crate::storage::Stored::records) returns it.
     ///
     /// # Panics
-    /// Panics if the record is 4 GiB or longer. The commit already fails above
-    /// [`MAX_BATCH`](crate::storage::MAX_BATCH).
+    /// Panics if the record is 4 GiB or longer. A shorter record that exceeds [`MAX_BATCH`](crate::storage::MAX_BATCH)
+    /// makes the commit fail.
     pub fn persist(&mut self, record: &[u8]) {
         if let Some(unsaved) = &mut self.unsaved {
             unsaved.push(record);
@@ -232,7 +233,8 @@ impl<N: Node> Outbox<N> {
         self.output.now = now;
     }
 
-    /// Advances the clock. A node with timers wakes up every [`MAX_WAIT`], so a much longer gap indicates a suspension.
+    /// Advances the clock. A node with timers wakes up at least every [`MAX_WAIT`], so a much longer gap indicates a
+    /// suspension.
     fn wake(&mut self, now: Time) {
         if !self.wheel.is_empty() && now > self.output.now + 2 * MAX_WAIT {
             self.suspended = Some((self.output.now, now + BACKLOG_WINDOW));
@@ -269,7 +271,7 @@ impl<N: Node> Outbox<N> {
         &mut self.output
     }
 
-    /// Returns the lines that the host will write at the end of the batch.
+    /// Returns the lines that the host will write at the end of the wake-up.
     pub(crate) const fn lines(&mut self) -> &mut Vec<u8> {
         &mut self.output.lines
     }
@@ -297,7 +299,7 @@ impl<N: Node> Outbox<N> {
         settles
     }
 
-    /// Returns the reply address for a message in the current batch, or `None` if the sender's ID is longer than
+    /// Returns the reply address for a message in the current input batch, or `None` if the sender's ID is longer than
     /// [`MAX_CLIENT_ID`](crate::node::MAX_CLIENT_ID).
     #[inline]
     pub(crate) fn reply_to(&self, src: &str, msg_id: Option<i64>) -> Option<ReplyTo> {
@@ -370,9 +372,9 @@ impl<N: Node> Outbox<N> {
 
     /// Like [`Self::call`], but retransmits the request with the same `msg_id` according to `policy`.
     ///
-    /// The first response completes the call, except that a "temporarily unavailable" error is retried until the
-    /// deadline. A definite error is reported only if no attempt can have taken effect; otherwise the call
-    /// [expires](Response::Expired). A request whose fields exceed [`REQUEST`] is not sent, and fails with
+    /// The first response completes the call, except that after a "temporarily unavailable" error the request is
+    /// retried until the deadline. A definite error is reported only if no attempt can have taken effect; otherwise the
+    /// call [expires](Response::Expired). A request whose fields exceed [`REQUEST`] is not sent, and fails with
     /// [`MALFORMED_REQUEST`](ErrorCode::MALFORMED_REQUEST).
     pub fn call_with_retry(
         &mut self,

@@ -18,7 +18,7 @@ const TIMER_SLACK: Duration = Duration::from_millis(10);
 /// process says nothing about the network.
 const MAX_SAMPLE_FACTOR: u32 = 3;
 
-/// During this many initial samples, a lower sample replaces the estimate, in case an earlier one included a pause.
+/// For this many initial samples, a lower sample replaces the estimate, in case an earlier sample included a pause.
 const FIRST_SAMPLES: u8 = 4;
 
 /// A smoothed estimate of the round-trip time.

@@ -101,7 +101,8 @@ pub struct Handle<'a> {
 }
 
 impl Handle<'_> {
-    /// Returns this node's ID, such as `n0`. To include it in a message, copy it first: a message borrows the handle.
+    /// Returns this node's ID, such as `n0`. To include the ID in a message, copy it first, because a message borrows
+    /// the handle.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.nodes[self.me.index()]
@@ -151,7 +152,7 @@ pub struct Served<R, F> {
     requests: PhantomData<R>,
 }
 
-/// Carries the handler to a [`Served`] node in place of command-line options, until the node starts.
+/// Holds the handler until a [`Served`] node starts. It is passed to the node in place of command-line options.
 #[derive(Clone)]
 pub struct Handler<F>(RefCell<Option<F>>);
 

@@ -51,7 +51,7 @@ impl Batch {
     /// Appends a record.
     ///
     /// # Panics
-    /// Panics if the record is 4 GiB or longer. The commit already fails above [`MAX_BATCH`].
+    /// Panics if the record is 4 GiB or longer. A shorter record that exceeds [`MAX_BATCH`] makes the commit fail.
     pub fn push(&mut self, record: &[u8]) {
         self.records.push(record);
     }

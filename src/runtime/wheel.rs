@@ -11,9 +11,10 @@
 //! - Entries are appended to their list, so entries with equal deadlines stay in the order in which they were armed.
 //! - The `occupied` and `levels` bitmaps mark exactly the non-empty slots and levels.
 //!
-//! Popping moves the cursor straight to the earliest deadline, however far away it is, and redistributes only that slot
-//! over the lower levels. Arming costs a few instructions. An entry moves at most once per level, and about twice in
-//! practice. Deadlines before the cursor go into a separate heap; a host with a monotonic clock never arms them.
+//! Popping moves the cursor straight to the earliest deadline, however far away it is, and redistributes only that
+//! deadline's slot over the lower levels. Arming costs a few instructions. An entry moves at most once per level, and
+//! in practice about twice in total. Deadlines before the cursor go into a separate heap; a host with a monotonic clock
+//! never arms such deadlines.
 
 #[cfg(test)]
 mod tests;
@@ -195,8 +196,8 @@ impl<T: Copy> Wheel<T> {
         Some(popped)
     }
 
-    /// Moves the cursor to the earliest deadline and redistributes that slot. Returns `None` if nothing is due by
-    /// `now`.
+    /// Moves the cursor to the earliest deadline and redistributes the slot that contains it. Returns `None` if nothing
+    /// is due by `now`.
     fn advance(&mut self, now: u64) -> Option<()> {
         let (level, digit) = self.first_slot()?;
         let slot = &mut self.slots[level][digit];

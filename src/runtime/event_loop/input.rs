@@ -20,7 +20,8 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 /// Initial buffer size, in bytes. It is twice the capacity of a pipe, so a read that drains the pipe is always a short
 /// read, which shows that no more input is available.
 const INITIAL_BUFFER: usize = 128 << 10;
-/// Minimum free space before a read, equal to the capacity of a pipe. With less, the buffer is compacted or doubled.
+/// Minimum free space before a read, equal to the capacity of a pipe. If less is free, the buffer is compacted or
+/// doubled.
 const MIN_FREE: usize = 64 << 10;
 /// A buffer that has grown beyond this many bytes is shrunk once it has been drained.
 const MAX_RETAINED_BUFFER: usize = 1 << 20;
@@ -50,7 +51,7 @@ pub(super) struct Input<'fd> {
     /// Whether the writer has closed its end. Reading continues until the end of the file.
     closed: bool,
     ended: bool,
-    /// Always extends at least [`PADDING`] bytes beyond `end`.
+    /// The input buffer. It always extends at least [`PADDING`] bytes beyond `end`.
     buffer: Vec<u8>,
     start: usize,
     /// The end offset of the last complete line, or `start` if there is none.
@@ -101,7 +102,7 @@ impl<'fd> Input<'fd> {
         if self.mode != Mode::Blocking || self.ended {
             return Ok(());
         }
-        // epoll rejects regular files, and kqueue never reports their end. Both reject some devices.
+        // epoll rejects regular files, and kqueue never reports end-of-file for them. Both reject some devices.
         let pollable = self.file_type != FileType::RegularFile
             && registry.register(&mut SourceFd(&self.fd.as_raw_fd()), INPUT, Interest::READABLE).is_ok();
         if pollable {
@@ -147,7 +148,7 @@ impl<'fd> Input<'fd> {
         Ok(())
     }
 
-    /// Passes the complete lines to the machine.
+    /// Passes the complete lines to the state machine.
     pub(super) fn feed<M: StateMachine>(&mut self, machine: &mut M, now: Time) {
         if let Some(length) = self.skipped.take() {
             machine.on_oversize(length);

@@ -1,4 +1,5 @@
-//! Sets `O_NONBLOCK` and restores it afterward, because other processes may share the open file and its flags.
+//! Sets `O_NONBLOCK` and later restores the original mode, because other processes may share the open file and its
+//! flags.
 
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use std::io;

@@ -1,7 +1,7 @@
 //! Chooses the parent that this replica follows, and detects when the parent must change.
 //!
-//! A node follows the reachable peer with the lowest index, or a neighbor that has a route to an even lower one. A node
-//! that cannot reach any lower node is a hub. `route.rs` explains how cycles are avoided.
+//! A node follows the reachable peer with the lowest index, or a peer that has a route to a hub with an even lower
+//! index. A node that cannot reach any lower-numbered node is a hub. `route.rs` explains how cycles are avoided.
 
 use super::message::Message;
 use super::replica::Replica;
@@ -11,13 +11,13 @@ use super::timing::{ACK_DELAY, Event, SOURCE_TIMEOUT};
 use crate::node::Peer;
 use crate::time::{Duration, Time};
 
-/// The interval between audits while a neighbor has not confirmed that it knows this replica.
+/// The interval between [audits](Replica::audit) while a neighbor has not confirmed that it knows this replica.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Minimum and maximum time for which a new replica waits to be contacted before its first audit.
 const FIRST_AUDIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
-/// A replica pings its parent after hearing nothing from it for this long. Otherwise, a replica with nothing to send
+/// A replica pings its parent after receiving nothing from it for this long. Otherwise, a replica with nothing to send
 /// would never notice that the parent is gone.
 const PING_AFTER: Duration = Duration::from_secs(12);
 
@@ -27,13 +27,14 @@ impl Replica {
         self.parent.filter(|parent| self.links[*parent].is_trusted())
     }
 
-    /// Returns whether this replica is a hub. A replica that has lost its parent is not a hub until it has chosen
-    /// again.
+    /// Returns whether this replica is a hub. A replica that has lost its parent becomes a hub only after it has looked
+    /// for a new parent and found none.
     pub(super) const fn is_hub(&self) -> bool {
         self.parent.is_none()
     }
 
-    /// Returns whether `peer` follows this replica. Node 0 assumes that peers it has not heard from yet follow it.
+    /// Returns whether `peer` follows this replica. Node 0 assumes that a peer follows it until that peer's first
+    /// message arrives.
     pub(super) fn is_follower(&self, peer: Peer) -> bool {
         let link = &self.links[peer];
         let assumed = self.is_hub() && self.me.index() == 0 && link.inbound.heard().is_none();
@@ -50,7 +51,7 @@ impl Replica {
         self.me.others(self.links.len())
     }
 
-    /// Returns this replica's route to its hub, or `None` if it is a hub or is looking for one.
+    /// Returns this replica's route to its hub, or `None` if this replica is a hub or is looking for one.
     pub(super) fn route(&self) -> Option<Route> {
         self.reachable_parent().map(|parent| self.route_through(parent))
     }
@@ -89,7 +90,7 @@ impl Replica {
             return;
         }
         if message.header.next.is_some() {
-            // The sender wrongly believes that this replica follows it, so correct it.
+            // The sender wrongly believes that this replica follows it, so send a correction.
             self.deadlines.by(Event::Send(from), now);
         }
         if let Some(route) = route {
@@ -139,8 +140,9 @@ impl Replica {
             self.ask(route.hub, now);
             self.deadlines.by(Event::Choose, now + self.reply_timeout());
         } else if route.hub > hub && route.hops == 0 {
-            // The sender is a hub with a higher index. Either it does not know this replica's hub, or it has lost that
-            // hub, in which case this replica may have lost it too.
+            // The sender is a hub with a higher index than this replica's hub. Either the sender does not know this
+            // replica's hub, or it has lost contact with that hub, in which case this replica may have lost contact
+            // too.
             self.deadlines.by(Event::Send(from), now);
             let is_silent = |parent: &Peer| {
                 let heard = self.links[*parent].inbound.heard();
@@ -176,7 +178,7 @@ impl Replica {
             self.ask(parent, now);
         } else {
             log::info!("became a hub");
-            // Higher nodes may have lost the same hub without noticing yet.
+            // Higher-numbered nodes may have lost the same hub without noticing yet.
             for peer in self.peers().filter(|peer| *peer > me) {
                 self.ask(peer, now);
             }
@@ -220,7 +222,7 @@ impl Replica {
         }
     }
 
-    /// Asks all lower nodes for a route to a hub. They are suspected until they reply.
+    /// Asks all lower-numbered nodes for a route to a hub. They are suspected until they reply.
     fn on_lost_parent(&mut self, parent: Peer, now: Time) {
         let (me, route) = (self.me, self.route_through(parent));
         let lost = &mut self.links[route.hub].lost;
@@ -232,9 +234,10 @@ impl Replica {
         self.deadlines.set(Event::Choose, now + self.reply_timeout());
     }
 
-    /// Returns how long a new replica with nothing to send waits before it contacts its peers. In a new cluster the
-    /// first round should come sooner, but a restarted replica has no operations until it makes contact. Direct mode
-    /// has no earlier round, so a hub waits a little longer to let its followers go first.
+    /// Returns how long a new replica with nothing to send waits before it contacts its peers. In a new cluster, the
+    /// first round should arrive before the wait ends. A restarted replica cannot wait forever, because it has no
+    /// operations until it makes contact. In direct mode no round arrives that early, so a hub waits a little longer to
+    /// let its followers make contact first.
     pub(super) fn first_audit(&self) -> Duration {
         let later = if self.is_hub() && self.rounds.is_direct { self.reply_timeout() } else { Duration::ZERO };
         (self.rounds.period() * 2).clamp(FIRST_AUDIT.0, FIRST_AUDIT.1) + later
@@ -252,11 +255,11 @@ impl Replica {
         let parent = self.reachable_parent();
         for peer in self.peers().filter(|peer| parent.is_none_or(|parent| parent == *peer)) {
             let link = &self.links[peer];
-            // A peer that does not know this incarnation assumes that this replica still holds the previous one's log.
-            // A parent that has not announced slots may not know that this replica follows it.
+            // A peer that does not know this incarnation assumes that this replica still holds the log of its previous
+            // incarnation. A parent that has not announced slots may not know that this replica follows it.
             if !link.has_echoed() || parent.is_some() && self.slots.is_none() {
                 self.deadlines.by(Event::Audit, now + AUDIT_INTERVAL);
-                // An exchange in progress with a neighbor ends in an acknowledgement or a timeout, so it needs no ping.
+                // An exchange in progress with a neighbor ends in an acknowledgment or a timeout, so it needs no ping.
                 let is_exchanging = link.inbound.is_unacknowledged() || link.outbound.is_unacked();
                 if !is_exchanging || !self.is_neighbor(peer) {
                     self.ask(peer, now);

@@ -5,7 +5,7 @@
 //! Their text is stored exactly as it appears in a message.
 //!
 //! A *digest* describes a set of operations regardless of order. It is a version vector with exceptions, because an
-//! operation can survive while its predecessors are lost in a crash of their node.
+//! operation can survive even though its predecessors were lost when their node crashed.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,7 +23,8 @@ pub struct Origin {
     pub incarnation: u64,
 }
 
-/// The index of an origin in this replica's tables. Slots are assigned in the order in which origins are discovered.
+/// The index of an origin in this replica's tables, assigned in the order in which origins are discovered. These origin
+/// slots are unrelated to the time slots in which followers send.
 pub type Slot = u32;
 
 /// The origin slot of the replica's own operations.
@@ -33,7 +34,7 @@ pub(super) const OWN: Slot = 0;
 pub type Position = u32;
 
 /// Maximum number of runs searched when a peer sends operations that this replica already holds. The peer is assumed to
-/// be missing older ones, which at worst causes a redundant transmission.
+/// be missing the operations in older runs, which at worst causes a redundant transmission.
 const MAX_RUNS_SEARCHED: usize = 10_000;
 
 /// Operations from one origin that have consecutive sequence numbers and arrived together.
@@ -51,7 +52,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Returns the positions within `part` of the run's operations whose sequence numbers are in `numbers`.
+    /// Returns the positions of this run's operations that lie within `part` and have a sequence number in `numbers`.
     fn positions(&self, part: &Range<Position>, numbers: &Range<u32>) -> Range<Position> {
         let end = self.first + (part.end - part.start);
         let at = |number: u32| part.start + (number.clamp(self.first, end) - self.first);
@@ -129,8 +130,8 @@ impl Log {
         Position::try_from(self.ends.len()).expect("positions have 32 bits")
     }
 
-    /// Returns the positions in `range` of the operations received from `by`, or created locally if `by` is this
-    /// replica.
+    /// Returns the positions in `range` of the operations that were received from the peer `by`, or were created
+    /// locally if `by` is this replica.
     pub fn made_by(&self, by: Peer, range: Range<Position>) -> impl Iterator<Item = Range<Position>> + '_ {
         self.runs(range).filter(move |(run, _)| run.from == Some(by)).map(|(_, part)| part)
     }
@@ -306,8 +307,8 @@ impl Text for &[u8] {
     }
 }
 
-/// A set of operations, stored as the sequence numbers for each origin slot. Each set includes 0, which no operation
-/// uses.
+/// A set of operations, stored as the sequence numbers for each origin slot. Each origin's numbers include 0, which no
+/// operation uses.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Digest(Vec<Intervals>);
 

@@ -7,7 +7,7 @@
 //!
 //! * `at` and `age`: the sender's clock and its uptime, in microseconds. `at - age` is the sender's incarnation. Other
 //!   incarnations are encoded relative to it.
-//! * `heard`: an acknowledgement. It holds the receiver's incarnation, the `age` in the receiver's latest message, the
+//! * `heard`: an acknowledgment. It holds the receiver's incarnation, the `age` in the receiver's latest message, the
 //!   time since that message arrived, the position up to which the sender holds the receiver's log, and the position up
 //!   to which the sender knows that log to be stable. Absent if the sender knows no incarnation of the receiver.
 //! * `log`: the range `[a, b)` of the sender's log that the message covers. A receiver that held everything before `a`
@@ -38,14 +38,15 @@ use super::timing::MAX_STALENESS;
 /// Approximate maximum size in bytes of the operations in one message. The rest follow in the next message.
 pub(super) const MAX_PAYLOAD: usize = 1 << 18;
 
-/// Exclusive upper bound on incarnations, so that their differences fit in an `i64`. It lies beyond the year 140,000.
+/// Exclusive upper bound on incarnations, so that their differences fit in an `i64`. As a wall-clock time, the bound
+/// lies beyond the year 140,000.
 const INCARNATIONS_END: u64 = 1 << 62;
 
-/// Exclusive upper bound on positions and on a run's first sequence number, so that the rest of the run fits in a
-/// `u32`.
+/// Exclusive upper bound on positions and on a run's first sequence number, so that the run's other sequence numbers
+/// fit in a `u32`.
 const POSITIONS_END: u64 = 1 << 31;
 
-/// An acknowledgement: the sender's knowledge of the receiver.
+/// An acknowledgment, which tells the receiver how much of its log the sender holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Ack {
     pub incarnation: u64,
@@ -96,7 +97,7 @@ pub struct Message<'a> {
     /// The sender's incarnation.
     pub(super) incarnation: u64,
     pub(super) header: Header,
-    /// This and the following lists are parsed lazily. Each item starts with an origin.
+    /// The runs of operations. This list and the lists below are parsed lazily. Each item starts with an origin.
     ops: Option<Json<'a>>,
     pub(super) have: Option<Json<'a>>,
     stable: Option<Json<'a>>,
@@ -161,8 +162,8 @@ fn position(value: Option<Json<'_>>) -> Option<Position> {
     value?.as_u64().filter(|number| *number < POSITIONS_END).and_then(|number| number.try_into().ok())
 }
 
-/// Converts an untrusted node index. `Peer` cannot represent `u32::MAX`, so that maps to another index that no node
-/// has.
+/// Converts an untrusted node index to a `Peer`. `Peer` cannot represent `u32::MAX`, so that value maps to another
+/// index that no node has.
 fn peer(index: u32) -> Peer {
     Peer::at(index.min(u32::MAX - 1) as usize)
 }
@@ -228,7 +229,7 @@ fn read_entry(entry: &mut Items<'_>, sender: u64) -> Option<(Origin, u32)> {
 }
 
 impl Header {
-    /// Appends the header fields and ends the message. `incarnation` is the sender's.
+    /// Appends the header fields and ends the message. `incarnation` is the sender's incarnation.
     pub(super) fn write(self, incarnation: u64, mut message: Line<'_>) {
         if let Some(Ack { incarnation: theirs, age, hold, have, stable }) = self.ack {
             let numbers = [theirs.wrapping_sub(incarnation), age, micros(hold), have.into(), stable.into()];
@@ -299,8 +300,8 @@ impl<'o> ListWriter<'o> {
         write_int(self.out, number.into());
     }
 
-    /// Appends the runs in `ranges` that `is_wanted` accepts. If they exceed [`MAX_PAYLOAD`], returns the position of
-    /// the first operation left out.
+    /// Appends the runs that lie in `ranges` and that `is_wanted` accepts. If they exceed [`MAX_PAYLOAD`], returns the
+    /// position of the first operation left out.
     pub(super) fn runs(
         mut self,
         log: &Log,

@@ -2,7 +2,7 @@
 //!
 //! As with Raft's match index, a single number describes a peer's progress: the position in this replica's log below
 //! which the peer holds everything. Each message names the range of the log that it covers, and the peer acknowledges
-//! the position that it has reached. Operations above that position are not sent either if the peer is known to hold
+//! the position that it has reached. Messages also omit operations above that position if the peer is known to hold
 //! them, because it sent them or listed them in a digest.
 
 use std::ops::{Index, IndexMut, Range};
@@ -20,7 +20,7 @@ use crate::time::Time;
 /// A peer is suspected after this many consecutive timeouts.
 const MAX_TIMEOUTS: u8 = 3;
 
-/// Maximum number of out-of-order ranges to remember. Further ones are treated as lost, and are retransmitted.
+/// Maximum number of out-of-order ranges to remember. Further ranges are treated as lost, and are retransmitted.
 const MAX_EARLY: usize = 8;
 
 /// Tracks how much of this replica's log a peer holds.
@@ -29,10 +29,11 @@ pub(super) struct Outbound {
     /// The positions of the operations that the peer is known to hold. All are within the log.
     pub acked: Intervals,
     /// Everything below this position has been sent and is not known to be lost, so the next message starts here. At
-    /// most the end of the log. Messages omit acknowledged operations, so this is valid only for the incarnation that
-    /// acknowledged them.
+    /// most the end of the log. Messages omit acknowledged operations, so the position is valid only for the peer
+    /// incarnation that acknowledged them.
     pub sent: Position,
-    /// Since when the peer has owed an acknowledgement, counted from its latest progress.
+    /// The time since which the peer has owed an acknowledgment. It is reset whenever the peer acknowledges something
+    /// new.
     pub unacked: Option<Time>,
     /// The stable position that the peer has acknowledged. At most this replica's own stable position.
     pub stable: Position,
@@ -62,15 +63,16 @@ impl Outbound {
         self.unacked.get_or_insert(now);
     }
 
-    /// Records that the peer holds everything below `end`, and knows that the log is stable below `stable`. Returns
-    /// whether this is progress.
+    /// Records that the peer holds everything below `end`, and that it knows the log to be stable below `stable`.
+    /// Returns whether the acknowledgment contains anything new.
     pub(super) fn on_ack(&mut self, end: Position, stable: Position, now: Time) -> bool {
         let has_all = end >= self.sent;
         let has_new = end > self.acked.watermark() || stable > self.stable || has_all && self.unacked.is_some();
         self.acked.insert(0..end);
         self.stable = self.stable.max(stable);
         if has_all {
-            // If the peer has all operations but an older stable position, it did not adopt the new one. Send it again.
+            // If the peer has all operations but an older stable position, it did not adopt the new position, so resend
+            // that position.
             (self.unacked, self.stable_sent) = (None, self.stable);
         } else if has_new {
             self.unacked = self.unacked.map(|_| now);
@@ -178,7 +180,7 @@ pub(super) struct Link {
     pub follows: Option<Peer>,
     /// The route that the peer last advertised.
     pub route: Option<Route>,
-    /// Routes that have this peer as their hub are stale up to this beat.
+    /// Routes that have this peer as their hub are stale if their [beat](Route::beat) is at most this value.
     pub lost: u64,
     /// The send time of the latest message that the peer has echoed.
     echoed: Time,
@@ -188,7 +190,7 @@ pub(super) struct Link {
     pub last_sent: Option<Time>,
     /// Whether the next message requests an immediate reply.
     pub wants_reply: bool,
-    /// Whether this replica owes the peer a message, because the peer has sent operations or is missing some.
+    /// Whether this replica owes the peer a message, because the peer has sent operations or is missing operations.
     pub is_owed_message: bool,
     /// Whether the last message was partial, so that more operations must follow.
     pub has_more: bool,
@@ -203,7 +205,7 @@ impl Link {
         Self { timeouts: 1, ..Self::default() }
     }
 
-    /// Returns the acknowledgement to send to the peer, or `None` if no incarnation of the peer is known.
+    /// Returns the acknowledgment to send to the peer, or `None` if no incarnation of the peer is known.
     pub(super) fn ack(&self, now: Time) -> Option<Ack> {
         let (incarnation, &Inbound { latest, have, stable, .. }) = (self.incarnation, &self.inbound);
         let (latest, at) = latest.unwrap_or((incarnation, now));
@@ -243,7 +245,8 @@ impl Link {
         !self.outbound.is_unacked() && self.last_sent.is_none_or(|last_sent| last_sent <= self.echoed)
     }
 
-    /// Records that another node seems to have lost the peer. The peer is then suspected one timeout sooner.
+    /// Records that another node seems to have lost contact with the peer. The peer is then suspected one timeout
+    /// sooner.
     pub(super) fn on_doubt(&mut self) {
         self.timeouts = (self.timeouts + 1).min(MAX_TIMEOUTS - 1);
     }

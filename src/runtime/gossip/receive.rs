@@ -1,4 +1,4 @@
-//! Handles incoming messages: merges operations, processes digests and acknowledgements, and schedules replies.
+//! Handles incoming messages: merges operations, processes digests and acknowledgments, and schedules replies.
 
 use std::ops::Range;
 
@@ -14,8 +14,8 @@ use crate::outbox::Outbox;
 use crate::time::{Duration, Time};
 use crate::wire::Items;
 
-/// Two losses within `LOSS_WINDOW` indicate a lossy network. For the next `REPEAT_FOR`, every message then repeats all
-/// unacknowledged operations. This costs bytes, but repairs a loss without waiting to detect it.
+/// Two lost messages within `LOSS_WINDOW` indicate a lossy network. For the duration of `REPEAT_FOR`, every message
+/// then repeats all unacknowledged operations. This costs bytes, but repairs a loss without waiting to detect it.
 const LOSS_WINDOW: Duration = Duration::from_secs(5);
 const REPEAT_FOR: Duration = Duration::from_secs(10);
 
@@ -100,8 +100,8 @@ impl Replica {
         }
     }
 
-    /// Matches new operations against the digests of the sources. A source is finished once this replica holds
-    /// everything in its digest.
+    /// Matches new operations against the digest of each [`Source`]. A source is no longer needed once this replica
+    /// holds everything in its digest.
     #[cold]
     fn match_sources(&mut self, new: Range<Position>, now: Time) {
         for Source { peer, held, .. } in &self.sources {
@@ -125,7 +125,8 @@ impl Replica {
         let has_all = message.have.is_none() || self.on_digest(from, message, now);
         let mut acknowledges = false;
         if ack.is_some_and(|ack| ack.incarnation != self.me().incarnation) {
-            // The sender assumes that this replica still holds the previous incarnation's log, so correct it.
+            // The sender assumes that this replica still holds the log of its previous incarnation, so send a
+            // correction.
             self.ask(from, now);
         } else {
             if let Some(log_range) = log_range.filter(|_| has_all) {
@@ -156,7 +157,8 @@ impl Replica {
         let inbound = &mut self.links[from].inbound;
         inbound.on_log(if message.have.is_some() { 0 } else { log_range.after }, log_range.end);
         if inbound.is_complete() && inbound.stable < log_range.stable {
-            // Adopting this is safe because this replica holds everything that the sender held when it decided.
+            // Adopting the stable position is safe, because this replica holds everything that the sender held when it
+            // determined that position.
             inbound.stable = log_range.stable;
             self.on_stable(message);
         }
@@ -198,8 +200,8 @@ impl Replica {
         has_all
     }
 
-    /// Returns whether `peer` holds missing operations that have not just been requested from another peer. Most peers
-    /// hold the same operations, so asking one is usually enough.
+    /// Returns whether `peer` holds missing operations that were not recently requested from another peer. Most peers
+    /// hold the same operations, so asking one peer is usually enough.
     pub(super) fn should_request_from(&self, peer: Peer, now: Time) -> bool {
         let Some(source) = self.sources.iter().find(|source| source.peer == peer) else { return false };
         let is_pending = |source: &&Source| source.asked.is_some_and(|at| now.since(at) < SOURCE_TIMEOUT);
@@ -208,9 +210,9 @@ impl Replica {
         !known.includes(&source.held)
     }
 
-    /// Handles a peer's acknowledgement. It shows that the link works in both directions, and that older messages which
-    /// are still unacknowledged were lost. Returns whether it acknowledges anything new, in which case the message may
-    /// not need an acknowledgement of its own.
+    /// Handles a peer's acknowledgment. An acknowledgment shows that the link works in both directions, and that any
+    /// older messages that are still unacknowledged were lost. Returns whether anything new is acknowledged, in which
+    /// case the peer's message may not need an acknowledgment of its own.
     fn on_ack(&mut self, from: Peer, ack: Ack, now: Time) -> bool {
         let sent = Time::from_nanos(ack.age.saturating_mul(1000));
         if ack.age == 0 || sent > now {
@@ -229,7 +231,7 @@ impl Replica {
         if has_progress && !is_direct {
             link.on_synced();
         }
-        // Anything sent more than a round trip ago would be covered by this acknowledgement unless it was lost.
+        // Anything sent more than a round trip ago would be covered by this acknowledgment unless it was lost.
         let margin = link.round_trip.smoothed() * 5 / 4 + link.round_trip.deviation() * 4;
         let is_lost = link.outbound.unacked.is_some_and(|since| since <= now - margin);
         if is_lost {
@@ -249,12 +251,12 @@ impl Replica {
             }
             self.on_loss(from, now);
         }
-        // A peer that had not received anything from this replica still needs an acknowledgement.
+        // A peer that had not received anything from this replica still needs an acknowledgment.
         has_progress && had_echoed
     }
 
-    /// Schedules the forwarding of the operations from `start` on. They may be received, local or restored from
-    /// storage.
+    /// Schedules the forwarding of the operations from position `start` onward. They may have been received, created
+    /// locally or restored from storage.
     pub(super) fn on_new(&mut self, start: Position, from: Option<Peer>, now: Time) {
         self.on_joins(start..self.log.end());
         match self.parent.filter(|parent| Some(*parent) != from) {
@@ -308,14 +310,15 @@ impl Replica {
         }
     }
 
-    /// Schedules the acknowledgement of a message, and a reply if the sender requested one.
+    /// Schedules the acknowledgment of a message, and a reply if the sender requested one.
     fn schedule_reply(&mut self, from: Peer, message: &Message<'_>, is_latest: bool, acknowledges: bool, now: Time) {
         let inbound = &self.links[from].inbound;
         let has_gap = inbound.has_gap();
-        // A duplicate needs no second acknowledgement. If the first one is lost, the sender retransmits with a new
+        // A duplicate needs no second acknowledgment. If the first one is lost, the sender retransmits with a new
         // timestamp.
         let is_owed = message.must_be_acknowledged() && (is_latest || inbound.is_unacknowledged());
-        // A digest shows what each side is missing. A follower gets its share in the next round, if that comes soon.
+        // A digest shows what each side is missing. A follower gets its missing operations in the next round, if that
+        // round starts soon.
         let is_compared = message.have.is_some() && self.links[from].is_owed_message;
         let is_soon =
             !self.rounds.is_direct || self.links[from].last_sent.is_some_and(|at| now.since(at) < SOURCE_TIMEOUT);

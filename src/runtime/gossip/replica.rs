@@ -20,7 +20,7 @@ pub(super) struct Source {
     /// The length of the peer's log when it sent the digest.
     pub(super) end: Position,
     pub(super) held: Digest,
-    /// When this replica sent the peer its own digest, which requests the missing operations.
+    /// When this replica sent its own digest to the peer, which is how it requests the missing operations.
     pub(super) asked: Option<Time>,
 }
 
@@ -87,8 +87,8 @@ impl Replica {
         }
     }
 
-    /// Asserts that the state kept for `peer` is consistent with the log. This holds whatever the peer sends, because
-    /// acknowledged positions are clamped on receipt.
+    /// Asserts that the state kept for `peer` is consistent with the log. This holds no matter what the peer sends,
+    /// because acknowledged positions are clamped on receipt.
     pub(super) fn assert_invariants(&self, peer: Peer) {
         let (outbound, end, stable) = (&self.links[peer].outbound, self.log.end(), self.stability.decided());
         assert!(self.parent != Some(self.me), "a replica never follows itself");

@@ -1,22 +1,22 @@
 //! Schedules the hub's rounds, and the slots in which followers send.
 //!
-//! The hub starts a round once per period. Each message in a round tells the follower when its operations are next
-//! *due* at the hub. From this and its round-trip time, the follower computes its *slot*: the latest time at which it
-//! can send and still make that round. One cycle looks like this:
+//! The hub starts a round once per period. Each message in a round tells a follower when that follower's operations are
+//! next *due* at the hub. From the due time and its round-trip time, the follower computes its *slot*: the latest time
+//! at which it can send and still be in time for that round. One cycle looks like this:
 //!
 //! ```text
 //! follower's slot --latency--> due at the hub --margin--> round --latency--> all followers
 //! ```
 //!
 //! An operation waits at most one period for its node's slot, and then takes two hops. The period is therefore the
-//! allowed staleness minus the time for two hops. A longer period would violate the bound, and a shorter one would
-//! waste messages.
+//! allowed staleness minus the time for two hops. A longer period would exceed the allowed staleness, and a shorter one
+//! would waste messages.
 //!
 //! A message that just misses its round would delay its operations by a whole period. Three mechanisms prevent this:
 //!
 //! * The round starts a *margin* after messages are due. The margin adapts to how late messages have been.
 //! * The round is postponed briefly while messages are still arriving ([`Rounds::postponed`]).
-//! * A message that is later still triggers an extra *catch-up round*, subject to a rate limit.
+//! * A message that arrives even later triggers an extra *catch-up round*, subject to a rate limit.
 //!
 //! If the allowed staleness is too short for two hops, the replica uses *direct mode*: it sends new operations straight
 //! to all nodes, and rounds only repair losses.
@@ -24,7 +24,8 @@
 use crate::round_trip::ASSUMED;
 use crate::time::{Duration, Time};
 
-/// The default period, as a percentage of the one-way latency. Adding two hops keeps staleness below six latencies.
+/// The default period, as a percentage of the one-way latency. One period plus two hops stays below six times the
+/// latency.
 const DEFAULT_PERIOD_PERCENT: u32 = 393;
 
 /// Upper bound on the default period, so that a very slow network does not also cause very long waits.
@@ -34,7 +35,8 @@ const MAX_DEFAULT_PERIOD: Duration = Duration::from_secs(2);
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 
 /// Followers send this much earlier for the first round, because nodes do not all start at the same time. For the
-/// second round they send a tenth of this earlier, because many have not measured their round trip yet.
+/// second round the head start is a tenth as long, and is needed because many followers have not measured their
+/// round-trip time yet.
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// Latency is a moving average in which each new sample counts 1/16.
@@ -47,17 +49,18 @@ const MAX_MARGIN: Duration = Duration::from_millis(20);
 /// Upper bound on the initial margin, before any lateness has been measured.
 const FIRST_MARGIN: Duration = Duration::from_micros(2500);
 
-/// The margin exceeds the observed lateness by up to 1/20 of the time left in a period after one round trip.
+/// The margin exceeds the observed lateness by at most 1/20 of the difference between the period and the round-trip
+/// time.
 const HEADROOM_DIVISOR: u32 = 20;
 
 /// The margin shrinks by 1/64 in each round without late messages.
 const MARGIN_DECAY: u32 = 64;
 
-/// Late messages tend to arrive in bursts, so a round waits this long for another one.
+/// Late messages tend to arrive in bursts, so a round waits this long for another late message.
 const COALESCING_DELAY: Duration = Duration::from_millis(2);
 
-/// A catch-up round costs as much as a regular round, so a token bucket allows one per this many regular rounds, with
-/// bursts of up to [`MAX_CATCH_UPS`].
+/// A catch-up round costs as much as a regular round, so a token bucket allows one catch-up round per this many regular
+/// rounds, with bursts of up to [`MAX_CATCH_UPS`].
 const ROUNDS_PER_CATCH_UP: u32 = 8;
 const MAX_CATCH_UPS: u32 = 8;
 
@@ -76,7 +79,7 @@ impl Grid {
         if period == 0 {
             return from;
         }
-        // The count overflows only if a peer has announced a period of microseconds, which is as good as none.
+        // The count overflows only if a peer has announced a period of a few microseconds, which is effectively zero.
         u32::try_from(late.div_ceil(period)).map_or(from, |periods| self.at + self.period * periods)
     }
 }
@@ -89,11 +92,12 @@ pub(super) struct Rounds {
     pub is_direct: bool,
     /// The average one-way latency, once it has been measured.
     latency: Option<Duration>,
-    /// How long after the due time a round starts. Between [`MIN_MARGIN`] and [`MAX_MARGIN`].
+    /// The time between the due time and the start of a round. Between [`MIN_MARGIN`] and [`MAX_MARGIN`].
     pub margin: Duration,
     /// The time of the next regular round, and the period between rounds under load.
     grid: Grid,
-    /// How long before the next round operations are due. Equals the margin, plus a head start in the first two rounds.
+    /// The time by which the due time precedes the next round. Equals the margin, plus a head start in the first two
+    /// rounds.
     lead: Duration,
     /// When operations were due for the previous round, if there was one.
     last: Option<Time>,
@@ -141,8 +145,8 @@ impl Rounds {
         self.grid.period
     }
 
-    /// Updates the latency estimate with a peer's round-trip time. Samples are capped at twice the current estimate, or
-    /// at [`ASSUMED`] if that is more, because a round trip can take seconds if either node was paused.
+    /// Updates the latency estimate with half of a peer's round-trip time. Samples are capped at twice the current
+    /// estimate, or at [`ASSUMED`] if that is greater, because a round trip can take seconds if either node was paused.
     pub(super) fn on_round_trip(&mut self, round_trip: Duration) {
         let sample = (round_trip / 2).min((self.latency() * 2).max(ASSUMED));
         let latency =
@@ -160,7 +164,8 @@ impl Rounds {
     fn adapt(&mut self) {
         let latency = self.latency();
         self.grid.period = match self.max_staleness {
-            // Each hop may be late by the margin. To still meet the bound, the period may drop below `MIN_PERIOD`.
+            // Each hop may be late by up to the margin. To still meet the staleness bound, the period may drop below
+            // `MIN_PERIOD`.
             Some(limit) => limit.saturating_sub((latency + self.margin) * 2).max(MIN_PERIOD * 3 / 4),
             // Only the part of the margin above a seventh of the latency shortens the default period.
             None => (latency * DEFAULT_PERIOD_PERCENT / 100)
@@ -178,8 +183,9 @@ impl Rounds {
         Grid { at: now + self.period() - head_start, period: self.period() }
     }
 
-    /// Returns when the next round may start. After an idle period that is `now`. Otherwise it is a whole number of
-    /// periods after the previous round, so that the followers' slots stay aligned even if a round is skipped.
+    /// Returns when the next round may start. If the hub has been idle, the result is `now`. Otherwise it is a whole
+    /// number of periods after the previous round, so that the followers' slots stay aligned even if a round is
+    /// skipped.
     pub(super) fn next(&self, now: Time) -> Time {
         self.scheduled(now).max(now)
     }
@@ -210,7 +216,8 @@ impl Rounds {
         if self.is_idle(now) { now } else { self.grid.next(now - period / 4) }
     }
 
-    /// Returns when operations are due for the next regular round. The head start does not apply to the first round.
+    /// Returns when operations are due for the next regular round. For the first round, the result ignores the head
+    /// start.
     fn next_due(&self, now: Time) -> Time {
         self.next_regular(now) - self.last.map_or(self.margin, |_| self.lead)
     }
@@ -222,8 +229,9 @@ impl Rounds {
         (due, if due.is_zero() { Duration::ZERO } else { self.period() })
     }
 
-    /// Records the arrival of a follower's operations, the oldest of which had waited for `waited`. Schedules a
-    /// catch-up round if the next regular round would violate the staleness bound and an immediate round would not.
+    /// Records the arrival of a follower's operations. `waited` is how long the oldest of them waited at the follower.
+    /// Schedules a catch-up round if the next regular round would violate the staleness bound and an immediate round
+    /// would not.
     pub(super) fn on_arrival(&mut self, waited: Duration, now: Time) {
         let (next, due) = (self.next_regular(now), self.next_due(now));
         let late = now.since(if now >= due { due } else { self.last.unwrap_or_default() });
@@ -242,9 +250,9 @@ impl Rounds {
         }
     }
 
-    /// Returns the time until which a due round should be postponed, by at most two margins. A round waits while
-    /// messages are still arriving. It also waits if messages arrived for the previous round but none for this one,
-    /// which suggests that the machine stalled and all of them are late.
+    /// Returns the time until which to postpone a round that is about to start. The delay is at most two margins. A
+    /// round waits while messages are still arriving. It also waits if messages arrived for the previous round but none
+    /// for this one, which suggests that the machine stalled and all messages are late.
     pub(super) fn postponed(&self, now: Time) -> Option<Time> {
         let (silence, period) = (now.since(self.arrived), self.period());
         let are_missing = (period / 2..period * 3 / 2).contains(&silence);
@@ -274,7 +282,7 @@ impl Rounds {
         // The second round gets a head start only if its announcement reaches the followers before they must send.
         let is_heard = self.period() > lead + lead / 10 + self.latency() * 2;
         self.lead = self.margin + if is_first && is_heard { lead / 10 } else { Duration::ZERO };
-        // The next due time is one period after the current due time, and the round follows it by the new margin.
+        // The next due time is one period after the current due time, and the round starts one new margin after that.
         self.grid.at = if self.is_short() {
             (self.grid.at + self.period()).max(now)
         } else {

@@ -20,14 +20,15 @@ pub(super) struct Route {
 /// Upper bound on [`Route::hops`]. No network in which each node reaches a majority needs longer routes.
 pub(super) const MAX_HOPS: u8 = 16;
 
-/// Returns whether a route advertised by `peer` is usable. It must be newer than `lost(hub)`, the beat up to which
-/// routes to its hub are stale. A hub's own advertisement is always accepted, because its clock may have been set back.
+/// Returns whether a route advertised by `peer` is usable. The route's beat must be newer than `lost(hub)`, the beat up
+/// to which routes to that hub are stale. A hub's own advertisement is always accepted, because its clock may have been
+/// set back.
 pub(super) fn is_valid(peer: Peer, route: Route, lost: impl Fn(Peer) -> u64) -> bool {
     route.hub == peer || (route.beat > lost(route.hub) && route.hops < MAX_HOPS)
 }
 
 /// Returns this replica's route through `peer`. If the peer's advertised route is unusable, the peer itself counts as
-/// the hub, because it either has no hub or will soon find that it has lost it.
+/// the hub, because it either has no hub or will soon notice that its hub is unreachable.
 pub(super) fn through(peer: Peer, advertised: Option<Route>, lost: impl Fn(Peer) -> u64) -> Route {
     let valid = advertised.filter(|route| is_valid(peer, *route, lost));
     valid.map_or(Route { hub: peer, beat: 0, hops: 1 }, |route| Route { hops: route.hops + 1, ..route })

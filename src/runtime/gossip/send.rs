@@ -10,7 +10,8 @@ use crate::outbox::Outbox;
 use crate::time::{Duration, Time};
 use crate::wire::Line;
 
-/// Approximate size in bytes of one origin's entry in a digest. A digest replaces operations only if it is shorter.
+/// Approximate size in bytes of one origin's entry in a digest. A digest is sent instead of operations only if it is
+/// shorter.
 const DIGEST_ENTRY_BYTES: usize = 16;
 
 /// The delay before the rest of a partial message is sent, which gives the receiver time to process the first part.
@@ -19,8 +20,8 @@ const CONTINUATION_DELAY: Duration = Duration::from_millis(10);
 /// Minimum time between two messages to the same peer, so that two replicas can never flood each other with replies.
 const MIN_SEND_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Limit on the average rate of sending to unresponsive nodes, in bytes per millisecond. A node that has been gone for
-/// long is missing many operations, and every contact sends them again.
+/// Limit on the average rate of sending to unresponsive nodes, in bytes per millisecond. A node that has been
+/// unreachable for a long time is missing many operations, and they are resent each time it is contacted.
 const CONTACT_RATE: usize = 100;
 
 /// The parts that a message carries in addition to its header.
@@ -33,7 +34,7 @@ struct Content {
 }
 
 impl Replica {
-    /// Runs a round: sends each follower its missing operations and any acknowledgement that it is owed.
+    /// Runs a round: sends each follower its missing operations and any acknowledgment that it is owed.
     pub(super) fn start_round<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
         if self.is_hub() {
             if let Some(until) = self.rounds.postponed(now) {
@@ -47,7 +48,7 @@ impl Replica {
             if !self.is_follower(peer) || !(self.links[peer].is_owed_message || self.lacks(peer)) {
                 continue;
             }
-            // In direct mode, do not repeat a comparison with a follower that has just had one.
+            // In direct mode, do not compare digests with a follower again right after the previous comparison.
             let compared = self.links[peer].last_sent.filter(|_| self.rounds.is_direct && self.is_hub());
             if let Some(next) = compared.map(|at| self.next_round(at)).filter(|next| *next > now) {
                 self.deadlines.by(Event::Round, next);
@@ -66,9 +67,9 @@ impl Replica {
         outbound.lacks(self.log.end()) || outbound.stable_sent < self.stability.decided()
     }
 
-    /// Exchanges operations with one node that is not a follower, taking such nodes in turn. A hub contacts any node,
+    /// Exchanges operations with one node that is not a follower, cycling through such nodes. A hub contacts any node,
     /// so that groups connected by any link share their operations and merge when a partition heals. Other replicas
-    /// contact only followers that they have lost.
+    /// contact only followers with which they have lost contact.
     fn contact<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
         let (end, stable) = (self.log.end(), self.stability.decided());
         // Stability needs all nodes, so keep contacting them while any operation is not stable.
@@ -98,7 +99,8 @@ impl Replica {
         if link.is_trusted() && !link.has_replied() {
             link.suspect(now);
         } else if !link.is_trusted() && !link.has_more {
-            // The link may work in this direction only, so send all parts in turn and then start over.
+            // The link may work in this direction only, so send each part of the missing operations in turn, and then
+            // start over.
             link.outbound.assume_lost();
         }
         let is_gone = !link.is_trusted();
@@ -112,8 +114,9 @@ impl Replica {
         let link = &self.links[to];
         let is_asked = self.should_request_from(to, now);
         let shares = self.is_neighbor(to) || link.is_owed_message || link.has_more && link.is_trusted();
-        // Send a digest first if the peer's log is unknown, or if it gets operations directly from all nodes. A
-        // suspected peer is sent operations instead, because it may be able to receive but not to request them.
+        // Send a digest first if the peer's log is unknown, or if the peer gets operations directly from all nodes. A
+        // suspected peer is sent operations instead, because it may be able to receive operations but not to request
+        // them.
         let is_unsure = link.state == PeerState::New && (self.rounds.is_direct || !self.is_follower(to));
         let is_long = || {
             let digest = DIGEST_ENTRY_BYTES * self.log.held().iter().count();
@@ -133,7 +136,7 @@ impl Replica {
             self.deadlines.by(Event::Send(to), next);
             return;
         }
-        // Finish a partial transfer before repeating anything, or its end would never be sent.
+        // Finish a partial transfer before repeating anything, or its last part would never be sent.
         if now < self.repeats_until && !self.links[to].has_more {
             self.links[to].outbound.repeat();
         }
@@ -145,7 +148,7 @@ impl Replica {
         let mut message = self.begin(to, now, out);
         if link.outbound.lacks(end) && (content.log || content.digest) {
             let theirs = log.find(Origin { node: to.into(), incarnation: link.incarnation });
-            // Along with a digest, send only the local operations that no peer may have yet.
+            // Along with a digest, send only the local operations that no peer is known to hold yet.
             let held = self.peers().map(|peer| self.links[peer].outbound.acked.watermark()).max().unwrap_or_default();
             let start = link.outbound.sent.max(if content.log { 0 } else { held });
             let is_wanted = |run: &Run| Some(run.slot) != theirs && (content.log || run.from == Some(self.me));
@@ -176,7 +179,7 @@ impl Replica {
         out.send(to, "gossip").field("at", self.me().incarnation + age).field("age", age)
     }
 
-    /// Builds the header: this replica's parent and route, the schedule, and the acknowledgement for the receiver.
+    /// Builds the header: this replica's parent and route, the schedule, and the acknowledgment for the receiver.
     fn header(&self, to: Peer, log_range: Option<LogRange>, now: Time) -> Header {
         let (parent, is_follower, link) = (self.reachable_parent(), self.is_follower(to), &self.links[to]);
         let is_parent = parent == Some(to);
@@ -192,7 +195,7 @@ impl Replica {
         }
     }
 
-    /// Updates the peer's state after sending. `log_range` is the range that now awaits acknowledgement, if any.
+    /// Updates the peer's state after sending. `log_range` is the range that now awaits acknowledgment, if any.
     fn on_sent(&mut self, to: Peer, content: Content, log_range: Option<LogRange>, has_new: bool, now: Time) {
         let (is_neighbor, is_parent) = (self.is_neighbor(to), self.parent == Some(to));
         if let Some(source) = self.sources.iter_mut().find(|source| source.peer == to && content.digest) {
@@ -202,8 +205,8 @@ impl Replica {
             self.waiting = None;
         }
         let link = &mut self.links[to];
-        // The follower retransmits if this acknowledgement is lost, unless it already got one for a duplicate or from
-        // an earlier incarnation.
+        // If this acknowledgment is lost, the follower retransmits. It does not if its operations were already
+        // acknowledged, either in reply to a duplicate or by an earlier incarnation of this node.
         let is_awaited = link.inbound.is_unacknowledged() && link.is_owed_message && !is_parent && link.has_echoed();
         let wants_reply = std::mem::take(&mut link.wants_reply);
         (link.last_sent, link.is_owed_message, link.inbound.acknowledged) = (Some(now), false, link.inbound.have);
@@ -250,7 +253,7 @@ impl Replica {
         !self.stability.is_tracked()
     }
 
-    /// Returns how long a follower without new operations may delay an acknowledgement, including the wait for its
+    /// Returns how long a follower without new operations may delay an acknowledgment, including the wait for its
     /// slot.
     pub(super) fn acknowledgement_delay(&self) -> Duration {
         if self.rounds.is_direct { DIRECT_ACK_DELAY * 2 } else { ACK_DELAY + self.rounds.period() }
@@ -266,8 +269,8 @@ impl Replica {
         self.deadlines.by(Event::Timeout(to), now + self.links[to].round_trip.timeout() + delay);
     }
 
-    /// Returns the time until followers' operations are due, and the period. If this replica has a parent, they are due
-    /// just before its own slot.
+    /// Returns the time until followers' operations are due, and the period. If this replica has a parent, the
+    /// operations are due just before this replica's own slot.
     fn next_due(&self, now: Time) -> (Duration, Duration) {
         let margin = self.rounds.margin;
         self.slots.map_or_else(

@@ -1,11 +1,11 @@
 //! Causal stability: finds the operations that every replica holds, so that no concurrent operation can still appear.
 //!
 //! An operation is causally stable once every replica holds it, because every later operation then has it in its causal
-//! past. A replica may rely on this once it also holds all operations that the replicas had created by that time. A hub
-//! that all nodes follow can establish both conditions. It knows what each follower has acknowledged, and if the
-//! acknowledging message was complete, it also holds everything that the follower held. The stable operations are
-//! therefore a prefix of the hub's log. The hub announces that prefix in its rounds, and a follower adopts it as soon
-//! as it holds everything that the hub held.
+//! past. A replica may treat the operation as stable once it also holds all operations that any replica had created by
+//! that time. A hub that all nodes follow can establish both conditions. It knows what each follower has acknowledged,
+//! and unless the acknowledging message left operations out, it also holds everything that the follower held. The
+//! stable operations are therefore a prefix of the hub's log. The hub announces that prefix in its rounds, and a
+//! follower adopts the prefix as soon as it holds everything that the hub held.
 //!
 //! Each incarnation appends a join operation. Because the state of a crashed incarnation is gone, the stable prefix
 //! only advances if it includes the join of every node's latest incarnation. Once its own join is stable, a new
@@ -19,15 +19,15 @@ use super::log::{Log, OWN, Origin, Position, Slot};
 /// The operation with which an incarnation joins. No view uses this encoding.
 pub(super) const JOIN: &[u8] = b"[]";
 
-/// The operations known to be stable. A node helps to determine them only after it calls `track_stability`, but it
-/// adopts the results of other nodes before that too.
+/// The operations known to be stable. A node helps to determine them only after it calls `track_stability`. Even before
+/// that call, it adopts the stability information that other nodes announce.
 #[derive(Debug, Default)]
 pub(super) struct Stability {
     /// For each origin slot, the highest stable sequence number. Never decreases.
     numbers: Vec<u32>,
     /// Incremented whenever `numbers` changes.
     pub version: u64,
-    /// As a hub, the log position below which all operations are stable. Never decreases.
+    /// If this replica is a hub, the log position below which all operations are stable. Never decreases.
     decided: Position,
     /// For each node, its latest incarnation that has joined, and the log position of that join.
     joined: Vec<(u64, Position)>,
@@ -73,8 +73,8 @@ impl Stability {
     /// Advances the stable sequence numbers, given that all nodes hold the operations below the position `common`.
     pub(super) fn decide(&mut self, log: &Log, common: Position) {
         assert!(self.decided <= common && common <= log.end(), "the stable prefix only grows, and is within the log");
-        // A retransmitted operation may have a higher position than later operations of the same origin. Those must not
-        // become stable before it does.
+        // A retransmitted operation may have a higher position than later operations of the same origin. The later
+        // operations must not become stable before it does.
         let mut ends: SmallVec<[u32; 32]> = SmallVec::from_elem(u32::MAX, log.origins());
         for (run, _) in log.runs(common..log.end()) {
             let end = &mut ends[run.slot as usize];

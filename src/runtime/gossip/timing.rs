@@ -13,14 +13,15 @@ pub(super) const SOURCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which an idle hub contacts a node that does not follow it.
 pub(super) const CONTACT_INTERVAL: Duration = Duration::from_millis(700);
 
-/// How long a follower without new operations delays an acknowledgement. It then sends it in its next slot.
+/// How long a follower without new operations delays an acknowledgment. After this delay, the acknowledgment is sent in
+/// the follower's next slot.
 pub(super) const ACK_DELAY: Duration = Duration::from_secs(2);
 
 /// In direct mode, how long a follower waits before it reports which operations it has received.
 pub(super) const DIRECT_ACK_DELAY: Duration = Duration::from_secs(4);
 
-/// A timer is always set within this time, because an engine without timers cannot notice that its process was
-/// suspended.
+/// Maximum delay of a replica's timer. A timer is always pending, because an engine without timers cannot notice that
+/// its process was suspended.
 pub(super) const MAX_TIMER_DELAY: Duration = Duration::from_secs(3600);
 
 /// The timer that a replica sets. The node must forward it to [`Replicated::on_tick`](super::Replicated::on_tick).

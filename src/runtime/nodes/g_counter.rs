@@ -1,9 +1,9 @@
 //! A counter backed by seq-kv. Each node stores the sum of its own adds under its own key, and reads return the total.
 //!
-//! A node is the only writer of its key, so writes never conflict. Pending adds are committed together with a
+//! A node is the only writer of its key, so writes never conflict. All pending adds are committed in a single
 //! compare-and-set from the last stored value. They are acknowledged only once they are stored, so acknowledged adds
 //! survive a crash. Each stored value includes a version and the incarnation that wrote it, so values never repeat.
-//! This means that a delayed write from an earlier incarnation cannot overwrite a later one, and that a node whose
+//! This means that a delayed write from an earlier incarnation cannot overwrite a later write, and that a node whose
 //! write timed out can read its key to find out whether the write took effect.
 //!
 //! Reads are served immediately from the last known sums. The other nodes' sums are refreshed periodically. A refresh
@@ -73,7 +73,8 @@ impl VersionedSum {
 /// The state of the node's own key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum CommitState {
-    /// The stored value is unknown, because an earlier incarnation may have written one or because a commit failed.
+    /// The stored value is unknown, because an earlier incarnation may have written to the key or because a commit
+    /// failed.
     Unknown,
     /// The stored value is known, and no commit is in progress.
     Idle,
@@ -87,14 +88,14 @@ pub struct GCounter {
     me: Peer,
     incarnation: u64,
     keys: Box<[Box<str>]>,
-    /// The latest known value of each node.
+    /// The latest known value of each node's key.
     known: Box<[VersionedSum]>,
     commit_state: CommitState,
     /// A commit whose outcome is unknown.
     indefinite: Option<VersionedSum>,
     adds: Vec<(ReplyTo, i64)>,
     committing: Vec<(ReplyTo, i64)>,
-    /// Reads that are waiting for the first successful refresh. `None` once it has completed.
+    /// Reads that are waiting for the first successful refresh. `None` once that refresh has completed.
     reads: Option<Vec<ReplyTo>>,
     refresh: Refresh,
 }
@@ -129,8 +130,9 @@ impl GCounter {
         self.known.iter().fold(0, |sum, stored| sum.saturating_add(stored.0))
     }
 
-    /// Starts committing the pending adds, unless a commit is in progress. The adds from a failed commit are retried on
-    /// their own, because the failed attempt may still take effect and must then be indistinguishable from the retry.
+    /// Starts committing the pending adds, unless a commit is in progress. The adds from a failed commit are retried
+    /// without any newer adds, because the failed attempt may still take effect and must then be indistinguishable from
+    /// the retry.
     fn commit(&mut self, out: &mut Outbox<Self>) {
         if self.commit_state != CommitState::Idle {
             return;
@@ -334,7 +336,7 @@ impl Node for GCounter {
     }
 
     fn on_timer(&mut self, (): (), out: &mut Outbox<Self>) {
-        // This timer is obsolete if a refresh triggered by a failed commit has rescheduled the next one.
+        // This timer is obsolete if a failed commit has since triggered a refresh, which rescheduled the next refresh.
         if self.refresh.next <= out.now() {
             self.start_refresh(out);
         }

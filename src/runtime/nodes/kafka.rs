@@ -32,10 +32,12 @@ use crate::wire::{Bound, ErrorCode, Json, MAX_LINE, REQUEST, Raw, TooLarge, writ
 /// Maximum number of messages per key that a poll returns. The client fetches the rest with further polls.
 pub const MAX_POLL: usize = 256;
 
-/// Maximum total size of the messages that a poll returns, in bytes. The first message is returned even if larger.
+/// Maximum total size of the messages that a poll returns, in bytes. The first message is returned even if it is
+/// larger.
 pub const MAX_POLL_BYTES: usize = MAX_LINE / 2;
 
-/// The size limit for a key and its message. It leaves space for a comma and a clock of up to twenty digits.
+/// The size limit for a key and its message. It leaves space for a comma and a Lamport clock value of up to twenty
+/// digits.
 const SEND_LIMIT: Bound = Bound { bytes: REQUEST.bytes - 21, depth: REQUEST.depth };
 
 requests! {
@@ -234,7 +236,8 @@ impl<'a> Operation<'a> for Op<'a> {
 pub struct Kafka {
     log: Replicated<Topics>,
     name: Box<str>,
-    /// Whether the node may assign offsets: either this is its first incarnation, or it knows all earlier assignments.
+    /// Whether the node may assign offsets: either this is its first incarnation, or it knows all offsets that its
+    /// earlier incarnations assigned.
     may_assign: bool,
     waiting: RequestQueue,
     /// Scratch buffer for the JSON text of a key.
@@ -322,7 +325,7 @@ impl Kafka {
 
     /// Checks that a commit for this key stays within the size limit, even with the largest possible offset.
     fn admit_commit(&mut self, name: &str) -> Result<(), TooLarge> {
-        // Escaping expands a byte to at most six, so a name this short always fits.
+        // Escaping expands a byte to at most six bytes, so a key this short always fits.
         if name.len() < REQUEST.depth / 6 {
             return Ok(());
         }

@@ -111,7 +111,7 @@ impl<P: Protocol> Node for Set<P> {
 /// Appends all values as a JSON array, in the order this replica received them. `bytes` is their total size.
 fn write_values(log: &Log, bytes: usize, out: &mut Vec<u8>) {
     let start = out.len();
-    // Also reserve space for the end of the message, which would otherwise double the buffer.
+    // Also reserve space for the end of the message, because appending it would otherwise double the buffer's capacity.
     out.reserve(bytes + 256);
     log.effective().for_each(|texts| out.extend_from_slice(texts));
     match out.get_mut(start) {

@@ -61,8 +61,8 @@ impl Registers {
 
     /// Returns whether the reply to a transaction, given as JSON text, fits in [`MAX_REPLY`].
     fn fits_reply(&self, text: &[u8]) -> bool {
-        // Try a cheap upper bound first: each micro-operation is at least as long as `["r",1,1]`, and reads at most the
-        // longest value ever written.
+        // Try a cheap upper bound first: each micro-operation is at least as long as `["r",1,1]`, and its result is no
+        // longer than the longest value ever written.
         let micro_ops = text.len() / 9 + 1;
         let upper_bound = micro_ops.saturating_mul(self.longest.max(text.len())).saturating_add(text.len());
         upper_bound <= MAX_REPLY || self.reply_bytes(text) <= MAX_REPLY
@@ -82,8 +82,8 @@ impl Registers {
         bytes
     }
 
-    /// Executes a transaction given as JSON text and replies. Aborts and returns `false` if the reply would be too
-    /// large.
+    /// Executes a transaction given as JSON text, and replies to the client. Aborts the transaction and returns `false`
+    /// if the reply would be too large.
     fn execute(&mut self, from: ReplyTo, text: &[u8], stamp: Timestamp, out: &mut Outbox<Txn>) -> bool {
         if !self.fits_reply(text) {
             out.reply_error(from, ErrorCode::ABORT, REPLY_TOO_LARGE);

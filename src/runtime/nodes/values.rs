@@ -40,7 +40,7 @@ struct LongValue {
 }
 
 impl LongValue {
-    /// Returns the cell that refers to `long[index]`. Its low byte is 0, which never starts a JSON text.
+    /// Returns the cell that refers to `long[index]`. The cell's low byte is 0, and no JSON text starts with that byte.
     const fn word(index: usize) -> u64 {
         (index as u64 + 1) << 8
     }
@@ -148,7 +148,8 @@ fn hash(text: &[u8]) -> u32 {
     mix(u64::from(hash) ^ inline_word(tail).unwrap_or_default().rotate_left(32))
 }
 
-/// Multiplies and folds the two halves of the product, so that every bit of the word affects the result.
+/// Multiplies the word by a constant and combines the two halves of the product, so that every bit of the word affects
+/// the result.
 #[expect(clippy::cast_possible_truncation, reason = "a 32-bit hash is enough")]
 const fn mix(word: u64) -> u32 {
     let product = word as u128 * FACTOR as u128;

@@ -9,7 +9,7 @@ pub(crate) struct Names {
     ids: StringList,
     /// Indices into `ids`, sorted by ID for binary search.
     sorted: Vec<u32>,
-    /// Whether any node ID starts with `c`, like a client ID. If not, clients are recognized without a lookup.
+    /// Whether any node ID starts with `c`, as client IDs do. If not, clients are recognized without a lookup.
     client_like: bool,
     /// The prefix of every outgoing line: `{"src":"<own ID>","dest":"`.
     pub(super) source: Vec<u8>,

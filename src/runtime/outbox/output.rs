@@ -11,7 +11,7 @@ use crate::wire::{ErrorCode, ErrorText, Line, Quote};
 pub(crate) struct Output {
     /// The time at which the current input arrived or the current timer fired.
     pub(super) now: Time,
-    /// Lines to be written at the end of the batch.
+    /// Lines to be written at the end of the wake-up.
     pub(super) lines: Vec<u8>,
     /// Messages to peers and services, held back until Maelstrom is known to have registered all recipients.
     pub(super) held: Vec<u8>,

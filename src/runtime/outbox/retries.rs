@@ -33,7 +33,8 @@ pub enum Repetition {
     Harmless,
     /// A second execution fails or changes nothing, like a compare-and-set to a value that has never been used before.
     Detected,
-    /// A second execution may take effect again, so the request is retried only after a definite error.
+    /// A second execution may take effect again, so the request is retried only after a "temporarily unavailable"
+    /// error.
     Forbidden,
 }
 
@@ -53,7 +54,7 @@ struct Retry {
     line: SmallVec<[u8; 256]>,
     policy: Policy,
     attempts: u32,
-    /// Whether the latest attempt failed definitely.
+    /// Whether the latest attempt failed with a definite error.
     failed: bool,
     /// Whether an earlier attempt received no response and may therefore still take effect.
     uncertain: bool,

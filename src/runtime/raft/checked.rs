@@ -41,7 +41,8 @@ impl<N: Node + Replica> StateMachine for Checked<N> {
         self.engine.next_deadline()
     }
 
-    /// The host collects output only after persisting the step, so a step interrupted by a kill is not checked.
+    /// Returns the output buffer. The host collects output only after persisting the step, so a step interrupted by a
+    /// kill is not checked.
     fn output(&mut self) -> &mut Vec<u8> {
         if let Some(node) = self.engine.node().filter(|_| !self.has_failed)
             && let Err(violation) = self.invariants.borrow_mut().check(node.raft())

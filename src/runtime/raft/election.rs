@@ -3,17 +3,18 @@
 //! A node that restarts without a disk has forgotten its vote and the entries that it acknowledged. It must not vote or
 //! count toward a quorum until it has recovered, which takes two steps:
 //!
-//! 1. The node announces its new epoch in a hello, and adopts the highest term among the replies. It waits until the
-//!    nodes that have replied intersect every majority. Any candidate that holds the forgotten vote then also needs the
-//!    vote of a node that knows the new epoch, and that vote tells the candidate to discard the forgotten one.
+//! 1. The node announces a new *epoch* in a hello message, and adopts the highest term among the replies. It waits
+//!    until the nodes that have replied intersect every majority. Any candidate that holds the forgotten vote then also
+//!    needs the vote of a node that knows the new epoch, and that node's vote tells the candidate to discard the
+//!    forgotten vote.
 //! 2. The node asks the leader for a read. Once the read is confirmed, the node's log contains every committed entry
 //!    that it may have acknowledged before.
 //!
 //! In a new cluster, no node can help another to recover. If all nodes are without state at the same time, node 0
 //! bootstraps the cluster: every other node must first report that it has no state, and then confirm this by voting for
-//! node 0. A voter finishes recovery as soon as it hears from a node whose cluster was bootstrapped by that vote.
-//! Hearing from any other node with state proves nothing, because that node may be the last survivor of an earlier
-//! cluster.
+//! node 0. A voter finishes recovery as soon as it receives a message from a node whose cluster was bootstrapped by
+//! that vote. A message from any other node that has state proves nothing, because that node may be the last survivor
+//! of an earlier cluster.
 
 use smallvec::SmallVec;
 
@@ -31,7 +32,8 @@ const BOOTSTRAP_NODE: usize = 0;
 /// Interval between the hellos of a recovering node.
 const HELLO_INTERVAL: Duration = HEARTBEAT;
 
-/// How long a candidate refuses its pre-vote to lower-ranked candidates. Longer than even a slow round trip.
+/// How long a candidate refuses its pre-vote to lower-ranked candidates. Candidates are ranked by their last log
+/// position and then by node index. The timeout is longer than even a slow round trip.
 const PRE_VOTE_PRIORITY_TIMEOUT: Duration = ELECTION_TIMEOUT.saturating_mul(3);
 
 /// Counts the votes whose voters have not lost their state since voting.
@@ -83,7 +85,7 @@ impl Raft {
         votes.add(ballot, self.me, self.members[self.me].epoch);
         self.leader = None;
         // Pre-votes disrupt nothing, so they are retried quickly. A candidate that loses an election must wait long
-        // enough to hear from the winner: twice as long as its pre-vote took.
+        // enough to hear from the winner, so it waits twice as long as its pre-vote took.
         let wait = self.jitter(match ballot {
             Ballot::PRE_VOTE => ELECTION_TIMEOUT / 4,
             Ballot::Election | Ballot::BOOTSTRAP => {
@@ -160,7 +162,8 @@ impl Raft {
         if term > self.term && !granted {
             return self.enter_term(term, now);
         }
-        // The voter's list of epochs reveals which other voters have lost their state, and with it their votes.
+        // The voter's list of epochs reveals which other voters have lost their state and have therefore forgotten
+        // their votes.
         for (node, epoch) in epochs.iter().enumerate().take(self.members.len()) {
             if *epoch > self.members[node].epoch && node != self.me {
                 self.on_new_epoch(node, *epoch);

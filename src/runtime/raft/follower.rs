@@ -13,7 +13,7 @@ impl Raft {
     /// Handles an append, which came from the leader either directly or through relays.
     pub(super) fn on_append<'a>(&mut self, append: &Append, entries: impl Iterator<Item = Entry<'a>>, now: Time) {
         let leader = append.leader as usize;
-        // Only a faulty peer names an unknown leader, or a second leader for this term.
+        // Only a faulty peer sends an append that names an unknown leader, or a second leader for this term.
         if leader >= self.members.len() || leader == self.me || matches!(self.role, Role::Leader(_)) {
             return;
         }
@@ -59,8 +59,8 @@ impl Raft {
         self.advance_recovery(now);
     }
 
-    /// Inserts entries after the index `after`, replacing conflicting entries of other terms. Returns `false` if that
-    /// would remove a committed entry, which only a faulty peer requests.
+    /// Inserts entries after the index `after`, replacing conflicting entries from other terms. Returns `false` if this
+    /// would remove a committed entry, which can happen only with a faulty peer.
     fn insert<'a>(&mut self, after: u64, entries: impl Iterator<Item = Entry<'a>>) -> bool {
         for (entry, index) in entries.zip(after + 1..) {
             match self.log.term_at(index) {

@@ -100,7 +100,7 @@ impl Invariants {
             self.replicas[raft.me] = Observed { epoch, process, has_state, ..Observed::default() };
         }
         if raft.is_recovering() {
-            // A recovering replica does not count, and its entries may come from a cluster that has lost all state.
+            // A recovering replica is not checked, because its entries may come from a cluster that has lost all state.
             self.replicas[raft.me].has_state = false;
             return Ok(());
         }

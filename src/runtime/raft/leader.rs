@@ -2,17 +2,18 @@
 //!
 //! The leader sends new entries in numbered *rounds*. A round commits entries in one of two ways.
 //!
-//! **Relayed commit** is the normal path for clients that wait at a follower. The leader sends one append along a chain
-//! of `quorum - 2` relays, and the last relay forwards it to every waiting follower. `Append::holders` starts at 1 for
-//! the leader, and each node increments it after storing the entries. A waiting follower therefore sees `quorum`
-//! holders. If the last entry is from the current term, this is Raft's usual commit condition, evaluated at the
-//! follower instead of the leader. The follower commits and replies at once, and the leader learns the new commit index
-//! from a later report.
+//! **Relayed commit** is the normal path for clients that wait at a follower, called a *waiting follower*. The leader
+//! sends one append along a chain of `quorum - 2` relays, and the last relay forwards it to every waiting follower.
+//! `Append::holders` starts at 1 for the leader, and each node increments it after storing the entries. A waiting
+//! follower therefore sees `quorum` holders. If the last entry is from the current term, this is Raft's usual commit
+//! condition, evaluated at the follower instead of the leader. The follower commits and replies at once, and the leader
+//! learns the new commit index from a later report.
 //!
-//! **Direct commit** is textbook Raft: followers send append responses (`Report`), and the leader commits the quorum's
-//! match index. The leader uses it for its own clients, by asking `quorum - 1` followers. It also falls back to it, by
-//! asking all followers, after an election or a retry, or when the nodes needed for a chain are not available. It then
-//! notifies the waiting followers with an append that already counts `quorum` holders.
+//! **Direct commit** is textbook Raft: followers send append responses (`Report`), and the leader commits up to the
+//! highest index that a quorum has stored. For its own clients, the leader uses a direct commit that asks `quorum - 1`
+//! followers. It falls back to a direct commit that asks all followers after an election or a retry, or when the nodes
+//! needed for a chain are not available. It then notifies the waiting followers with an append that already counts
+//! `quorum` holders.
 //!
 //! Reads use the same rounds. A node that accepts an append confirms that the leader's term was still current after the
 //! read reached the leader. Once a majority has done so, the read can be served from the committed state.
@@ -55,8 +56,8 @@ type Nodes = SmallVec<[usize; 8]>;
 /// Describes how a round reaches the nodes whose clients are waiting.
 #[derive(Debug)]
 struct Plan {
-    /// Live followers that can be brought up to date with one message, in order of preference as relays: followers
-    /// without waiting clients come first, and within each group the most recently heard.
+    /// Live followers that can be brought up to date with one message, in order of preference as relays. Followers
+    /// without waiting clients come first. Within each group, the follower that reported most recently comes first.
     available: Nodes,
     /// The followers whose clients are waiting.
     waiting: Nodes,
@@ -114,7 +115,7 @@ impl Raft {
         }
     }
 
-    /// Returns the followers that have reported recently. Returns none unless this replica is the leader.
+    /// Returns the followers that have reported recently. The iterator is empty unless this replica is the leader.
     fn live_followers(&self, now: Time) -> impl Iterator<Item = &Follower> {
         let followers = if let Role::Leader(leader) = &self.role { &*leader.followers } else { &[] };
         let others = followers.iter().enumerate().filter(|(node, _)| *node != self.me);
@@ -131,8 +132,8 @@ impl Raft {
         self.live_followers(now).any(|follower| follower.chunk.is_some())
     }
 
-    /// Sends a heartbeat to each follower that has recently not reported or not been sent anything. The heartbeat
-    /// requests a report.
+    /// Sends a heartbeat to each follower that has not reported recently or has not been sent anything recently. The
+    /// heartbeat requests a report.
     pub(super) fn heartbeat(&mut self, now: Time) {
         self.timers.set(Timer::Heartbeat, now + HEARTBEAT);
         for node in self.others() {
@@ -173,7 +174,8 @@ impl Raft {
             Progress::Matches(index) => {
                 let index = index.min(last);
                 if index > follower.match_index {
-                    // Only progress ends a snapshot transfer, because the follower also sends other reports during one.
+                    // Only progress ends a snapshot transfer, because the follower also sends other reports during a
+                    // transfer.
                     (follower.received, follower.chunk) = (0, None);
                 }
                 follower.match_index = follower.match_index.max(index);
@@ -329,8 +331,8 @@ impl Raft {
         let mut route = Route::default();
         if let [first, relays @ ..] = relays {
             let ends = waiting.iter().filter(|node| *node != first && !relays.contains(node));
-            // A relay sees the entries before a majority has stored them. If its own clients are waiting, the first end
-            // of the chain sends the append back to it with the full count.
+            // A relay sees the entries before a majority has stored them. If the relay's own clients are waiting, the
+            // first follower after the relays sends the append back to it with the full count.
             let returns = waiting.iter().filter(|node| *node == first || relays.contains(node));
             route.hops = relays.iter().chain(ends).chain(returns.clone()).map(|node| self.hop(*node)).collect();
             route.relays = relays.len();
@@ -418,12 +420,13 @@ impl Raft {
         is_whole
     }
 
-    /// Performs a direct commit: advances the commit index to the quorum's match index, and notifies the nodes whose
-    /// requests have completed.
+    /// Performs a direct commit: advances the commit index to the highest index that a quorum has stored, and notifies
+    /// the nodes whose requests have completed.
     fn advance_commit(&mut self, now: Time) {
         let (quorum, last) = (self.quorum(), self.log.last().index);
         let leader = self.role.leader();
-        // Returns the highest value that a quorum has reached, or 0 if too many nodes are recovering to form one.
+        // Returns the highest value that a quorum has reached, or 0 if too many nodes are recovering for a quorum to
+        // exist.
         let majority = |own: u64, of: fn(&Follower) -> u64| {
             let mut all: SmallVec<[u64; 8]> = SmallVec::new();
             all.push(own);

@@ -159,8 +159,8 @@ impl Log {
         self.base.index + 1 + first as u64
     }
 
-    /// Returns the highest index such that the entries from `first` up to it fit in `bytes`. At least one entry always
-    /// fits.
+    /// Returns the highest index such that the entries from `first` up to that index fit in `bytes`. The first entry is
+    /// always included, even if it is larger.
     pub(super) fn limit(&self, first: u64, bytes: usize) -> u64 {
         let last = self.last().index;
         let Some(offset) = self.offset(first) else { return last };

@@ -9,11 +9,12 @@
 //! * `memory`: the sender's epoch, and the receiver's epoch as far as the sender knows it.
 //! * `learning`: present if the sender has lost its state and is still recovering.
 //! * `append`: the leader, its epoch, the previous log index and term, the leader's commit index, its round, the number
-//!   of nodes that have stored the entries, the receiver's latest read that this confirms, and whether the leader wants
-//!   a report.
+//!   of nodes that have stored the entries, the receiver's latest read that this append confirms, and whether the
+//!   leader wants a report.
 //! * `entries`: five values per entry: term, node, process, sequence number and command.
-//! * `route`: the nodes to forward the append to. The numbers of relays and of returns come first. Each hop then has
-//!   three values: the node, the first index that it may be missing, and its latest read.
+//! * `route`: the nodes to forward the append to. The list starts with the number of relays and the number of returns
+//!   (see [`Route::hops`]). Each hop then has three values: the node, the first index that it may be missing, and its
+//!   latest read.
 //! * `report`: an append response. It holds a value and its kind (0 for a match index, 1 for the first missing index, 2
 //!   for snapshot bytes received), the sender's round, its commit index, its latest read, and whether this is a retry.
 //!   The `entries` of a report are commands from the sender's clients.
@@ -115,10 +116,10 @@ pub struct Append {
     pub commit: u64,
     /// The leader's round number.
     pub round: u64,
-    /// The number of nodes that have stored the log up to `end`, and have accepted the leader since it received the
-    /// reads up to `read`.
+    /// The number of nodes that have stored the log up to `end` and have confirmed the leader's term after the leader
+    /// received the reads up to `read`.
     pub holders: u32,
-    /// The receiver's latest read that this append confirms, once a majority holds it.
+    /// The receiver's latest read that this append confirms once a majority has stored the append.
     pub read: u64,
     /// Whether the leader wants an append response.
     pub wants_report: bool,
@@ -139,7 +140,7 @@ pub struct Report {
     pub read: u64,
     /// Whether this is a retry, which makes the leader ask all followers.
     pub again: bool,
-    /// The half-open range of sequence numbers of the commands to send. Unused in a received message.
+    /// The half-open range of the sequence numbers of the commands to send. Unused in a received message.
     pub commands: (u64, u64),
 }
 

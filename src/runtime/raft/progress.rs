@@ -14,7 +14,7 @@ pub(super) struct Leader {
     pub(super) round: u64,
     /// The replication progress of each member, including the leader itself.
     pub(super) followers: Vec<Follower>,
-    /// The latest command of each node in the log, whether applied or not.
+    /// For each node, its latest command in the log, whether applied or not.
     pub(super) sessions: Vec<Session>,
 }
 

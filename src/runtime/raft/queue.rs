@@ -50,7 +50,8 @@ impl<T> Queue<T> {
         Some((tag, &self.text[self.start_of(index)..*end]))
     }
 
-    /// Returns how many items, starting at `index`, fit in `bytes`. At least one item always fits.
+    /// Returns how many items, starting at `index`, fit in `bytes`. The first item is always counted, even if it is
+    /// larger.
     pub(super) fn fitting(&self, index: usize, bytes: usize) -> usize {
         let limit = self.start_of(index) + bytes;
         self.items.range(index..).take_while(|(_, end)| *end <= limit).count().max(1)

@@ -65,16 +65,16 @@ pub struct Raft {
     pub(super) applied_index: u64,
     /// The latest applied command of each node. Part of the replicated state, and therefore of snapshots.
     pub(super) sessions: Vec<Session>,
-    /// As a follower, the highest index up to which the log is known to match the current leader's. At most the last
-    /// index of the log.
+    /// If this replica is a follower, the highest index up to which its log is known to match the current leader's. At
+    /// most the last index of the log.
     pub(super) match_index: u64,
-    /// As a follower, the latest round of the current leader that this replica has taken part in.
+    /// If this replica is a follower, the current leader's latest round that this replica has taken part in.
     pub(super) round: u64,
     /// The append response that this replica owes the leader.
     pub(super) pending_response: Option<Progress>,
     /// The latest complete snapshot. Its index lies between the base of the log and `commit_index`.
     pub(super) snapshot: Snapshot,
-    /// The chunks of a newer snapshot received so far.
+    /// The chunks that have been received so far of a newer snapshot.
     pub(super) partial_snapshot: Snapshot,
     pub(super) requests: Requests,
     pub(super) max_delay: Duration,
@@ -124,8 +124,8 @@ impl Raft {
 
     /// Runs one step of the replica, and asserts the invariants that must hold after it.
     ///
-    /// They hold whatever peers send, because the message handlers reject input that would break them. Properties that
-    /// involve several replicas are checked in `invariants.rs`.
+    /// The invariants hold no matter what peers send, because the message handlers reject input that would break them.
+    /// Properties that involve several replicas are checked in `invariants.rs`.
     fn checked_step(&mut self, step: impl FnOnce(&mut Self)) {
         let (term, commit, was_recovering) = (self.term, self.commit_index, self.is_recovering());
         step(self);
@@ -288,7 +288,7 @@ impl Raft {
         }
     }
 
-    /// Records that `node` has lost its state, which invalidates its earlier votes and acknowledgements.
+    /// Records that `node` has lost its state, which invalidates its earlier votes and acknowledgments.
     pub(super) fn on_new_epoch(&mut self, node: usize, epoch: u64) {
         self.members[node] = Member { epoch, is_recovering: true };
         match &mut self.role {
@@ -381,7 +381,8 @@ impl Raft {
         !self.is_recovering() && self.requests.serve_read(serve)
     }
 
-    /// Returns the next local client whose command took effect inside an installed snapshot, so its result is unknown.
+    /// Returns the next local client whose command has an unknown result, because it took effect as part of an
+    /// installed snapshot.
     pub(super) fn next_skipped(&mut self, now: Time) -> Option<Expired> {
         let Session { process, number } = self.sessions[self.me];
         if self.requests.supersede(process) {

@@ -74,7 +74,7 @@ pub struct Tick;
 /// A state machine replicated with Raft.
 ///
 /// An [`Application`](crate::application::Application) gets this wired up automatically. A node that has its own timers
-/// or calls stores it in a field, uses [`Settings`] as its options, and forwards these events:
+/// or calls must store the `Replicated` in a field, use [`Settings`] as its options, and forward these events:
 ///
 /// * requests of the variant `"raft" => Raft(Received<'a>)` to [`on_message`](Self::on_message)
 /// * the [`Tick`] timer to [`on_tick`](Self::on_tick)
@@ -228,7 +228,7 @@ impl<S: State> Replicated<S> {
         self.wake(out);
     }
 
-    /// Starts the replica if the node has settled without calling [`Self::on_settled`].
+    /// Starts the replica if the cluster has settled but the node has not called [`Self::on_settled`].
     fn start<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         if !self.has_started && out.is_settled() {
             self.on_settled(out);

@@ -6,7 +6,7 @@ use crate::node::ReplyTo;
 use crate::round_trip::RoundTrip;
 use crate::time::{Duration, Time};
 
-/// Upper bound on the number of reads of one process. Read numbers start at the process's incarnation, so incarnations
+/// Upper bound on the number of reads per process. Read numbers start at the process's incarnation, so incarnations
 /// this far apart never share a read number.
 const MAX_READS: u64 = 1 << 40;
 
@@ -53,7 +53,8 @@ pub(super) struct Requests {
     first: u64,
     /// The sequence number of the last command sent to the current leader. At least `first - 1`.
     sent: u64,
-    /// The highest sequence number that any leader may have received. Later commands can still fail definitely.
+    /// The highest sequence number that any leader may have received. Later commands can still fail with a definite
+    /// error.
     max_sent: u64,
     /// Whether the leader has changed, so that all pending requests must be sent again.
     must_resend: bool,
@@ -64,7 +65,8 @@ pub(super) struct Requests {
     confirmed: u64,
     /// The number of the recovery read, or 0. That read has no client. Once it is confirmed, the node has caught up.
     recovery: u64,
-    /// The round trip being measured: the last command and read in a report, and the time when it was sent.
+    /// The round trip being measured: the last command and the last read in a report, and the time when the report was
+    /// sent.
     timed_request: Option<(u64, u64, Time)>,
     round_trip: RoundTrip,
     /// The number of consecutive timeouts. Each one doubles the retry timeout.
@@ -244,9 +246,10 @@ impl Requests {
         self.last_read = self.process;
     }
 
-    /// Takes a greater incarnation if the log shows that an earlier process of this node had the greater incarnation
-    /// `former`. That happens when the node loses its disk and its clock is set back. No leader has accepted commands
-    /// under the old incarnation, so they are renumbered. Returns whether the incarnation changed.
+    /// Switches to a greater incarnation if the log shows that an earlier process of this node had an incarnation
+    /// `former` that exceeds the current one. This happens when the node loses its disk and its clock is set back. No
+    /// leader has accepted the commands submitted under the replaced incarnation, so they are renumbered. Returns
+    /// whether the incarnation changed.
     pub(super) fn supersede(&mut self, former: u64) -> bool {
         if former <= self.process {
             return false;
@@ -271,8 +274,8 @@ impl Requests {
         request.is_open.then_some(request.from)
     }
 
-    /// Removes commands up to `applied`, which took effect inside a snapshot and so have unknown results. Returns the
-    /// next client to notify.
+    /// Removes the commands up to `applied`. They took effect as part of a snapshot, so their results are unknown.
+    /// Returns the next client to notify.
     pub(super) fn skip(&mut self, applied: u64, now: Time) -> Option<Expired> {
         while self.first <= applied {
             if self.commands.is_empty() {
@@ -314,7 +317,7 @@ impl Requests {
     }
 
     /// Expires one request that has waited for at least `patience`. A command that has been sent stays in the queue,
-    /// because the leader accepts later commands only after it.
+    /// because the leader accepts later commands only after it has accepted that command.
     pub(super) fn expire(&mut self, patience: Duration, now: Time) -> Option<Expired> {
         if self.reads.tags().next().is_some_and(|read| read.since + patience <= now) {
             return self.reads.pop().map(|read| Expired { from: read.from, is_indefinite: false });

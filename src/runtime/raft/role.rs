@@ -7,8 +7,8 @@ use crate::time::Time;
 /// A replica's view of one cluster member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) struct Member {
-    /// The incarnation of the member's earliest process whose state it still has, or 0 if unknown. A member that loses
-    /// its state starts a greater epoch.
+    /// The incarnation at which the member last started without state, or 0 if unknown. A member that loses its state
+    /// starts a greater epoch.
     pub(super) epoch: u64,
     /// Whether the member has lost its state and not yet recovered. A recovering member does not count toward a quorum.
     pub(super) is_recovering: bool,
@@ -63,7 +63,7 @@ impl Recovery {
     }
 
     /// Handles the loss of another node's state. All bootstrap votes are discarded, because earlier voters may have
-    /// acquired state since, and bootstrapping requires a moment at which no node had any.
+    /// acquired state since they voted, and bootstrapping requires a moment at which no node had any state.
     pub(super) fn forget(&mut self, node: usize) {
         self.replied[node] = false;
         if self.votes.contains(&true) {
@@ -73,7 +73,8 @@ impl Recovery {
     }
 }
 
-/// The votes that a candidate has received. Each list holds the epoch in which a member voted, or 0 if it has not.
+/// The votes that a candidate has received. For each member, the lists hold the epoch in which it voted, or 0 if it has
+/// not voted.
 ///
 /// Late votes from the previous election still count while the candidate runs a pre-vote for the next term.
 #[derive(Debug, Clone, Hash)]

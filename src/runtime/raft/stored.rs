@@ -14,8 +14,8 @@ const VOTE: u8 = b'v';
 const ENTRY: u8 = b'e';
 const SNAPSHOT: u8 = b's';
 
-/// The first byte of every Raft record. It never occurs in UTF-8, which distinguishes these records from the node's
-/// own. Records written up to version 0.1.0 lack it.
+/// The first byte of every Raft record. It never occurs in UTF-8, which distinguishes Raft's records from the node's
+/// own. Records written by version 0.1.0 or earlier lack this byte.
 const MARK: u8 = 0xff;
 
 /// Starts a new record in the buffer.
@@ -140,8 +140,8 @@ impl Raft {
         others
     }
 
-    /// Adds the changes since the last call to `batch`. A snapshot replaces everything on disk, so `others`, the node's
-    /// own records, are written again after it.
+    /// Adds the changes made since the last call to `batch`. A snapshot replaces everything on disk, so the node's own
+    /// records (`others`) are written again after a snapshot.
     pub(super) fn store(&mut self, batch: &mut Batch, others: &[Vec<u8>]) {
         let mut record = std::mem::take(&mut self.persisted.record);
         if self.persisted.snapshot != self.snapshot.at {

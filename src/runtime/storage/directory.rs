@@ -20,7 +20,7 @@ use crate::wire::Quote;
 pub const SEGMENT: u64 = 64 << 20;
 
 /// Number of bytes by which a segment is extended ahead of its data. A sync that does not change the file's length
-/// takes only two thirds of the time.
+/// takes only two thirds as long as one that does.
 const PREALLOCATION: u64 = 1 << 20;
 
 /// Length of a snapshot's header: the magic bytes and a checksum of the rest of the file. The header is followed by the
@@ -59,7 +59,7 @@ pub struct Storage {
     segment: Segment,
     /// Sequence number of the next batch.
     next: u64,
-    /// Scratch buffer, so that a batch's header and records take a single write.
+    /// Scratch buffer, so that a batch's header and records can be written with a single system call.
     buffer: Vec<u8>,
 }
 
@@ -242,7 +242,7 @@ impl Storage {
     }
 }
 
-/// The state of a recovered segment that is needed to append to it.
+/// The information needed to append to a recovered segment.
 #[derive(Debug)]
 struct Tail {
     path: PathBuf,
@@ -381,8 +381,8 @@ fn read_segment(
         stored.records.extend_from_slice(&bytes[range.clone()]);
     }
     if start == VERSION_1_START {
-        // Version 1 segments are never appended to. The owner file is written only after a new segment has been
-        // created, so an owner without such a segment means that a file is missing.
+        // Version 1 segments are never appended to. The owner file is written only after a segment in the current
+        // format has been created, so an owner file without such a segment means that a file is missing.
         let directory = path.parent().unwrap_or(Path::new(""));
         return if successor.is_none() && directory.join(OWNER).exists() {
             Err(StorageError::Gap { directory: directory.to_owned(), next })

@@ -1,6 +1,7 @@
 //! Limits on message size and nesting depth, which ensure that every recipient can parse the messages sent to it.
 
-/// Maximum length of an input or output line in bytes, excluding the newline. The largest read of any workload fits.
+/// Maximum length of an input or output line in bytes, excluding the newline. The largest reply to a read in any
+/// workload fits within it.
 pub const MAX_LINE: usize = 64 << 20;
 
 /// Size and depth limits for a JSON text.
@@ -12,8 +13,8 @@ pub struct Bound {
     pub depth: usize,
 }
 
-/// The limits on the data that one request may append to a log or send to a service. A quarter of a line leaves space
-/// for the envelope, and for recipients that serialize numbers in a longer form.
+/// The limits on the data that one request may append to a log or send to a service. The size limit is a quarter of
+/// [`MAX_LINE`], which leaves space for the envelope, and for recipients that serialize numbers in a longer form.
 pub const REQUEST: Bound = Bound { bytes: MAX_LINE / 4, depth: 100 };
 
 /// Maximum size of a reply's fields, in bytes. The rest of the line is reserved for the envelope, mainly its two IDs.
@@ -25,7 +26,7 @@ pub const REPLY_TOO_LARGE: &str = "the answer would be larger than a line may be
 /// Maximum size of an operation from a peer, in bytes. It exceeds [`REQUEST`] because re-serializing can add bytes.
 pub(crate) const MAX_RECEIVED_OPERATION: usize = MAX_LINE / 2;
 
-/// The limit of a [`Bound`] that a text exceeds.
+/// Identifies which limit of a [`Bound`] a text exceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TooLarge {
     /// The text is too long.
@@ -46,7 +47,7 @@ impl TooLarge {
 }
 
 impl Bound {
-    /// Checks a JSON text against the limits. All data that is appended to a log or sent to a service passes this
+    /// Checks a JSON text against the limits. All data that is appended to a log or sent to a service goes through this
     /// check.
     ///
     /// # Errors

@@ -26,7 +26,7 @@ use super::writer::{write_f64, write_int, write_signed, write_str};
 /// ```
 #[derive(Clone, Copy)]
 pub struct Json<'a>(
-    /// Starts with the value's nodes; others may follow.
+    /// A slice of the tape that starts with this value's nodes. The nodes of other values may follow.
     &'a [Node<'a>],
 );
 

@@ -12,8 +12,8 @@ use super::json::Json;
 /// code that recurses over a value.
 pub const MAX_DEPTH: usize = 128;
 
-/// Maximum line length, in bytes, after which the parser's buffers are kept for reuse. The buffers need ten times the
-/// size of the line, and most nodes receive only one longer line: the `topology` message.
+/// The parser's buffers are kept for reuse only after a line of at most this many bytes. The buffers take ten times as
+/// much memory as the line, and most nodes receive only one longer line: the `topology` message.
 const MAX_LINE_FOR_REUSE: usize = 1 << 14;
 
 /// A message parser that reuses its buffers from one line to the next.

@@ -44,7 +44,7 @@ fn cost(nodes: usize, rate: f64, latency_ms: u64, max_delay_ms: u64) -> Cost {
 
 #[test]
 fn an_operation_costs_about_as_many_messages_as_a_majority_has_nodes() {
-    // An operation at the leader costs extra messages, which saves its client a third hop.
+    // An operation at the leader costs extra messages, but its client waits for only two hops.
     for (nodes, expected) in [(3, 2.0), (5, 3.2), (7, 4.3)] {
         let Cost { messages, follower, leader } = cost(nodes, 200.0, 10, 0);
         assert!((expected..expected * 1.1).contains(&messages), "{nodes} nodes: {messages}");

@@ -39,8 +39,8 @@ struct Scope {
 enum Network {
     /// Messages arrive in any order, or never.
     Any,
-    /// Each link delivers in order, and drops messages only while one of its ends is isolated. At most `cuts`
-    /// isolations occur.
+    /// Each link delivers in order, and drops messages only while one of its two nodes is isolated. Nodes are isolated
+    /// at most `cuts` times.
     Ordered { cuts: usize },
 }
 

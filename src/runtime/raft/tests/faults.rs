@@ -167,7 +167,7 @@ fn a_new_leader_serves_within_two_and_a_half_election_timeouts() {
             cluster.isolate(leader);
         }
         let failed = cluster.now;
-        // Replies to earlier requests may still be in flight until then.
+        // Wait for any replies to earlier requests that are still in flight.
         cluster.run_until(failed + Duration::from_millis(300));
         let before = cluster.completed;
         while cluster.completed == before {

@@ -13,7 +13,8 @@ fn assert_found(mutant: Mutant) {
     assert_found_in(conditions, mutant);
 }
 
-/// Three nodes with disks on a slow network, where elections overlap. Election bugs rarely show under other conditions.
+/// Returns conditions in which elections overlap: three nodes with disks on a slow network. Election bugs rarely appear
+/// under other conditions.
 fn contended(_: u64) -> Conditions {
     let fault_free = Conditions::fault_free(3, Duration::from_millis(100));
     Conditions { has_disks: true, is_constant: false, forced_elections: ForcedElections::Always, ..fault_free }

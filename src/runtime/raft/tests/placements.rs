@@ -1,8 +1,8 @@
 //! Tries every placement of one crash and one partition in a small cluster with two commands.
 //!
 //! Latency is constant, so a run depends only on which node is restarted, which node is isolated, and when. Time is
-//! counted in instants at which messages are sent. After each step, the cluster checks Raft's safety properties and
-//! that every reply reflects all earlier replies.
+//! counted in *instants*, which are the points in time at which messages are sent. After each step, the cluster checks
+//! Raft's safety properties, and checks that every reply reflects all earlier replies.
 
 use super::cluster::{Cluster, Conditions, Mutant};
 use crate::time::Duration;

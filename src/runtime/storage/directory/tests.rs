@@ -212,7 +212,8 @@ enum LogEvent {
     Commit(u8),
     Snapshot,
     NewSegment,
-    /// The process crashes while writing a batch, after this many 256ths of it have reached the disk.
+    /// The process crashes while writing a batch. The value is the fraction that has reached the disk, in units of
+    /// 1/256.
     TornBatch(u8),
     /// The process crashes while writing a snapshot, before the file is renamed.
     TornSnapshot,
