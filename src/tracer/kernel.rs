@@ -1,8 +1,8 @@
 //! A model of the kernel features that affect timing and ordering: scheduling, clocks, timers, futexes, signals, waits
 //! on file descriptors, and the loss of unsynced writes in a power failure.
 //!
-//! The model does no I/O. It takes the time, memory and readiness as arguments and returns the threads to wake; the
-//! `ptrace` module applies the result to the real processes.
+//! The model does no I/O. It takes the time, the process's memory and the readiness of file descriptors as arguments,
+//! and returns the threads to wake. The `ptrace` module applies the result to the real processes.
 
 pub(crate) mod clocks;
 pub(crate) mod descriptors;

@@ -2,8 +2,8 @@
 //!
 //! Each TCP socket that a program opens is really a Unix socket whose other end belongs to the tracer. A run therefore
 //! uses no real ports, sends nothing off the machine, and does not depend on the kernel's timers or background work.
-//! Whatever a program has written by the time all threads block forms one segment, which crosses the [`Links`] and is
-//! then written to the receiver's socket.
+//! The data that a program has written to a socket by the time all threads block forms one segment, which crosses the
+//! [`Links`] and is then written to the receiver's socket.
 
 mod address;
 mod connection;
@@ -77,7 +77,8 @@ pub enum TransferOutcome {
     Dropped,
 }
 
-/// The maximum number of transfers recorded, which is more than the report page can show. Later ones are not recorded.
+/// The maximum number of transfers recorded, which is more than the report page can show. Later transfers are not
+/// recorded.
 const MAX_TRANSFERS: usize = 200_000;
 
 /// The initial SYN retransmission timeout, which doubles on each retry.
@@ -135,7 +136,7 @@ pub(crate) struct Network {
     last_connection: ConnectionId,
     /// The sequence number of the last event, which orders events scheduled for the same time.
     last_event: u64,
-    /// The sides with data that has arrived but does not fit into the program's socket buffer.
+    /// The connection sides whose received data does not fit into the program's socket buffer.
     stuck: BTreeSet<(ConnectionId, usize)>,
     /// An epoll instance that watches the tracer's ends of all sockets for data from programs.
     epoll: OwnedFd,
@@ -182,7 +183,7 @@ impl Network {
         self.paths.links = links;
     }
 
-    /// Sets the source of the time that each packet spends in the network stacks.
+    /// Sets the sampler for the time that each packet spends in the network stacks.
     pub(crate) fn set_packet_delay(&mut self, delay: DelaySampler) {
         self.paths.stack_delay = delay;
     }
@@ -293,7 +294,8 @@ impl Network {
         std::mem::take(&mut self.transfers)
     }
 
-    /// Sends `segment` from one side of a connection to the other, or retransmits if it is `None`.
+    /// Sends `segment` from one side of a connection to the other. If it is `None`, retransmits the unacknowledged
+    /// segments.
     fn transmit(&mut self, connection: ConnectionId, from: usize, segment: Option<Segment>, now: Time) {
         let Some(found) = self.connections.get_mut(&connection) else { return };
         let (here, there) = (found.sides[from].node, found.sides[1 - from].node);

@@ -82,7 +82,7 @@ struct NodeState {
     paused: bool,
     /// Whether the node's program is still starting up. See [`Tracer::end_startup`].
     is_starting: bool,
-    /// What has happened since the node's blocked threads were last rechecked.
+    /// The events since the node's blocked threads were last rechecked.
     wake_reason: WakeReason,
     /// Whether the node has run since its output was last read.
     wrote: bool,
@@ -106,7 +106,7 @@ struct NodeState {
     outputs: Vec<(u64, u64)>,
     /// The number of ptrace stops since the run was last quiescent or the node was last preempted.
     stops: u32,
-    /// How much the node has been preempted since the run was last quiescent. Too much aborts the run.
+    /// The weighted number of preemptions since the run was last quiescent. The run is aborted if it gets too high.
     busy_steps: u32,
     /// The number of `sched_yield` calls since the node's blocked threads were last rechecked.
     yields: u32,
@@ -180,7 +180,7 @@ pub struct Tracer {
     /// Whether time was advanced while a thread was still ready.
     preempted: bool,
     switches: Switches,
-    /// `None` if system calls take no time.
+    /// The delays of system calls, or `None` if system calls take no time.
     pace: Option<CallPace>,
     /// See [`Tracer::work`].
     work: u64,
@@ -189,7 +189,8 @@ pub struct Tracer {
     _ticks: Ticks,
     /// Pins this thread and all tracees to one core.
     _core: Core,
-    /// Whether this thread already blocked `SIGCHLD` before the tracer did. Every ptrace stop raises that signal.
+    /// Whether this thread had already blocked `SIGCHLD` before the tracer was created. Every ptrace stop raises that
+    /// signal.
     was_sigchld_blocked: bool,
 }
 
@@ -204,8 +205,8 @@ enum Purpose {
     Disks,
 }
 
-/// Returns the random stream for a purpose and a node. The key includes the purpose, so the stream is also independent
-/// of the generators that the caller derives from the same seed.
+/// Returns the random stream for a purpose and a node. The generator's key includes the purpose, so the stream is also
+/// independent of the generators that the caller derives from the same seed.
 fn stream(seed: u64, purpose: Purpose, node: usize) -> ChaCha8Rng {
     let mut key = [purpose as u8; 32];
     key[..8].copy_from_slice(&seed.to_le_bytes());
@@ -281,13 +282,13 @@ impl Tracer {
     ///
     /// # Errors
     ///
-    /// Fails if the run makes no progress or a system call of the tracer fails.
+    /// Fails if the run makes no progress, or if one of the tracer's own system calls fails.
     pub fn run(&mut self) -> io::Result<()> {
         self.preempted = false;
         loop {
             while let Some(thread) = self.next_ready() {
                 self.run_thread(thread)?;
-                // A thread that never blocks may be spinning on another thread that it has just made runnable.
+                // A thread that never blocks may be busy-waiting for another thread that it has just made runnable.
                 let node = &mut self.nodes[self.threads[thread].node];
                 if self.preempted || node.yields >= YIELDS_BEFORE_RECHECK {
                     node.yields = 0;
@@ -433,7 +434,7 @@ impl Tracer {
     ///
     /// # Errors
     ///
-    /// Fails if a system call of the tracer fails.
+    /// Fails if one of the tracer's own system calls fails.
     pub fn wake_due(&mut self) -> io::Result<()> {
         if self.exchange()? {
             return Ok(());

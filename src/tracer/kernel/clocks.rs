@@ -6,8 +6,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 /// The initial value of the monotonic clocks. It is nonzero because some programs use zero to mean "never".
 const UPTIME: Duration = Duration::from_secs(1_000);
 
-/// Linux's default timer slack. A shorter wait ends at most this late, because the CPU does not go to sleep. This
-/// matters for Go, which on a single CPU sleeps twice for 20 µs before it handles a message.
+/// Linux's default timer slack. A wait that is shorter than this also ends at most this late, because the CPU does not
+/// go to sleep. This matters for Go, which on a single CPU sleeps twice for 20 µs before it handles a message.
 const TIMER_SLACK: Duration = Duration::from_micros(50);
 
 /// A deadline, both in the node's local time (`node_time`) and in the run's true time (`at`).
@@ -31,7 +31,8 @@ struct NodeClocks {
 /// The clocks of all nodes.
 pub(crate) struct Clocks {
     nodes: Vec<NodeClocks>,
-    /// Maps a node and a wake-up time to the time at which the wake-up happens, after any stall of the node's machine.
+    /// Maps a node and a scheduled wake-up time to the actual wake-up time, which is later if the node's machine is
+    /// stalled.
     stalled: Box<dyn Fn(usize, Time) -> Time>,
 }
 

@@ -50,7 +50,7 @@ pub(crate) fn call(is_ready: bool, blocking: Blocking, now: Time) -> WaitOutcome
     }
 }
 
-/// What has happened on a node since its blocked threads were last rechecked. Each variant implies the earlier ones.
+/// The events on a node since its blocked threads were last rechecked. Each variant implies the earlier ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WakeReason {
     #[default]
@@ -62,7 +62,7 @@ pub(crate) enum WakeReason {
 }
 
 impl WakeReason {
-    /// Merges a new event into this one.
+    /// Merges a new wake reason into this one.
     pub(crate) fn add(&mut self, wake_reason: Self) {
         *self = wake_reason.max(*self);
     }

@@ -62,7 +62,7 @@ pub(crate) struct Waiter {
 
 impl Waiter {
     /// Returns whether the futex word still has its original value. A wait that restarts after a signal must check
-    /// this, because it has missed any wake-ups in between.
+    /// this, because it has missed any wake-ups that happened while it was interrupted.
     pub(crate) fn can_restart(&self, memory: &impl Memory) -> bool {
         memory.read_u32(self.address).is_ok_and(|word| word == self.word)
     }
@@ -183,7 +183,7 @@ impl Futexes {
         self.0.retain(|waiter| waiter.caller.thread != thread);
     }
 
-    /// Removes and returns up to `count` waiters of a futex whose bitsets intersect `bits`.
+    /// Removes and returns up to `count` of a futex's waiters, considering only those whose bitsets intersect `bits`.
     fn wake(&mut self, key: FutexKey, count: usize, bits: u32) -> Vec<ThreadId> {
         let mut woken = Vec::new();
         self.0.retain(|waiter| {
@@ -218,7 +218,7 @@ impl Futexes {
         next | if waiters.next().is_some() { WAITERS } else { 0 }
     }
 
-    /// Wakes the threads whose futex word the kernel cleared when a thread of `process` exited
+    /// Wakes the threads waiting on the futex word that the kernel cleared when a thread of `process` exited
     /// (`CLONE_CHILD_CLEARTID`).
     pub(crate) fn after_exit(&mut self, process: ProcessId, memory: &impl Memory) -> Vec<ThreadId> {
         let mut woken = Vec::new();

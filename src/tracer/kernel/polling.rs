@@ -19,7 +19,8 @@ pub(crate) struct Polling {
 }
 
 impl Polling {
-    /// Records an empty poll. From the `free`th poll on, returns how long the thread must sleep.
+    /// Records an empty poll. Once the count of consecutive empty polls reaches `free`, returns how long the thread
+    /// must sleep.
     pub(crate) fn on_empty_poll(&mut self, free: u32) -> Option<Duration> {
         self.polls = self.polls.saturating_add(1);
         (self.polls >= free).then(|| {

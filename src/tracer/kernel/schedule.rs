@@ -1,5 +1,5 @@
-//! The scheduler's queues. The next thread is picked at random from the ready ones; if none is ready, the earliest
-//! deadline comes next.
+//! The scheduler's queues. The next thread is picked at random from the ready threads. If none is ready, the thread
+//! with the earliest deadline is next.
 
 use std::collections::BTreeSet;
 

@@ -6,8 +6,8 @@ use super::ProcessId;
 use super::clocks::Clocks;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// The minimum interval between two wake-ups by one timer. More frequent expirations are only counted, because a timer
-/// with a period of one nanosecond would otherwise stall the run.
+/// The minimum interval between two wake-ups caused by the same timer. More frequent expirations are counted but wake
+/// no thread, because a timer with a period of one nanosecond would otherwise stall the run.
 const MIN_PERIOD: Duration = Duration::from_micros(50);
 /// The maximum number of POSIX timers per process.
 const MAX_TIMERS: i32 = 1_000;
@@ -34,8 +34,8 @@ pub(crate) enum Notification {
         signal: i32,
         value: u64,
     },
-    /// Makes a timerfd readable. The fields record where it was last seen; the process may since have closed that file
-    /// descriptor while duplicates remain open.
+    /// Makes a timerfd readable. The fields record where the timerfd was last seen; the process may since have closed
+    /// that file descriptor while duplicates remain open.
     Readable {
         process: ProcessId,
         fd: i32,
@@ -181,8 +181,8 @@ impl Timers {
         expired
     }
 
-    /// Records that a timer's signal is being sent, and discards the `before` earlier expirations. The program ignored
-    /// their signal, so they must not be reported as overruns.
+    /// Records that a timer's signal is being sent, and discards the earlier expirations, whose number is `before`. The
+    /// program ignored their signal, so they must not be reported as overruns.
     pub(crate) fn on_signal(&mut self, id: TimerId, before: u64) {
         if let Some(timer) = self.all.get_mut(&id) {
             timer.expired -= before;

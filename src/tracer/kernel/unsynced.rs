@@ -1,6 +1,6 @@
 //! Models the effect of a power failure on a file's unsynced writes: a prefix of the writes survives, plus some sectors
-//! of the next write. Real disks may also reorder writes. That is not modeled, so every outcome here is possible on a
-//! real disk.
+//! of the next write. Every outcome of this model is possible on a real disk. Real disks may also reorder writes, which
+//! is not modeled.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;

@@ -91,7 +91,7 @@ pub(crate) fn of_node(node: usize) -> IpAddr {
     IpAddr::from([10, 0, high, low])
 }
 
-/// Returns which of the `nodes` nodes has the address `ip`.
+/// Returns the index of the node that has the address `ip`, in a cluster of `nodes` nodes.
 pub(crate) fn node_at(ip: IpAddr, nodes: usize) -> Option<usize> {
     (0..nodes).find(|node| of_node(*node) == ip)
 }

@@ -35,7 +35,7 @@ pub(super) struct Connection {
 pub(super) struct Side {
     pub(super) node: usize,
     pub(super) address: SocketAddr,
-    /// Where the program holds the socket. `None` until the server has accepted the connection.
+    /// The location of the program's socket. `None` until the server has accepted the connection.
     pub(super) location: Option<SocketLocation>,
     /// The tracer's end of the program's socket. `None` before it is attached and after it is closed.
     endpoint: Option<OwnedFd>,
@@ -184,7 +184,7 @@ impl Network {
             };
         }
         if reply.is_err() {
-            // Closing the tracer's end with unread data makes the kernel report an error to the program.
+            // Closing the tracer's end while it has unread data makes the kernel report an error to the program.
             self.connections.remove(&id);
             return;
         }
@@ -324,7 +324,7 @@ impl Network {
         let broken = &mut connection.sides[side];
         effects.nodes.insert(broken.node);
         if let Some(socket) = broken.location.as_ref().filter(|_| broken.endpoint.is_some()).and_then(find) {
-            // The kernel reports a reset when the other end is closed with unread data.
+            // The kernel reports a reset when the other end is closed while it has unread data.
             send(&socket, &[0], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
         }
         broken.endpoint = None;

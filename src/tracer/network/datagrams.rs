@@ -24,7 +24,8 @@ const TAG: usize = 5;
 const NAME_LENGTH: usize = 2 + 1 + TAG + 6;
 /// The bit that marks datagram sockets in the epoll data read by [`Network::collect`].
 pub(super) const IS_DATAGRAM: u64 = 1 << 63;
-/// The number of endpoints at which unused ones are first pruned. Each endpoint holds a file descriptor.
+/// Unused endpoints are first pruned when the number of endpoints reaches this value. Each endpoint holds a file
+/// descriptor.
 const PRUNE_THRESHOLD: usize = 256;
 const DNS: u16 = 53;
 /// The maximum number of datagrams queued for programs that are not reading, in addition to the ten per socket that the
@@ -45,13 +46,14 @@ pub(super) struct Datagram {
 pub(super) struct Peers {
     tag: [u8; TAG],
     endpoints: BTreeMap<u64, OwnedFd>,
-    /// The number of endpoints at which unused ones are next pruned.
+    /// Unused endpoints are next pruned when the number of endpoints reaches this value.
     prune_at: usize,
     /// Datagrams that did not fit into the receiver's socket buffer.
     waiting: Vec<Datagram>,
 }
 
-/// Packs an address into an integer. Every IPv6 address is treated as the loopback, the only one that nodes have.
+/// Packs an address into an integer. Every IPv6 address is treated as the loopback address, which is the only IPv6
+/// address that nodes have.
 fn code(address: SocketAddr) -> u64 {
     let ip = match address.ip() {
         IpAddr::V4(ip) => ip.to_bits(),
@@ -133,7 +135,8 @@ impl Network {
         let (node, local) = self.ensure_bound(cookie, socket)?;
         let (target, to) = self.datagram_ports.route(node, to).ok_or(Errno::NETUNREACH)?;
         if to.port() == DNS && self.datagram_ports.listener(target, to).is_none() {
-            // The first query would be refused anyway. Failing now keeps resolvers from waiting seconds for a reply.
+            // No DNS server is listening, so the first query would be refused anyway. Failing now keeps resolvers from
+            // waiting seconds for a reply.
             return Err(Errno::CONNREFUSED);
         }
         let name = self.peers.name(to)?;

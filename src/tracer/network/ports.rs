@@ -137,8 +137,9 @@ impl Ports {
 
     /// Resolves a destination to a node and an address on that node.
     ///
-    /// If the sender has never listened on a loopback port and exactly one other node listens on it, the traffic goes
-    /// to that node. This lets programs configured for a single machine find each other by port.
+    /// Traffic to a loopback address goes to another node if the sender has never listened on the destination port and
+    /// exactly one other node listens on it. This lets programs configured for a single machine find each other by
+    /// port.
     pub(super) fn route(&mut self, from: usize, to: SocketAddr) -> Option<(usize, SocketAddr)> {
         let ip = match to.ip() {
             IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),

@@ -2,8 +2,9 @@
 //! that waits for the clock to advance would never end. Once a process has used up its budget at one instant, each
 //! further read becomes a system call, which takes virtual time.
 //!
-//! The patched vDSO functions keep their counter in a writable page. The tracer makes the process map that page by
-//! replacing its first trapped system call with `mmap` and then restarting the original call.
+//! The patched vDSO functions count the reads in a writable page, called the *counter page*. The tracer makes the
+//! process map that page by replacing the process's first trapped system call with `mmap` and then restarting the
+//! original call.
 
 use std::io;
 
@@ -14,12 +15,12 @@ use super::vdso::{ClockTable, PAGE, PATCHES};
 use crate::kernel::polling::FREE_READS;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The number of clock reads that a process may make at one instant, which take about 50 µs of real time. `getcpu`
-/// counts too, because .NET calls both while it waits for the clock.
+/// The number of clock reads that a process may make at one instant. That many reads take about 50 µs of real time.
+/// Calls to `getcpu` count too, because .NET alternates them with clock reads while it waits for the clock to advance.
 const READ_BUDGET: i64 = 10_000;
 /// The number of reads that cost `CALIBRATION_COST` each when a process first exceeds its budget. The process may be
-/// calibrating, as .NET does, with loops that read the clock only a few times and double their work until it takes more
-/// than a microsecond.
+/// calibrating, as .NET does, with loops that read the clock only a few times and double their work until the work
+/// takes more than a microsecond.
 const CALIBRATION: u32 = 100;
 const CALIBRATION_COST: Duration = Duration::from_micros(2);
 
@@ -80,7 +81,8 @@ impl Tracer {
 }
 
 impl Process {
-    /// Returns the address at which to write the time, and the budget that precedes the time if reads are counted.
+    /// Returns the address of the process's time table. If reads are counted, also returns the budget to write in front
+    /// of the table.
     pub(super) fn table_location(&self) -> Option<(u64, Option<i64>)> {
         let calibrates = (1..CALIBRATION).contains(&self.reads_over_budget);
         match self.clock_table {

@@ -22,7 +22,7 @@ pub(super) enum Class {
     Untrapped,
     /// The call writes or syncs. It is trapped only when power failures or system call delays are simulated.
     Disk,
-    /// The call needs no emulation, or is observed through ptrace events, as process creation and exit are.
+    /// The call needs no emulation, or is observed through ptrace events, like the calls that create or end a process.
     Harmless,
     /// The call fails with `ENOSYS`. Programs then do without it or fall back to a call that the tracer supports.
     Missing,
@@ -86,7 +86,7 @@ const CLASSES: [(Class, &str); 9] = [
         file_getattr file_setattr uretprobe"),
 ];
 
-/// The number of the first call in `UNIFIED_CALLS`. From here on, all architectures use the same numbers.
+/// The number of the first call in `UNIFIED_CALLS`. From this number onward, all architectures use the same numbers.
 const FIRST_UNIFIED: usize = 424;
 #[rustfmt::skip]
 const UNIFIED_CALLS: &str = "\

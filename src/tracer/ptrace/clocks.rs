@@ -62,7 +62,7 @@ impl Tracer {
         self.timers.set_forward(node, ahead);
     }
 
-    /// Handles the system calls that read the time. A call that is delayed returns the time at which it wakes up.
+    /// Handles the system calls that read the time. A delayed call returns the time at which its thread wakes up.
     pub(super) fn clock_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Some(result) = self.write_time(thread, call)? else { return Ok(Decision::Pass) };
         let due = self.clock_read_cost(thread).map(|cost| self.node_time(self.threads[thread].node) + cost);
@@ -166,7 +166,7 @@ impl Tracer {
         }
         let entry = auxiliary_entry(&auxiliary, AT_ENTRY).unwrap_or_default();
         self.find_functions(process, entry);
-        // Reading symbols is slow, and a program without these instructions has no `std::random_device` of its own.
+        // Reading symbols is slow, and a program without `RDRAND` or `RDSEED` has no `std::random_device` of its own.
         if self.find_random_instructions(process, entry) {
             self.replace_own_device(process, entry);
         }

@@ -141,7 +141,8 @@ impl Tracer {
         }
     }
 
-    /// Handles an empty poll. Returns `decision` at first, and delays it after `free_polls` consecutive empty polls.
+    /// Handles an empty poll. Returns `decision` unchanged at first. After `free_polls` consecutive empty polls, delays
+    /// the call instead.
     pub(super) fn back_off(&mut self, thread: ThreadId, free_polls: u32, decision: Decision) -> Decision {
         let node = self.threads[thread].node;
         let Some(backoff) = self.threads[thread].polling.on_empty_poll(free_polls) else { return decision };

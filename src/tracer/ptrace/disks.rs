@@ -18,10 +18,10 @@ use super::{Purpose, Tracer, stream};
 use crate::kernel::futexes::FutexKey;
 use crate::kernel::unsynced::{Unsynced, Write};
 
-/// The maximum number of unsynced files per node, each of which holds a file descriptor. Beyond it, the oldest file is
-/// treated as synced.
+/// The maximum number of unsynced files per node. Each such file holds a file descriptor. Beyond this limit, the oldest
+/// file is treated as synced.
 const MAX_FILES: usize = 32;
-/// The maximum size of a file's undo records, in bytes. Beyond it, the file is treated as synced.
+/// The maximum size of a file's undo records, in bytes. Beyond this limit, the file is treated as synced.
 const MAX_BYTES: u64 = 16 << 20;
 
 /// A node's folder and its unsynced files, ordered by first write.
@@ -32,7 +32,8 @@ pub(super) struct Disk {
 }
 
 struct Dirty {
-    /// The file is reopened, because a duplicated file descriptor would keep the program's locks alive.
+    /// The file, which the tracer has reopened because a duplicated file descriptor would keep the program's locks
+    /// alive.
     file: File,
     inode: u64,
     unsynced: Unsynced,

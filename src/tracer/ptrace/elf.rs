@@ -78,7 +78,7 @@ impl Symbols {
 /// The code segment of an executable.
 #[derive(Debug, Default)]
 pub(super) struct Code {
-    /// The segment's address minus the entry point's, with wrapping.
+    /// The segment's address minus the entry point's address, computed with wrapping arithmetic.
     pub(super) from_entry: u64,
     pub(super) bytes: Vec<u8>,
 }

@@ -185,7 +185,7 @@ impl Tracer {
         Ok(Some(Resume::Continue))
     }
 
-    /// Resumes the thread that created `process` with `vfork`. Call this once the two no longer share memory.
+    /// Resumes the thread that created `process` with `vfork`. Call this once parent and child no longer share memory.
     fn resume_vfork_caller(&mut self, process: ProcessId) -> io::Result<()> {
         let Some(vfork_caller) = self.processes[process].vfork_caller.take() else { return Ok(()) };
         if !matches!(self.threads[vfork_caller].state, ThreadState::InVfork) {
@@ -233,7 +233,7 @@ impl Tracer {
         self.timers.forget_posix(process);
         self.on_program(process)?;
         self.resume_vfork_caller(process)?;
-        // If the TID changed, the caller is waiting on the wrong thread, so this one was made ready above instead.
+        // If the TID changed, the tracer is waiting on the wrong thread. The right thread was made ready above instead.
         Ok((former == tid).then_some(Resume::Continue))
     }
 

@@ -36,15 +36,16 @@ fn filter(exceptions: &[sock_filter], action: fn(Class) -> u32) -> Vec<sock_filt
     filter
 }
 
-/// Builds a rule for one system call. The call is trapped if `tests` fall through, and allowed if they skip one more
-/// instruction.
+/// Builds a rule for one system call. The call is trapped if `tests` fall through, and allowed if they jump over the
+/// instruction that follows them.
 fn by_arguments(call: libc::c_long, tests: &[sock_filter]) -> Vec<sock_filter> {
     let length = u8::try_from(tests.len() + 2).expect("a rule has few instructions");
     let head = [is(u32::try_from(call).expect("system call numbers are small"), 0, length)];
     [&head, tests, &[end(libc::SECCOMP_RET_TRACE), end(libc::SECCOMP_RET_ALLOW)]].concat()
 }
 
-/// Traps `sendto` only if it has an address. C libraries implement the frequent `send` as `sendto` without one.
+/// Traps `sendto` only if it has an address. C libraries implement `send`, which is called often, as `sendto` without
+/// an address.
 fn sendto_rule() -> Vec<sock_filter> {
     by_arguments(libc::SYS_sendto, &[load(argument(4)), is(0, 0, 2), load(argument(4) + 4), is(0, 1, 0)])
 }
@@ -58,8 +59,8 @@ fn fcntl_rule() -> Vec<sock_filter> {
     by_arguments(libc::SYS_fcntl, &tests)
 }
 
-/// Traps a `stat` call unless it has a file descriptor and `AT_EMPTY_PATH` in the argument with index `flags`. C
-/// libraries implement `fstat` that way, and it has no path to translate.
+/// Traps a `stat` call unless it has a file descriptor and passes `AT_EMPTY_PATH` in the argument with index `flags`. C
+/// libraries implement `fstat` that way, and such a call has no path to translate.
 fn stat_rule(call: libc::c_long, flags: u32) -> Vec<sock_filter> {
     let has_flag = instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 1, 0, libc::AT_EMPTY_PATH.cast_unsigned());
     by_arguments(call, &[load(argument(0)), is(libc::AT_FDCWD.cast_unsigned(), 2, 0), load(argument(flags)), has_flag])

@@ -1,4 +1,4 @@
-//! Connects the futex model to the tracees: gives it access to their memory, and parks and wakes their threads.
+//! Connects the futex model to the tracees: gives the model access to their memory, and parks and wakes their threads.
 
 use std::io;
 

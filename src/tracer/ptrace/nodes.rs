@@ -1,4 +1,5 @@
-//! The public interface for managing nodes: starting programs, signaling input, injecting faults and querying status.
+//! The public interface for managing nodes: starting programs, announcing new input, injecting faults and querying
+//! status.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -23,8 +24,9 @@ pub enum Status {
     Exited(ExitStatus),
 }
 
-/// The .NET features that are disabled unless the environment sets them. With them, .NET would wait for debuggers in
-/// real time, recompile code for longer than a thread may compute, and yield 70 times before each wait.
+/// The .NET features that are disabled unless the environment configures them. If they were enabled, .NET would wait
+/// for debuggers in real time, recompile code for so long that the thread is preempted, and yield 70 times before each
+/// wait.
 const DISABLED_DOTNET_FEATURES: [&str; 3] =
     ["DOTNET_EnableDiagnostics", "DOTNET_TC_CallCounting", "DOTNET_ThreadPool_UnfairSemaphoreSpinLimit"];
 
@@ -119,7 +121,7 @@ impl Tracer {
         self.reschedule(node);
     }
 
-    /// Sets the wake-up latency of a node's future waits. It adds to the lag set by [`Tracer::slow`].
+    /// Sets the wake-up latency of a node's future waits. It adds to the lag set by [`Tracer::set_lag`].
     pub fn set_wake_latency(&mut self, node: usize, wake_latency: Duration) {
         self.clocks.set_wake_latency(node, wake_latency);
     }
@@ -131,8 +133,8 @@ impl Tracer {
         self.reschedule(node);
     }
 
-    /// Simulates machine stalls. `stalled` maps a node and a wake-up time to the actual time, which must not be
-    /// earlier.
+    /// Simulates machine stalls. `stalled` maps a node and a scheduled wake-up time to the actual wake-up time, which
+    /// must not be earlier.
     pub fn set_stalls(&mut self, stalled: impl Fn(usize, Time) -> Time + 'static) {
         self.clocks.set_stalls(stalled);
     }

@@ -14,7 +14,8 @@ use gossip_gloomers_runtime::time::Duration;
 
 /// The I/O delays of the simulated machine.
 pub struct Pace {
-    /// The time that a packet spends in the network stacks: on the loopback, and in addition to a link's latency.
+    /// The time that a packet spends in the network stacks. It applies on the loopback too, and is added to a link's
+    /// latency.
     pub packet: DelaySampler,
     /// The duration of `fsync` and related calls.
     pub sync: DelaySampler,
@@ -65,7 +66,7 @@ fn lets_others_run(call: i64) -> bool {
 }
 
 impl Tracer {
-    /// Makes packets and system calls take time from now on. Without a pace they take none. Writes take time only in
+    /// Makes packets and system calls take time from now on. By default they take no time. Writes take time only in
     /// programs that are started with [`prepare_with_pace`](super::prepare_with_pace) or
     /// [`prepare_with_disk`](super::prepare_with_disk).
     pub fn set_pace(&mut self, Pace { packet, sync, call }: Pace) {

@@ -9,7 +9,8 @@ use super::Tracer;
 use super::process::{AtExit, Decision, PidLocation, ProcessId, ProcessState, Thread, ThreadId};
 use super::registers::{Call, calls};
 
-/// The `fcntl` commands that involve a PID: that of a lock holder, or of the recipient of a file descriptor's signals.
+/// The `fcntl` commands that involve a PID. The PID identifies a lock holder or the recipient of a file descriptor's
+/// signals.
 const F_GETLK: i32 = libc::F_GETLK;
 const F_SETOWN: i32 = 8;
 const F_GETOWN: i32 = 9;
@@ -42,7 +43,7 @@ impl Tracer {
         match call.number {
             libc::SYS_getpid => Decision::Return(self.processes[process].virtual_pid.into()),
             libc::SYS_gettid => Decision::Return(virtual_tid.into()),
-            // The kernel needs the address, so the call runs and only its result is replaced.
+            // The kernel needs the call's address argument, so the call runs and only its result is replaced.
             libc::SYS_set_tid_address => Decision::PassUntilExit(AtExit::Started(virtual_tid), None),
             libc::SYS_getppid => Decision::Return(self.parent_of(thread).into()),
             calls::SYS_getpgrp | libc::SYS_getpgid | libc::SYS_getsid | libc::SYS_setpgid | libc::SYS_setsid => {
@@ -192,7 +193,8 @@ impl Tracer {
             }
             // Shells move their jobs into process groups, but that matters only on a terminal, so the call is skipped.
             _ if wanted != process || call.arguments[1] != 0 => return Decision::Return(0),
-            // The process may have passed its own virtual PID, which the kernel does not know. Zero means the same.
+            // The process may have passed its own virtual PID, which the kernel does not know. Pass zero instead, which
+            // also means the calling process.
             _ => return Decision::PassUntilExit(AtExit::Nothing, Some((0, 0))),
         };
         let leader = leader.ok().and_then(|leader| self.process_by_pid(node, leader.as_raw_pid()));

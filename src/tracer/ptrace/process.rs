@@ -35,7 +35,7 @@ pub(super) struct Process {
     handle: OwnedFd,
     /// The location of the table from which the patched vDSO reads the time.
     pub(super) clock_table: ClockTable,
-    /// The values last written to that table.
+    /// The values last written to the table at `clock_table`.
     pub(super) table: [u64; 4],
     /// The number of clock reads that exceeded the budget.
     pub(super) reads_over_budget: u32,
@@ -171,7 +171,7 @@ pub(super) enum Resume {
     Return(i64),
 }
 
-/// What the tracer does when a system call returns.
+/// The action that the tracer takes when a system call returns.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum AtExit {
     /// Return this virtual PID or TID instead of the real one.
@@ -180,7 +180,7 @@ pub(super) enum AtExit {
     Awaited { info: Option<u64> },
     /// Translate the real PID or TID that the call returned or wrote.
     TranslatePid(PidLocation),
-    /// Report that a signal interrupted a wait that only the tracer knows about.
+    /// Report that a signal interrupted a wait that the tracer simulates and the kernel does not know about.
     Interrupted { restarts: bool },
     /// Finish the `mmap` that the tracer injected in place of another call.
     Mapped,
@@ -190,7 +190,7 @@ pub(super) enum AtExit {
     CorrectSiginfo { address: u64, at: Layout },
     /// Overwrite the remaining timeout, which the kernel computed from the real clock.
     WriteRemaining { due: Time },
-    /// Check whether a socket that is not simulated has connected to something outside the node.
+    /// Check whether a real (not simulated) socket has connected to something outside the node.
     Connected { socket: i32 },
     /// Register the Unix socket that was opened in place of an IP socket of this family.
     Opened(Family),
@@ -199,11 +199,11 @@ pub(super) enum AtExit {
     /// Translate a datagram's source address in the buffer of `capacity` bytes at `address`. `length` points to the
     /// address length.
     Received { family: Family, address: u64, length: u64, capacity: u32 },
-    /// Record that a socket that is not simulated is listening.
+    /// Record that a real (not simulated) socket is listening.
     Listening { socket: i32 },
 }
 
-/// Where a system call returns a PID.
+/// The place in which a system call returns a PID.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum PidLocation {
     Result,
@@ -248,7 +248,7 @@ pub(super) enum OnTimeout {
     Run,
     /// Return 0 and clear `revents` in the `count` entries passed to `poll`.
     NoEvents { entries: u64, count: u64 },
-    /// Return 0 and clear the three sets passed to `select`, which are `bytes` long each.
+    /// Return 0 and clear the three sets passed to `select`, each of which is `bytes` bytes long.
     NoneSelected { sets: [u64; 3], bytes: usize },
 }
 

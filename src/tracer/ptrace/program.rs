@@ -14,10 +14,11 @@ use super::system::HARDWARE_BREAKPOINTS;
 /// Half of the breakpoints go to functions with these prefixes. A Go program has thousands of functions, but its races
 /// are in its own code and in map writes.
 const PREFERRED: [&str; 3] = ["main.", "runtime.mapassign", "runtime.mapdelete"];
-/// No breakpoints are set in the rest of Go's runtime, because its other threads would spin during the switch.
+/// No breakpoints are set in the rest of Go's runtime, because its other threads would spin while the thread is
+/// switched out.
 const EXCLUDED: [&str; 3] = ["runtime.", "runtime/", "internal/runtime/"];
-/// The size of the largest code segment that is searched, in bytes. Larger ones belong to runtimes such as Node.js,
-/// whose OpenSSL contains these instructions but does not use them.
+/// The size of the largest code segment that is searched for `RDRAND` and `RDSEED`, in bytes. Larger segments belong to
+/// runtimes such as Node.js, whose copy of OpenSSL contains these instructions but does not use them.
 const MAX_CODE_BYTES: u64 = 16 << 20;
 
 /// The addresses at which a program may contain `RDRAND` or `RDSEED`.
@@ -25,7 +26,7 @@ const MAX_CODE_BYTES: u64 = 16 << 20;
 pub(super) struct RandomSites {
     /// The candidate addresses, most likely first.
     pub(super) addresses: Vec<u64>,
-    /// Whether there are more likely candidates than hardware breakpoints.
+    /// Whether the likely candidates outnumber the hardware breakpoints.
     pub(super) are_too_many: bool,
 }
 

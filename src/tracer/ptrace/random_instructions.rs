@@ -5,8 +5,8 @@
 //! be patched. The tracer sets a hardware breakpoint instead, which triggers only at the start of an instruction, and
 //! then emulates the instruction with a number derived from the seed.
 //!
-//! There are only four hardware breakpoints. The run is reported as nondeterministic if a program with more matches
-//! hits one of them, or if the system has no hardware breakpoints.
+//! There are only four hardware breakpoints. The run is reported as nondeterministic if a program with more than four
+//! matches hits a breakpoint, or if the system has no hardware breakpoints.
 
 use std::io;
 
@@ -19,8 +19,8 @@ use super::registers::{Call, RandomInstruction};
 use super::system;
 
 impl Tracer {
-    /// Sets breakpoints on the random instructions of a newly executed program whose entry point is loaded at `entry`.
-    /// Returns whether there are any candidates.
+    /// Sets breakpoints on the random number instructions of a newly executed program whose entry point is loaded at
+    /// `entry`. Returns whether there are any candidates.
     pub(super) fn find_random_instructions(&mut self, process: ProcessId, entry: u64) -> bool {
         let path = format!("/proc/{}/exe", self.processes[process].pid);
         let found = self.random_instructions.of(&path, RandomSites::of).unwrap_or_default();
@@ -32,7 +32,7 @@ impl Tracer {
         !found.addresses.is_empty()
     }
 
-    /// Sets a new thread's hardware breakpoints on its program's random instructions.
+    /// Sets a new thread's hardware breakpoints on its program's random number instructions.
     pub(super) fn watch_random_instructions(&mut self, thread: ThreadId) {
         let Thread { tid, process, .. } = self.threads[thread];
         let addresses = &self.processes[process].random_instructions.addresses;

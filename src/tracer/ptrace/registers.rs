@@ -73,7 +73,7 @@ impl Call {
         system::set_registers(tid, &registers)
     }
 
-    /// Changes an argument of the call, which [`Call::finish`] restores.
+    /// Changes an argument of the call. [`Call::finish`] restores the original value.
     pub(super) fn change(&self, tid: pid_t, change: ArgumentChange) -> io::Result<()> {
         let mut registers = self.registers;
         set(&mut registers, change);
@@ -85,7 +85,7 @@ impl Call {
         self.registers[arch::RESULT].cast_signed()
     }
 
-    /// At the call's exit, restores an argument and then sets the result, which may share its register.
+    /// At the call's exit, restores an argument and then sets the result, because the two may share a register.
     pub(super) fn finish(&self, tid: pid_t, result: i64, former: ArgumentChange) -> io::Result<()> {
         let mut registers = self.registers;
         set(&mut registers, former);

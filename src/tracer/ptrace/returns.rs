@@ -36,7 +36,7 @@ impl Tracer {
                 self.on_epoll(thread, first as i32)?;
                 return Ok(());
             }
-            // `ppoll` needs no correction, because C libraries hide its remaining timeout.
+            // `ppoll` needs no correction, because C libraries hide its remaining timeout from the program.
             calls::SYS_select | libc::SYS_pselect6 => match self.timeout_of(thread, call)? {
                 Some(whole) => (AtExit::WriteRemaining { due: due.unwrap_or(whole) }, None),
                 None => return Ok(()),

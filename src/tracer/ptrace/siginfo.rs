@@ -1,5 +1,5 @@
-//! Builds and corrects `siginfo_t`, which tells the receiver of a signal its sender, its value, or the timer that
-//! expired.
+//! Builds and corrects `siginfo_t`, which describes a signal to its receiver: the sender, the attached value, or the
+//! timer that expired.
 //!
 //! The tracer sends all signals on behalf of the tracees, but the kernel rejects a `siginfo_t` that claims to come from
 //! `kill` or from the kernel. The tracer therefore sends such signals with a disguised `si_code`, and restores the code
@@ -27,7 +27,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Returns whether this is the layout of `signalfd_siginfo`, of which one read may return several.
+    /// Returns whether this is the layout of `signalfd_siginfo`. One read may return several such structs.
     pub(super) fn is_signalfd(self) -> bool {
         self.sender == SIGNALFD_SIGINFO.sender
     }

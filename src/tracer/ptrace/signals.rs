@@ -240,7 +240,8 @@ impl Tracer {
         if pending != 0 && pending & read_as_signals(&self.processes[process], wanted) != 0 {
             return Ok(true);
         }
-        // Tracers on other threads share the process's pending `SIGCHLD`.
+        // Tracers on other threads share this process's pending `SIGCHLD`, so only one of them may consume it at a
+        // time.
         let _alone = TAKING.lock();
         while waits::is_ready(wanted)? {
             if !system::take_signal(libc::SIGCHLD) {

@@ -282,7 +282,7 @@ impl Tracer {
             (libc::SOL_SOCKET, libc::SO_LINGER) if state.option(option).is_none() => return Ok(Decision::Pass),
             _ => state.option(option).map_or_else(|| vec![0; 4], <[u8]>::to_vec),
         };
-        // Unlike an address, an option reports its truncated length.
+        // For an option, the kernel reports the truncated length. For an address, it reports the full length.
         let capacity = if length == 0 { 0 } else { self.processes[process].memory.read_u32(length)? };
         let written = value.len().min(capacity as usize);
         self.write_with_length(process, &value[..written], address, length)?;
@@ -433,7 +433,7 @@ impl Tracer {
         self.processes[process].descriptor(fd).ok().flatten()
     }
 
-    /// Records that a process is listening on a socket that is not simulated.
+    /// Records that a process is listening on a real (not simulated) socket.
     pub(super) fn on_listening(&mut self, thread: ThreadId, fd: i32) {
         let Thread { process, node, .. } = self.threads[thread];
         let Some(socket) = self.duplicate_socket(process, fd) else { return };
@@ -442,7 +442,7 @@ impl Tracer {
         }
     }
 
-    /// Records a source of nondeterminism if a socket that is not simulated has connected to a peer outside its node.
+    /// Records a source of nondeterminism if a real (not simulated) socket has connected to a peer outside its node.
     pub(super) fn on_connected(&mut self, thread: ThreadId, fd: i32) {
         let Thread { process, node, .. } = self.threads[thread];
         let Some(socket) = self.duplicate_socket(process, fd) else { return };

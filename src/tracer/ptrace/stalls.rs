@@ -1,5 +1,5 @@
-//! Handles threads that do not stop on their own because they are computing or blocked in an untrapped system call, so
-//! that they cannot hang a run. Also collects the resulting warnings about nondeterminism.
+//! Keeps a run from hanging on threads that do not stop on their own, because they are computing or are blocked in an
+//! untrapped system call. Also collects the resulting warnings about nondeterminism.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,11 +17,11 @@ use gossip_gloomers_runtime::time::Duration;
 
 /// The CPU time after which a thread that makes no trapped system call is preempted.
 const SPIN_CPU: Duration = Duration::from_millis(100);
-/// The virtual time that passes on each preemption, because the thread may be waiting for the clock.
+/// The virtual time that passes on each preemption, because the thread may be waiting for the clock to advance.
 const SPIN_STEP: Duration = Duration::from_millis(10);
-/// The number of ptrace stops at one instant after which a node is also preempted. They take about 200 ms of real time.
+/// A node is also preempted after this many ptrace stops at one instant, which take about 200 ms of real time.
 const BUSY_STOPS: u32 = 20_000;
-/// How many preemptions `BUSY_STOPS` stops count as.
+/// A preemption caused by `BUSY_STOPS` counts as this many ordinary preemptions.
 const BUSY_STEPS: u32 = 3;
 /// The number of preemptions without blocking after which the run is aborted.
 const MAX_BUSY_STEPS: u32 = 100;
@@ -142,8 +142,8 @@ impl Tracer {
                     }
                 }
             }
-            // The thread may have stopped just after the tick. Tick timing must not affect whether it is resumed
-            // immediately.
+            // The thread may have stopped just after the timer tick. The timing of ticks must not affect whether the
+            // thread is resumed immediately.
             if let Some(status) = self.collect(false, tid)? {
                 return Ok(Some(status));
             }
@@ -199,8 +199,8 @@ impl Tracer {
         Ok(())
     }
 
-    /// Counts a ptrace stop. A node that stops very often at one instant may be waiting for the clock, so time is then
-    /// advanced. Returns whether it was.
+    /// Counts a ptrace stop, and returns whether time was advanced. Time advances if a node stops very often at one
+    /// instant, because the node may be waiting for the clock.
     pub(super) fn count_stop(&mut self, thread: ThreadId) -> io::Result<bool> {
         let state = &mut self.nodes[self.threads[thread].node];
         state.stops += 1;
@@ -252,7 +252,8 @@ impl Tracer {
                 return Ok(Some(status));
             }
             let Some(&thread) = self.by_tid.get(&tid) else {
-                // This is a new thread. Its parent's clone event will follow and look it up here.
+                // This is a new thread. Its parent's clone event will follow, and the handler for that event looks the
+                // thread up in `early`.
                 self.early.insert(tid);
                 continue;
             };
@@ -265,7 +266,8 @@ impl Tracer {
         Ok(None)
     }
 
-    /// Waits for the threads that have returned from an untrapped call to stop. Returns whether any thread is ready.
+    /// Waits until each thread that has returned from an untrapped call has stopped. Returns whether any thread is
+    /// ready.
     pub(super) fn await_untracked(&mut self) -> io::Result<bool> {
         if self.untracked.is_empty() {
             return Ok(false);

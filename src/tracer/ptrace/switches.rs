@@ -1,4 +1,4 @@
-//! Switches threads between system calls, to expose races that occur on a machine with several CPUs.
+//! Switches threads at points between their system calls, to expose races that occur on a machine with several CPUs.
 //!
 //! Normally a thread runs until its next system call, so the code in between appears atomic and a missing lock goes
 //! unnoticed. This module sets a breakpoint at the start of a randomly chosen function. The thread that hits it is
@@ -23,10 +23,10 @@ use gossip_gloomers_runtime::time::Duration;
 const BREAKPOINT_ONE_IN: u32 = 16;
 /// The maximum number of breakpoints per process. Old ones are replaced, because most functions are never called.
 const MAX_BREAKPOINTS: usize = 16;
-/// A thread takes fewer than 2^8 steps from a breakpoint to the switch. The bound is a random power of two, so that
-/// small counts are as likely as large ones.
+/// A thread takes fewer than 2^8 steps from a breakpoint to the switch. Each breakpoint's bound is a random power of
+/// two, so that small step counts are as likely as large ones.
 const MAX_STEP_BITS: u32 = 8;
-/// The maximum number of single steps per run, which take about a second of real time.
+/// The maximum number of single steps per run. That many steps take about a second of real time.
 const MAX_STEPS_PER_RUN: u32 = 60_000;
 /// One in this many function calls is stepped into instead of over.
 const STEP_INTO_ONE_IN: u32 = 8;
@@ -51,8 +51,8 @@ impl Switches {
 }
 
 impl Tracer {
-    /// Sets the number of CPUs, from 1 to 64, that programs started from now on see. With more than one, threads are
-    /// also switched at random points between system calls.
+    /// Sets how many CPUs, from 1 to 64, are visible to programs that start after this call. With more than one CPU,
+    /// threads are also switched at random points between system calls.
     pub fn set_cpus(&mut self, cpus: u32) {
         self.switches.cpus = cpus.clamp(1, 64);
     }
@@ -69,7 +69,7 @@ impl Tracer {
         self.processes[process].functions = Functions { start: entry.wrapping_sub(file.entry), file };
     }
 
-    /// Randomly sets a breakpoint in a process, before one of its threads resumes.
+    /// Decides at random whether to set a breakpoint in a process before one of its threads resumes.
     pub(super) fn maybe_set_breakpoint(&mut self, process: ProcessId) {
         let Switches { cpus, left, rng, .. } = &mut self.switches;
         let Process { functions, breakpoints, .. } = &self.processes[process];
@@ -89,8 +89,8 @@ impl Tracer {
     }
 
     /// Sets a breakpoint unless one already exists or the write fails, which happens if the process has been killed.
-    /// Addresses outside the executable are skipped because their contents may change, and so is memory shared with a
-    /// `vfork` child.
+    /// Addresses outside the executable are skipped, because their contents may change. Memory shared with a `vfork`
+    /// child is skipped too.
     fn set_breakpoint(&mut self, process: ProcessId, address: u64, steps: u32) {
         let shares = |other: &Process| other.vfork_caller.is_some_and(|caller| self.threads[caller].process == process);
         if !self.processes[process].functions.contains(address) || self.processes.iter().any(shares) {

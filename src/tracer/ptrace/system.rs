@@ -19,7 +19,8 @@ const REGISTERS: usize = if cfg!(target_arch = "x86_64") { 27 } else { 34 };
 /// The general-purpose registers, in the order of `user_regs_struct`.
 pub(super) type Registers = [u64; REGISTERS];
 
-/// The dedicated requests that get and set the general-purpose registers. They are 10% faster than the regset requests.
+/// The dedicated requests that get and set the general-purpose registers. They are 10% faster than `PTRACE_GETREGSET`
+/// and `PTRACE_SETREGSET`.
 #[cfg(target_arch = "x86_64")]
 const REGISTER_REQUESTS: Option<(Request, Request)> = Some((libc::PTRACE_GETREGS, libc::PTRACE_SETREGS));
 #[cfg(target_arch = "aarch64")]
@@ -86,7 +87,7 @@ fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
         // Some containers forbid this. The tracer detects that later with `has_fixed_addresses`.
         libc::personality(libc::ADDR_NO_RANDOMIZE as c_ulong);
         match check(c_long::from(libc::prctl(PR_SET_TSC, PR_TSC_SIGSEGV))) {
-            // Linux supports this on ARM64 only from version 6.12.
+            // On ARM64, trapping the cycle counter requires Linux 6.12 or later.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
             set => drop(set?),
         }
@@ -192,7 +193,8 @@ pub(super) fn event_message(tid: pid_t) -> io::Result<c_ulong> {
     Ok(message)
 }
 
-/// Waits for one of this thread's tracees, or for any of them if `tid` is -1. A tick interrupts the wait.
+/// Waits for one of this thread's tracees, or for any of them if `tid` is -1. A signal from [`Ticks`] interrupts the
+/// wait.
 pub(super) fn wait(tid: pid_t, block: bool) -> io::Result<Waited> {
     let mut status = 0;
     let flags = libc::__WALL | libc::__WNOTHREAD | if block { 0 } else { libc::WNOHANG };

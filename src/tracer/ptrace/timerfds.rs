@@ -17,7 +17,7 @@ use crate::kernel::timers::{Notification, Timer, TimerId};
 /// A time in the past on every clock. A timerfd set to it becomes readable immediately.
 const PAST: Timespec = Timespec { tv_sec: 0, tv_nsec: 1 };
 const NEVER: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
-/// The interval that encodes ID 0, in seconds. It is long enough never to elapse, and short enough that the kernel
+/// The interval that encodes ID 0, in seconds. It is so long that it never elapses, but short enough that the kernel
 /// accepts the intervals of all other IDs.
 const FIRST_INTERVAL: i64 = 1 << 32;
 

@@ -1,7 +1,8 @@
 //! Prepares the patches that make the vDSO report simulated time.
 //!
 //! Programs normally read the clock through the vDSO, without a system call. The tracer overwrites the vDSO's functions
-//! in each tracee. Some then copy the time from a table that the tracer updates, and the others make a system call.
+//! in each tracee. Some of the patched functions copy the time from a table that the tracer updates, and the others
+//! make a system call.
 
 use std::os::unix::fs::FileExt as _;
 use std::sync::LazyLock;
@@ -42,7 +43,7 @@ pub(super) struct Patches {
     pub(super) writes: Vec<(u64, Vec<u8>)>,
     /// The offset of the code that reads the clock.
     pub(super) read_clock: u64,
-    /// The offset of the time table, which follows that code.
+    /// The offset of the time table, which follows the code at `read_clock`.
     pub(super) table: u64,
     /// The offset of [`PROLOGUE`].
     pub(super) prologue: u64,

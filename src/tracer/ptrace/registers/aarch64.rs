@@ -52,8 +52,9 @@ pub(super) fn set_number(tid: pid_t, _: &mut Registers, number: i64) -> io::Resu
     system::set_registers_of(CALL_NUMBER, tid, &[number.cast_unsigned()])
 }
 
-/// Code that runs before a program's entry point and calls `prctl(PR_SET_TSC, PR_TSC_SIGSEGV)`, which every `execve`
-/// resets on ARM64. It zeroes the registers it used and jumps to the entry point in the scratch register x16.
+/// Code that runs before a program's entry point and calls `prctl(PR_SET_TSC, PR_TSC_SIGSEGV)`, because every `execve`
+/// resets that setting on ARM64. The code then zeroes the registers that it used, and jumps to the entry point, whose
+/// address is in the scratch register x16.
 pub(in crate::ptrace) const PROLOGUE: [u8; 32] = [
     0x40, 0x03, 0x80, 0xd2, // mov x0, #26
     0x41, 0x00, 0x80, 0xd2, // mov x1, #2
@@ -116,8 +117,8 @@ pub(super) fn return_address(before: &Registers, after: &Registers, _: &Memory) 
     (after[30] == next && before[30] != next && after[INSTRUCTION_POINTER] != next).then_some(next)
 }
 
-/// An instruction that reads the cycle counter or its frequency into a register, where 31 is the zero register. Linux
-/// can trap these instructions from version 6.12.
+/// An instruction that reads the cycle counter or its frequency into a register. Register 31 is the zero register.
+/// Linux 6.12 and later can trap these instructions.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::ptrace) enum CycleCounter {
     /// `mrs xN, cntvct_el0`, or its variant that waits for earlier instructions.
