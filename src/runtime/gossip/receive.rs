@@ -243,7 +243,7 @@ impl Replica {
         }
         if is_unacked {
             // Messages sent before the peer became a neighbor have no timeout yet.
-            self.deadlines.by(Event::Timeout(from), now + timeout + self.acknowledgement_delay());
+            self.deadlines.by(Event::Timeout(from), now + timeout + self.acknowledgment_delay());
         }
         if is_lost {
             if was_trusted && self.last_loss.replace(now).is_some_and(|latest| now.since(latest) < LOSS_WINDOW) {
@@ -331,7 +331,7 @@ impl Replica {
             }
             if has_gap {
                 self.on_loss(from, now);
-            } else if message.must_be_acknowledged() && !(acknowledges && self.omits_last_acknowledgements()) {
+            } else if message.must_be_acknowledged() && !(acknowledges && self.omits_last_acknowledgments()) {
                 let within = now + if self.rounds.is_direct { DIRECT_ACK_DELAY } else { ACK_DELAY };
                 self.deadlines.by(Event::Send(from), self.slots.map_or(within, |slots| slots.next(within)));
             }

@@ -222,10 +222,10 @@ impl Replica {
             }
         }
         if has_new && is_neighbor {
-            if is_awaited && !wants_reply && self.omits_last_acknowledgements() {
+            if is_awaited && !wants_reply && self.omits_last_acknowledgments() {
                 self.deadlines.clear(Event::Timeout(to));
             } else {
-                self.await_acknowledgement(to, wants_reply, now);
+                self.await_acknowledgment(to, wants_reply, now);
             }
         }
     }
@@ -249,22 +249,22 @@ impl Replica {
     /// Returns whether followers skip acknowledging a message that acknowledges their own operations. If that message
     /// is lost, the follower retransmits anyway. Stability tracking disables this, because the hub must know what has
     /// arrived.
-    pub(super) const fn omits_last_acknowledgements(&self) -> bool {
+    pub(super) const fn omits_last_acknowledgments(&self) -> bool {
         !self.stability.is_tracked()
     }
 
     /// Returns how long a follower without new operations may delay an acknowledgment, including the wait for its
     /// slot.
-    pub(super) fn acknowledgement_delay(&self) -> Duration {
+    pub(super) fn acknowledgment_delay(&self) -> Duration {
         if self.rounds.is_direct { DIRECT_ACK_DELAY * 2 } else { ACK_DELAY + self.rounds.period() }
     }
 
     /// Schedules the timeout for a message that has just been sent.
-    fn await_acknowledgement(&mut self, to: Peer, wants_reply: bool, now: Time) {
+    fn await_acknowledgment(&mut self, to: Peer, wants_reply: bool, now: Time) {
         let delay = match self.parent == Some(to) {
             _ if wants_reply => Duration::ZERO,
             true if !self.rounds.is_direct => self.rounds.period() / if self.slots.is_some() { 4 } else { 1 },
-            _ => self.acknowledgement_delay(),
+            _ => self.acknowledgment_delay(),
         };
         self.deadlines.by(Event::Timeout(to), now + self.links[to].round_trip.timeout() + delay);
     }
