@@ -1,4 +1,4 @@
-//! A lock service on Raft. Each lock has at most one owner, no matter which node a client contacts, even during a
+//! A lock service built on Raft. Each lock has at most one owner, no matter which node a client contacts, even during a
 //! network partition.
 //!
 //! [`Replicated`] commits each command on a majority of the nodes before the client gets a reply, and executes the

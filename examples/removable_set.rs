@@ -1,7 +1,7 @@
 //! A custom CRDT: a set that supports adding and removing elements at any node, even during a network partition.
 //!
 //! This is the observed-remove set of Shapiro et al. Each add has a unique tag, and a remove deletes only the tags that
-//! its node has seen. If one node adds an element while another concurrently removes it, the add wins.
+//! the removing node has seen. If one node adds an element while another concurrently removes it, the add wins.
 //!
 //! [`Replicated`] delivers every operation to every node. This file only defines what the operations do.
 //!

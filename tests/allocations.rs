@@ -9,7 +9,8 @@ use std::cell::Cell;
 thread_local! {
     /// The number of allocations made by this thread.
     static COUNT: Cell<u64> = const { Cell::new(0) };
-    /// Bytes allocated and not yet freed by this thread. Wraps around if it frees memory from other threads.
+    /// Bytes allocated and not yet freed by this thread. The count wraps around if this thread frees memory that other
+    /// threads allocated.
     static HELD: Cell<usize> = const { Cell::new(0) };
 }
 

@@ -32,7 +32,7 @@ impl<N: Node> BareNode<N> {
         Self::incarnation(EPOCH, 7, options)
     }
 
-    /// Like [`Self::with`], but with the given incarnation and seed.
+    /// Like [`Self::with_options`], but with the given incarnation and seed.
     pub(crate) fn incarnation(incarnation: u64, seed: u64, options: N::Options) -> Self {
         Self::of(Engine::new(EngineConfig { incarnation, seed, options }))
     }

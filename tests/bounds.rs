@@ -1,5 +1,5 @@
-//! Tests each built-in node with values close to the size and depth limits. An accepted value must be readable at the
-//! other node. A rejected value must produce a definite error and have no effect.
+//! Tests each built-in node, in a two-node cluster, with values close to the size and depth limits. A value that one
+//! node accepts must be readable at the other. A rejected value must produce a definite error and have no effect.
 
 mod growth;
 mod pair;

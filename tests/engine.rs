@@ -144,7 +144,7 @@ fn from_peer(body: &str) -> String {
     line("n1", "n0", &format!("{{{body}}}"))
 }
 
-/// Returns a node that has received `init` but has not settled yet.
+/// Returns a node that has received `init` but has not settled yet, so its messages to peers are still held back.
 fn unsettled() -> Host<TestNode> {
     let mut host = Host::<TestNode>::new();
     let sent = host.deliver(&init("c0", "n0", &["n0", "n1", "n2"]));

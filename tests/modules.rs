@@ -164,7 +164,7 @@ fn the_ptrace_submodules_have_no_import_cycle() {
     assert_acyclic(graph);
 }
 
-/// A `match` on the workload elsewhere would be one more place to change when a workload is added. Only the workload's
+/// Each `match` on the workload is one more place to change when a workload is added. Only the workload's
 /// module, its checker and the list of descriptors should need changes.
 #[test]
 fn only_descriptors_match_on_the_workload() {

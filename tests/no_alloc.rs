@@ -335,7 +335,7 @@ fn cost_of_service_calls<N: Node<Options: Default>>(body: fn(&mut String, usize)
 #[test]
 fn ten_thousand_service_calls_allocate_only_to_grow_the_timer_wheel() {
     let delta = |line: &mut String, number| write!(line, r#""type":"add","delta":{number}"#);
-    // About 500 timers are armed at any time. The wheel doubles its capacity the first time that there are 513.
+    // About 500 timers are armed at any time. The timer wheel doubles its capacity when the count first reaches 513.
     let cost = cost_of_service_calls::<GCounter>(delta);
     assert!(cost <= 1, "{cost}");
 }

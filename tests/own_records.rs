@@ -45,7 +45,7 @@ impl State for Count {
     }
 }
 
-/// A node that consists of the records it recovered at startup and a replicated counter.
+/// A node whose state consists of the records it recovered at startup and a replicated counter.
 #[derive(Debug)]
 struct Counter(Vec<Vec<u8>>, Replicated<Count>);
 

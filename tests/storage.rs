@@ -147,7 +147,7 @@ fn data_from_every_earlier_version_can_be_read_and_appended_to() {
 }
 
 /// Earlier versions did not record a directory's owner, but the stored data shows which replicated log, if any, wrote
-/// it.
+/// to the directory.
 #[test]
 fn other_node_kinds_reject_data_from_an_earlier_version_without_modifying_it() {
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/37cb4ea/data");

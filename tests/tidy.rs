@@ -153,7 +153,7 @@ fn tests_are_skipped_only_through_the_helper() {
 
 #[test]
 fn a_skip_is_visible_in_a_passing_test_and_fails_if_the_prerequisite_is_required() {
-    // With an empty CARGO_HOME, the minimum Rust version test cannot resolve dependencies and is skipped.
+    // With an empty CARGO_HOME, the test of the minimum Rust version cannot resolve dependencies and is skipped.
     let empty = tempfile::tempdir().expect("a folder");
     let run = |required: &str| {
         let mut tests = std::process::Command::new(std::env::current_exe().expect("this program"));
@@ -166,7 +166,8 @@ fn a_skip_is_visible_in_a_passing_test_and_fails_if_the_prerequisite_is_required
     assert!(!run("python3 linux-dependencies").status.success());
 }
 
-/// Text that bypasses the filter of `terminal.rs` could carry a node's terminal escapes and workflow commands.
+/// Text that bypasses the filter in `terminal.rs` could carry terminal escapes and GitHub workflow commands from a
+/// node.
 #[test]
 fn the_workbench_prints_only_through_the_terminal_filter() {
     let mut violations = Vec::new();

@@ -4,7 +4,7 @@ use super::measure::{Error, average, measure, worst};
 use super::page::Table;
 
 const SEEDS: u64 = 5;
-/// Operations per second and node.
+/// The number of operations per second for each node.
 const RATE: u32 = 4;
 
 /// The node count and total rate of the last row. The rate is the same as for 100 nodes.

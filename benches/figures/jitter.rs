@@ -5,7 +5,7 @@ use super::page::Table;
 use super::staleness::{MAX_STALENESS_MS, label};
 
 const SEEDS: u64 = 100;
-/// Seeds for each cell of the punctuality table. Each run contributes about 1,000 values.
+/// The number of seeds for each cell of the punctuality table. Each run contributes about 1,000 values.
 const FEWER_SEEDS: u64 = 10;
 const BASE: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100";
 const JITTERS: [&str; 3] = ["none", "quiet", "busy"];
@@ -56,7 +56,7 @@ pub(crate) fn punctuality() -> Result<String, Error> {
 }
 
 /// Formats the share of values that reached all nodes within the limit. The results list only the stalest values, so if
-/// all of those are late, the share is an upper bound.
+/// every listed value is late, the share is an upper bound.
 fn share_in_time(runs: &[Metrics], limit_ms: u64) -> String {
     let limit_ms = f64::from(u32::try_from(limit_ms).unwrap_or(u32::MAX));
     let late = |run: &Metrics| run.stalest_ms.iter().filter(|latency_ms| **latency_ms > limit_ms).count();

@@ -17,7 +17,8 @@ impl Area {
 
     /// Returns the area of the intersection with `other`.
     fn overlap(&self, other: &Self) -> f64 {
-        let span = |a: f64, long: f64, b: f64, wide: f64| ((a + long).min(b + wide) - a.max(b)).max(0.0);
+        let span =
+            |a: f64, a_length: f64, b: f64, b_length: f64| ((a + a_length).min(b + b_length) - a.max(b)).max(0.0);
         span(self.left, self.width, other.left, other.width) * span(self.top, self.height, other.top, other.height)
     }
 }

@@ -39,9 +39,9 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     // Cargo adds flags of its own.
     let words = arguments.iter().map(String::as_str).filter(|argument| !argument.starts_with('-'));
-    let done = match words.collect::<Vec<_>>()[..] {
+    let result = match words.collect::<Vec<_>>()[..] {
         [] => print(USAGE),
-        ["all"] => everything(),
+        ["all"] => update_all(),
         ["staleness"] => staleness(None).and_then(|table| print(&table)),
         ["staleness", path] => staleness(Some(path)).and_then(|table| print(&table)),
         ["growth"] => growth::growth().and_then(|table| print(&table)),
@@ -50,7 +50,7 @@ fn main() -> ExitCode {
         ["punctuality"] => jitter::punctuality().and_then(|table| print(&table)),
         _ => Err(USAGE.into()),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             writeln!(io::stderr(), "{error}").ok();
@@ -70,7 +70,7 @@ fn staleness(plot: Option<&str>) -> Result<String, Error> {
 }
 
 /// Measures everything and updates `docs/results.md`.
-fn everything() -> Result<(), Error> {
+fn update_all() -> Result<(), Error> {
     let page = std::fs::read_to_string(PAGE).map_err(|error| format!("{PAGE}: {error}"))?;
     let machine = format!(
         "Measured on {}, on {} cores, {} {}.\n",

@@ -14,37 +14,37 @@ pub(crate) type Error = Box<dyn std::error::Error>;
 pub(crate) struct Metrics {
     /// Messages between servers per client operation.
     pub(crate) messages_per_op: f64,
-    /// Bytes of these messages per client operation.
+    /// Bytes sent between servers per client operation.
     pub(crate) bytes_per_op: f64,
-    /// The length of the longest of these messages.
+    /// The length of the longest message between servers.
     pub(crate) longest_line_bytes: f64,
-    /// The median of the stable latencies.
+    /// The median stable latency.
     pub(crate) median_ms: f64,
-    /// The maximum of the stable latencies.
+    /// The maximum stable latency.
     pub(crate) maximum_ms: f64,
     /// The highest stable latencies in milliseconds, as many as the results list.
     pub(crate) stalest_ms: Vec<f64>,
     /// The number of values that all nodes had in the end.
     pub(crate) stable: f64,
-    /// The number of values that were read and later missing.
+    /// The number of values that were acknowledged or read, but are missing from the last read.
     pub(crate) lost: f64,
-    /// The number of values missing in the final reads.
+    /// The number of values that are neither stable nor lost.
     pub(crate) never_read: f64,
 }
 
 /// Runs the test once for each seed from 1 to `seeds`.
 pub(crate) fn measure(options: &str, seeds: u64) -> Result<Vec<Metrics>, Error> {
     (1..=seeds)
-        .map(|seed| one(options, seed).map_err(|error| format!("{options} --seed {seed}: {error}").into()))
+        .map(|seed| measure_seed(options, seed).map_err(|error| format!("{options} --seed {seed}: {error}").into()))
         .collect()
 }
 
-fn one(options: &str, seed: u64) -> Result<Metrics, Error> {
+fn measure_seed(options: &str, seed: u64) -> Result<Metrics, Error> {
     let simulation = Simulation::command(options)?.seed(seed);
     let mut traffic = Traffic::default();
     let report = simulation.run_on(&mut simulation.cluster()?, simulation.workload(), &mut traffic)?;
     if !report.muted().is_empty() {
-        return Err(format!("not every node took part: {:?}", report.muted()).into());
+        return Err(format!("some nodes were muted: {:?}", report.muted()).into());
     }
     let results = report.results();
     let set = |key| figure(results, &[Value::keyword("workload"), Value::keyword(key)]);
@@ -70,7 +70,7 @@ fn figure(results: &Value, path: &[Value]) -> Result<f64, Error> {
         for key in path {
             write!(keys, " {key}").ok();
         }
-        format!("the results lack{keys}").into()
+        format!("the results have no number at{keys}").into()
     })
 }
 
@@ -133,15 +133,15 @@ mod tests {
         let line = r#"{"id":3,"src":"n1","dest":"n2","body":{"type":"gossip","a":"c"}}"#;
         traffic.on_message(&format!(":send {line}"));
         traffic.on_message(&format!(":recv {line}"));
-        let bytes = u32::try_from(line.len() + 1).expect("short");
+        let bytes = u32::try_from(line.len() + 1).expect("the line is short");
         assert_eq!((traffic.bytes, traffic.longest), (bytes, bytes));
     }
 
     #[test]
     fn the_same_seeds_give_the_same_metrics() {
         let options = "-w broadcast --node-count 3 --time-limit 2 --rate 20 --latency 10";
-        let runs = measure(options, 2).expect("it runs");
-        assert_eq!(runs, measure(options, 2).expect("it runs"));
+        let runs = measure(options, 2).expect("the simulation runs");
+        assert_eq!(runs, measure(options, 2).expect("the simulation runs"));
         assert!(average(&runs, |run| run.bytes_per_op) > average(&runs, |run| run.messages_per_op));
         assert!(worst(&runs, |run| run.lost) < 1.0 && median(&runs, |run| run.longest_line_bytes) > 0.0);
     }

@@ -12,8 +12,8 @@ pub(crate) struct Table {
 
 impl Table {
     /// Creates a table that has only a header.
-    pub(crate) fn new(heads: &[&str]) -> Self {
-        Self { rows: vec![heads.iter().map(ToString::to_string).collect()] }
+    pub(crate) fn new(headers: &[&str]) -> Self {
+        Self { rows: vec![headers.iter().map(ToString::to_string).collect()] }
     }
 
     /// Appends a row.
@@ -27,13 +27,13 @@ impl Table {
             .map(|column| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default())
             .collect();
         let mut text = String::new();
-        for (number, row) in self.rows.iter().enumerate() {
+        for (index, row) in self.rows.iter().enumerate() {
             for (column, (cell, &width)) in row.iter().zip(&widths).enumerate() {
                 // Writing to a String cannot fail.
                 if column == 0 { write!(text, "| {cell:<width$} ") } else { write!(text, "| {cell:>width$} ") }.ok();
             }
             text.push_str("|\n");
-            if number == 0 {
+            if index == 0 {
                 for (column, &width) in widths.iter().enumerate() {
                     let end = if column == 0 { '-' } else { ':' };
                     write!(text, "|{}{end}", "-".repeat(width + 1)).ok();
@@ -49,7 +49,7 @@ impl Table {
 pub(crate) fn replace(page: &str, name: &str, text: &str) -> Result<String, Error> {
     let (begin, end) = (format!("<!-- {name} -->\n"), format!("<!-- end of {name} -->\n"));
     let parts = page.split_once(&begin).and_then(|(before, rest)| Some((before, rest.split_once(&end)?.1)));
-    let (before, after) = parts.ok_or_else(|| format!("the page lacks the lines {begin}{end}"))?;
+    let (before, after) = parts.ok_or_else(|| format!("the page does not contain the lines {begin}{end}"))?;
     Ok(format!("{before}{begin}\n{text}\n{end}{after}"))
 }
 
@@ -65,11 +65,11 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_replaced_and_the_rest_stays() {
+    fn only_the_marked_section_is_replaced() {
         let page = "one\n<!-- x -->\nold\n<!-- end of x -->\ntwo\n";
-        let new = replace(page, "x", "new\n").expect("it is there");
+        let new = replace(page, "x", "new\n").expect("the page has the markers");
         assert_eq!(new, "one\n<!-- x -->\n\nnew\n\n<!-- end of x -->\ntwo\n");
-        assert_eq!(replace(&new, "x", "new\n").expect("it is there"), new);
+        assert_eq!(replace(&new, "x", "new\n").expect("the page has the markers"), new);
         assert!(replace(page, "y", "new\n").is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! The plot of messages against staleness as an SVG, with published results and the limits of the challenges.
+//! Plots messages against staleness as an SVG, with published results and the challenges' limits.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use super::staleness::{Point, label};
 const SIZE: (u32, u32) = (960, 640);
 const FONT: &str = "sans-serif";
 const LABEL_PX: i32 = 17;
-/// Upper bound on the width of a letter, since fonts differ.
+/// An upper bound on the width of a letter, in pixels. The exact width depends on the font.
 const LETTER_PX: f64 = 7.6;
 /// The minimum range of the axes: median in ms, messages per operation.
 const FROM: (f64, f64) = (60.0, 0.2);
@@ -25,7 +25,7 @@ const PUBLISHED: [(f64, f64, &str); 3] = [
     (333.0, 7.75, "best published for 3d"),
     (764.0, 1.92, "best published for 3e"),
 ];
-/// The limits of the challenges.
+/// The challenges' limits: median in ms, messages per operation, label.
 const LIMITS: [(f64, f64, &str); 2] =
     [(400.0, 30.0, "limit of 3d: 30, 400 ms"), (1000.0, 20.0, "limit of 3e: 20, 1000 ms")];
 
@@ -35,16 +35,16 @@ const OTHERS: RGBColor = RGBColor(90, 90, 90);
 const LIMIT: RGBColor = RGBColor(140, 110, 60);
 const GRID: RGBColor = RGBColor(232, 232, 232);
 
-/// Draws the points into a file.
+/// Plots the points and writes the SVG to `path`.
 pub(crate) fn draw(points: &[Point], path: &Path) -> Result<(), Error> {
     let area = SVGBackend::new(path, SIZE).into_drawing_area();
     area.fill(&WHITE)?;
-    picture(points, &area)?;
+    draw_chart(points, &area)?;
     area.present()?;
     Ok(())
 }
 
-fn picture(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Result<(), Error> {
+fn draw_chart(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Result<(), Error> {
     let medians = || points.iter().map(|point| point.median_ms.max(1.0));
     let messages = || points.iter().map(|point| point.messages_per_op.max(0.01));
     let from = (medians().fold(FROM.0, f64::min), messages().fold(FROM.1, |low, y| low.min(y * 0.9)));
@@ -107,7 +107,7 @@ fn picture(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Resul
         let point = pixel(x, y);
         let place = place(point, extent(&name), &taken);
         taken.push(place);
-        // Anchored at the side that faces the point, so that the distance does not depend on the font.
+        // Anchor the label at the side that faces its point, so that the gap does not depend on the font.
         let side = match (place.left >= point.0, place.left + place.width <= point.0) {
             (true, _) => HPos::Left,
             (_, true) => HPos::Right,
@@ -122,7 +122,7 @@ fn picture(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Resul
             HPos::Center => place.left + place.width / 2.0,
             HPos::Right => place.left + place.width,
         };
-        area.draw_text(&name, &style, (whole(x), whole(place.top + place.height / 2.0)))?;
+        area.draw_text(&name, &style, (round_to_pixel(x), round_to_pixel(place.top + place.height / 2.0)))?;
     }
     Ok(())
 }
@@ -149,8 +149,8 @@ fn round_numbers(from: f64, to: f64) -> Vec<f64> {
     all.filter_map(|text| text.parse().ok()).filter(|number| (from..=to).contains(number)).collect()
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "pixels of a small picture")]
-fn whole(pixel: f64) -> i32 {
+#[expect(clippy::cast_possible_truncation, reason = "the pixel coordinates are small")]
+fn round_to_pixel(pixel: f64) -> i32 {
     pixel.round() as i32
 }
 
@@ -164,14 +164,14 @@ mod tests {
     }
 
     #[test]
-    fn the_picture_names_every_point() {
+    fn the_plot_labels_every_point() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("plot.svg");
         let point =
             |max_staleness_ms, median_ms, messages_per_op| Point { max_staleness_ms, median_ms, messages_per_op };
         draw(&[point(Some(0), 80.0, 12.0), point(Some(1700), 800.0, 0.3), point(None, 300.0, 1.0)], &path)
-            .expect("it is drawn");
-        let svg = std::fs::read_to_string(path).expect("it is there");
+            .expect("the plot is written");
+        let svg = std::fs::read_to_string(path).expect("the plot was just written");
         for name in ["1700 ms", "default", "best published for 3d", "limit of 3e: 20, 1000 ms"] {
             assert!(svg.contains(name), "{name}");
         }

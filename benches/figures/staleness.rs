@@ -12,7 +12,7 @@ const NODES: f64 = 25.0;
 const LATENCY: f64 = 100.0;
 const OPERATIONS: f64 = 0.1;
 
-/// A configuration and its metrics under Maelstrom's delivery.
+/// A `--max-staleness` setting and its metrics with `--delivery held`, which is Maelstrom's behavior.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Point {
     /// `None` for the default.
@@ -53,9 +53,9 @@ pub(crate) fn staleness() -> Result<(String, Vec<Point>), Error> {
                 });
             }
             cells.extend([
-                both(&runs, 2, |run| run.messages_per_op),
-                both(&runs, 0, |run| run.median_ms),
-                both(&runs, 0, |run| run.maximum_ms),
+                average_and_worst(&runs, 2, |run| run.messages_per_op),
+                average_and_worst(&runs, 0, |run| run.median_ms),
+                average_and_worst(&runs, 0, |run| run.maximum_ms),
             ]);
         }
         table.row(cells);
@@ -67,7 +67,7 @@ pub(crate) fn staleness() -> Result<(String, Vec<Point>), Error> {
 /// `None` if the limit leaves no time for two hops.
 fn lower_bound(max_staleness_ms: u64) -> Option<f64> {
     let period = f64::from(u32::try_from(max_staleness_ms).ok()?) - 2.0 * LATENCY;
-    // The clients take turns, so a node has the same number of operations in each period, or one more.
+    // The clients take turns, so the number of operations per node and period varies by at most one.
     let operations = period * OPERATIONS / NODES;
     let silent = 0.5_f64.powf(operations.floor()) * (1.0 - operations.fract() / 2.0);
     (period >= 50.0).then(|| (NODES - 1.0) * (2.0 - silent) / (period * OPERATIONS))
@@ -78,7 +78,7 @@ pub(crate) fn label(ms: u64) -> String {
     if ms == 0 { "0".into() } else { format!("{ms} ms") }
 }
 
-fn both(runs: &[Metrics], decimals: usize, of: fn(&Metrics) -> f64) -> String {
+fn average_and_worst(runs: &[Metrics], decimals: usize, of: fn(&Metrics) -> f64) -> String {
     format!("{:.decimals$} / {:.decimals$}", average(runs, of), worst(runs, of))
 }
 
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_longer_period_needs_fewer_messages() {
-        let bound = |ms| format!("{:.2}", lower_bound(ms).expect("two hops are short enough"));
+        let bound = |ms| format!("{:.2}", lower_bound(ms).expect("the limit leaves time for two hops"));
         assert_eq!([250, 580, 1700].map(bound), ["5.28", "1.03", "0.32"]);
         assert_eq!(lower_bound(220), None);
     }

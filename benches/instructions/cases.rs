@@ -101,16 +101,16 @@ pub(crate) fn all() -> Vec<Case> {
         replies: None,
         ..Case::steady("gossip of 50 new integers", BROADCAST, &[init(2)], MESSAGES, gossip)
     };
-    let (setup, coming) = (FIRST_ID..FIRST_ID + MESSAGES, FIRST_ID + MESSAGES..FIRST_ID + 2 * MESSAGES);
+    let (setup, measured) = (FIRST_ID..FIRST_ID + MESSAGES, FIRST_ID + MESSAGES..FIRST_ID + 2 * MESSAGES);
     let lines = |numbers: Range<usize>| numbers.map(gossip).collect::<String>();
-    let begun = init(2) + &lines(setup);
-    // A node parses and drops a message that names itself as the sender.
-    let dropped = lines(coming.clone()).replace(r#""src":"n1""#, r#""src":"n0""#);
+    let warm_up = init(2) + &lines(setup);
+    // A node parses and drops a message whose `src` is the node's own ID.
+    let dropped = lines(measured.clone()).replace(r#""src":"n1""#, r#""src":"n0""#);
     let merging = Case {
         name: "of which merging",
         program: BROADCAST,
-        short: begun.clone() + &dropped,
-        long: begun + &lines(coming),
+        short: warm_up.clone() + &dropped,
+        long: warm_up + &lines(measured),
         messages: MESSAGES as u64,
         replies: None,
         limit: Some(8_000),

@@ -1,8 +1,8 @@
 //! Counts instructions per message with callgrind: `cargo bench --bench instructions [-- WORD]`.
 //!
-//! Each program is built with the `dist` profile, like a release, and run on two inputs that differ by a known number
-//! of similar messages. The difference per message is the cost from `read` to `write`, including the runtime. Input and
-//! output are files, so every run reads and writes the same chunks.
+//! Each program is built with the `dist` profile, which releases also use, and is run on two inputs that differ by a
+//! known number of similar messages. The difference per message is the cost from `read` to `write`, including the
+//! runtime. Input and output are files, so every run reads and writes the same chunks.
 //!
 //! Only user-space instructions are counted. Counts vary by a few instructions between runs because hash keys and clock
 //! values vary. The benchmark fails if a case exceeds its limit, and is skipped if valgrind is missing.
@@ -42,11 +42,11 @@ fn main() -> ExitCode {
 /// Returns the number of instructions per message.
 fn cost(case: &Case) -> u64 {
     let program = programs::node(case.program);
-    let (less, _) = callgrind::instructions(&program, &case.short);
-    let (more, output) = callgrind::instructions(&program, &case.long);
+    let (short_cost, _) = callgrind::instructions(&program, &case.short);
+    let (long_cost, output) = callgrind::instructions(&program, &case.long);
     let replies = memchr::memchr_iter(b'\n', &output).count();
     assert!(case.replies.is_none_or(|expected| expected == replies), "{}: {replies} replies", case.name);
     assert!(!output.windows(14).any(|bytes| bytes == br#""type":"error""#), "{}: a request was rejected", case.name);
-    assert!(more > less, "{}: the messages cost nothing, so they were not handled", case.name);
-    (more - less) / case.messages
+    assert!(long_cost > short_cost, "{}: the messages cost nothing, so they were not handled", case.name);
+    (long_cost - short_cost) / case.messages
 }

@@ -1,5 +1,5 @@
-//! Counts events with strace and valgrind. Each result is the count for a run with messages minus the count for a run
-//! without messages.
+//! Counts system calls, instructions and allocations with strace and valgrind. Each result is the count for a run with
+//! messages minus the count for a run without messages.
 
 use std::fs;
 use std::path::Path;
@@ -58,8 +58,8 @@ impl Tool {
 
     #[expect(clippy::cast_precision_loss, reason = "the ratio is only displayed")]
     fn per_message(&self, contender: &Contender, messages: u64, work: impl FnOnce(&mut Running)) -> Option<f64> {
-        let (less, more) = (self.count(contender, |_| ())?, self.count(contender, work)?);
-        Some(more.saturating_sub(less) as f64 / messages as f64)
+        let (baseline, with_messages) = (self.count(contender, |_| ())?, self.count(contender, work)?);
+        Some(with_messages.saturating_sub(baseline) as f64 / messages as f64)
     }
 }
 

@@ -109,7 +109,7 @@ fn main() -> ExitCode {
         );
     }
     let ours = &racers[0].contender;
-    let size = fs::metadata(&ours.program).expect("it runs").len() / 1000;
+    let size = fs::metadata(&ours.program).expect("the binary exists").len() / 1000;
     println!(
         "\nours: {size} KB binary, {} KiB of memory after {LONG_RUN_MESSAGES} messages",
         peak_memory(ours, &batch)
@@ -123,7 +123,7 @@ fn quantile<T: PartialOrd + Copy>(values: &mut [T], at: f64) -> T {
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "an index"
+        reason = "the index is small and not negative"
     )]
     let index = (values.len() as f64 * at) as usize;
     values[index.min(values.len() - 1)]

@@ -64,7 +64,7 @@ fn ours(reader: &mut Reader, buffer: &mut [u8], line: &[u8]) -> Parsed {
             Request::Init { node_id, node_ids } => length(node_id) + node_ids.len() as u64,
             Request::Echo { echo } => echo.as_str().map_or(0, length),
             Request::Broadcast { message } => message.as_u64().unwrap_or_default(),
-            Request::Topology { topology } => topology.values().map(|near| near.len() as u64).sum(),
+            Request::Topology { topology } => topology.values().map(|neighbors| neighbors.len() as u64).sum(),
             Request::Gossip { ops } => ops.iter().flatten().sum(),
             Request::ReadOk { messages } => messages.iter().sum(),
         };
@@ -77,7 +77,7 @@ fn typed(message: &Typed) -> Parsed {
         Payload::Init { node_id, node_ids } => length(node_id) + node_ids.len() as u64,
         Payload::Echo { echo } => length(echo),
         Payload::Broadcast { message } => *message,
-        Payload::Topology { topology } => topology.values().map(|near| near.len() as u64).sum(),
+        Payload::Topology { topology } => topology.values().map(|neighbors| neighbors.len() as u64).sum(),
         Payload::Gossip { ops } => ops.iter().flatten().sum(),
         Payload::ReadOk { messages } => messages.iter().sum(),
     };

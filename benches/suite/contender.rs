@@ -59,7 +59,7 @@ impl Contender {
     pub(crate) fn check(&self, replies: &[u8]) {
         let name = self.name;
         if self.copies {
-            assert!(replies == batch().as_bytes(), "{name} copies");
+            assert!(replies == batch().as_bytes(), "{name} must copy its input unchanged");
             return;
         }
         let number = |line: &[u8]| {
@@ -81,10 +81,10 @@ impl Contender {
         Running::start(Command::new(&self.program))
     }
 
-    /// Starts the node under the wrapper command `under`, such as valgrind.
-    pub(crate) fn start_under(&self, mut under: Command) -> Running {
-        under.arg(&self.program);
-        Running::start(under)
+    /// Starts the node under the command `wrapper`, such as valgrind.
+    pub(crate) fn start_under(&self, mut wrapper: Command) -> Running {
+        wrapper.arg(&self.program);
+        Running::start(wrapper)
     }
 }
 
@@ -154,7 +154,7 @@ impl Running {
     pub(crate) fn end(mut self) {
         self.input = None;
         self.output.read_to_end(&mut self.reply).expect("stdout is readable");
-        assert!(self.process.wait().expect("it ends").success());
+        assert!(self.process.wait().expect("the node exits").success());
     }
 }
 

@@ -1,7 +1,7 @@
 //! Benchmarks a whole node on a batch of requests, from input bytes to output bytes. The baseline is a node that uses
 //! `serde_json` values.
 //!
-//! Both receive a fresh copy of the batch each time, as if it had just been read.
+//! Both nodes receive a fresh copy of the batch each time, as if it had just been read.
 
 use std::collections::BTreeSet;
 use std::hint::black_box;
@@ -117,7 +117,11 @@ fn compare(criterion: &mut Criterion, case: &str, batch: &str, mut ours: impl Co
     let our_bodies = bodies(ours.replies_to(batch.as_bytes()));
     assert_eq!(our_bodies.len(), BATCH);
     let ids = |bodies: &[Value]| bodies.iter().filter_map(|body| Some(body.get("id")?.to_string())).collect::<Vec<_>>();
-    assert_eq!(ids(&our_bodies).len(), ids(&our_bodies).into_iter().collect::<BTreeSet<_>>().len(), "ids are unique");
+    assert_eq!(
+        ids(&our_bodies).len(),
+        ids(&our_bodies).into_iter().collect::<BTreeSet<_>>().len(),
+        "IDs must be unique"
+    );
     let naive_bodies = bodies(naive.replies_to(batch.as_bytes()));
     // The two nodes generate different IDs.
     let without_ids = |bodies: Vec<Value>| {

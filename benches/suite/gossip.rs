@@ -23,7 +23,7 @@ const VALUES_PER_MESSAGE: u64 = 50;
 const MESSAGES: u64 = 200;
 /// The number of values that a replica holds when it is replaced.
 const TOTAL_VALUES: u64 = VALUES_PER_MESSAGE * MESSAGES;
-/// The cluster size in the benchmark of the hub's round.
+/// The cluster size for benchmarking the hub's round.
 const NODES: usize = 25;
 /// The number of new values in a round.
 const VALUES_PER_ROUND: usize = 14;

@@ -1,7 +1,7 @@
 //! All criterion benchmarks in one binary. For example, `cargo bench --bench suite -- codec` runs one subject.
 //!
-//! Benchmark IDs have the form `subject/case/contender`. Each case compares our code with a naive baseline. Both do the
-//! complete job, and their results are checked against each other before they are timed.
+//! Benchmark IDs have the form `subject/case/contender`. Each case compares our code with a naive baseline. Both
+//! versions do the complete job, and their results are checked against each other before they are timed.
 
 #[path = "../../tests/bare_node.rs"]
 mod bare_node;

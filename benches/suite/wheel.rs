@@ -1,5 +1,5 @@
-//! Compares the timer wheel with a binary heap: arming timers, expiring them, and doing both while many others are
-//! pending.
+//! Compares the timer wheel with a binary heap: arming timers, expiring them, and doing both while many other timers
+//! are pending.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -82,7 +82,7 @@ impl<T: Timers> Load<T> {
     fn run(&mut self) -> u64 {
         let (mut fired, mut hash) = (0, 0_u64);
         while fired < TIMERS_PER_ITERATION {
-            self.now = self.timers.next().expect("every timer is armed again");
+            self.now = self.timers.next().expect("every timer is rearmed");
             while let Some(timer) = self.timers.pop(self.now) {
                 hash = hash.wrapping_mul(31).wrapping_add(timer.into());
                 self.arm(timer);

@@ -4,8 +4,8 @@
 //! never changes once it is created. Every node applies the batches in order, so all nodes go through the same states.
 //!
 //! A node collects its pending transactions into a batch and tries to create that batch at the first free position. If
-//! another node got there first, it reads the batches that it missed and retries, so a conflict never aborts a
-//! transaction.
+//! another node got there first, the losing node reads the batches that it missed and retries, so a conflict never
+//! aborts a transaction.
 //!
 //! A batch costs two messages. Losing a race costs two more, plus two for each position read ahead (one position per
 //! node in the cluster, or more after a restart). Under contention, a node sends its reads together with each attempt.
@@ -198,8 +198,8 @@ impl Transactions {
         }
     }
 
-    /// Runs when the last read in flight completes. After a lost race, it either reads further ahead or retries the
-    /// batch.
+    /// Runs when the last read in flight completes. After a lost race, the node either reads further ahead or retries
+    /// the batch.
     fn on_reads_done(&mut self, out: &mut Outbox<Self>) {
         if !self.position_taken {
             return;
@@ -226,7 +226,7 @@ impl Transactions {
 
 impl Node for Transactions {
     type Request<'a> = Request<'a>;
-    /// The only timer marks the end of the backoff.
+    /// The node's only timer fires at the end of the backoff.
     type Timer = ();
     type Call = Call;
     type Options = ();

@@ -122,7 +122,7 @@ fn fields_that_are_too_large_together_are_rejected_without_effect() {
         format!(r#""type":"write","key":{half},"value":{half}"#),
         format!(r#""type":"cas","key":1,"from":{half},"to":{half}"#),
         format!(r#""type":"read","key":[{half},{half}]"#),
-        // This request fits in a line, but would not after the node has serialized its numbers.
+        // This request fits in a line, but no longer fits once the node has reserialized its numbers.
         format!(r#""type":"write","key":1,"value":[{}1]"#, "1e15,".repeat(12_000_000)),
     ] {
         let (kind, body) = pair.request(0, &request);

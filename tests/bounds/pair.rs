@@ -1,4 +1,5 @@
-//! A cluster of two nodes and a mock lin-kv, which checks every line against the length and depth limits.
+//! A cluster of two nodes and a mock lin-kv. Every line that the nodes send is checked against the length and depth
+//! limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

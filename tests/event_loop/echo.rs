@@ -34,7 +34,7 @@ pub(crate) struct Echo {
 }
 
 impl Echo {
-    /// Creates a machine with a deadline every `ms` milliseconds, which forces the event loop to poll.
+    /// Creates a state machine with a deadline every `ms` milliseconds, which forces the event loop to poll.
     pub(crate) fn ticking(ms: u64) -> Self {
         Self { period: Some(Duration::from_millis(ms)), ..Self::default() }
     }

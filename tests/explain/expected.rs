@@ -15,7 +15,7 @@ pub(crate) fn transcript(explanations: &[Value]) -> String {
     let mut seen = BTreeSet::new();
     let mut lines = Vec::new();
     let text = |part: &Value, name: &str| part[name].as_str().expect("text").to_owned();
-    // Sentences omit the time of their step, because reports display it in front of them.
+    // A step's sentence omits the time, because reports print the time in front of the sentence.
     let time = |step: &Value| step["time_us"].as_i64().map_or_else(String::new, |us| format!("[{} ms] ", us / 1_000));
     for explanation in explanations.iter().filter(|it| seen.insert(text(it, "anomaly"))) {
         lines.push(format!("{}: {}", text(explanation, "anomaly"), text(explanation, "title")));

@@ -8,13 +8,13 @@ use crate::explain::run::{Run, has_part, is_possible};
 const SET: &str = "-w g-set --node-count 2 --rate 20 --time-limit 2";
 const COUNTER: &str = "-w g-counter --node-count 2 --rate 60 --time-limit 2 --latency 20";
 
-/// Runs a bug from `lookalikes.py`. Some part of the explanations must match `expected`, and no part may match a
-/// pattern in `forbidden`.
-fn assert_explains(fault: &str, options: &str, expected: &Value, forbidden: &[Value]) {
+/// Runs `lookalikes.py` with the given bug. Some part of the explanations must match `expected`, and no part may match
+/// a pattern in `forbidden`.
+fn assert_explains(bug: &str, options: &str, expected: &Value, forbidden: &[Value]) {
     if !is_possible() {
         return;
     }
-    let run = Run::with("lookalikes.py", &format!("{options} --virtual-time -- {fault}"), 1);
+    let run = Run::with("lookalikes.py", &format!("{options} --virtual-time -- {bug}"), 1);
     let (oracle, explanations) = (Oracle::of(&run), run.explanations(&[]));
     let has = |pattern: &Value| explanations.iter().any(|it| has_part(it, pattern));
     assert!(has(expected) && !forbidden.iter().any(has), "{}", run.explained(&["--json"]));

@@ -45,7 +45,7 @@ pub(crate) struct Oracle {
     workload: String,
     nodes: Vec<String>,
     muted: Vec<Value>,
-    died: Vec<Value>,
+    exited: Vec<Value>,
     concurrency: u64,
     zero_ns: i64,
     messages: Vec<Value>,
@@ -81,12 +81,12 @@ impl Oracle {
         let mut text = String::new();
         StreamingDecoder::new(file).expect("a frame").read_to_string(&mut text).expect("UTF-8");
         let mut lines = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-        let head = lines.next().expect("a head");
+        let header = lines.next().expect("a header line");
         let mut lists: HashMap<String, Vec<Value>> = HashMap::new();
         let mut messages: Vec<Value> = lines.collect();
         for message in messages.iter_mut().filter(|message| message["list"].is_object()) {
             let src = message["src"].as_str().expect("a name").to_owned();
-            let keep = usize::try_from(message["list"]["keep"].as_u64().unwrap_or(0)).expect("small");
+            let keep = usize::try_from(message["list"]["keep"].as_u64().unwrap_or(0)).expect("fits in usize");
             let list = lists.entry(src).or_default();
             list.truncate(keep);
             list.extend(message["list"]["new"].as_array().expect("a list").iter().cloned());
@@ -102,16 +102,16 @@ impl Oracle {
             value: field(line, "value"),
             error: line.contains(", :error ").then(|| field(line, "error")),
         };
-        let nodes: Vec<String> = serde_json::from_value(head["nodes"].clone()).expect("nodes");
+        let nodes: Vec<String> = serde_json::from_value(header["nodes"].clone()).expect("nodes");
         let log = |node: &String| fs::read_to_string(run.file(&format!("node-logs/{node}.log"))).unwrap_or_default();
         Self {
             logs: nodes.iter().map(|node| (node.clone(), log(node))).collect(),
-            workload: head["workload"].as_str().expect("a name").to_owned(),
-            muted: head["muted"].as_array().expect("a list").clone(),
-            died: head["died"].as_array().cloned().unwrap_or_default(),
+            workload: header["workload"].as_str().expect("a name").to_owned(),
+            muted: header["muted"].as_array().expect("a list").clone(),
+            exited: header["died"].as_array().cloned().unwrap_or_default(),
             nodes,
-            concurrency: head["concurrency"].as_u64().expect("a number"),
-            zero_ns: head["zero_ns"].as_i64().expect("a number"),
+            concurrency: header["concurrency"].as_u64().expect("a number"),
+            zero_ns: header["zero_ns"].as_i64().expect("a number"),
             messages,
             ops: history.lines().map(op).collect(),
         }
@@ -127,7 +127,7 @@ impl Oracle {
     }
 
     fn node_of(&self, op: &Op) -> &str {
-        let thread = usize::try_from(op.process.expect("a client") % self.concurrency).expect("small");
+        let thread = usize::try_from(op.process.expect("a client") % self.concurrency).expect("fits in usize");
         &self.nodes[thread % self.nodes.len()]
     }
 
@@ -155,9 +155,9 @@ impl Oracle {
 
     /// Returns the invocation and completion of each completed client operation.
     fn pairs(&self) -> impl Iterator<Item = (&Op, &Op)> {
-        let ended = self.ops.iter().enumerate().filter(|(_, op)| op.process.is_some() && op.kind != "invoke");
-        ended.filter_map(|(place, end)| {
-            let begin = self.ops[..place].iter().rfind(|op| op.process == end.process && op.kind == "invoke")?;
+        let completions = self.ops.iter().enumerate().filter(|(_, op)| op.process.is_some() && op.kind != "invoke");
+        completions.filter_map(|(position, end)| {
+            let begin = self.ops[..position].iter().rfind(|op| op.process == end.process && op.kind == "invoke")?;
             Some((begin, end))
         })
     }
@@ -168,12 +168,14 @@ impl Oracle {
         let key = explanation["key"].as_str().map(str::to_owned);
         let wanted = value.map(|value| Wanted { key, value });
         let steps = explanation["steps"].as_array().expect("steps");
-        let context = |place| Context { wanted: wanted.as_ref(), key: explanation["key"].as_str(), steps, place };
+        let context =
+            |step_index| Context { wanted: wanted.as_ref(), key: explanation["key"].as_str(), steps, step_index };
         let hints = explanation["hints"].as_array().expect("hints");
         for hint in hints {
             assert_eq!(self.hint_holds(&hint["fact"], &context(0)), Some(true), "{hint}");
         }
-        hints.len() + (0..steps.len()).filter(|place| self.holds(&steps[*place], &context(*place))).count()
+        hints.len()
+            + (0..steps.len()).filter(|step_index| self.holds(&steps[*step_index], &context(*step_index))).count()
     }
 
     /// Tests the oracle itself: changing any string or number in a hint must make the oracle reject it.
@@ -205,8 +207,8 @@ impl Oracle {
                 let op = self.op(step);
                 assert_eq!((Some(op.us), Some(self.node_of(op)), &*op.f), (at, node, "read"), "{step}");
                 let value = wanted.expect("a value").value.to_string();
-                let elements = op.value.trim_matches(['[', ']']).split(' ').any(|element| element == value);
-                assert_eq!(elements, step["claim"] == "has", "{step}: {}", op.value);
+                let has_value = op.value.trim_matches(['[', ']']).split(' ').any(|element| element == value);
+                assert_eq!(has_value, step["claim"] == "has", "{step}: {}", op.value);
             }
             "sent" => {
                 let first = messages().map(|message| self.us(&message["sent"])).min();
@@ -245,25 +247,31 @@ impl Oracle {
             "outage" => {
                 let (node, at) = (node.expect("a node"), at.expect("a time"));
                 let named = format!("\"{node}\" :");
-                let is_it = |op: &&Op| op.us == at && ["kill", "pause"].contains(&&*op.f) && op.value.contains(&named);
-                assert!(self.ops.iter().any(|op| is_it(&op)), "{step}");
+                let is_outage =
+                    |op: &&Op| op.us == at && ["kill", "pause"].contains(&&*op.f) && op.value.contains(&named);
+                assert!(self.ops.iter().any(|op| is_outage(&op)), "{step}");
             }
             "remark" if UNCHECKABLE.contains(&step["fact"].text("type")) => return false,
             "remark" => assert_eq!(self.remark_holds(&step["fact"], context), Some(true), "{step}"),
-            other => panic!("an unknown claim {other}"),
+            other => panic!("unknown claim: {other}"),
         }
         true
     }
 
-    /// Asserts that a partition was blocking the message's sender from its receiver at this time.
+    /// Asserts that a partition separated the message's sender from its receiver at time `us`.
     fn assert_partitioned(&self, message: &Value, us: i64) {
         let (src, dest) = (message["src"].as_str().expect("a name"), message["dest"].as_str().expect("a name"));
         let mut nemesis = self.ops.iter().filter(|op| op.process.is_none() && op.us <= us);
-        let mut begun = nemesis.clone().filter(|op| op.f.starts_with("start-") && op.value.starts_with("[:isolated"));
-        let begun = begun.next_back().unwrap_or_else(|| panic!("no partition before {message}"));
-        let refused = begun.value.split(&format!("\"{dest}\" #{{")).nth(1).and_then(|rest| rest.split('}').next());
-        assert!(refused.is_some_and(|refused| refused.contains(&format!("\"{src}\""))), "{message}: {}", begun.value);
-        let healed = nemesis.find(|op| op.value == ":network-healed" && op.index > begun.index);
-        assert!(healed.is_none_or(|op| op.us == us), "{message}: healed before");
+        let mut partition =
+            nemesis.clone().filter(|op| op.f.starts_with("start-") && op.value.starts_with("[:isolated"));
+        let partition = partition.next_back().unwrap_or_else(|| panic!("no partition before {message}"));
+        let blocked = partition.value.split(&format!("\"{dest}\" #{{")).nth(1).and_then(|rest| rest.split('}').next());
+        assert!(
+            blocked.is_some_and(|blocked| blocked.contains(&format!("\"{src}\""))),
+            "{message}: {}",
+            partition.value
+        );
+        let healed = nemesis.find(|op| op.value == ":network-healed" && op.index > partition.index);
+        assert!(healed.is_none_or(|op| op.us == us), "{message}: the partition had already healed");
     }
 }

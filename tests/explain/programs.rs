@@ -48,14 +48,14 @@ const LISTS: &str = "-w txn-list-append --node-count 2 --concurrency 2n --rate 2
 const ONE_LIST: &str = "-w txn-list-append --node-count 1 --concurrency 2n --rate 20 --time-limit 4 --latency 20";
 const VERSIONS: &str = "-w txn-rw-register --node-count 2 --concurrency 4n --rate 60 --time-limit 4 --latency 200";
 const ONE_VERSION: &str = "-w txn-rw-register --node-count 1 --concurrency 2n --rate 20 --time-limit 4 --latency 20";
-const CUT: &str = "-w broadcast --node-count 5 --rate 10 --time-limit 8 --latency 100 --nemesis partition \
+const PARTITIONED: &str = "-w broadcast --node-count 5 --rate 10 --time-limit 8 --latency 100 --nemesis partition \
                    --nemesis-interval 3";
 const STUCK: &str = "-w broadcast --node-count 3 --rate 20 --time-limit 20 --latency 100";
-const CALM: &str = "-w broadcast --node-count 3 --rate 20 --time-limit 5 --latency 100";
+const NO_FAULTS: &str = "-w broadcast --node-count 3 --rate 20 --time-limit 5 --latency 100";
 const FLOOD: &str = "-w broadcast --node-count 3 --rate 10 --time-limit 2 --latency 50";
 const GROWING: &str = "-w broadcast --node-count 3 --rate 30 --time-limit 20 --latency 100";
 const STALE: &[&str] = &["stale-replica", "unconfirmed-write"];
-const ALONE: &str = "no-communication";
+const NO_COMMUNICATION: &str = "no-communication";
 const SUM: &str = "sum-of-messages";
 const BROKEN: [BuggyProgram; 49] = [
     broken("echo-talks", "echo_talks.py", ECHO, &[]),
@@ -73,14 +73,14 @@ const BROKEN: [BuggyProgram; 49] = [
     broken("ids-without-node", "ids_without_node.py", IDS, &["same-ids-on-each-node"]),
     broken("ids-as-floats", "ids_as_floats.py", IDS, &["ids-rounded"]),
     broken("ids-from-clock", "ids_from_clock.py", IDS, &["ids-from-clock"]),
-    broken("broadcast-once", "broadcast_once.py", CUT, &["no-retry"]),
-    broken("broadcast-local", "broadcast_local.py", CALM, &[ALONE]),
-    broken("broadcast-as-text", "broadcast_as_text.py", CALM, &[]),
-    broken("broadcast-encoded", "broadcast_encoded.py", CUT, &[]),
-    broken("broadcast-storm", "broadcast_storm.py", CALM, &[]),
+    broken("broadcast-once", "broadcast_once.py", PARTITIONED, &["no-retry"]),
+    broken("broadcast-local", "broadcast_local.py", NO_FAULTS, &[NO_COMMUNICATION]),
+    broken("broadcast-as-text", "broadcast_as_text.py", NO_FAULTS, &[]),
+    broken("broadcast-encoded", "broadcast_encoded.py", PARTITIONED, &[]),
+    broken("broadcast-storm", "broadcast_storm.py", NO_FAULTS, &[]),
     broken("broadcast-whole-state", "broadcast_storm.py", GROWING, &[]),
-    broken("broadcast-differences", "broadcast_differences.py", CUT, &[]),
-    broken("broadcast-waits", "broadcast_waits.py", CUT, &["no-retry"]),
+    broken("broadcast-differences", "broadcast_differences.py", PARTITIONED, &[]),
+    broken("broadcast-waits", "broadcast_waits.py", PARTITIONED, &["no-retry"]),
     broken("broadcast-deadlock", "broadcast_deadlock.py", STUCK, &[]),
     broken("broadcast-circles", "broadcast_circles.py", FLOOD, &[]),
     broken("g-set-once", "set_once.py", SET_LOSS, &["no-retry"]),
@@ -93,7 +93,7 @@ const BROKEN: [BuggyProgram; 49] = [
     broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init-races", "falling-counter"]),
     broken("g-counter-hasty", "counter_hasty.py", COUNTER, &["added-twice"]),
     broken("pn-counter-race", "counter_race.py", PN, &["lost-updates", "stale-reads"]),
-    broken("pn-counter-local", "pn_local.py", PN, &["weighted-sum", ALONE]),
+    broken("pn-counter-local", "pn_local.py", PN, &["weighted-sum", NO_COMMUNICATION]),
     broken("pn-counter-greater", "pn_greater.py", PN, &[]),
     broken("pn-counter-twice", "pn_twice.py", PN_TWICE, &[SUM]),
     broken("pn-counter-again", "pn_again.py", PN, &[SUM]),
@@ -145,12 +145,12 @@ fn each_broken_program_is_explained_line_by_line() {
         for explanation in &explanations {
             oracle.check(explanation);
         }
-        let given: BTreeSet<_> = explanations.iter().flat_map(hints).collect();
+        let actual_hints: BTreeSet<_> = explanations.iter().flat_map(hints).collect();
         assert_expected(name, &explanations);
         if let Some(hinted) = explanations.iter().find(|it| !hints(it).is_empty()) {
             oracle.assert_hints_are_checked_in_full(hinted);
         }
-        assert_eq!(given, expected_hints.iter().copied().collect(), "{name}");
+        assert_eq!(actual_hints, expected_hints.iter().copied().collect(), "{name}");
     });
 }
 
@@ -187,11 +187,11 @@ fn claims_hold_on_many_seeds() {
     });
     let checked = checked.into_inner();
     eprintln!("{} runs, {checked} claims", runs.len());
-    assert_eq!(failed.into_inner(), 0, "runs with a claim that does not hold");
-    assert!(checked >= runs.len(), "only {checked} claims");
+    assert_eq!(failed.into_inner(), 0, "some runs have a claim that does not hold");
+    assert!(checked >= runs.len(), "only {checked} claims were checked");
 }
 
-/// Every tenth test runs one of the buggy programs, in rotation:
+/// Verifies the reported causes. Every tenth test runs one of the buggy programs, and the rest run built-in nodes:
 /// `SEEDS=1000 cargo test --release --test workbench causes_of_all -- --ignored --nocapture`
 #[test]
 #[ignore = "slow: run by .ci/thorough"]
@@ -225,7 +225,7 @@ fn every_broken_program_is_explained_in_real_time() {
                     run.explanations(&[]).iter().map(|explanation| oracle.check(explanation)).sum()
                 };
                 // In real time, a race may not occur in every run.
-                assert!((1..=5).any(|seed| claims(seed) > 0), "{name}: nothing is explained");
+                assert!((1..=5).any(|seed| claims(seed) > 0), "{name}: no run produced a checkable claim");
             });
         }
     });
@@ -233,7 +233,7 @@ fn every_broken_program_is_explained_in_real_time() {
 
 #[test]
 #[ignore = "slow: run by .ci/thorough"]
-fn programs_that_run_in_real_time_are_explained_alike() {
+fn the_same_anomalies_are_explained_in_real_time() {
     if !is_possible() {
         return;
     }

@@ -1,4 +1,4 @@
-//! Tests the explanation of one buggy program for each of the remaining workloads.
+//! Tests the explanation of one buggy program for each workload that `sets.rs` does not cover.
 
 use serde_json::{Value, json};
 
@@ -83,7 +83,10 @@ fn a_cycle_is_explained_with_its_micro_operations() {
             {"claim": "had", "node": "n1", "messages": [120]},
         ]),
     );
-    assert_eq!(explanations[0]["anomaly"], "incompatible-order", "cycles rest on one order of each list");
+    assert_eq!(
+        explanations[0]["anomaly"], "incompatible-order",
+        "this anomaly comes first, because cycles assume one order for each list"
+    );
 }
 
 #[test]

@@ -16,8 +16,8 @@ use crate::protocol::SentMessage;
 /// The size of the rejected input, in bytes.
 const GIANT: usize = 3_000_000;
 
-/// An upper bound on the output caused by one line, in bytes. It allows for two messages with their envelopes, and for
-/// each quoted byte to be escaped as six.
+/// An upper bound on the output caused by one line, in bytes. It allows for two messages with their envelopes, in which
+/// each quoted byte may become a six-byte escape.
 const MAX_OUTPUT: usize = 2 * (6 * MAX_QUOTE + MAX_ERROR_TEXT + 500);
 
 fn giant() -> String {

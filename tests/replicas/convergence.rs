@@ -19,16 +19,17 @@ const PERIOD_TENTHS: u32 = 37;
 /// The maximum gossip period before the latency has been measured.
 const INITIAL_PERIOD: Duration = Duration::from_millis(370);
 
-/// How long a node may delay an acknowledgment. After that, it sends one in its next slot.
+/// How long a node may delay an acknowledgment. After that, it sends the acknowledgment in its next gossip slot.
 const ACKNOWLEDGE_WITHIN: Duration = Duration::from_secs(2);
 
-/// The maximum interval between audits.
+/// The maximum interval between audits, in which a node checks its connections and requests missing operations.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Returns an upper bound on the time from the end of the faults to convergence.
 ///
-/// With period T and latency L, propagation takes two rounds, four hops and a second for retransmissions. This is the
-/// guarantee of 2T + 4L + 1 s that holds while no node is suspected. Recovery can add these delays first:
+/// With period T and latency L, propagation takes two rounds and four hops, plus 1 s for retransmissions. This is the
+/// guarantee of 2T + 4L + 1 s that holds while no node is suspected. Before propagation starts, recovery can add these
+/// delays:
 ///
 /// - A restarted node has to settle.
 /// - A dropped message is detected after the maximum acknowledgment delay (twice, if an earlier message is

@@ -1,4 +1,5 @@
-//! Tests direct mode under difficult conditions, such as one-way links and variable latency.
+//! Tests direct mode, in which a node also sends its operations straight to every peer, under difficult conditions such
+//! as one-way links and variable latency.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Generates random schedules of operations, partitions, kills and pauses from a seed. Every schedule ends with a heal.
+//! Generates random schedules of operations, partitions, kills and pauses from a seed. Every schedule ends by healing
+//! all faults.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -86,7 +86,7 @@ fn an_acknowledgment_for_a_previous_incarnation_with_a_later_clock_is_ignored() 
     cluster.advance(Duration::from_secs(20));
     cluster.schedule(Duration::ZERO, Action::Kill(0));
     cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::from([(0, 1)])));
-    // Set n0's clock back, so that its new start time falls within its previous lifetime. n1 cannot receive its
+    // Set n0's clock back, so that its new start time falls within its previous lifetime. n1 cannot receive n0's
     // messages.
     cluster.skew[0] -= Duration::from_secs(4);
     cluster.schedule(Duration::ZERO, Action::Start(0));

@@ -1,4 +1,4 @@
-//! Tests that operations that arrive late for their round do not have to wait for the next round.
+//! Tests that an operation does not have to wait for the next gossip round if it arrives late for its own round.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -193,7 +193,7 @@ fn a_restarted_node_returns_messages_that_became_stable_before_lin_kv_replied() 
     assert_eq!(cluster.request(2, poll), expected);
 }
 
-/// This is why a restarted node waits for all of its peers: an unreachable peer may be the only one that has an offset.
+/// A restarted node must wait for all of its peers, because an unreachable peer may be the only one that has an offset.
 #[test]
 fn an_offset_that_only_an_unreachable_node_knows_is_not_assigned_again() {
     let mut cluster = NodeCluster::<Kafka>::of(3, Duration::from_millis(10), Rng::new(1));

@@ -1,4 +1,4 @@
-//! Tests a replica's memory use. Once all peers have acknowledged an operation, it uses memory only in the log.
+//! Tests a replica's memory use. An operation that all peers have acknowledged uses memory only in the log.
 
 use std::time::Duration;
 

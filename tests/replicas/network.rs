@@ -67,7 +67,7 @@ pub(crate) fn append(node: usize, operation: i64) -> String {
 struct Process {
     node: BareNode<RecordingNode>,
     started: Time,
-    /// While the process is paused, the input that has been queued for it.
+    /// The input queued for the process while it is paused, or `None` if it is not paused.
     paused: Option<Vec<Input>>,
 }
 

@@ -15,7 +15,7 @@ use crate::replicas::rng::{Rng, each_seed};
 const LATENCY: Duration = Duration::from_millis(100);
 const DURATION: Duration = Duration::from_secs(8);
 
-/// Returns how many times an operation is sent per node that needs it, averaged over all seeds.
+/// Returns how many times an operation is sent to each node that needs it, averaged over all seeds.
 fn average(test_name: &'static str, plan: FaultPlan) -> f64 {
     let (mut carried, mut needed, mut redundant, mut messages) = (0, 0, 0, 0);
     each_seed(test_name, 500, |seed| {
@@ -35,7 +35,8 @@ fn average(test_name: &'static str, plan: FaultPlan) -> f64 {
 #[test]
 fn without_faults_each_operation_is_sent_to_each_node_once() {
     let average = average("without_faults_each_operation_is_sent_to_each_node_once", FaultPlan::NONE);
-    // A node that sends a message before its hub knows about it may be sent operations that it already got from others.
+    // A node that sends a message before the hub knows about that node may be sent operations that it already got from
+    // others.
     assert!((1.0..1.05).contains(&average), "{average}");
 }
 

@@ -122,9 +122,9 @@ fn measure<S: Store>() -> Outcome<()> {
     let folder = tempfile::tempdir()?;
     #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
     let timed = |work: &mut dyn FnMut() -> Outcome<()>| -> Outcome<Duration> {
-        let begun = Instant::now();
+        let start = Instant::now();
         work()?;
-        Ok(begun.elapsed())
+        Ok(start.elapsed())
     };
     let mut store = S::open(folder.path())?;
     let small = timed(&mut || (0..SMALL_COMMITS).try_for_each(|number| store.commit(number, 1)))?;

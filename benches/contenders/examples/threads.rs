@@ -32,13 +32,13 @@ enum Payload {
 }
 
 /// Returns the reply to `message`, if it needs one.
-fn reply_to(message: Message, number: usize) -> Option<Message> {
+fn reply_to(message: Message, msg_id: usize) -> Option<Message> {
     let payload = match message.body.payload {
         Payload::Init { .. } => Payload::InitOk,
         Payload::Echo { echo } => Payload::EchoOk { echo },
         Payload::InitOk | Payload::EchoOk { .. } => return None,
     };
-    let body = Body { msg_id: Some(number), in_reply_to: message.body.msg_id, payload };
+    let body = Body { msg_id: Some(msg_id), in_reply_to: message.body.msg_id, payload };
     Some(Message { src: message.dest, dest: message.src, body })
 }
 
@@ -55,8 +55,8 @@ fn main() -> io::Result<()> {
         Ok(())
     });
     let mut output = io::stdout().lock();
-    for (number, message) in messages.into_iter().enumerate() {
-        if let Some(reply) = reply_to(message, number) {
+    for (msg_id, message) in messages.into_iter().enumerate() {
+        if let Some(reply) = reply_to(message, msg_id) {
             serde_json::to_writer(&mut output, &reply)?;
             output.write_all(b"\n")?;
         }

@@ -15,8 +15,8 @@ pub(crate) struct Wanted {
 /// Returns whether a message carries a value.
 pub(super) fn carries(workload: &str, message: &Value, wanted: &Wanted) -> bool {
     let Some(body) = message["body"].as_object() else { return false };
-    let is_of_service = SERVICES.iter().any(|name| message["src"] == **name || message["dest"] == **name);
-    let (defined, pairs) = defined(workload, is_of_service, body);
+    let involves_service = SERVICES.iter().any(|name| message["src"] == **name || message["dest"] == **name);
+    let (defined, pairs) = defined(workload, involves_service, body);
     let is_wanted = |(key, value): &(Option<String>, &Value)| {
         has(value, &wanted.value) && (wanted.key.is_none() || *key == wanted.key)
     };
@@ -33,7 +33,7 @@ fn text(value: &Value) -> String {
 /// Returns the members of a body that the protocol defines, and the keys and values in them.
 fn defined<'a>(
     workload: &str,
-    is_of_service: bool,
+    involves_service: bool,
     body: &'a Map<String, Value>,
 ) -> (&'static [&'static str], Vec<(Option<String>, &'a Value)>) {
     let member = |name: &str| body.get(name).unwrap_or(&Value::Null);
@@ -41,9 +41,9 @@ fn defined<'a>(
     match (workload, member("type").as_str().unwrap_or_default()) {
         (_, "init") => (&["node_id", "node_ids"], Vec::new()),
         (_, "error") => (&["code", "text"], Vec::new()),
-        (_, "read" | "write" | "cas") if is_of_service => (&["key", "create_if_not_exists"], Vec::new()),
-        (_, "ts_ok") if is_of_service => (&["ts"], Vec::new()),
-        _ if is_of_service => (&[], Vec::new()),
+        (_, "read" | "write" | "cas") if involves_service => (&["key", "create_if_not_exists"], Vec::new()),
+        (_, "ts_ok") if involves_service => (&["ts"], Vec::new()),
+        _ if involves_service => (&[], Vec::new()),
         // One of the test programs sends deltas in this field.
         ("broadcast", "delta") => (&["plus"], Vec::new()),
         ("broadcast", "topology") => (&["topology"], Vec::new()),
@@ -79,7 +79,7 @@ fn has(part: &Value, value: &Value) -> bool {
     }
 }
 
-/// Returns whether a text appears anywhere in part of a body, as a string, member name or number.
+/// Returns whether `wanted` appears anywhere in part of a body, as a string, member name or number.
 fn has_text(part: &Value, wanted: &str) -> bool {
     match part {
         Value::Array(elements) => elements.iter().any(|element| has_text(element, wanted)),

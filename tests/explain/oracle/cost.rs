@@ -25,14 +25,14 @@ impl Oracle {
     }
 
     pub(super) fn grew(&self, fact: &Value) -> bool {
-        let own = self.between_servers().filter(|message| message["body"]["type"] == fact["message_type"]);
-        let lengths: Vec<_> = own.map(|message| message["body"].to_string().len()).collect();
-        let part = lengths.len() / 5;
-        // The program's JSON may contain spaces, at most one after each punctuation character.
+        let of_type = self.between_servers().filter(|message| message["body"]["type"] == fact["message_type"]);
+        let lengths: Vec<_> = of_type.map(|message| message["body"].to_string().len()).collect();
+        let fifth = lengths.len() / 5;
+        // The JSON that the program sent may contain spaces, at most one after each punctuation character.
         let is_near = |field: &str, lengths: &[usize]| {
-            let mean = lengths.iter().sum::<usize>() / part;
+            let mean = lengths.iter().sum::<usize>() / fifth;
             (mean..=mean * 3 / 2).contains(&fact.count(field))
         };
-        is_near("first_bytes", &lengths[..part]) && is_near("last_bytes", &lengths[lengths.len() - part..])
+        is_near("first_bytes", &lengths[..fifth]) && is_near("last_bytes", &lengths[lengths.len() - fifth..])
     }
 }

@@ -17,11 +17,11 @@ pub(super) trait Fields {
 
 impl Fields for Value {
     fn text(&self, name: &str) -> &str {
-        self[name].as_str().unwrap_or_else(|| panic!("{name} is no string: {self}"))
+        self[name].as_str().unwrap_or_else(|| panic!("{name} is not a string: {self}"))
     }
 
     fn int(&self, name: &str) -> i64 {
-        self[name].as_i64().unwrap_or_else(|| panic!("{name} is no integer: {self}"))
+        self[name].as_i64().unwrap_or_else(|| panic!("{name} is not an integer: {self}"))
     }
 
     fn count(&self, name: &str) -> usize {
@@ -29,7 +29,7 @@ impl Fields for Value {
     }
 
     fn list(&self, name: &str) -> &[Value] {
-        self[name].as_array().unwrap_or_else(|| panic!("{name} is no array: {self}"))
+        self[name].as_array().unwrap_or_else(|| panic!("{name} is not an array: {self}"))
     }
 
     fn parsed(&self, name: &str) -> Value {
@@ -37,7 +37,7 @@ impl Fields for Value {
     }
 }
 
-/// Returns whether a text is a value's JSON, or a prefix of it followed by an ellipsis.
+/// Returns whether `text` is the value's JSON, or a prefix of that JSON followed by an ellipsis.
 pub(super) fn is_excerpt(text: &str, value: &Value) -> bool {
     let whole = value.to_string();
     text == whole || text.split_once('…').is_some_and(|(start, _)| whole.starts_with(start))
@@ -52,7 +52,7 @@ pub(super) fn id_of(message: &Value) -> i64 {
     message.int("id")
 }
 
-/// Returns the time and name of each of a message's fates.
+/// Returns the time and name of each of a message's fates, such as `delivered` or `lost`.
 pub(super) fn fates(message: &Value) -> impl Iterator<Item = (&Value, &str)> {
     message.list("fates").iter().map(|fate| (&fate[0], fate[1].as_str().expect("a name")))
 }
@@ -63,7 +63,7 @@ pub(super) struct Context<'a> {
     pub(super) key: Option<&'a str>,
     pub(super) steps: &'a [Value],
     /// The index of the step being checked, or 0 for a hint.
-    pub(super) place: usize,
+    pub(super) step_index: usize,
 }
 
 impl Context<'_> {
@@ -72,16 +72,16 @@ impl Context<'_> {
     }
 
     pub(super) fn step(&self) -> &Value {
-        &self.steps[self.place]
+        &self.steps[self.step_index]
     }
 
     pub(super) fn earlier(&self) -> &[Value] {
-        &self.steps[..self.place]
+        &self.steps[..self.step_index]
     }
 
     /// Returns the first step with this claim, starting at the current step.
     pub(super) fn next(&self, claim: &str) -> Option<&Value> {
-        self.steps[self.place..].iter().find(|step| step["claim"] == *claim)
+        self.steps[self.step_index..].iter().find(|step| step["claim"] == *claim)
     }
 
     pub(super) fn next_time(&self, claim: &str) -> i64 {
@@ -104,8 +104,9 @@ impl Oracle {
     }
 
     /// Looks up a `{message, time_us}` reference, and checks that this node sent the message at that time.
-    pub(super) fn sent_by(&self, node: &str, named: &Value) -> Option<&Value> {
-        Some(self.message(&named["message"])).filter(|it| it["src"] == *node && named["time_us"] == self.sent_us(it))
+    pub(super) fn sent_by(&self, node: &str, reference: &Value) -> Option<&Value> {
+        Some(self.message(&reference["message"]))
+            .filter(|it| it["src"] == *node && reference["time_us"] == self.sent_us(it))
     }
 
     /// Returns the invocation and completion of the operation that completes at this index.
@@ -114,7 +115,7 @@ impl Oracle {
     }
 
     /// Returns the successful operations with this name.
-    pub(super) fn done<'s>(&'s self, f: &'s str) -> impl DoubleEndedIterator<Item = &'s Op> + Clone {
+    pub(super) fn successful<'s>(&'s self, f: &'s str) -> impl DoubleEndedIterator<Item = &'s Op> + Clone {
         self.ops.iter().filter(move |op| op.f == f && op.kind == "ok")
     }
 
@@ -133,13 +134,13 @@ impl Oracle {
     /// Returns the first reply to a request, unless its `msg_id` was reused first. A restarted node reuses message IDs.
     pub(super) fn reply_to(&self, request: &Value) -> Option<&Value> {
         let first = self.messages.partition_point(|message| id_of(message) <= id_of(request));
-        let number = request["body"].get("msg_id")?;
+        let msg_id = request["body"].get("msg_id")?;
         let (src, dest) = (&request["src"], &request["dest"]);
         let is_next =
-            |other: &&Value| other["src"] == *src && other["dest"] == *dest && other["body"]["msg_id"] == *number;
+            |other: &&Value| other["src"] == *src && other["dest"] == *dest && other["body"]["msg_id"] == *msg_id;
         let until_next = self.messages[first..].iter().take_while(|other| !is_next(other));
         let mut replies = until_next.filter(|reply| reply["src"] == *dest && reply["dest"] == *src);
-        replies.find(|reply| reply["body"]["in_reply_to"] == *number)
+        replies.find(|reply| reply["body"]["in_reply_to"] == *msg_id)
     }
 
     /// Returns the messages between servers that carry the value being explained.
@@ -149,7 +150,7 @@ impl Oracle {
 
     /// Returns the time at which a node first received the value being explained.
     pub(super) fn first_had(&self, node: &str, context: &Context<'_>) -> Option<i64> {
-        let brought = self.messages.iter().filter(|it| it["dest"] == *node && self.carries(it, context.value()));
-        brought.flat_map(|message| self.deliveries(message)).min()
+        let incoming = self.messages.iter().filter(|it| it["dest"] == *node && self.carries(it, context.value()));
+        incoming.flat_map(|message| self.deliveries(message)).min()
     }
 }

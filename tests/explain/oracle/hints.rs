@@ -14,19 +14,19 @@ impl Oracle {
             "late-reply" => self.was_late(fact),
             "only-zero-lost" => self.lost_only_zero(fact),
             "value-replaced" => self.was_replaced(fact, context),
-            "neighbor-left-out" => self.told_nothing(fact, context),
+            "neighbor-left-out" => self.skipped_neighbors(fact, context),
             "reply-before-replication" => self.was_acknowledged_early(fact, context),
             "not-passed-on" => self.was_passed_over(fact, context),
-            "dropped-with-answer" => self.came_between(fact, context),
+            "dropped-with-answer" => self.arrived_before_reply(fact, context),
             "retries-ended-early" => self.retried_others_longer(fact, context),
             "smaller-sets-ignored" => self.were_no_larger(fact, context),
-            "part-of-batch" => self.took_some(fact),
-            "no-retry" | "gave-up" => self.was_sent_in_vain(fact, context),
+            "part-of-batch" => self.kept_part_of_batch(fact),
+            "no-retry" | "gave-up" => self.was_never_delivered(fact, context),
             "ids-repeat-after-restart" => self.repeated_ids(fact, context),
             "id-without-separator" => Some(self.is_ambiguous(fact, context)),
             "ids-from-clock" => self.follow_a_clock(fact, context),
             "ids-from-small-range" => self.are_from_range(fact),
-            "same-ids-on-each-node" => self.are_in_step(fact),
+            "same-ids-on-each-node" => self.match_across_nodes(fact),
             "ids-rounded" => Some(self.were_rounded(fact)),
             _ => self.mistake_holds(fact, context),
         }
@@ -44,8 +44,8 @@ impl Oracle {
     }
 
     fn lost_only_zero(&self, fact: &Value) -> Option<bool> {
-        let added: Vec<_> = self.done("add").chain(self.done("broadcast")).map(Op::json).collect();
-        let last = self.done("read").next_back()?.json();
+        let added: Vec<_> = self.successful("add").chain(self.successful("broadcast")).map(Op::json).collect();
+        let last = self.successful("read").next_back()?.json();
         Some(added.iter().all(|value| value == 0 || contains(&last, value)) && fact["count"] == added.len())
     }
 
@@ -64,24 +64,24 @@ impl Oracle {
         Some(is_between && are_times_right && other["body"]["type"] == fact["message_type"])
     }
 
-    fn told_nothing(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+    fn skipped_neighbors(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let (node, left_out) = (fact.text("node"), fact.list("left_out"));
         let mut own = self.between_servers().filter(|it| it["src"] == *node);
-        let is_told = own.any(|it| left_out.contains(&it["dest"]) && it["body"]["in_reply_to"].is_null());
+        let has_sent = own.any(|it| left_out.contains(&it["dest"]) && it["body"]["in_reply_to"].is_null());
         let are_nodes = left_out.iter().all(|other| self.nodes.iter().any(|node| other == node));
         let is_counted = |(to, count): (&String, &Value)| {
             *count == self.carriers(context).filter(|it| it["src"] == *node && it["dest"] == *to).count()
         };
         let are_counted = fact["copies"].as_object()?.iter().all(is_counted);
-        Some(fact["since_us"] == self.first_had(node, context)? && are_nodes && are_counted && !is_told)
+        Some(fact["since_us"] == self.first_had(node, context)? && are_nodes && are_counted && !has_sent)
     }
 
     fn was_acknowledged_early(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let (node, op) = (fact.text("node"), self.op(context.acknowledgments().next()?));
         let mut own = self.carriers(context).filter(|message| message["src"] == *node);
-        let is_out = own.any(|message| self.deliveries(message).any(|at| at <= op.us));
+        let was_replicated = own.any(|message| self.deliveries(message).any(|at| at <= op.us));
         let is_killed = self.outages(node, "killed").any(|us| fact["killed_us"] == us && us >= op.us);
-        Some(!is_out && is_killed && self.node_of(op) == node && fact["replied_us"] == op.us)
+        Some(!was_replicated && is_killed && self.node_of(op) == node && fact["replied_us"] == op.us)
     }
 
     /// Returns a fact's `batch` message if its sender, receiver and type match the fact.
@@ -96,57 +96,60 @@ impl Oracle {
         Some(is_in_none && fact["since_us"] == had && had <= self.sent_us(self.batch(fact)?))
     }
 
-    fn came_between(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+    fn arrived_before_reply(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let (had, batch) = (self.first_had(fact.text("node"), context)?, self.batch(fact)?);
-        let answer = self.reply_to(batch).filter(|it| fact["answer"]["message"] == id_of(it))?;
-        let came = self.deliveries(answer).find(|at| fact["answer"]["time_us"] == *at)?;
-        Some((self.sent_us(batch)..=came).contains(&had))
+        let reply = self.reply_to(batch).filter(|it| fact["answer"]["message"] == id_of(it))?;
+        let delivered_at = self.deliveries(reply).find(|at| fact["answer"]["time_us"] == *at)?;
+        Some((self.sent_us(batch)..=delivered_at).contains(&had))
     }
 
     fn retried_others_longer(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let from = |named: &Value| Some(self.message(&named["message"])).filter(|it| it["src"] == named["node"]);
+        let from =
+            |reference: &Value| Some(self.message(&reference["message"])).filter(|it| it["src"] == reference["node"]);
         let longer = from(&fact["longer"])?;
-        let unnumbered = |it: &Value| {
+        let without_msg_id = |it: &Value| {
             let mut body = it["body"].as_object().cloned().unwrap_or_else(Map::new);
             body.remove("msg_id");
             (it["src"].clone(), it["dest"].clone(), body)
         };
-        let repeated = self.between_servers().filter(|it| unnumbered(it) == unnumbered(longer)).count();
+        let repeated = self.between_servers().filter(|it| without_msg_id(it) == without_msg_id(longer)).count();
         let own: Vec<_> = self.carriers(context).filter(|it| it["src"] == fact["node"]).collect();
         let failed: Vec<_> = own.iter().filter(|it| it["dest"] == fact["to"]).collect();
-        let answer = if fact["answer"].is_null() { None } else { Some(from(&fact["answer"])?) };
-        let is_answered = answer.is_none() || own.iter().any(|it| self.reply_to(it) == answer);
-        let is_in_vain = !failed.iter().any(|it| self.has_arrived(it));
-        Some(is_answered && is_in_vain && fact["tries"] == failed.len() && repeated > failed.len())
+        let reply = if fact["answer"].is_null() { None } else { Some(from(&fact["answer"])?) };
+        let has_reply = reply.is_none() || own.iter().any(|it| self.reply_to(it) == reply);
+        let none_arrived = !failed.iter().any(|it| self.has_arrived(it));
+        Some(has_reply && none_arrived && fact["tries"] == failed.len() && repeated > failed.len())
     }
 
     fn last_read(&self, node: &str) -> Option<Value> {
-        self.done("read").rfind(|op| self.node_of(op) == node).map(Op::json)
+        self.successful("read").rfind(|op| self.node_of(op) == node).map(Op::json)
     }
 
     fn were_no_larger(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let node = fact.text("node");
-        let given: Vec<_> = self.carriers(context).filter(|it| it["dest"] == *node && self.has_arrived(it)).collect();
-        let size = given.last()?["body"].as_object()?.values().filter_map(|it| it.as_array().map(Vec::len)).max()?;
+        let received: Vec<_> =
+            self.carriers(context).filter(|it| it["dest"] == *node && self.has_arrived(it)).collect();
+        let size = received.last()?["body"].as_object()?.values().filter_map(|it| it.as_array().map(Vec::len)).max()?;
         let own = self.last_read(node)?.as_array()?.len();
         let is_no_larger = (size..=own).contains(&fact.count("largest_size"));
-        Some(fact["count"] == given.len() && fact["own_size"] == own && is_no_larger)
+        Some(fact["count"] == received.len() && fact["own_size"] == own && is_no_larger)
     }
 
-    fn took_some(&self, fact: &Value) -> Option<bool> {
+    fn kept_part_of_batch(&self, fact: &Value) -> Option<bool> {
         let (node, batch) = (fact.text("node"), self.message(&fact["message"]));
-        let (read, came) = (self.last_read(node)?, self.deliveries(batch).next()?);
+        let (read, delivered_at) = (self.last_read(node)?, self.deliveries(batch).next()?);
         let holds = |entry: &Value| {
             let wanted = Wanted { key: None, value: entry.parsed("value") };
             let mut others = self.messages.iter().filter(|it| it["dest"] == *node && it["id"] != batch["id"]);
-            let was_given = others.any(|it| self.carries(it, &wanted) && self.deliveries(it).any(|at| at <= came));
+            let was_received =
+                others.any(|it| self.carries(it, &wanted) && self.deliveries(it).any(|at| at <= delivered_at));
             let is_right = entry["is_read"] == contains(&read, &wanted.value) && self.carries(batch, &wanted);
-            is_right && (was_given || entry["was_known"] == false)
+            is_right && (was_received || entry["was_known"] == false)
         };
         Some(batch["dest"] == *node && fact.list("values").iter().all(holds))
     }
 
-    fn was_sent_in_vain(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+    fn was_never_delivered(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let until = context.next_time("lacks");
         let carried = self.carriers(context).filter(|it| it["dest"] == fact["to"] && self.sent_us(it) <= until);
         let carried: Vec<_> = carried.collect();
@@ -162,24 +165,24 @@ impl Oracle {
     }
 
     fn ids_of(&self, node: &str) -> Vec<&Op> {
-        self.done("generate").filter(|op| self.node_of(op) == node).collect()
+        self.successful("generate").filter(|op| self.node_of(op) == node).collect()
     }
 
     /// Returns the operations that returned the ID being explained.
     fn duplicates(&self, context: &Context<'_>) -> Vec<&Op> {
-        self.done("generate").filter(|op| op.json() == context.value().value).collect()
+        self.successful("generate").filter(|op| op.json() == context.value().value).collect()
     }
 
     fn repeated_ids(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (outage, given) = (&fact["outage"], self.duplicates(context));
+        let (outage, duplicates) = (&fact["outage"], self.duplicates(context));
         let node = outage.text("node");
-        let is_by_one = given.len() > 1 && given.iter().all(|op| self.node_of(op) == node);
-        let is_between = (given.first()?.us..=given.last()?.us).contains(&outage.int("to_us"));
+        let is_one_node = duplicates.len() > 1 && duplicates.iter().all(|op| self.node_of(op) == node);
+        let is_between = (duplicates.first()?.us..=duplicates.last()?.us).contains(&outage.int("to_us"));
         let (before, after): (Vec<_>, Vec<_>) =
             self.ids_of(node).into_iter().partition(|op| op.us <= outage.int("from_us"));
         let ids = [before.first()?, before.last()?, after.first()?].map(|op| op.json());
         Some(
-            is_by_one
+            is_one_node
                 && is_between
                 && self.is_restart(outage)
                 && ids == ["first", "last", "next"].map(|it| fact.parsed(it)),
@@ -188,32 +191,32 @@ impl Oracle {
 
     fn is_ambiguous(&self, fact: &Value, context: &Context<'_>) -> bool {
         let (splits, id) = (fact.list("splits"), context.value().value.to_string());
-        let is_made = |split: &Value| {
+        let is_valid_split = |split: &Value| {
             let node = split.text("node");
-            let is_giver = self.duplicates(context).iter().any(|op| self.node_of(op) == node);
-            is_giver && id.trim_matches('"').ends_with(&format!("{}{}", &node[1..], split.text("rest")))
+            let has_generated = self.duplicates(context).iter().any(|op| self.node_of(op) == node);
+            has_generated && id.trim_matches('"').ends_with(&format!("{}{}", &node[1..], split.text("rest")))
         };
-        splits[0]["node"] != splits[1]["node"] && splits.iter().all(is_made)
+        splits[0]["node"] != splits[1]["node"] && splits.iter().all(is_valid_split)
     }
 
     fn follow_a_clock(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let time =
             |op: &Op| op.value.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse::<i64>().ok()).max();
-        let (own, given) = (self.ids_of(fact.text("node")), self.duplicates(context));
+        let (own, duplicates) = (self.ids_of(fact.text("node")), self.duplicates(context));
         let (first, last) = (own.first()?, own.last()?);
         let rise = time(last)? - time(first)?;
         let is_clock = (rise - (last.us - first.us) * fact.int("per_second") / 1_000_000).abs() <= 1 + rise / 100;
-        Some(is_clock && (given.get(1)?.us - given[0].us - fact.int("apart_us")).abs() <= 1)
+        Some(is_clock && (duplicates.get(1)?.us - duplicates[0].us - fact.int("apart_us")).abs() <= 1)
     }
 
     fn are_from_range(&self, fact: &Value) -> Option<bool> {
         let ending = |op: &Op| op.value.rsplit(|it: char| !it.is_ascii_digit()).find_map(|it| it.parse::<i64>().ok());
-        let all: Vec<_> = self.done("generate").filter_map(ending).collect();
+        let all: Vec<_> = self.successful("generate").filter_map(ending).collect();
         let is_range = fact["least"] == *all.iter().min()? && fact["most"] == *all.iter().max()?;
         Some(fact["count"] == all.len() && is_range && !all.is_sorted())
     }
 
-    fn are_in_step(&self, fact: &Value) -> Option<bool> {
+    fn match_across_nodes(&self, fact: &Value) -> Option<bool> {
         let first = |node: &Value| {
             let ids = self.ids_of(node.as_str()?);
             Some(ids.get(..fact.count("count"))?.iter().map(|op| op.json()).collect::<Vec<_>>())
@@ -224,7 +227,7 @@ impl Oracle {
 
     fn were_rounded(&self, fact: &Value) -> bool {
         let large: Vec<_> =
-            self.done("generate").filter_map(|op| op.json().as_i64()).filter(|id| *id > 1 << 53).collect();
+            self.successful("generate").filter_map(|op| op.json().as_i64()).filter(|id| *id > 1 << 53).collect();
         let is_float = |id: &i64| id.to_string().parse().is_ok_and(|float: f64| float.to_string() == id.to_string());
         fact["count"] == large.len() && large.iter().all(is_float)
     }

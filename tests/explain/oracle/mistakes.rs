@@ -39,18 +39,18 @@ impl Oracle {
                 Some(is_one_node && is_between && fact["first"]["key"] != fact["last"]["key"])
             }
             "part-of-transaction" => {
-                let brought = |id: &str, value: &str| {
+                let carried = |id: &str, value: &str| {
                     let wanted = Wanted { key: Some(fact.text("key").to_owned()), value: fact.parsed(value) };
                     let message = self.message(&fact[id]);
                     message["dest"] == fact["node"] && self.carries(message, &wanted)
                 };
-                Some(brought("seen_message", "seen") && brought("last_message", "last"))
+                Some(carried("seen_message", "seen") && carried("last_message", "last"))
             }
             "cas-to-same-value" => {
                 let body = &self.sent_by(fact.text("node"), &fact["cas"])?["body"];
                 Some(body["type"] == "cas" && body["from"] == body["to"] && body["from"] == fact.parsed("value"))
             }
-            "write-of-same-value" => self.wrote_the_same(fact),
+            "write-of-same-value" => self.wrote_same_value(fact),
             "adds-after-failed-cas" => {
                 let refusal = self.message(&fact["refusal"]);
                 Some(refusal["dest"] == *self.node_of(self.first_missing_add(fact)?) && refusal["body"]["code"] == 22)
@@ -63,9 +63,10 @@ impl Oracle {
             "weighted-sum" | "sum-since-kill" | "sum-of-messages" => self.add_up(fact),
             "two-owners" => self.had_two_owners(fact),
             "poll-across-gap" => {
-                let asked = self.sent_us(self.message(&fact["poll"]["request"]));
-                let began = self.ops.iter().rfind(|op| op.kind == "invoke" && op.f != "send" && op.us <= asked)?;
-                Some(self.left_out(fact, context)? && began.us <= context.steps.first()?["time_us"].as_i64()?)
+                let requested_at = self.sent_us(self.message(&fact["poll"]["request"]));
+                let invocation =
+                    self.ops.iter().rfind(|op| op.kind == "invoke" && op.f != "send" && op.us <= requested_at)?;
+                Some(self.left_out(fact, context)? && invocation.us <= context.steps.first()?["time_us"].as_i64()?)
             }
             "offset-left-out" => self.left_out(fact, context),
             "offsets-too-early" => {
@@ -78,10 +79,11 @@ impl Oracle {
                 let is_order_right = fact["is_sorted_as_text"] == false || offsets.is_sorted_by_key(i64::to_string);
                 Some(offsets.windows(2).any(|two| two == [high, low]) && low < high && is_order_right)
             }
-            "zero-never-found" => {
-                Some(self.done("read").all(|op| op.json()[1] != 0) && self.done("cas").all(|op| op.json()[1][0] != 0))
-            }
-            "stale-replica" | "unconfirmed-write" => self.answered_alone(&fact["answer"]),
+            "zero-never-found" => Some(
+                self.successful("read").all(|op| op.json()[1] != 0)
+                    && self.successful("cas").all(|op| op.json()[1][0] != 0),
+            ),
+            "stale-replica" | "unconfirmed-write" => self.replied_locally(&fact["answer"]),
             "false-definite-error" => {
                 let (_, op) = self.indexed(&fact["op"])?;
                 let is_error = op.error.as_ref()?.contains(fact.text("error"));
@@ -94,7 +96,7 @@ impl Oracle {
                 Some(is_null && (fact["call"].is_null() || creates()?))
             }
             "cas-never-refused" | "cas-from-value-never-refused" => Some(self.never_refused(fact)),
-            other => panic!("an unknown hint: {other}"),
+            other => panic!("unknown hint: {other}"),
         }
     }
 
@@ -112,15 +114,15 @@ impl Oracle {
     }
 
     /// Looks up a `{node, service, key, message}` reference.
-    fn service_call(&self, named: &Value) -> Option<&Value> {
-        let call = self.message(&named["message"]);
-        let is_right = call["src"] == named["node"] && call["dest"] == named["service"];
-        (is_right && call["body"]["key"] == named.parsed("key")).then_some(call)
+    fn service_call(&self, reference: &Value) -> Option<&Value> {
+        let call = self.message(&reference["message"]);
+        let is_right = call["src"] == reference["node"] && call["dest"] == reference["service"];
+        (is_right && call["body"]["key"] == reference.parsed("key")).then_some(call)
     }
 
     fn was_never_stored(&self, fact: &Value) -> Option<bool> {
-        let mut answers = self.between_servers().filter(|it| stores(it, fact)).filter_map(|it| self.reply_to(it));
-        let is_lost = answers.all(|answer| answer["body"]["type"] == "error");
+        let mut replies = self.between_servers().filter(|it| stores(it, fact)).filter_map(|it| self.reply_to(it));
+        let is_lost = replies.all(|reply| reply["body"]["type"] == "error");
         Some(is_lost && self.indexed(&fact["op"])?.1.kind == "ok" && stores(self.timed_call(fact, "cas", false)?, fact))
     }
 
@@ -132,7 +134,7 @@ impl Oracle {
         Some(!stores(failed, fact) && stores(succeeded, fact) && is_lacking)
     }
 
-    fn wrote_the_same(&self, fact: &Value) -> Option<bool> {
+    fn wrote_same_value(&self, fact: &Value) -> Option<bool> {
         let is_write = |it: &&Value| it["body"]["type"] == "write" && it["body"]["key"] == fact.parsed("key");
         let write = self.sent_by(fact.text("node"), &fact["write"]).filter(is_write)?;
         let before = self.messages.iter().filter(|it| id_of(it) < id_of(write)).rfind(is_write)?;
@@ -141,18 +143,18 @@ impl Oracle {
 
     /// Returns the add `op` if some read is short by exactly `missing` and there are `count` adds from `op` onward.
     fn first_missing_add(&self, fact: &Value) -> Option<&Op> {
-        let all: i64 = self.done("add").map(number).sum();
-        let is_lacking = self.done("read").any(|read| number(read) + fact.int("missing") == all);
-        let is_counted = (1..=self.done("add").count()).contains(&fact.count("count"));
-        self.done("add").find(|add| fact["op"] == add.index).filter(|_| is_lacking && is_counted)
+        let all: i64 = self.successful("add").map(number).sum();
+        let is_lacking = self.successful("read").any(|read| number(read) + fact.int("missing") == all);
+        let is_counted = (1..=self.successful("add").count()).contains(&fact.count("count"));
+        self.successful("add").find(|add| fact["op"] == add.index).filter(|_| is_lacking && is_counted)
     }
 
     fn added_twice(&self, fact: &Value) -> Option<bool> {
         let (first, second) = (self.timed_call(fact, "first", true)?, self.timed_call(fact, "second", true)?);
         let added = |call: &Value| call["body"].int("to") - call["body"].int("from");
         let deltas = [added(first), added(second), number(self.indexed(&fact["op"])?.1)];
-        let took = self.deliveries(self.reply_to(first)?).next().map(|at| at - self.sent_us(first));
-        Some(first != second && deltas == [fact.int("delta"); 3] && fact["first_took_us"].as_i64() == took)
+        let duration = self.deliveries(self.reply_to(first)?).next().map(|at| at - self.sent_us(first));
+        Some(first != second && deltas == [fact.int("delta"); 3] && fact["first_took_us"].as_i64() == duration)
     }
 
     /// Returns the sum of the acknowledged adds as this node would count them under `weight`.
@@ -164,26 +166,27 @@ impl Oracle {
             ("one", ..) => 1,
             ("own-twice", by, true) | ("others-twice", by, false) => 2 * by,
             ("own-only" | "others-non-negative" | "own-twice" | "others-twice", by, _) => by,
-            _ => panic!("an unknown weight: {weight}"),
+            _ => panic!("unknown weight: {weight}"),
         };
-        self.done("add").map(weighted).sum()
+        self.successful("add").map(weighted).sum()
     }
 
     /// Applies a fact's `fold` to the numbers that one node sent to another.
     fn folded(&self, fact: &Value, src: &str, dest: &str) -> Option<i64> {
         let pointer = format!("/{}", fact.text("path").replace("<sender>", src).replace('.', "/"));
-        let is_it =
+        let is_match =
             |it: &&Value| it["src"] == *src && it["dest"] == *dest && it["body"]["type"] == fact["message_type"];
         let sent =
-            self.messages.iter().filter(is_it).filter_map(|it| Some((it, it["body"].pointer(&pointer)?.as_i64()?)));
-        let mut came: Vec<_> = sent.flat_map(|(it, number)| self.deliveries(it).map(move |at| (at, number))).collect();
-        came.sort_by_key(|(at, _)| *at);
-        let mut numbers = came.into_iter().map(|(_, number)| number);
+            self.messages.iter().filter(is_match).filter_map(|it| Some((it, it["body"].pointer(&pointer)?.as_i64()?)));
+        let mut received: Vec<_> =
+            sent.flat_map(|(it, number)| self.deliveries(it).map(move |at| (at, number))).collect();
+        received.sort_by_key(|(at, _)| *at);
+        let mut numbers = received.into_iter().map(|(_, number)| number);
         match fact.text("fold") {
             "last" => numbers.next_back(),
             "highest" => numbers.max(),
             "sum" => Some(numbers.sum()),
-            other => panic!("an unknown fold: {other}"),
+            other => panic!("unknown fold: {other}"),
         }
     }
 
@@ -191,7 +194,7 @@ impl Oracle {
         let is_kept = |add: &&Op| self.outages(self.node_of(add), "killed").all(|us| us < add.us);
         let expected = |node: &str| match fact.text("type") {
             "weighted-sum" => self.weighted(node, fact.text("weight")),
-            "sum-since-kill" => self.done("add").filter(is_kept).map(number).sum(),
+            "sum-since-kill" => self.successful("add").filter(is_kept).map(number).sum(),
             _ => {
                 self.weighted(node, "own-only")
                     + self.nodes.iter().filter_map(|src| self.folded(fact, src, node)).sum::<i64>()
@@ -204,16 +207,16 @@ impl Oracle {
             }
             None => true,
         };
-        let last = |node: &String| self.done("read").rfind(|op| self.node_of(op) == node);
+        let last = |node: &String| self.successful("read").rfind(|op| self.node_of(op) == node);
         Some(is_example_right && self.nodes.iter().filter_map(last).all(|op| expected(self.node_of(op)) == number(op)))
     }
 
     fn had_two_owners(&self, fact: &Value) -> Option<bool> {
-        let offset = |place: usize| {
-            let node = &fact["nodes"][place];
-            let (begin, end) = self.indexed(&fact["ops"][place]).filter(|(_, end)| *node == self.node_of(end))?;
-            let mut told = self.between_servers().filter(|it| it["dest"] == *node && self.sent_us(it) > begin.us);
-            told.all(|it| self.deliveries(it).all(|at| at >= end.us)).then(|| end.json()[0][2][0].clone())
+        let offset = |position: usize| {
+            let node = &fact["nodes"][position];
+            let (begin, end) = self.indexed(&fact["ops"][position]).filter(|(_, end)| *node == self.node_of(end))?;
+            let mut incoming = self.between_servers().filter(|it| it["dest"] == *node && self.sent_us(it) > begin.us);
+            incoming.all(|it| self.deliveries(it).all(|at| at >= end.us)).then(|| end.json()[0][2][0].clone())
         };
         let is_send = self.indexed(&fact["forwarded_op"])?.1.f == "send";
         Some(is_send && fact["nodes"][0] != fact["nodes"][1] && offset(0)? == offset(1)?)
@@ -223,42 +226,42 @@ impl Oracle {
     fn polled_offsets(&self, poll: &Value) -> Option<Vec<i64>> {
         let (log, [request, reply]) = (poll.text("log"), ["request", "reply"].map(|it| self.message(&poll[it])));
         let is_pair = reply["src"] == poll["node"] && reply["body"]["in_reply_to"] == request["body"]["msg_id"];
-        let is_asked = request["dest"] == poll["node"] && request["body"]["offsets"][log] == poll["from"];
-        let pairs = reply["body"]["msgs"][log].as_array().filter(|_| is_pair && is_asked)?;
+        let is_requested = request["dest"] == poll["node"] && request["body"]["offsets"][log] == poll["from"];
+        let pairs = reply["body"]["msgs"][log].as_array().filter(|_| is_pair && is_requested)?;
         pairs.iter().map(|pair| pair[0].as_i64()).collect()
     }
 
     fn left_out(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let (offsets, offset, next) = (self.polled_offsets(&fact["poll"])?, fact.int("offset"), fact.int("next"));
-        let is_asked =
+        let is_requested =
             context.key == fact["poll"]["log"].as_str() && (fact["poll"].int("from")..next).contains(&offset);
-        Some(is_asked && offsets.contains(&next) && !offsets.contains(&offset))
+        Some(is_requested && offsets.contains(&next) && !offsets.contains(&offset))
     }
 
-    fn answered_alone(&self, answer: &Value) -> Option<bool> {
+    fn replied_locally(&self, answer: &Value) -> Option<bool> {
         let [request, reply] = ["request", "reply"].map(|it| self.message(&answer[it]));
         let (from, to) = (self.deliveries(request).next()?, self.sent_us(reply));
-        let was_told = self.between_servers().any(|it| {
+        let has_received = self.between_servers().any(|it| {
             it["dest"] == answer["node"] && self.sent_us(it) > from && self.deliveries(it).any(|arrived| arrived < to)
         });
         let is_pair = reply["body"]["in_reply_to"] == request["body"]["msg_id"] && request["dest"] == answer["node"];
-        Some(is_pair && answer["took_us"] == to - from && !was_told)
+        Some(is_pair && answer["took_us"] == to - from && !has_received)
     }
 
     fn split_a_cas(&self, fact: &Value) -> Option<bool> {
         let call = |field: &str| self.call(fact, &fact[field], true).filter(|it| it["dest"] == fact["service"]);
-        let (read, write, asked) = (call("read")?, call("write")?, self.indexed(&fact["op"])?.1.json());
-        Some([&self.reply_to(read)?["body"]["value"], &write["body"]["value"]] == [&asked[1][0], &asked[1][1]])
+        let (read, write, cas) = (call("read")?, call("write")?, self.indexed(&fact["op"])?.1.json());
+        Some([&self.reply_to(read)?["body"]["value"], &write["body"]["value"]] == [&cas[1][0], &cas[1][1]])
     }
 
     fn never_refused(&self, fact: &Value) -> bool {
         let from = fact.get("from").map(|_| fact.parsed("from"));
-        let is_like = |value: &Value| from.as_ref().is_none_or(|from| from == value);
-        let asked = self.messages.iter().filter(|it| !self.is_server(&it["src"]) && it["body"]["type"] == "cas");
-        let refused = asked.filter(|it| self.reply_to(it).is_some_and(|answer| answer["body"]["code"] == 22));
-        let (own, others): (Vec<_>, Vec<_>) = refused.partition(|it| is_like(&it["body"]["from"]));
+        let matches_from = |value: &Value| from.as_ref().is_none_or(|from| from == value);
+        let requests = self.messages.iter().filter(|it| !self.is_server(&it["src"]) && it["body"]["type"] == "cas");
+        let refused = requests.filter(|it| self.reply_to(it).is_some_and(|reply| reply["body"]["code"] == 22));
+        let (own, others): (Vec<_>, Vec<_>) = refused.partition(|it| matches_from(&it["body"]["from"]));
         let are_others_counted = from.is_none() || fact["others_refused"] == others.len();
-        let accepted = self.done("cas").filter(|op| is_like(&op.json()[1][0])).count();
+        let accepted = self.successful("cas").filter(|op| matches_from(&op.json()[1][0])).count();
         fact["accepted"] == accepted && own.is_empty() && are_others_counted
     }
 }

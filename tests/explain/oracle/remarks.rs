@@ -1,4 +1,4 @@
-//! Checks the facts in remarks.
+//! Checks the facts in remarks, the steps of an explanation whose claim is `remark`.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(super) const UNCHECKABLE: [&str; 8] = [
 ];
 
 /// Returns whether one message is the reply to another.
-fn answers(reply: &Value, request: &Value) -> bool {
+fn is_reply_to(reply: &Value, request: &Value) -> bool {
     let is_back = reply["src"] == request["dest"] && reply["dest"] == request["src"];
     is_back && reply["body"]["in_reply_to"] == request["body"]["msg_id"]
 }
@@ -52,23 +52,23 @@ impl Oracle {
             "stderr-line" => log()?.lines().any(|written| fact["line"] == written.trim_end()),
             "race-reported" => !log()?.is_empty() && fact["time_us"] == step["time_us"],
             "unanswered-requests" => self.left_unanswered(fact, step),
-            "answered-nobody" => self.answered_nobody(fact, context),
+            "answered-nobody" => self.replied_to_nobody(fact, context),
             "invalid-output" => mute()?["reason"] == fact["reason"] && mute()?["line"] == fact["line"],
             "muted" => mute()?["reason"] == fact["reason"] && fact["time_us"] == step["time_us"],
             "muted-before-answer" => {
                 let mut own = self.messages.iter().filter(|it| it["src"] == fact["node"]);
-                let is_heard = own.any(|it| self.sent_us(it) > fact.int("time_us") && !is_ignored(it));
-                !is_heard && fact["time_us"] == self.us(&mute()?["at_ns"])
+                let was_accepted = own.any(|it| self.sent_us(it) > fact.int("time_us") && !is_ignored(it));
+                !was_accepted && fact["time_us"] == self.us(&mute()?["at_ns"])
             }
             "unheard" => {
-                let unheard: Vec<_> =
+                let ignored: Vec<_> =
                     self.messages.iter().filter(|it| it["src"] == step["node"] && is_ignored(it)).collect();
-                let first = unheard.first().filter(|it| fact["time_us"] == self.sent_us(it))?;
-                fact["count"] == unheard.len()
+                let first = ignored.first().filter(|it| fact["time_us"] == self.sent_us(it))?;
+                fact["count"] == ignored.len()
                     && first["body"]["type"] == fact["message_type"]
                     && first["dest"] == fact["to"]
             }
-            "exited-before-answer" => self.died.iter().any(|it| {
+            "exited-before-answer" => self.exited.iter().any(|it| {
                 it["node"] == fact["node"] && it["status"] == fact["status"] && fact["time_us"] == self.us(&it["at_ns"])
             }),
             "concurrent-requests" => {
@@ -86,7 +86,7 @@ impl Oracle {
             "never-answered" => {
                 let request = Some(self.message(&fact["request"])).filter(|it| it["dest"] == fact["node"])?;
                 let is_listed = context.earlier().iter().any(|it| it["messages"][0] == fact["request"]);
-                is_listed && !self.messages.iter().any(|message| answers(message, request))
+                is_listed && !self.messages.iter().any(|message| is_reply_to(message, request))
             }
             "cut-off" => self.ops.iter().any(|op| op.f.starts_with("start-") && fact["cut"]["from_us"] == op.us),
             "traffic" => self.had_traffic(fact),
@@ -128,16 +128,16 @@ impl Oracle {
             }
             "other-messages" => {
                 let mut later = self.carriers(context).filter(|it| it["dest"] == fact["node"]);
-                let is_given = later.any(|it| self.deliveries(it).any(|at| at > step.int("time_us")));
-                let mut mail = self.between_servers().filter(|it| it["dest"] == fact["node"]);
-                let has_mail = mail.any(|it| self.sent_us(it) >= fact.int("since_us"));
-                has_mail && !is_given && (fact["is_visible"] == true || self.carriers(context).next().is_none())
+                let is_delivered = later.any(|it| self.deliveries(it).any(|at| at > step.int("time_us")));
+                let mut incoming = self.between_servers().filter(|it| it["dest"] == fact["node"]);
+                let has_incoming = incoming.any(|it| self.sent_us(it) >= fact.int("since_us"));
+                has_incoming && !is_delivered && (fact["is_visible"] == true || self.carriers(context).next().is_none())
             }
             "unknown-source" => {
                 let message = self.sent_by(fact.text("node"), &fact["sent"])?;
-                let was_given =
+                let was_received =
                     self.first_had(fact.text("node"), context).is_some_and(|at| at <= self.sent_us(message));
-                self.carries(message, context.value()) && step["time_us"] == self.sent_us(message) && !was_given
+                self.carries(message, context.value()) && step["time_us"] == self.sent_us(message) && !was_received
             }
             "not-killed" => {
                 let had = context.earlier().iter().rfind(|it| it["claim"] == "had" && it["node"] == fact["node"])?;
@@ -153,9 +153,9 @@ impl Oracle {
             "deliveries" => self.were_delivered(fact, context),
             "received" => {
                 let from = fact.list("from");
-                let is_right = |named: &Value| {
-                    let it = self.message(&named["message"]);
-                    let is_between = it["src"] == named["node"] && it["dest"] == fact["node"];
+                let is_right = |reference: &Value| {
+                    let it = self.message(&reference["message"]);
+                    let is_between = it["src"] == reference["node"] && it["dest"] == fact["node"];
                     is_between && self.carries(it, context.value()) && self.has_arrived(it)
                 };
                 !from.is_empty()
@@ -169,32 +169,33 @@ impl Oracle {
                     self.pairs().filter(|(begin, end)| end.f == "read" && end.kind == "ok" && begin.us > known);
                 reads.all(|(_, end)| contains(&end.json(), &context.value().value))
             }
-            other => panic!("an unknown remark: {other}"),
+            other => panic!("unknown remark: {other}"),
         })
     }
 
     fn left_unanswered(&self, fact: &Value, step: &Value) -> bool {
         let requests = self.messages.iter().filter(|it| it["dest"] == fact["node"] && !self.is_server(&it["src"]));
-        let left = requests.filter(|it| self.has_arrived(it) && !self.messages.iter().any(|reply| answers(reply, it)));
+        let left =
+            requests.filter(|it| self.has_arrived(it) && !self.messages.iter().any(|reply| is_reply_to(reply, it)));
         let mut replies = self.messages.iter().filter(|it| it["src"] == fact["node"] && !self.is_server(&it["dest"]));
         let is_silent = replies.all(|it| self.sent_us(it) <= step.int("time_us"));
         fact["count"] == left.count() && (is_silent || fact["is_silent"] == false)
     }
 
-    fn answered_nobody(&self, fact: &Value, context: &Context<'_>) -> bool {
+    fn replied_to_nobody(&self, fact: &Value, context: &Context<'_>) -> bool {
         let is_stuck = |waiting: &Value| {
             let call = self.message(&waiting["messages"][0]);
             let mut later = self.messages.iter().filter(|it| it["src"] == call["src"] && id_of(it) > id_of(call));
             let is_silent = later.all(|message| message["body"]["in_reply_to"].is_null());
             is_silent && self.reply_to(call).is_none() && contains(&fact["nodes"], &call["src"])
         };
-        fact.list("nodes").len() == context.place && context.earlier().iter().all(is_stuck)
+        fact.list("nodes").len() == context.step_index && context.earlier().iter().all(is_stuck)
     }
 
     fn had_traffic(&self, fact: &Value) -> bool {
         let end = if fact["is_sender"] == true { "src" } else { "dest" };
-        let is_it = |it: &&Value| it[end] == fact["node"] && it["body"]["type"] == fact["message_type"];
-        let all: Vec<_> = self.messages.iter().filter(is_it).filter(|it| !is_ignored(it)).collect();
+        let is_match = |it: &&Value| it[end] == fact["node"] && it["body"]["type"] == fact["message_type"];
+        let all: Vec<_> = self.messages.iter().filter(is_match).filter(|it| !is_ignored(it)).collect();
         fact["count"] == all.len() && fact["arrived"] == all.iter().filter(|it| self.has_arrived(it)).count()
     }
 
@@ -237,7 +238,7 @@ impl Oracle {
 
     fn were_acknowledged(&self, fact: &Value) -> bool {
         let mut by_node: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
-        for add in self.done("add") {
+        for add in self.successful("add") {
             let entry = by_node.entry(self.node_of(add)).or_default();
             *entry = (entry.0 + 1, entry.1 + add.value.parse::<i64>().expect("a number"));
         }
@@ -246,12 +247,13 @@ impl Oracle {
     }
 
     fn was_not_polled(&self, fact: &Value, context: &Context<'_>) -> bool {
-        let polls: Vec<_> = self.done("poll").chain(self.done("txn")).map(polled).filter(|it| !it.is_empty()).collect();
-        let is_it = |(log, offset, message): &(String, Value, Value)| {
-            let is_there = context.key == Some(log) && (fact["offset"].is_null() || fact["offset"] == *offset);
-            is_there && message.to_string().trim_matches('"') == fact.text("value")
+        let polls: Vec<_> =
+            self.successful("poll").chain(self.successful("txn")).map(polled).filter(|it| !it.is_empty()).collect();
+        let is_match = |(log, offset, message): &(String, Value, Value)| {
+            let is_at_offset = context.key == Some(log) && (fact["offset"].is_null() || fact["offset"] == *offset);
+            is_at_offset && message.to_string().trim_matches('"') == fact.text("value")
         };
-        fact.get("polls").is_none_or(|count| *count == polls.len()) && !polls.iter().flatten().any(is_it)
+        fact.get("polls").is_none_or(|count| *count == polls.len()) && !polls.iter().flatten().any(is_match)
     }
 
     /// Returns the transaction that an explanation labels `T<number>`.
@@ -269,8 +271,8 @@ impl Oracle {
         }
         // Checks that a cited micro-operation accesses the key, and reads or writes the given version.
         let is = |end: usize, is_read: bool, version: &str| {
-            let Some(place) = fact["micro_ops"][end].as_u64() else { return true };
-            let micro_op = [before, after][end].json()[usize::try_from(place).expect("small")].clone();
+            let Some(position) = fact["micro_ops"][end].as_u64() else { return true };
+            let micro_op = [before, after][end].json()[usize::try_from(position).expect("fits in usize")].clone();
             let seen = micro_op[2].as_array().map_or(&micro_op[2], |list| list.last().unwrap_or(&Value::Null));
             let version = if fact[version].is_null() { Value::Null } else { fact.parsed(version) };
             micro_op[1] == fact.parsed("key") && (micro_op[0] == "r") == is_read && *seen == version
@@ -280,7 +282,7 @@ impl Oracle {
             "ww" => is(0, false, "value") && is(1, false, "next"),
             "wr" => is(0, false, "value") && is(1, true, "value"),
             "rw" => is(0, true, "value") && (fact["value"] == fact["next"] || is(1, false, "next")),
-            other => panic!("an unknown dependency: {other}"),
+            other => panic!("unknown dependency: {other}"),
         })
     }
 

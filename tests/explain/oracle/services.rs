@@ -47,8 +47,8 @@ impl Oracle {
         calls
     }
 
-    /// Counts the calls in the whole run that have the problem reported by this hint type. A hint may report fewer,
-    /// because it covers only one key or time window.
+    /// Counts the calls in the whole run that show the problem that hints of type `kind` report. A hint may report
+    /// fewer calls, because it covers only one key or time window.
     pub(super) fn count_in_services(&self, kind: &str) -> usize {
         let mut count = 0;
         for calls in self.calls().values() {
@@ -67,15 +67,15 @@ impl Oracle {
                     continue;
                 }
                 let (is_swap, value) = (body["type"] == "cas", stored(request));
-                if let Some((writer, over)) = last {
+                if let Some((writer, previous)) = last {
                     let is_shorter = |(new, old): (&Vec<Value>, &Vec<Value>)| new.len() <= old.len() && new != old;
-                    let has_fallen = value.as_i64() < over.as_i64();
-                    let is_undone = has_fallen || value.as_array().zip(over.as_array()).is_some_and(is_shorter);
+                    let has_fallen = value.as_i64() < previous.as_i64();
+                    let is_undone = has_fallen || value.as_array().zip(previous.as_array()).is_some_and(is_shorter);
                     count += usize::from(match kind {
-                        "stale-swaps" => is_swap && body["from"] != *over,
+                        "stale-swaps" => is_swap && body["from"] != *previous,
                         "lost-updates" => !is_swap && (writer != src || is_undone),
                         "falling-counter" => has_fallen,
-                        "init-races" => writer != src && over != value && self.was_only_initialized(request),
+                        "init-races" => writer != src && previous != value && self.was_only_initialized(request),
                         _ => false,
                     });
                 }
@@ -90,9 +90,9 @@ impl Oracle {
     /// Returns whether the sender of a message had received no client request since `init`.
     fn was_only_initialized(&self, message: &Value) -> bool {
         let from_clients = self.messages.iter().filter(|other| !self.is_server(&other["src"]));
-        let to_it = from_clients.filter(|other| other["dest"] == message["src"]);
-        let heard = to_it.flat_map(|other| self.deliveries(other).map(move |at| (at, id_of(other), other)));
-        let last = heard.filter(|(at, ..)| *at <= self.sent_us(message)).max_by_key(|(at, id, _)| (*at, *id));
+        let to_sender = from_clients.filter(|other| other["dest"] == message["src"]);
+        let received = to_sender.flat_map(|other| self.deliveries(other).map(move |at| (at, id_of(other), other)));
+        let last = received.filter(|(at, ..)| *at <= self.sent_us(message)).max_by_key(|(at, id, _)| (*at, *id));
         last.is_some_and(|(_, _, last)| last["body"]["type"] == "init")
     }
 
@@ -107,18 +107,18 @@ impl Oracle {
         let is_replaced = calls.get(&format!("{} {}", fact["service"], fact.text("key")))?.iter().any(|call| {
             let body = &call.request["body"];
             let new = body.get("to").or_else(|| body.get("value")).filter(|new| **new != body["from"]);
-            let is_it = call.request["src"] == fact["writer"] && fact["age_us"] == handled - call.at;
-            new.is_some_and(|new| held.replace(new) == reply["body"].get("value") && is_it)
+            let is_match = call.request["src"] == fact["writer"] && fact["age_us"] == handled - call.at;
+            new.is_some_and(|new| held.replace(new) == reply["body"].get("value") && is_match)
         });
         Some(is_read && is_reply && is_replaced)
     }
 
     pub(super) fn was_overwritten(&self, fact: &Value) -> Option<bool> {
-        let written = |named: &str, node: &str, value: &str| {
-            let request = self.message(&fact[named]["message"]);
-            let is_there = request["dest"] == fact["service"] && request["body"]["key"] == fact.parsed("key");
-            let is_right = is_there && request["src"] == fact[node] && is_excerpt(fact.text(value), stored(request));
-            let at = self.deliveries(request).next().filter(|at| is_right && fact[named]["time_us"] == *at)?;
+        let written = |field: &str, node: &str, value: &str| {
+            let request = self.message(&fact[field]["message"]);
+            let is_same_key = request["dest"] == fact["service"] && request["body"]["key"] == fact.parsed("key");
+            let is_right = is_same_key && request["src"] == fact[node] && is_excerpt(fact.text(value), stored(request));
+            let at = self.deliveries(request).next().filter(|at| is_right && fact[field]["time_us"] == *at)?;
             Some((request, at))
         };
         let ((write, at), (old_write, old_at)) =
@@ -147,7 +147,7 @@ impl Oracle {
                 let is_between = || restart["node"] == fact["node"] && (old_at..=at).contains(&restart.int("from_us"));
                 has_fallen && (restart.is_null() || self.is_restart(restart) && is_between())
             }
-            other => panic!("an unknown fault of a write: {other}"),
+            other => panic!("unknown kind of overwrite: {other}"),
         };
         Some(is_fault && old_at <= at)
     }
