@@ -137,7 +137,8 @@ pub fn main() -> ExitCode {
             ExitCode::from(BAD_ARGUMENTS)
         }
         Ok(Command::Reporting(command)) => {
-            // `explain` can be run again at any time, so its output may be dropped when a pipe closes, as with `head`.
+            // `explain` can be rerun at any time, so its remaining output may be discarded if the reader closes the
+            // pipe, as `head` does.
             let survives_closed_pipe = !matches!(command, ReportingCommand::Explain(_));
             with_report_output(survives_closed_pipe, |output| run(command, output))
         }

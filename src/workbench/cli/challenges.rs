@@ -78,7 +78,7 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
         submissions.and_then(|submissions| Ok((submissions, chosen(&arguments.only).map_err(Rejection::error)?)));
     let (submissions, challenges) = match plan {
         Ok(plan) => plan,
-        // Errors are plain text even with --markdown, because the exit status shows that there is no table.
+        // Errors are plain text even with --markdown; the exit status tells the caller that no table was printed.
         Err(rejection) => return reject(&rejection, output),
     };
     let has_programs = submissions.iter().any(|submission| submission.programs.is_some());
@@ -169,7 +169,7 @@ fn print_challenge_table(
                 failures.push(format!("{} {}", challenge.name, result.against(challenge)));
                 failures.push(format!("  {}", attempt.replay));
             }
-            // The Markdown table already contains the command.
+            // The Markdown table already contains the command that reproduces the failure.
             Ok(_) => {}
         }
         status = status.max(attempt.status());

@@ -78,7 +78,7 @@ pub(super) enum HistoryError {
 /// The validated arguments, which apply to every history.
 struct CheckPlan {
     workload: WorkloadKind,
-    /// The checker options. The time budget and the scenario values are filled in for each history.
+    /// The checker options. The time budget and the values that the scenario sent are filled in for each history.
     options: check::CheckerOptions,
     rules: StoredRules,
     report: ReportOptions,

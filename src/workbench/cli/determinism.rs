@@ -15,7 +15,7 @@ use crate::report::store::COMPRESSED;
 
 /// The number of bytes of a line that are shown before the first difference.
 const CONTEXT_BEFORE: usize = 60;
-/// The number of bytes of a line that are shown from the first difference on.
+/// The number of bytes of a line that are shown starting at the first difference.
 const CONTEXT_AFTER: usize = 120;
 
 /// The first difference between two runs.

@@ -25,7 +25,7 @@ pub(super) fn cause(options: &TestOptions, interrupts: &SignalHandlers, failed: 
     let try_variant = |variant: &TestConfig, max_work| {
         let keep = |outcome: &_, _| Trace::of(outcome, variant);
         let (trial, work) = original.try_variant(variant, max_work, &|| caught.is_raised(), keep)?;
-        // The search ends at whichever limit it reaches first, so advance by the larger of the two fractions.
+        // The search is limited in both work and runs, so advance the bar by the larger fraction that this run used.
         bar.inc(work.max(MAX_WORK / options.experiments as u64));
         Ok((trial, work))
     };

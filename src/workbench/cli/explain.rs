@@ -84,7 +84,7 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
     match explained(arguments, &folder) {
         Ok((tested, mut findings)) => {
             if arguments.json {
-                // Scripts written before experiments were added expect the first entry to be an anomaly.
+                // Put causes last: scripts that predate the cause search expect the first entry to be an anomaly.
                 findings.explanations.sort_by_key(|explanation| explanation.topic.is_cause());
                 writeln!(output.writer, "{}", serde_json::to_string(&findings.explanations)?)?;
                 return Ok(VALID);

@@ -45,7 +45,7 @@ pub struct TestOptions {
     pub check_determinism: bool,
     /// The maximum number of times that a failed test is rerun to find the faults that cause the failure.
     pub experiments: usize,
-    /// The virtual time at which the test first stops.
+    /// The virtual time at which the test first stops for inspection (`--until`).
     pub until: Option<Duration>,
     /// Whether to prompt for commands when the test stops.
     pub interactive: bool,

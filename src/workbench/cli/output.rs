@@ -18,7 +18,7 @@ const MIN_WIDTH: usize = 40;
 /// The number of columns by which the continuation of a wrapped line is indented.
 pub(super) const HANGING_INDENT: usize = 4;
 
-/// The buffer is flushed when it reaches this many bytes, at the end of a line, and on request.
+/// The buffer size in bytes that triggers a flush. The buffer is also flushed at the end of a line and on request.
 const BUFFER_CAPACITY: usize = 8 << 10;
 
 /// Detects the kind of display that stdout is connected to.

@@ -46,7 +46,7 @@ pub struct TestProgress<'a> {
     next_update: NextUpdate,
     /// The kinds of crash that were already reported.
     crash_kinds: Vec<String>,
-    /// The time of the first stop, and the prompt that handles stops.
+    /// The virtual time at which the test first stops for inspection, and the prompt that is shown when it stops.
     stop: Option<(Duration, Prompt)>,
     /// The input for the prompt.
     input: BufReader<InterruptibleStdin<'a>>,
@@ -116,7 +116,8 @@ impl<'a> TestProgress<'a> {
         Self { next_update: NextUpdate::AtInstant(Instant::now() + LINE_INTERVAL), ..self }
     }
 
-    /// Returns the test's scenario plus the actions entered at the prompt, or `None` if there is no prompt or no step.
+    /// Returns the test's scenario plus the actions entered at the prompt, or `None` if there is no prompt or the
+    /// scenario is empty.
     pub fn scenario(&self) -> Option<&Scenario> {
         self.stop.as_ref().map(|(_, prompt)| prompt.scenario()).filter(|scenario| !scenario.steps().is_empty())
     }
@@ -142,7 +143,8 @@ impl<'a> TestProgress<'a> {
         }
     }
 
-    /// Returns whether problems are printed as they happen. A test in virtual time ends before anyone could read them.
+    /// Returns whether problems are printed as they happen. In virtual time they are not, because the test ends before
+    /// anyone could read them.
     const fn reports_immediately(&self) -> bool {
         !self.quiet && matches!(self.next_update, NextUpdate::AtTestTime(_))
     }
@@ -152,7 +154,7 @@ impl<'a> TestProgress<'a> {
         self.above_bar(|| warn(text));
     }
 
-    /// Prints a message or a line of a node's output, which must not be wrapped.
+    /// Prints a network message or a line of a node's output without wrapping it.
     fn print_verbatim(&self, line: &str) {
         self.above_bar(|| terminal::print_stderr_line(line));
     }

@@ -9,7 +9,7 @@ use crate::report::screen::Screen;
 use crate::runner::{Resume, TestConfig, TestSnapshot};
 use crate::scenario::{ACTIONS, Scenario, ScenarioAction, ScenarioStep, format_duration, parse_duration};
 
-/// The maximum number of messages in a list.
+/// The maximum number of messages that the prompt lists at a time.
 const MAX_MESSAGES: usize = 20;
 /// The maximum length of a listed node state or message, in characters.
 const MAX_WIDTH: usize = 160;
@@ -65,7 +65,7 @@ impl Prompt {
         self.messages.push_back(truncated(message));
     }
 
-    /// Shows the recent messages and reads commands until one resumes the test. The end of input ends the test.
+    /// Shows the recent messages and reads commands until a command resumes the test. The end of input ends the test.
     pub(super) fn ask(&mut self, moment: &TestSnapshot, input: &mut dyn BufRead, out: &mut dyn Write) -> Resume {
         self.has_stopped = true;
         if !self.is_interactive {

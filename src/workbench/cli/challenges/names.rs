@@ -71,7 +71,8 @@ pub(super) fn names(challenge: &Challenge) -> Vec<String> {
     let base = challenge.name.split(',').next().unwrap_or_default();
     for general in [base, base.trim_end_matches(char::is_alphabetic)] {
         let is_of = |other: &&Challenge| other.name.starts_with(general) && self::workload(other) == workload;
-        // A number refers only to challenges that have the same workload as the first challenge with that number.
+        // If challenges with the same number use different workloads, the number matches only those that use the first
+        // challenge's workload.
         if ALL.iter().find(|other| other.name.starts_with(general)).is_some_and(|first| is_of(&first)) {
             names.push(general.to_owned());
         }

@@ -122,7 +122,7 @@ impl ChallengeRunner {
             None => run_without_files(&challenge, &config),
             Some(interrupts) => run_as_test(&challenge, options, interrupts, output, &mut printed)?,
         };
-        // A challenge that failed on a strict-only finding needs --strict to reproduce the failure.
+        // If a challenge failed because of a problem that only --strict rejects, the replay command needs --strict.
         let has_caveat = |result: &ChallengeResult| matches!(result.shortcoming, Some(Shortcoming::Caveat(_)));
         config.rules.is_strict = challenge.strict || attempt.result.as_ref().is_ok_and(has_caveat);
         Ok(ChallengeRun {

@@ -9,7 +9,7 @@ use crate::scenario::{ActionError, ScenarioError};
 use crate::swarm::ShardError;
 use crate::workload::UnknownWorkload;
 
-/// The reason why an option's value is invalid. The message follows the option and its value, as in Maelstrom.
+/// The reason why an option's value is invalid. As in Maelstrom, the message is printed after the option and its value.
 ///
 /// A `hint` is either empty or a suggestion from [`did_you_mean`](super::did_you_mean).
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub(in crate::cli) enum ValueError {
     Scenario(#[from] ScenarioError),
     #[error(transparent)]
     Time(#[from] ActionError),
-    /// The message of the parser that the value was passed to.
+    /// An error message from the parser for this kind of value.
     #[error("{0}")]
     Parser(String),
 }
@@ -51,7 +51,7 @@ impl ValueError {
 /// An error in one argument. The message is complete on its own.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::cli) enum ArgumentError {
-    /// Uses Maelstrom's wording.
+    /// An option has an invalid value. The message uses Maelstrom's wording.
     #[error("Failed to validate \"--{option} {}\": {reason}", one_line(.text))]
     InvalidValue { option: &'static str, text: String, reason: ValueError },
     #[error("{error}{hint}")]
@@ -59,7 +59,7 @@ pub(in crate::cli) enum ArgumentError {
     /// A workload or an executable was given as a positional argument.
     #[error("Unexpected argument {argument}; did you mean {option} {argument}?")]
     MissingOption { option: &'static str, argument: String },
-    /// The built-in node's message about its own arguments.
+    /// The built-in node rejected its arguments with this message.
     #[error("{0}")]
     RejectedByNode(String),
 }

@@ -140,7 +140,7 @@ fn read_network<'a>(arguments: &'a TestArguments, config: &mut TestConfig, reade
     reader.number(&mut config.duplication, "duplication", faults.duplication.as_ref(), number);
 }
 
-/// Reads `--durable`. Returns a note if the nodes get disks by default.
+/// Reads `--durable`. Returns a note if the option is absent and defaults to true.
 fn read_disks(arguments: &TestArguments, config: &mut TestConfig) -> Option<String> {
     let (cluster, default) = (&arguments.cluster, config.has_disks_by_default());
     config.durable = cluster.durable.unwrap_or(default);
@@ -164,8 +164,8 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
         config.nodes = nodes;
     }
     let count = config.nodes.len();
-    // The default concurrency is doubled only for an explicit workload, so that a bare `gloomers test` remains an
-    // error, as in Maelstrom.
+    // The default concurrency is doubled if the workload needs more threads, but only if -w was given, so that a bare
+    // `gloomers test` remains an error, as in Maelstrom.
     let fits = |threads| config.workload.begin(&config.workload_options()).fits(count, threads).is_ok();
     config.concurrency = if subject.workload.is_none() || fits(count) { count } else { 2 * count };
     reader.number(&mut config.concurrency, "concurrency", subject.concurrency.as_ref(), |text| {

@@ -1,5 +1,5 @@
-//! Shows the progress of a swarm on stderr. A terminal gets a progress bar. Any other output gets each failure as it is
-//! found and a periodic status line, so that a CI job that hits its time limit still leaves useful output.
+//! Shows the progress of a swarm on stderr. On a terminal, it draws a progress bar. Otherwise, it prints each failure
+//! as it is found and a periodic status line, so that a CI job that hits its time limit still leaves useful output.
 
 #![expect(clippy::disallowed_methods, reason = "progress is shown in real time; the tests read no clock")]
 
