@@ -1,5 +1,5 @@
-//! The environments that a test can run in: processes in real time, in-process engines in virtual time, and traced
-//! processes in virtual time.
+//! The environments that a test can run in: processes in real time, in-process nodes in virtual time, and processes
+//! under ptrace in virtual time.
 //!
 //! The [`Cluster`] trait covers everything that a test needs from the outside world, so the same event loop, network
 //! and clients drive all three. Nodes are identified by their index.
@@ -57,7 +57,7 @@ pub enum Halt {
     /// The user pressed Ctrl-C, or the process received a termination signal.
     #[error("interrupted")]
     Interrupted,
-    /// The observer stopped the test, at a breakpoint or because of its work limit.
+    /// The observer stopped the test, at a breakpoint or because the run exceeded its work budget.
     #[error("stopped on request")]
     Stopped,
     /// An I/O error occurred, or the cluster cannot continue.

@@ -1,4 +1,4 @@
-//! Extracts the cause of a crash, and reports of data races, from a program's stderr.
+//! Extracts crash causes and data race reports from a program's stderr.
 
 mod frames;
 mod traces;

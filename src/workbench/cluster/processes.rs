@@ -32,7 +32,8 @@ pub use interrupts::{SignalGuard, SignalHandlers};
 const MAX_EVENTS: usize = 256;
 /// The number of bytes read from a pipe at once: the default capacity of a Linux pipe.
 const READ_SIZE: usize = 64 << 10;
-/// Deliveries are batched with the next event if it is due within this time, which is about the cost of a system call.
+/// Writes to the nodes are held back for batching if the next event is due within this time, which is about the cost of
+/// a system call.
 const COALESCING_WINDOW: Duration = Duration::from_micros(10);
 /// The maximum time that a delivery is held back for batching.
 const MAX_COALESCING: Duration = Duration::from_micros(40);
@@ -65,7 +66,7 @@ pub struct Processes<'a> {
     poll: Poll,
     events: Events,
     started: Instant,
-    /// When the oldest delivery that has not been written yet was queued.
+    /// The time at which the oldest unwritten delivery was queued.
     unwritten: Option<Time>,
     chunk: Vec<u8>,
     interrupts: &'a SignalHandlers,

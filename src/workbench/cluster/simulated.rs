@@ -39,7 +39,7 @@ pub(crate) struct StartParams {
     pub(crate) stored: Option<Stored>,
 }
 
-/// Creates the state machine for a node that is starting.
+/// A function that creates the state machine for a node that is starting.
 type MachineFactory = Box<dyn Fn(StartParams) -> Box<dyn StateMachine>>;
 
 /// A cluster of in-process nodes that runs in virtual time.
@@ -49,9 +49,9 @@ pub struct SimulatedCluster {
     seed: u64,
     hosts: Vec<NodeHost>,
     delays: Delays,
-    /// Decides at which point a kill interrupts a node that has a disk.
+    /// The random number generator that decides at which point a kill interrupts a node that has a disk.
     kills: ChaCha8Rng,
-    /// The next event of each node that has one.
+    /// The time and node index of each node's next event.
     wake_ups: BTreeSet<(Time, usize)>,
     /// The nodes with output that has not been forwarded yet, in the order in which they produced it.
     with_output: Vec<usize>,

@@ -28,9 +28,9 @@ pub const IS_POSSIBLE: bool = true;
 const PIPE_CAPACITY: usize = 1 << 20;
 /// The number of unread bytes at which a node stops accepting input, like a real-time process whose stdin pipe is full.
 const MAX_UNREAD: usize = 64 << 10;
-/// The maximum number of lines that the nodes may write per second of virtual time. This is ten times the rate of a
-/// wasteful broadcast, and takes about ten real seconds. A higher rate is treated as an endless flood in which virtual
-/// time barely advances.
+/// The maximum number of lines that the nodes may write per second of virtual time. This is ten times the rate of an
+/// inefficient broadcast implementation, and simulating that many lines takes about ten seconds of real time. A higher
+/// rate is treated as an endless flood in which virtual time barely advances.
 const MAX_LINES: u64 = 100_000;
 /// The number of message bytes that can be written, routed and parsed in one unit of [`Cluster::work`].
 const BYTES_PER_WORK: u64 = 10;
@@ -49,7 +49,8 @@ pub struct TracedCluster {
     /// The total size of all lines delivered to the nodes or read from their stdout, in bytes.
     piped_bytes: u64,
     chunk: Vec<u8>,
-    /// If kills simulate power failures, the files that have lost writes, each labeled with its node.
+    /// The files that have lost writes in a simulated power failure, each labeled with its node. `None` if kills do not
+    /// simulate power failures.
     torn: Option<Vec<String>>,
 }
 

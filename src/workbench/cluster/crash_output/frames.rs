@@ -1,4 +1,4 @@
-//! Parses the stack frames of many language runtimes, and tells user code from library code.
+//! Parses the stack frames of many language runtimes, and distinguishes user code from library code.
 
 /// Path fragments that identify library code: standard libraries, third-party packages and system libraries.
 const LIBRARY_PATHS: [&str; 18] = [

@@ -180,7 +180,7 @@ impl Trace {
         }
     }
 
-    /// Parses the next line. `above` is the previous line.
+    /// Parses the next line. `above` is the line that precedes it.
     fn read(&mut self, line: &str, above: &str) {
         if let Some(mut frame) = StackFrame::of(line) {
             // Go prints the function name on the preceding line.
@@ -274,15 +274,16 @@ impl TraceParser {
 
     fn begin(&mut self, mut trace: Trace, line: &str) {
         prune(&mut self.found);
-        // Python's "Traceback" header carries no information, but a trace may also start with a frame.
+        // Skip Python's "Traceback" header, which carries no information. If the trace starts with a frame, keep the
+        // frame.
         if trace.layout != TraceLayout::CauseLast || is_indented(line) {
             trace.keep(line);
         }
         self.found.push(trace);
     }
 
-    /// Returns the line before the first frame that gives the cause: the nearest that names an error, or else the
-    /// nearest.
+    /// Returns the line that gives the cause, from among the lines before the first frame: the last line that names an
+    /// error, or else the last line.
     fn cause_above(&self) -> Option<String> {
         let is_error = |line: &&String| {
             let name = line.split([':', ' ']).next().unwrap_or_default();

@@ -28,8 +28,8 @@ const STDERR_READS: usize = 1;
 #[derive(Clone, Copy)]
 enum ChildState {
     Running,
-    /// The process has exited but is not reaped yet, which reserves the ID of its group. The group may have other
-    /// members.
+    /// The process has exited but has not been reaped yet, so its process group ID cannot be reused. The group may
+    /// still have other members.
     Exited(ExitStatus),
     /// The whole group has been killed, and the process has been reaped.
     Reaped(ExitStatus),

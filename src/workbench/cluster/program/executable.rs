@@ -14,7 +14,7 @@ use crate::cluster::Status;
 
 /// The shell that runs scripts without a `#!` line.
 pub(in crate::cluster) const SHELL: &str = "/bin/sh";
-/// The number of bytes that Linux reads of a script's `#!` line.
+/// The maximum number of bytes that Linux reads from a script's `#!` line.
 const MAX_SHEBANG_BYTES: u64 = 256;
 
 /// The reason why a file cannot be executed. Each message is worded to follow the file's name and a colon.

@@ -15,8 +15,8 @@ pub enum Folders {
 }
 
 impl Folders {
-    /// Picks a new temporary path. All such paths have the same length, because the length affects a program's memory
-    /// addresses.
+    /// Picks a new temporary path. All such paths have the same length, because the path is passed to the program and
+    /// its length affects the program's memory layout.
     pub fn temporary() -> Self {
         let name = format!("gloomers-{:016x}", rand::random::<u64>());
         Self::Temporary(std::env::temp_dir().join(name))

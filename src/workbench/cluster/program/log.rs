@@ -1,6 +1,7 @@
 //! A node's log: the stderr output of all its processes, both as a file and as timestamped lines in memory.
 //!
-//! The file has a size limit, and the test continues if it cannot be written. Both cases are mentioned in the report.
+//! The file has a size limit, and the test continues if the file cannot be written. The report mentions any log that is
+//! incomplete for either reason.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};

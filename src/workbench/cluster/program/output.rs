@@ -13,7 +13,7 @@ use gossip_gloomers_runtime::time::Time;
 const TAIL_LINES: usize = 32;
 /// The maximum length of a kept line, in bytes.
 const MAX_TAIL_LINE_BYTES: usize = 1_000;
-/// The number of 64 KiB reads that empty any pipe: Linux limits a pipe's capacity to 1 MiB.
+/// The number of 64 KiB reads that is enough to drain any pipe: Linux limits a pipe's capacity to 1 MiB.
 pub(in crate::cluster) const READS_TO_DRAIN: usize = 16;
 /// The length in bytes at which lines on stderr are truncated.
 pub(in crate::cluster) const MAX_STDERR_LINE: usize = 64 << 10;

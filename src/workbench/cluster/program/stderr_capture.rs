@@ -6,7 +6,7 @@ use crate::network::Stderr;
 use crate::terminal;
 use gossip_gloomers_runtime::time::Time;
 
-/// The maximum number of bytes kept per node, so that 25 nodes that log every message use 25 MB.
+/// The maximum number of bytes kept per node, so that even 25 nodes that log every message use only 25 MiB.
 const MAX_KEPT: usize = 1 << 20;
 /// The memory that a line uses in addition to its text, in bytes.
 const OVERHEAD: usize = size_of::<Time>();

@@ -1,4 +1,4 @@
-//! Simulated nodes that are paused, slow, skewed, killed or out of disk space.
+//! Tests of simulated nodes that are paused, slow, skewed, killed or out of disk space.
 
 use super::*;
 use crate::network::jitter::Jitter;
@@ -25,7 +25,7 @@ fn lines(cluster: &mut SimulatedCluster, until: Time) -> Vec<String> {
     lines
 }
 
-/// Returns a cluster at 1 ms whose only node has replied to `init`.
+/// Returns a cluster whose only node has replied to `init` and whose clock reads 1 ms.
 fn started() -> SimulatedCluster {
     let mut cluster = SimulatedCluster::of::<Broadcast>(1, 1, &<Broadcast as Node>::Options::default());
     cluster.start(0).expect("the node starts");
