@@ -1,10 +1,10 @@
 //! Finds the minimal cause of a failure by rerunning the test with fewer faults.
 //!
-//! In virtual time, a test can be replayed with a single change. A failed test is first rerun without any faults, then
-//! with smaller and smaller subsets of them. The search removes whole faults first (a partition, a kill, all random
-//! message loss), and then replaces the faults that drop or duplicate messages with the individual messages they
-//! affected. The result is a minimal set: the test fails with it, but not if any one member is removed. The set is
-//! stored as a scenario, so anyone can replay the last experiment.
+//! In virtual time, a test can be replayed with a single change; each such rerun is called an experiment. A failed test
+//! is first rerun without any faults, then with smaller and smaller subsets of its faults. The search removes whole
+//! faults first (a partition, a kill, all random message loss), and then replaces each fault that drops or duplicates
+//! messages with one fault per affected message. The result is a minimal set: the test fails with it, but not if any
+//! one member is removed. The set is stored as a scenario, so anyone can replay the last experiment.
 //!
 //! If the test fails without any faults, the search instead tries fewer operations and nodes, starting with the fewest,
 //! and then different latencies.
@@ -26,8 +26,8 @@ use gossip_gloomers_runtime::time::Duration;
 use minimize::{Minimized, ddmin};
 pub use trace::{OperationSummary, Trace};
 
-/// The work budget for all experiments on one failure: about ten seconds on an idle machine. A limit in real time would
-/// make the result depend on the machine's load.
+/// The work budget for all experiments on one failure, in estimated microseconds of CPU time: about ten seconds on an
+/// idle machine. A limit in real time would make the result depend on the machine's load.
 pub const MAX_WORK: u64 = 12_000_000;
 
 /// The default limit on the number of experiments.
@@ -59,13 +59,13 @@ pub struct Cause {
     pub others_are_valid: bool,
     /// The failing test with only the required faults.
     pub config: TestConfig,
-    /// The trace of that test.
+    /// The trace of the test in `config`.
     pub trace: Trace,
     /// How the failure depends on latency. Only determined if the test fails without faults.
     pub latency: Option<NeededLatency>,
-    /// How that test differs from the original, apart from its faults and its time limit.
+    /// How the test in `config` differs from the original, apart from its faults and its time limit.
     pub deviation: Deviation,
-    /// Whether the search ran out of work or runs before it finished.
+    /// Whether the search reached its work budget or its run limit before it finished.
     pub is_cut_short: bool,
     /// The number of experiments that were run.
     pub runs: usize,
@@ -76,7 +76,7 @@ pub struct Cause {
 pub enum Deviation {
     /// There is no difference that affects the description of the cause.
     None,
-    /// A required message is sent at a different time, or has a different type.
+    /// A message that a required fault affects is sent at a different time, or has a different type.
     Messages,
     /// The test has fewer operations.
     Operations,
@@ -174,8 +174,9 @@ impl<'a> CauseSearch<'a> {
         ddmin(faults, &mut |sets| self.first_failing(sets))
     }
 
-    /// Shortens the test to an eighth, a quarter or half of its length, if that part still fails with its faults but
-    /// not without them. Returns the remaining faults. This leaves fewer candidates and makes each experiment faster.
+    /// Shortens the test to an eighth, a quarter or half of its length, if the shorter test still fails with the faults
+    /// that fall within it, but not without them. Returns the remaining faults. This leaves fewer candidates and makes
+    /// each experiment faster.
     fn restrict_to_prefix(&mut self, faults: Vec<InjectedFault>) -> Vec<InjectedFault> {
         let whole = self.base.time_limit;
         if faults.len() <= SHORTENING_THRESHOLD || !self.base.scenario.steps().is_empty() {

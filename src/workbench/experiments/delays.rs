@@ -22,7 +22,7 @@ pub enum NeededLatency {
 /// The maximum number of late or early messages to report. A longer list only shows that the latency must vary.
 const MAX_LATE: usize = 6;
 
-/// The bisection stops when the two latencies differ by about 1/16.
+/// The bisection stops when the passing and failing latencies differ by about 1/16 of the failing latency.
 const PRECISION: u64 = 16;
 
 /// The lowest latency threshold to report, in milliseconds. No timeout is shorter than the round trip at this latency,
@@ -58,7 +58,8 @@ impl CauseSearch<'_> {
                 }
             }
         }
-        // A timeout that is too short already shows up in the first few operations.
+        // A timeout that is too short shows up within the first few operations, so skip the bisection for a longer
+        // test.
         let between = if self.trace(&[]).summaries.is_empty() { None } else { self.latency_threshold() };
         let between = between.filter(|[passes, _]| *passes >= MIN_THRESHOLD_MS);
         let between = between.filter(|[passes, _]| {
@@ -102,8 +103,9 @@ impl CauseSearch<'_> {
         is_valid.then_some([passes, fails])
     }
 
-    /// Returns whether the full-size test passes at this latency for several seeds. If it fails even at half the
-    /// latency that the minimal test tolerates, low latency only makes a race less likely.
+    /// Returns whether the full-size test passes at this latency for several seeds. The caller uses half the latency
+    /// that the minimal test tolerates. A failure even at that latency means that the bug is a race, which low latency
+    /// only makes less likely.
     fn passes_at_latency(&mut self, whole: &TestConfig, mean_ms: u64) -> bool {
         let latency = Latency { shape: Shape::Constant, mean_ms };
         let with = |more| TestConfig { latency, seed: whole.seed.wrapping_add(more), ..whole.clone() };

@@ -121,8 +121,8 @@ impl Incident {
         if all.len() <= MAX_CANDIDATE_MESSAGES { all } else { Vec::new() }
     }
 
-    /// Collects the messages for which `observed` returns a fault. It is called with each message and its sequence
-    /// number, and also returns whether a partition caused the fault.
+    /// Collects the messages for which `observed` returns a fault. `observed` receives each message and its sequence
+    /// number, and returns the fault together with whether a partition caused it.
     fn collect_with(
         journal: &Journal,
         mut observed: impl FnMut(&MessageRecord, u32) -> Option<(MessageFault, bool)>,
@@ -225,8 +225,8 @@ fn classify(record: &MessageRecord) -> Option<(MessageFault, bool)> {
     }
 }
 
-/// The maximum number of suspect messages to try before the full set of faults. More than this point to a network-wide
-/// fault.
+/// The maximum number of suspect messages to try before the full set of faults. A larger number of suspects indicates a
+/// network-wide fault.
 const MAX_SUSPECTS: usize = 12;
 
 /// Returns the faults that affected the `suspects` or other messages with the same content. Returns nothing if there
@@ -279,7 +279,7 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
             }
         }
     };
-    // A scenario ends with the main phase.
+    // The faults are replayed as a scenario, which ends with the main phase, so later actions are omitted.
     let actions = outcome.extended.faults.iter().filter(|(at, _)| *at < config.time_limit);
     for (at, NemesisAction { transition: turn, effect, .. }) in actions {
         let steps = lines(effect, &config.nodes).into_iter().filter_map(|text| {

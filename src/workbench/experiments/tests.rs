@@ -89,7 +89,7 @@ fn a_failure_that_needs_one_message_is_traced_to_it() {
     let cause = find(&config, &first, &run, MAX_RUNS).expect("the failure has a cause");
     assert_eq!((lost(&cause.config), cause.needs.len(), cause.is_minimal), (vec![needed], 1, true), "{cause:?}");
     assert!(cause.config.time_limit < config.time_limit && cause.runs < 40, "{cause:?}");
-    // In the original run, the other faults made that message be sent at a different time.
+    // In the original run, the other faults changed the time at which the dropped message was sent.
     let alone = single_messages(&[], &Incident::all(&outcome(&cause.config).journal), &config.nodes);
     assert_eq!((cause.needs[0].at, &cause.needs[0].description), (alone[0].at, &alone[0].description));
     assert_ne!(cause.needs[0].at, cause.needs[0].steps[0].at);

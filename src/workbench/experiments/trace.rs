@@ -1,5 +1,5 @@
-//! The trace that the search keeps of a failed experiment: its dropped, duplicated and delayed messages, and its client
-//! operations if there are only a few.
+//! The trace that the cause search keeps for a failed experiment: the dropped, duplicated and delayed messages, and the
+//! client operations if there are only a few.
 
 use std::fmt::Write as _;
 
