@@ -83,7 +83,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let progress = progress::check(&outcome.requests, config);
     let evidence = evidence::check(outcome, config, &results, progress.verdict == Verdict::False);
     let of_run = [evidence::completion(outcome), evidence, progress];
-    // Any of these findings would already explain missing final reads.
+    // Check the final reads only if these checks passed: a failure of any of them would already explain missing reads.
     let has_final_reads = of_run.iter().all(|check| check.verdict == Verdict::True);
     checks.extend(of_run);
     if has_final_reads {

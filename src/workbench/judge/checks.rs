@@ -8,7 +8,7 @@ use crate::edn::Value;
 use crate::network::{Muted, TrailingText};
 use crate::runner::{Convergence, Divergence, ExtendedResults};
 
-/// The anomaly name used when some replicas did not reply to the comparison.
+/// The anomaly name used when the replicas could not be compared, for example because a node did not reply.
 const NOT_COMPARED: &str = "not-compared";
 
 /// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by two checks for
@@ -29,15 +29,15 @@ pub enum Check {
     Net,
     /// [`Results::workload`]
     Workload,
-    /// [`CheckReport::requested_violations`] in a stored history.
+    /// Whether a stored history is free of [`CheckReport::requested_violations`].
     Reads,
     /// Whether a stored history gave the checker anything to check.
     Coverage,
-    /// [`CheckReport::extended_verdict`] of the workload.
+    /// The workload checks that Maelstrom does not have; see [`CheckReport::extended_verdict`].
     Gloomers,
     /// Whether the replicas had converged at the end.
     Converged,
-    /// Whether no node was muted.
+    /// Whether no node was muted for printing an invalid line.
     Muted,
     /// Whether no node printed anything after a message on the same line.
     Unread,
@@ -45,7 +45,7 @@ pub enum Check {
     Races,
     /// Whether the test ran to completion.
     Completed,
-    /// Whether the history gave the checker anything to check.
+    /// Whether the run gave the checker anything to check.
     Evidence,
     /// Whether the nodes kept serving clients once all faults had healed.
     Progress,
@@ -206,7 +206,7 @@ fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> Check
     outcome
 }
 
-/// Describes the operations that never succeeded, each with its errors.
+/// Describes each kind of operation that never succeeded, with its errors.
 fn with_reasons(stats: &StatsReport, extended: Option<&ExtendedResults>) -> String {
     let sentences = stats.never_succeeded().zip(stats.violations()).map(|((f, _), violation)| {
         let errors = extended.into_iter().flat_map(|extended| extended.errors.iter());

@@ -1,8 +1,8 @@
-//! Discounts the replies of nodes that were later killed.
+//! Discounts the replies of nodes that were later killed, by treating those replies as indeterminate.
 //!
-//! Nodes keep the replicated log in memory, so an operation that only a killed node had is lost, even if that node
-//! acknowledged it or returned it in a read. A completion from a node that is later killed therefore becomes
-//! indeterminate (`:info`), which every checker handles. Replies that a node sent after its last kill are kept.
+//! Nodes keep the replicated log in memory, so an operation that was stored only on a killed node is lost, even if that
+//! node acknowledged it or returned it in a read. A completion from a node that is later killed therefore becomes
+//! indeterminate (`:info`), which every checker handles. Replies that a node sent after it was last killed are kept.
 //!
 //! The order of a register's values can be lost in the same way: after its node restarts, a process may see a key
 //! revert to the value that the other nodes have. Maelstrom does not infer such orders, so for transactions only the

@@ -23,7 +23,7 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
 pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, has_stalled: bool) -> CheckOutcome {
     let log = &outcome.requests;
     let final_phase = &log.requests[log.final_phase.clone()];
-    // Recovery is only in doubt if no fault-free period tested it and no stall was proven.
+    // Question the cluster's recovery only if `--check-progress` did not test it and the progress check found no stall.
     let may_recover = !has_stalled && !config.rules.checks_progress;
     let missing = if results.stats.total.ok == 0 {
         Some(violation(NO_SUCCESS, "no operation succeeded, so nothing was checked".to_owned()))

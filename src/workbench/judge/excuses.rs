@@ -13,8 +13,9 @@ use crate::history::History;
 use crate::runner::{Convergence, Outcome, RequestResult, TestConfig};
 use crate::workload::{LossOnKill, WorkloadKind};
 
-/// The maximum number of declined requests, with no successes, that can be attributed to chance. One `cas` in five
-/// finds its expected value, so a correct register declines this many in a row with a probability of 2 in 100 million.
+/// The maximum number of declined requests, with no successes, that can be attributed to chance. A request is declined
+/// if it gets an expected error, such as a `cas` mismatch. One `cas` in five finds its expected value, so a correct
+/// register declines this many in a row with a probability of 2 in 100 million.
 const MAX_DECLINED: usize = 80;
 
 /// The result of checking a history after discounting the data that killed nodes may have lost.
@@ -28,7 +29,8 @@ pub struct Excused<'a> {
 }
 
 impl TestConfig {
-    /// Returns whether a killed node may lose data that no other node had. A node with a disk may not.
+    /// Returns whether a killed node is allowed to lose data that no other node had. This is never allowed for a node
+    /// with a disk.
     pub const fn excuses_kills(&self) -> bool {
         self.rules.excuses_faults && !self.durable && !self.power_loss
     }
@@ -75,7 +77,7 @@ fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results:
     match (check.check, check.verdict) {
         (_, Verdict::True) => None,
         _ if is_muting => Some(Verdict::Unknown),
-        // All writes may have been discounted, but comparing the replicas still checked them.
+        // Discounting may have left the checker no writes to check, but the replica comparison still covered them.
         (Check::Workload, Verdict::Unknown) => {
             let is_undecidable = results.check_error().is_some();
             let was_discounted = loss == LossOnKill::Values && has_kills(history) && !is_undecidable;
@@ -104,8 +106,8 @@ fn is_muted_by_faults(outcome: &Outcome, config: &TestConfig) -> bool {
     may_reply_late && was_delayed && outcome.extended.muted.first().is_some_and(|muted| muted.late_reply)
 }
 
-/// Returns whether a correct cluster can fail this check once one of its nodes is muted. The cluster can then lose
-/// values, but it cannot issue a duplicate ID or violate linearizability.
+/// Returns whether a correct cluster can fail this check once one of its nodes is muted. Muting can make the cluster
+/// lose values, but cannot make it issue a duplicate ID or violate linearizability.
 fn may_follow_from_muting(check: Check, workload: WorkloadKind) -> bool {
     if matches!(check, Check::Workload | Check::Gloomers) {
         return workload.descriptor().data.has_final_state();

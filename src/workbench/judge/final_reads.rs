@@ -1,6 +1,7 @@
 //! Checks the final read that every client performs ten seconds after the faults heal.
 //!
-//! The replica comparison does not cover this: it happens another ten seconds later and does not look for lost values.
+//! The replica comparison cannot replace this check, because the comparison happens another ten seconds later and does
+//! not look for lost values.
 
 use std::collections::BTreeSet;
 

@@ -16,7 +16,8 @@ use gossip_gloomers_runtime::time::Duration;
 /// The number of timeouts after which a node counts as silent. A single timeout may be a dropped reply.
 const MIN_TIMEOUTS: usize = 2;
 
-/// The minimum number of failed requests in any other stall. A correct node on a slow network also fails a few.
+/// The minimum number of failed requests in a stall, unless the node is silent. Even a correct node fails a few
+/// requests on a slow network.
 const MIN_FAILURES: usize = 6;
 
 /// The minimum duration of a stall, equal to the longest client timeout.
@@ -35,7 +36,7 @@ struct Stall {
     requests: usize,
     /// The number of failed requests that had a fair chance.
     fair_requests: usize,
-    /// The nodes that failed a request that had a fair chance.
+    /// The nodes at which a request with a fair chance failed.
     nodes: BTreeSet<usize>,
 }
 
@@ -95,7 +96,8 @@ fn node_stall(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig
         Some((Symptom::FailingOperation(f), stall))
     });
     let operation_stall = operation_stalls.min_by_key(|(_, stall)| stall.since);
-    // A node that fails only writes looks completely stalled if its last requests happen to be writes.
+    // A node that fails only writes would look completely stalled if its last requests happened to be writes, so a
+    // complete stall must start at about the same time as the earliest stall of a single operation.
     let is_total =
         |whole: &Stall| operation_stall.as_ref().is_none_or(|(_, part)| whole.since <= part.since + MIN_DURATION);
     let silent = stall(requests, log, RECOVERY, |result| result != RequestResult::Timeout).filter(is_total);
@@ -135,7 +137,8 @@ pub(super) fn unserved_after_heal(log: &RequestLog, config: &TestConfig) -> Opti
         .map(|stall| stall.since)
 }
 
-/// Finds a stall that involves every node. A node that received no request might be a working leader.
+/// Finds a stall that involves every node. Every node must have failed a request, because a node that received none
+/// might be a working leader.
 fn cluster_stall(
     requests: &[&RequestRecord],
     log: &RequestLog,

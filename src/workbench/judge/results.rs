@@ -1,4 +1,4 @@
-//! The results of a run: every checker's report, plus the measurements that Maelstrom does not make.
+//! The results of a run: every checker's report, plus the measurements that Maelstrom does not take.
 
 use std::any::Any;
 

@@ -22,7 +22,8 @@ use crate::history::{History, Op, OpKind};
 use crate::quote::{quote, shell_word};
 use crate::workload::{Data, WorkloadKind, shape};
 
-/// The extra operation fields that a checker reads, or that Maelstrom records without any effect on the verdict.
+/// The extra operation fields that are not reported as unused: a checker reads them, or Maelstrom records them without
+/// any effect on the verdict.
 const KNOWN_FIELDS: [&str; 10] = [
     "key",
     "final?",
@@ -87,7 +88,7 @@ pub enum Note {
 enum CoverageGap {
     NoSuccess,
     NoRead,
-    /// Knossos accepts a read of nil in every state of a register.
+    /// Every read returned nil, which Knossos accepts in every state of a register.
     OnlyNilReads,
     /// The dependency graph has no edges.
     NoDependency,
@@ -125,7 +126,8 @@ pub fn judge_stored(
         checks.push(CheckOutcome { verdict: Verdict::Unknown, ..outcome });
     }
 
-    // Exit status 1 would suggest that a violation was found, although the history could not be checked.
+    // If the history could not be checked, skip the statistics rule too: exit status 1 would suggest that a violation
+    // was found.
     if rules.ignores_stats || coverage_gap.is_some() {
         let stats = checks.extract_if(.., |outcome| outcome.check == Check::Stats);
         notes.extend(stats.filter(|it| it.verdict == Verdict::False).map(|it| Note::StatsNotCounted(it.why)));
@@ -157,7 +159,8 @@ impl StoredJudgement {
     }
 }
 
-/// Moves the requested violations from the workload's strict check to a check that always affects the verdict.
+/// Moves the violations of the requested property from the workload's strict check to a check that always affects the
+/// verdict.
 fn count_requested_violations(checks: &mut Vec<CheckOutcome>, results: &Results) {
     let requested = results.workload.requested_violations();
     if requested.is_empty() {

@@ -103,7 +103,7 @@ fn a_cluster_that_stops_working_fails_the_swarm_rules_in_every_workload() {
     for workload in WorkloadKind::ALL {
         let healthy = assessed(&config(workload, SWARM));
         assert_eq!(healthy.verdict, Verdict::True, "{workload:?}: {:?}", healthy.checks);
-        // 22 and 30 are the errors that correct nodes send most often.
+        // Error codes 22 (precondition-failed) and 30 (txn-conflict) are those that correct nodes send most often.
         for how in [11, 13, 22, 30].map(|code| Breakdown::Replies { code }).into_iter().chain([Breakdown::Ignores]) {
             let broken = assessed(&breaking(config(workload, SWARM), how, |_| true));
             assert!(failed(&broken).contains(&Check::Progress), "{workload:?}, {how:?}: {:?}", broken.checks);

@@ -51,8 +51,8 @@ fn a_request_counts_only_if_it_was_sent_long_after_the_heal() {
     assert_eq!(last_at(9 + RECOVERY.as_secs()), NONE);
 }
 
-/// Returns requests to one node, one second apart and all with the same result. They barely qualify as a stall in both
-/// number and duration.
+/// Returns requests to one node, one second apart and all with the same result. There are just enough of them, over
+/// just enough time, to count as a stall.
 fn repeated(node: usize, f: &'static str, first: u64, result: RequestResult) -> Vec<Request> {
     (first..).take(MIN_FAILURES).map(|second| (node, f, second, result)).collect()
 }
