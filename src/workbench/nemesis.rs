@@ -113,8 +113,8 @@ impl Fault {
         matches!(self, Self::Slow | Self::Skew)
     }
 
-    /// Returns whether this fault partitions the network. Only one partition is active at a time, since a new one would
-    /// replace it.
+    /// Returns whether this fault partitions the network. Only one partition is active at a time, since a new partition
+    /// would replace the previous one.
     #[must_use]
     pub const fn cuts(self) -> bool {
         matches!(self, Self::Partition | Self::OneWay)

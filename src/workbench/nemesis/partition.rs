@@ -19,9 +19,10 @@ pub enum Partition {
     Majority,
     /// Fewer than a third of the nodes are isolated from the rest. With two or three nodes, none is isolated.
     MinorityThird,
-    /// Each node receives messages from a majority, but no two nodes from the same majority.
+    /// Each node receives messages from a majority, but no two nodes see the same majority.
     MajoritiesRing,
-    /// One-way: some nodes receive nothing from the others. Not all nodes are affected, unless there is only one.
+    /// One-way: some nodes receive nothing from the others. At least one node is unaffected, unless the cluster has
+    /// only one node.
     Deaf,
     /// One-way: messages from some nodes do not reach the others.
     Mute,

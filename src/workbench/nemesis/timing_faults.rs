@@ -7,14 +7,15 @@ use crate::cluster::Skew;
 use crate::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The range of a slow node's lag, in milliseconds. Clients time out after 5 s, and nodes reply within 4 s.
+/// The range of a slow node's lag, in milliseconds. The built-in nodes reply within 4 s, so even a slow node's reply
+/// arrives before the client timeout of 5 s.
 const LAG_MS: std::ops::RangeInclusive<u64> = 10..=500;
 
 /// The maximum error of a clock's rate in either direction, in parts per million: far worse than any quartz clock.
 const MAX_PPM: i32 = 50_000;
 
-/// The maximum forward jump of a wall clock, in seconds. Clocks never jump back, because peers would ignore an
-/// incarnation that appears older than its predecessor.
+/// The maximum forward jump of a wall clock, in seconds. Clocks never jump back, because a node takes its incarnation
+/// number from the wall clock, and peers would ignore an incarnation that appears older than its predecessor.
 const MAX_JUMP_SECS: u64 = 4 * 3600;
 
 /// Picks a random lag for each affected node.
