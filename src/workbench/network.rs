@@ -141,7 +141,7 @@ const FAULT_STREAM: u64 = 100;
 /// The ID of the random stream reserved for traffic on the nodes' own sockets.
 const SOCKET_STREAM: u64 = 101;
 
-/// The number of lines that are kept from the output following an invalid line.
+/// The number of lines that are kept from a node's output after an invalid line.
 const TRACE_LINES: usize = 3;
 /// The maximum length of each of those lines, in bytes.
 const TRACE_BYTES: usize = 200;
@@ -163,12 +163,12 @@ struct Receiver {
     muted: Option<MutedOutput>,
 }
 
-/// The last lines that followed an invalid line. If the node printed a stack trace, its first line alone explains
-/// little.
+/// The last lines that a node printed after an invalid line. They are kept because the invalid line may be the start of
+/// a stack trace, and explains little on its own.
 #[derive(Debug, Default)]
 struct MutedOutput {
     lines: VecDeque<String>,
-    /// Whether a line that looks like a message has ended the trace.
+    /// Whether the node has since printed a line that looks like a message, after which no more lines are kept.
     is_over: bool,
 }
 
@@ -192,24 +192,25 @@ pub struct Network {
     conditions: Conditions,
     links: SocketLinks,
     latencies: Latencies,
-    /// The generator for message faults. It is separate so that faults do not change the latencies.
+    /// The random number generator for message faults. It is separate so that faults do not change the latencies.
     fault_rng: ChaCha8Rng,
     /// The scripted faults, keyed by sender, receiver and the message's sequence number on that link, starting at 1.
     planned: HashMap<(usize, usize, u32), MessageFault>,
     delays: Delays,
     participants: HashMap<Rc<str>, Participant>,
     receivers: Vec<Receiver>,
-    /// For each receiver, when its next message is due. Cached because the router checks all receivers in every turn.
+    /// For each receiver, when its next message is due. Cached because the router checks all receivers in every
+    /// iteration of the event loop.
     due: Vec<Option<Time>>,
     mail: Vec<VecDeque<Message>>,
     next_id: u64,
-    /// The body of the latest message, shared with identical successors. A `topology` body is long and goes to every
-    /// node.
+    /// The body of the latest message, which subsequent messages with an identical body share. This saves memory
+    /// because the same long `topology` body goes to every node.
     latest_body: Rc<str>,
     muted: Vec<Muted>,
     unread: Vec<TrailingText>,
     counts: Counts,
-    /// `None` after [`Network::take_journal`].
+    /// The message journal, or `None` after [`Network::take_journal`].
     journal: Option<Journal>,
     /// The long integer lists that nodes have printed, cached so that only new elements need to be parsed.
     lists: ListCache,
@@ -505,7 +506,8 @@ impl Network {
         })
     }
 
-    /// Returns a remark for each muted node that quotes the end of the output following its invalid line.
+    /// Returns a remark for each muted node. The remark quotes the last lines that the node printed after its invalid
+    /// line.
     pub fn traces(&self) -> impl Iterator<Item = String> {
         self.receivers.iter().filter_map(|receiver| {
             let lines = &receiver.muted.as_ref()?.lines;
@@ -563,7 +565,8 @@ pub(crate) fn client_id(name: &str) -> Option<usize> {
     name.strip_prefix('c')?.parse().ok()
 }
 
-/// Returns whether the sender or the receiver is a client, judging only by its first character (protocol §1.1).
+/// Returns whether the sender or the receiver is a client, judging only by the first character of each name (protocol
+/// §1.1).
 fn touches_client(src: &str, dest: &str) -> bool {
     src.starts_with('c') || dest.starts_with('c')
 }

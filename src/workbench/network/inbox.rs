@@ -22,8 +22,8 @@ pub enum Delivery {
     Free,
 }
 
-/// The time that Maelstrom's thread takes to wake up and read its clock. Because of it, a latency of exactly 100 ms
-/// becomes a sleep of 99 whole milliseconds, as observed in real runs (protocol §6.3).
+/// The time that Maelstrom's thread takes to wake up and read its clock. This delay turns a latency of exactly 100 ms
+/// into a sleep of 99 whole milliseconds, as observed in real runs (protocol §6.3).
 const WAKING: Duration = Duration::from_micros(50);
 
 #[derive(Debug)]

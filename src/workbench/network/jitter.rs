@@ -1,9 +1,9 @@
 //! Simulates the scheduling delays of a real machine: late network threads, late process wake-ups, and stalls.
 //!
-//! The distributions are fitted to Maelstrom's journals from three runs of challenge 3d (25 nodes, 100 ms latency) on
-//! an idle machine, which record when each message was sent and received. They show three effects: a thread delivers
-//! its message late, especially after sleeping; a node wakes up late; and occasionally the whole machine stalls for a
-//! few milliseconds. The startup delays of nodes and clients come from four other runs.
+//! The distributions are fitted to Maelstrom's journals, which record when each message was sent and received, from
+//! three runs of challenge 3d (25 nodes, 100 ms latency) on an idle machine. The journals show three effects: a network
+//! thread delivers its message late, especially after sleeping; a node wakes up late; and occasionally the whole
+//! machine stalls for a few milliseconds. The startup delays of nodes and clients come from four other runs.
 //!
 //! The delays of a program's packets and system calls were not measured. They are chosen so that the races in
 //! `tests/programs/racy` appear as they do in real time. All delays come from dedicated random streams of the seed.
@@ -54,11 +54,11 @@ type Quantiles = [(u64, u64)];
 /// The cumulative count in the last pair of every [`Quantiles`].
 const ALL: u64 = 10_000;
 
-/// The delay of a delivery for which the thread had to sleep.
+/// The delivery delay if the network thread had to sleep until the message was due.
 const DELIVERY_AFTER_SLEEP: &Quantiles =
     &[(0, 60), (1_000, 150), (2_500, 250), (5_000, 500), (7_500, 900), (9_000, 1_300), (9_700, 2_000), (ALL, 3_500)];
 
-/// The delay of a delivery that was already due.
+/// The delivery delay if the message was already due.
 const IMMEDIATE_DELIVERY: &Quantiles =
     &[(0, 20), (1_000, 60), (5_000, 100), (7_500, 140), (9_000, 280), (9_500, 540), (ALL, 1_500)];
 
@@ -94,8 +94,8 @@ const SETTING_UP: &Quantiles = &[
 const BEGINNING: &Quantiles = &[(0, 23_000), (ALL, 87_000)];
 
 /// The time from a program's write to a socket until the receiver has processed the data, excluding the link's latency.
-/// It exceeds the time that a packet spends in the kernel because it also stands in for computation, which takes no
-/// virtual time.
+/// This delay exceeds the time that a packet spends in the kernel because it also stands in for computation, which
+/// takes no virtual time.
 const PACKET: &Quantiles = &[(0, 20), (5_000, 200), (9_000, 700), (9_900, 2_000), (ALL, 4_000)];
 
 /// The delay of a program's thread after a system call. Three calls out of four have no delay.
@@ -143,9 +143,9 @@ const QUIET: Profile = Profile {
     syncing: &[(0, 80), (5_000, 100), (9_900, 1_000), (ALL, 20_000)],
 };
 
-/// A loaded machine, for which there is no journal. The values make messages miss their gossip round about as often as
-/// on a real loaded machine: in every second run of challenge 3d, where followers allow for twice the mean deviation
-/// plus 3 ms.
+/// A loaded machine, for which there is no journal. The values are chosen so that the built-in nodes' messages miss
+/// their gossip round about as often as on a real loaded machine. That happens in about half of the runs of challenge
+/// 3d, if followers send early by a margin of twice the mean deviation of the latency plus 3 ms.
 const BUSY: Profile = Profile {
     machine: Stalls { interval: Duration::from_millis(500), length: &[(0, 0), (9_000, 5_000), (ALL, 30_000)] },
     node: Stalls { interval: Duration::from_secs(1), length: &[(0, 0), (9_900, 3_000), (ALL, 30_000)] },
@@ -286,8 +286,8 @@ mod tests {
     use crate::runner::{TestConfig, Unwatched, run};
     use crate::workload::WorkloadKind;
 
-    /// Percentiles of the delivery time between servers in the three journals, in ms above 99 ms. The first second of
-    /// each run is excluded because the virtual machine was still warming up.
+    /// Percentiles of the delivery time between servers in the three Maelstrom journals, in ms above 99 ms. The first
+    /// second of each run is excluded because the virtual machine was still warming up.
     const DELIVERED: [(usize, f64); 8] =
         [(5, 0.14), (25, 0.32), (50, 0.66), (75, 1.03), (90, 1.59), (95, 2.26), (98, 3.25), (99, 4.04)];
     /// Percentiles of the time that nodes took to reply to clients in the same journals, in ms.

@@ -14,12 +14,12 @@ use super::{BadLine, EmbeddedList, Muted};
 use crate::json;
 use gossip_gloomers_runtime::time::Time;
 
-/// The maximum number of messages recorded for each of clients and servers. This is twice what is needed for a
-/// one-minute test in which 25 nodes exchange 100,000 messages.
+/// The maximum number of messages recorded, applied separately to client and server messages. This is twice what is
+/// needed for a one-minute test in which 25 nodes exchange 100,000 messages.
 const MAX_RECORDS: usize = 200_000;
 
-/// The maximum total size of the bodies recorded for each of clients and servers, in bytes, excluding long integer
-/// lists. Recording stops at the first message that does not fit.
+/// The maximum total size in bytes of the recorded bodies, excluding long integer lists, applied separately to client
+/// and server messages. Recording stops at the first message that does not fit.
 const MAX_BYTES: usize = 32 << 20;
 
 /// The maximum number of messages recorded from muted nodes: enough to show what was ignored.
@@ -92,7 +92,7 @@ impl MessageRecord {
         serde_json::from_str(members.iter().rfind(|(key, _)| key == name)?.1.get()).ok()
     }
 
-    /// Returns the body without its `msg_id`, which is the same for a message and its retransmissions.
+    /// Returns the body without its `msg_id`. The result is the same for a message and its retransmissions.
     #[cfg(feature = "command")]
     pub(crate) fn content(&self) -> String {
         match serde_json::from_str(&self.body) {
@@ -104,7 +104,7 @@ impl MessageRecord {
         }
     }
 
-    /// Returns the times at which the message was delivered: zero, one or two.
+    /// Returns the time of each delivery of the message. There are at most two.
     pub fn arrivals(&self) -> impl Iterator<Item = Time> {
         self.fates.iter().filter(|(_, fate)| *fate == Fate::Delivered).map(|(at, _)| *at)
     }

@@ -58,7 +58,7 @@ impl EmbeddedList {
         short.len() - EMPTY.len() + self.length
     }
 
-    /// Rebuilds a list from the offset, text length and elements saved in a stored run.
+    /// Rebuilds a list from the values saved in a stored run: its offset, the length of its text, and its elements.
     #[must_use]
     pub const fn restored(at: usize, length: usize, list: Ints) -> Self {
         Self { at, length, list }

@@ -42,7 +42,7 @@ impl Network {
         }
     }
 
-    /// Sets the fraction of server messages, and of segments on the nodes' own sockets, that are dropped from now on.
+    /// Sets the fraction of server messages, and of packets on the nodes' own sockets, that are dropped from now on.
     pub fn lose(&mut self, share: f64) {
         self.conditions.loss = share;
         self.links.lose(share);

@@ -32,13 +32,13 @@ impl SocketLinks {
         self.0.borrow_mut().blocked = grudges.to_vec();
     }
 
-    /// Sets the fraction of segments that are dropped. It starts at zero because servers may need to connect to each
-    /// other before they can reply to `init`.
+    /// Sets the fraction of packets that are dropped. The fraction starts at zero because servers may need to connect
+    /// to each other before they can reply to `init`.
     pub(super) fn lose(&self, share: f64) {
         self.0.borrow_mut().loss = share;
     }
 
-    /// Returns the latency of a segment sent now from one node to another, or `None` if the segment is dropped.
+    /// Returns the latency of a packet sent now from one node to another, or `None` if the packet is dropped.
     #[must_use]
     pub fn latency(&self, from: usize, to: usize) -> Option<Duration> {
         let is_cut = self.is_cut(from, to);
