@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-/// The maximum length of quoted text, in characters. It fits any message of a Maelstrom workload that has no long list.
+/// The maximum length of quoted text, in characters. This is enough for any Maelstrom workload message that contains no
+/// long list.
 pub const MAX_QUOTE: usize = 400;
 
 /// Escapes control and invisible characters. Text longer than [`MAX_QUOTE`] is truncated and followed by its full
