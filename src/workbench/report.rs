@@ -31,7 +31,7 @@ use crate::judge::{Assessment, Results};
 use crate::report::findings::Findings;
 use crate::runner::{Outcome, TestConfig};
 
-/// The input of `report.html`: a finished run and its analysis.
+/// The data that `report.html` is generated from: a finished run and its analysis.
 #[cfg(feature = "command")]
 #[derive(Debug, Clone, Copy)]
 pub struct Run<'a> {

@@ -132,7 +132,7 @@ pub fn stored(run: &Path) -> Option<Explanation> {
         Some(ExplanationStep { time_us: step["time_us"].as_i64(), ..ExplanationStep::remark(text(&step["sentence"])?) })
     };
     let steps = stored["steps"].as_array()?.iter().map(step).collect::<Option<_>>()?;
-    // Earlier releases did not store this key.
+    // Earlier releases did not store `needs_no_fault`, so a missing key counts as false.
     let topic = Topic::Cause { needs_no_fault: stored["needs_no_fault"] == true };
     Some(Explanation { command: text(&stored["command"]), ..Explanation::new(topic, text(&stored["title"])?, steps) })
 }

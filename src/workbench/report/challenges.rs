@@ -221,7 +221,7 @@ impl ChallengeResult {
     /// Derives the result from a run's assessment and from the `shortcoming` found in its history, if any.
     pub fn of(challenge: &Challenge, assessment: &Assessment, shortcoming: Option<Shortcoming>) -> Self {
         let results = &assessment.results;
-        // If the run was cut short, the checkers' findings may be an artifact of that.
+        // If the run was cut short, the checkers' findings may be an artifact of the early end.
         let cut_short = assessment.warnings.iter().find(|warning| warning.check == Check::Completed);
         let caveat = cut_short.or(assessment.caveat()).cloned().map(Shortcoming::Caveat);
         let count =

@@ -16,7 +16,7 @@ pub(super) struct FaultSpan {
     pub(super) to_us: i64,
 }
 
-/// The nemesis operation that ends a fault has two history entries: an invocation and a completion.
+/// The number of history entries for the nemesis operation that ends a fault: an invocation and a completion.
 const ENTRIES_PER_OPERATION: u8 = 2;
 
 /// The most recent interval of a fault, and the number of entries of its ending operation that are still expected.

@@ -62,7 +62,8 @@ impl Findings {
         first.iter().flat_map(|first| &first.steps).flat_map(|step| step.messages.iter().copied()).collect()
     }
 
-    /// Returns, for each explanation, the index of the first [similar](Explanation::is_like) explanation.
+    /// Returns, for each explanation, the index of the first explanation with the [same
+    /// cause](Explanation::has_same_cause).
     pub fn groups(&self) -> Vec<usize> {
         let all = &self.explanations;
         (0..all.len())
@@ -72,8 +73,8 @@ impl Findings {
 
     /// Inserts the cause that the experiments found.
     ///
-    /// The cause normally goes first. It follows any explanations of nodes that crashed, threw exceptions or
-    /// deadlocked, and it follows the first explanation if that is more specific.
+    /// The cause normally goes first. However, it goes after any explanations of nodes that crashed, threw exceptions
+    /// or deadlocked, and after the first explanation if that explanation is more specific than the cause.
     pub fn add_cause(&mut self, cause: Explanation) {
         let is_node_failure = |it: &&Explanation| it.topic.is_node_failure();
         let has_hint = self.explanations.first().is_some_and(|first| !first.hints.is_empty());
@@ -84,7 +85,7 @@ impl Findings {
         self.important += 1;
     }
 
-    /// Formats the cause and the first explanation of up to three kinds, each after a blank line, followed by the
+    /// Formats the cause and up to three explanations of different kinds, each after a blank line, followed by the
     /// command that shows the rest. The caller prints the command that reproduces the cause.
     pub fn short_report(&self, run: &Path) -> Vec<ReportLine> {
         let mut lines = Vec::new();

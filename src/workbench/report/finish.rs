@@ -118,7 +118,7 @@ struct RunReport<'a> {
     findings: Findings,
     /// The most important explanations, followed by the command that reproduces the failure.
     explained: Vec<ReportLine>,
-    /// Whether `explained` ends with such a command.
+    /// Whether `explained` ends with a command that reproduces the run.
     has_command: bool,
     /// The results map, or an error map if a node crashed.
     edn: Value,
@@ -222,10 +222,10 @@ pub fn finish(
     Ok(Finished { status: outcome.aborted_by.as_ref().map_or(status, status_of_error), assessment })
 }
 
-/// The line above a command that reproduces a failure exactly.
+/// The line that introduces a command that reproduces a failure exactly.
 const REPRODUCE: &str = "To reproduce the failure:";
 
-/// Returns the command that runs the unreduced test again, and the line that introduces it.
+/// Returns an introductory line and the command that reruns the original, unshrunk test.
 fn original_test(
     outcome: &Outcome,
     verdict: Verdict,

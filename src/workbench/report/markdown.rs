@@ -14,7 +14,8 @@ use crate::runner::TestConfig;
 
 /// The maximum size of a step summary in bytes. GitHub does not display a larger file at all.
 const MAX_SUMMARY: u64 = 1 << 20;
-/// Beyond this size only headings, which contain the verdicts, are appended. The remaining space holds a few thousand.
+/// Once the file reaches this size, only headings, which contain the verdicts, are appended. The remaining space holds
+/// a few thousand headings.
 const MAX_DETAILED: u64 = MAX_SUMMARY / 4 * 3;
 /// The maximum length of a reason in characters. A node's reply can be megabytes long.
 const MAX_LINE: usize = 400;

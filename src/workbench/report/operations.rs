@@ -6,13 +6,15 @@ use crate::edn::Value;
 use crate::history::{History, OpKind, Process};
 
 /// The maximum number of operations to draw without sampling. In a larger run, the first [`ALWAYS_DRAWN`] are drawn,
-/// followed by one per name, outcome and grid cell. Quantiles and rates always include every operation.
+/// followed by one operation for each combination of name, outcome and cell of a time-latency grid. Quantiles and rates
+/// always include every operation.
 pub(super) const MAX_DRAWN: usize = 20_000;
 const ALWAYS_DRAWN: usize = 10_000;
 const COLUMNS: i64 = 400;
 const ROWS_PER_DECADE: f64 = 8.0;
 
-/// The maximum number of time windows. The shortest length in [`WINDOW_LENGTHS_MS`] that stays within it is used.
+/// The maximum number of time windows. The window length is the shortest in [`WINDOW_LENGTHS_MS`] that respects this
+/// limit.
 const MAX_WINDOWS: i64 = 50;
 const WINDOW_LENGTHS_MS: [i64; 12] =
     [50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 30_000, 60_000, 300_000, 3_600_000];

@@ -32,9 +32,9 @@ use messages::Messages;
 const MAX_VALUE_CHARS: usize = 80;
 /// The maximum number of elements shown for a list of integers.
 const MAX_ELEMENTS: usize = 12;
-/// The maximum number of links in the matrix, enough for 141 fully connected nodes. The busiest links are kept.
+/// The maximum number of links in the traffic matrix, enough for 141 fully connected nodes. The busiest links are kept.
 const MAX_LINKS: usize = 20_000;
-/// The maximum number of stable latencies. A larger set is sampled at even intervals.
+/// The maximum number of stable latencies on the page. If there are more, they are sampled at even intervals.
 const MAX_LATENCIES: usize = 20_000;
 
 const TEMPLATE: &str = include_str!("page.html");
@@ -65,7 +65,7 @@ const SCRIPTS: [&str; 23] = [
     include_str!("page.js"),
 ];
 
-/// The name of the lane that all clients share.
+/// The name of the lane that all clients share in the message diagram.
 const CLIENTS: &str = "clients";
 
 #[derive(Serialize)]
@@ -241,7 +241,7 @@ pub(super) fn write(
     for part in [head, STYLE, body] {
         file.write_all(part.as_bytes())?;
     }
-    // Inside a script element only `<` can start markup. In JSON it occurs only in strings, where it can be escaped.
+    // Inside a script element, only `<` can start markup. In JSON, `<` occurs only in strings, where it can be escaped.
     for (index, part) in data.split('<').enumerate() {
         if index > 0 {
             file.write_all(b"\\u003c")?;

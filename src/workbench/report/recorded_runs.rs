@@ -82,8 +82,8 @@ fn a_recorded_register_history_with_one_outdated_read_is_rejected_at_that_read()
 /// The maximum number of reads to corrupt per recording.
 const MAX_OUTDATED: usize = 10;
 
-/// Finds the reads during which the register's value was certain. Returns the position of each, with an older value
-/// that differs from its result.
+/// Finds the reads during which the register's value was certain. Returns the position of each read, with an older
+/// value that differs from the value it returned.
 fn outdated_reads(history: &History) -> Vec<(usize, Value)> {
     let ops = history.ops();
     let key = |op: &Op| op.value.items().and_then(|mut pair| pair.next()).map(std::borrow::Cow::into_owned);
@@ -192,8 +192,9 @@ fn our_anomalies_equal_those_of_maelstrom() {
                 &format!("{context} {key}"),
             );
         }
-        // Maelstrom abandons a class of cycles in a component after one second, or when the first cycle it finds
-        // belongs to another class. It then reports milder classes there, but the number of bad components is the same.
+        // Maelstrom stops searching a strongly connected component for a class of cycles after one second, or when the
+        // first cycle it finds belongs to another class. It then reports milder classes for that component, but the
+        // number of components with cycles is the same.
         let gave_up = their_anomalies.get("cycle-search-timeout").is_some();
         let is_cycle = |name: &str| name.starts_with("G0") || name.starts_with("G-") || name.starts_with("G2");
         let count = |anomalies: &Value| {

@@ -219,7 +219,7 @@ impl RunFolder {
     /// Writes the HTML report and adds the run to the index of all runs.
     pub fn write_html_report(&mut self, run: &Run<'_>) {
         let compressed = page::CompressedParts::of(run);
-        // The page links to the journal only if that was written.
+        // Wait for the journal, because the page links to it only if it was written successfully.
         if let Some(writing) = self.journal.take() {
             self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }

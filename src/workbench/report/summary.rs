@@ -42,7 +42,7 @@ pub struct Summary {
     pub details: String,
 }
 
-/// The longest list that [`abridged`] keeps in full.
+/// The maximum length of a list that [`abridged`] keeps in full.
 const MAX_LIST_LENGTH: usize = 16;
 
 /// The number of elements that [`abridged`] keeps from a longer list.

@@ -7,7 +7,7 @@ use crate::report::markdown::escape;
 /// The title of the first column.
 const TITLE: &str = "programs";
 
-/// The width of the longest cell, `invalid`, and of the last column, `19 of 19`.
+/// The width of the longest cell, `invalid`. `LAST_WIDTH` is the width of the last column, as in `19 of 19`.
 const CELL_WIDTH: usize = 7;
 const LAST_WIDTH: usize = 8;
 

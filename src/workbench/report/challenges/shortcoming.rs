@@ -10,8 +10,8 @@ use crate::history::{History, OpKind};
 use crate::judge::{Check, CheckOutcome};
 use crate::runner::{Convergence, Divergence};
 
-/// The number of reads among which at least one must return a value, unless the nodes store nothing. A register is
-/// written 16 times before it is retired, so only one read in 17 precedes the first write.
+/// The minimum number of reads needed to conclude that the nodes store nothing if no read returns a value. A register
+/// is written 16 times before it is retired, so only one read in 17 precedes the first write.
 const MIN_READS: usize = 100;
 
 /// The reason why a valid test does not meet a challenge.

@@ -54,7 +54,7 @@ impl Table {
     }
 }
 
-/// Pads the cells to fixed widths that fit the longest contents into 80 columns.
+/// Pads the cells to fixed widths, chosen so that the longest row fits into 80 columns.
 fn aligned([name, result, limit, measured]: [&str; 4]) -> String {
     format!("{name:<12}  {result:<7}  {limit:<25}  {measured}").trim_end().to_owned() + "\n"
 }
@@ -85,7 +85,7 @@ impl Grade {
     pub(super) const ALL: [Self; 6] =
         [Self::Met, Self::Missed, Self::Invalid, Self::Unknown, Self::NoProgram, Self::NotRun];
 
-    /// Grades an attempt, or passes through the grade given in place of one.
+    /// Grades an attempt. If there was no attempt, returns the grade that `attempt` holds.
     pub(super) fn of(challenge: &Challenge, attempt: Result<&ChallengeResult, Self>) -> Self {
         match attempt {
             Ok(attempt) if challenge.is_met(attempt) => Self::Met,

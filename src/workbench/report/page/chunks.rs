@@ -1,5 +1,5 @@
 //! Deduplicates long message bodies with content-defined chunking. After a partition, many nodes receive nearly the
-//! same 100 KB, which DEFLATE cannot exploit with its 32 KB window.
+//! same 100 KB body, and DEFLATE cannot exploit that repetition with its 32 KB window.
 //!
 //! Each chunk starts with [`CHUNK_START`]. A repeated chunk is written as [`BACK_REFERENCE`] followed by its index, as
 //! a delta from the previous repeated chunk's index. Neither character can occur in JSON.

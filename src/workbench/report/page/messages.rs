@@ -12,8 +12,9 @@ use crate::network::{Fate, MessageRecord};
 use crate::quote::truncate_chars;
 use crate::runner::Outcome;
 
-/// The maximum number of long-list elements to store in their original order. Later lists are sorted first, so that a
-/// reordering of the same values costs nothing, and the same limit applies to them separately.
+/// The maximum number of elements of long lists to store in their original order. Once this limit is reached, lists are
+/// sorted before they are encoded, so that a reordering of the same values costs nothing. The sorted lists have a
+/// separate limit of the same size.
 const MAX_ELEMENTS: usize = 2_000_000;
 
 /// The messages in columnar form, in send order.

@@ -203,7 +203,7 @@ const TABLE: &str = "\
 mod tests {
     use super::*;
 
-    /// Creates a run's folder, including its row if it has a verdict.
+    /// Creates a run's folder, including its index row if the run has a verdict.
     fn make(root: &Path, run: &str, verdict: Option<&str>) {
         let folder = root.join(run);
         fs::create_dir_all(&folder).expect("created");
