@@ -1,6 +1,6 @@
 //! Runs one test from start to finish (protocol §5) on any [`Cluster`].
 //!
-//! The runner is single-threaded and takes its time from the cluster, so a run depends only on the seed and on the
+//! The runner is single-threaded and uses only the cluster's clock, so a run depends only on the seed and on the
 //! behavior of the nodes. This file sequences the phases of a test; the submodules extend [`Test`] with one concern
 //! each.
 
@@ -228,9 +228,9 @@ impl Test<'_> {
         self.router.watch.on_phase(Phase::Recovering);
         self.recover()?;
         if matches!(self.config.subject, NodeSource::Program(_)) {
-            // Jitter serves no purpose here, because final reads have no writes to race with. It can do harm: a final
-            // poll may call a service for each of thousands of messages. A warmed-up machine does that within the
-            // timeout, but a simulated one with the wake-up delays of an idle machine does not.
+            // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
+            // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
+            // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.
             self.router.network.delay(Delays::default());
             self.router.cluster.delay(Delays::default());
         }

@@ -30,7 +30,7 @@ pub enum Resume {
     End,
 }
 
-/// When a test is next suspended.
+/// The point at which a test is next suspended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Breakpoint {
     Never,
@@ -51,7 +51,7 @@ impl Breakpoint {
         }
     }
 
-    /// Fixes the time of a breakpoint that was waiting for the next event.
+    /// Sets the time of a breakpoint that was waiting for the next event.
     pub(super) fn on_event(&mut self, now: Duration) {
         if *self == Self::AfterNextEvent {
             // Stop at the next whole microsecond rather than between simultaneous events, so that a step entered here

@@ -25,9 +25,10 @@ pub const MAX_NODES: usize = 10_000;
 const MAX_VIRTUAL_OPERATIONS: f64 = 2e7;
 /// The maximum number of client threads. Each thread uses a client and at least one client ID.
 const MAX_THREADS: usize = 100_000;
-/// The maximum number of active keys. All are held in memory, although keys beyond the last twenty are rarely picked.
+/// The maximum number of active keys. All are held in memory, although nearly all operations use only about twenty of
+/// them.
 const MAX_KEYS: u64 = 1_000_000;
-/// The maximum number of operations in a transaction, at which a message is about a megabyte long.
+/// The maximum number of operations in a transaction. At this length, a message is about a megabyte long.
 const MAX_TXN_LENGTH: u64 = 10_000;
 /// The maximum number of CPUs that a program can see: the number of bits in one word of an affinity mask.
 const MAX_PROCESSORS: u32 = 64;
@@ -186,7 +187,7 @@ fn must(option: &str) -> String {
 }
 
 impl TestConfig {
-    /// Returns the default node IDs: n0, n1, and so on.
+    /// Returns the node IDs that `--node-count` generates: n0, n1, and so on.
     pub fn numbered_nodes(count: usize) -> Vec<String> {
         (0..count).map(|index| format!("n{index}")).collect()
     }
@@ -220,7 +221,7 @@ impl TestConfig {
         Conditions { latency, delivery, loss, duplication }
     }
 
-    /// Returns all problems with this configuration, except those that [`TestConfig::misfit`] reports.
+    /// Returns all problems with this configuration, except those that [`TestConfig::workload_problems`] reports.
     pub fn problems(&self) -> Vec<ConfigProblem> {
         let is_probability = |number: f64| (0.0..=1.0).contains(&number);
         let shortest = Duration::from_nanos(1);

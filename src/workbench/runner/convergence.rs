@@ -22,7 +22,8 @@ const MAX_CHARS: usize = 60;
 /// The maximum length of a replica's whole list in the summary, in characters.
 const MAX_LIST_CHARS: usize = 160;
 
-/// How many times a probe is sent before the node is considered unresponsive. Messages may still be dropped.
+/// The number of times that a probe (a request that reads a node's state) is sent before the node is considered
+/// unresponsive. Retries are needed because messages may still be dropped.
 const MAX_ATTEMPTS: u32 = 5;
 
 /// The maximum number of nodes that are probed concurrently, because their replies can be large.
@@ -179,9 +180,10 @@ impl Test<'_> {
                 match judged {
                     Ok(reply) => {
                         *failures = 0;
-                        // A log cannot be longer than the history, so stop reading one that never ends.
+                        // A log cannot be longer than the history, so stop reading if a node returns more values than
+                        // that.
                         if !probe.receive(reply, received) || received.len() > max_values {
-                            // Most nodes return the same values, which are stored only once.
+                            // Most nodes return the same values, so share one copy of them.
                             let reply = std::mem::take(received);
                             replies.push(match &mut first_replies[replies.len()] {
                                 Some(first) if **first == *reply => Rc::clone(first),

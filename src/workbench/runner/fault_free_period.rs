@@ -4,22 +4,24 @@
 //! failed.
 //!
 //! New writes can repair the damage done by a fault: a node that forwards its whole state with each new value would
-//! never appear to lose one. The period therefore comes after the final reads and the replica comparison, and is not
-//! recorded in the history. The exception is `--check-progress` with a workload that has neither final reads nor a
+//! never appear to lose a value. The period therefore comes after the final reads and the replica comparison, and is
+//! not recorded in the history. The exception is `--check-progress` with a workload that has neither final reads nor a
 //! comparison, where the period is the last part of the history.
 
 use super::{Convergence, Divergence, Outcome, RECOVERY, Test, TestError};
 use crate::generator::Stagger;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// The number of rounds in a batch, chosen so that a batch outlasts the client timeout of 5 s.
+/// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen
+/// so that a batch outlasts the client timeout of 5 s.
 const ROUNDS_PER_BATCH: u32 = 6;
 
-/// The maximum number of batches. Another batch runs as long as any node has failed its latest request of some kind, so
-/// a node that fails only occasionally gets many chances to succeed.
+/// The maximum number of batches. Another batch runs as long as the latest request of any operation type failed on any
+/// node, so a node that fails only occasionally gets many chances to succeed.
 const MAX_BATCHES: u32 = 5;
 
-/// The minimum number of operations in a round. Otherwise, each client thread invokes about one per round.
+/// The minimum number of operations in a round. With more client threads than this, each thread invokes about one
+/// operation per round.
 const MIN_OPERATIONS_PER_ROUND: u32 = 10;
 
 /// A round lasts one second plus this many mean latencies, up to [`MAX_ROUND`], so that optimistic retries do not

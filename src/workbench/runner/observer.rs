@@ -38,7 +38,7 @@ pub trait Watch {
     fn first_stop(&self) -> Option<Duration> {
         None
     }
-    /// Called at a breakpoint, and again after each result that does not resume the test.
+    /// Called at a breakpoint, and called again for as long as the returned value does not resume the test.
     fn on_stop(&mut self, _snapshot: &TestSnapshot) -> Resume {
         Resume::Until(None)
     }

@@ -31,7 +31,8 @@ pub enum OverlapRemedy {
 }
 
 impl Remark {
-    /// Returns whether human-readable reports show this remark. They replace [`Remark::Exact`] with a replay command.
+    /// Returns whether human-readable reports show this remark. Those reports show a replay command in place of
+    /// [`Remark::Exact`].
     pub fn is_shown(&self) -> bool {
         *self != Self::Exact
     }

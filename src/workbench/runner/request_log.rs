@@ -1,7 +1,7 @@
 //! A log of client requests and their results, from which the judge decides whether the cluster made progress.
 //!
-//! The history is not enough for this. In some workloads it does not distinguish a timeout from an error reply, it
-//! contains operations that never reach a node, and it ends before the replicas are compared.
+//! The history is not enough for that decision: in some workloads it does not distinguish a timeout from an error
+//! reply, it contains operations that never reach a node, and it ends before the replicas are compared.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -54,9 +54,10 @@ pub struct RequestRecord {
 pub enum RequestResult {
     /// The node executed the request successfully.
     Success,
-    /// The node executed the request and returned an expected error, such as a `cas` that found a different value.
+    /// The node executed the request and returned an expected error, as when a `cas` finds a different value.
     Declined,
-    /// The node returned some other definite error, such as a follower that leaves requests to the leader.
+    /// The node returned some other definite error, as when a follower rejects a request that only the leader can
+    /// serve.
     Refused,
     /// The node replied with an indefinite error, such as `crash`, or with a malformed body.
     Error,

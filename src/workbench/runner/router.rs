@@ -21,7 +21,7 @@ const WORK_PER_NODE_TURN: u64 = 150;
 const WORK_PER_LINE: u64 = 8_000;
 const WORK_PER_BYTE: u64 = 15;
 
-/// The event loop of a test. Each turn delivers the messages that are due and waits for more.
+/// The event loop of a test. Each iteration, or turn, delivers the messages that are due and waits for more.
 pub(super) struct Router<'a> {
     pub(super) network: Network,
     pub(super) services: Services,

@@ -1,4 +1,4 @@
-//! Complete tests in virtual time, on nodes implemented as closures.
+//! Runs complete tests in virtual time, on nodes implemented as closures.
 
 mod calibration;
 
@@ -18,7 +18,8 @@ use crate::network::{Delivery, Latency, Shape, Traffic};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Time;
 
-/// A node: returns the lines to print in response to a message, or to its alarm if the argument is null.
+/// A node's behavior: returns the lines to print in response to a message. The argument is null when the node's alarm
+/// fires.
 type Script = Box<dyn FnMut(&Json) -> Vec<String>>;
 
 /// A cluster of nodes that reply instantly, on a virtual clock.

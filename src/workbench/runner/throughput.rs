@@ -24,7 +24,7 @@ pub struct Throughput {
     pub limit: Duration,
     /// The number of client threads.
     pub threads: usize,
-    /// How long an operation was due while no thread was free.
+    /// The total time during which an operation was due but no thread was free.
     pub saturated: Duration,
     /// The time from the start of the first client or nemesis operation to the start of the first client operation.
     pub late_start: Duration,
@@ -60,8 +60,9 @@ impl Throughput {
         self.saturated += to.since(from);
     }
 
-    /// Returns whether each client invoked an operation at least once per [`MAX_PROMPT_LATENCY`] on average. Here as in
-    /// Maelstrom, a few clients cannot reach a rate of 1,000 if each operation takes several milliseconds.
+    /// Returns whether each client invoked an operation at least once per [`MAX_PROMPT_LATENCY`] on average. As in
+    /// Maelstrom, a small number of clients cannot reach 1,000 operations per second if each operation takes several
+    /// milliseconds.
     #[expect(clippy::cast_precision_loss, reason = "counts of operations")]
     pub(crate) fn has_prompt_replies(&self) -> bool {
         self.invoked as f64 >= self.threads as f64 * self.limit.div_duration_f64(MAX_PROMPT_LATENCY)

@@ -1,4 +1,4 @@
-//! Repeats two runs of the real Maelstrom (25 nodes, 100 ms latency, 100 operations per second for 20 s). Similar
+//! Reproduces two runs of the real Maelstrom (25 nodes, 100 ms latency, 100 operations per second for 20 s). Similar
 //! results show that our network behaves like Maelstrom's.
 
 use std::collections::BTreeMap;
