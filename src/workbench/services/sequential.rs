@@ -1,9 +1,9 @@
 //! seq-kv: all callers see the writes in the same order, but possibly late (protocol §8.3).
 //!
 //! Each write creates a new version of the whole store. A request is first tried on a random version between the last
-//! one that its caller saw and the newest. If the request changes nothing there, that reply is returned. Otherwise the
-//! request is applied to the newest version. The last 32 versions are kept in a ring buffer, and an older version
-//! number refers to the version that has overwritten its slot.
+//! one that its caller saw and the newest. If the request leaves that version unchanged, the reply from that version is
+//! returned. Otherwise the request is applied to the newest version. The last 32 versions are kept in a ring buffer,
+//! and an older version number refers to the version that has overwritten its slot.
 //!
 //! Consecutive versions differ in at most one key, so the ring is stored as the recent values of each key.
 
