@@ -15,10 +15,11 @@ use gossip_gloomers_runtime::time::Duration;
 /// The number of consecutive seeds, starting with the test's own, to try for a variant that changes one parameter.
 const SEEDS: u64 = 3;
 
-/// The number of seeds to try for each one-second variant. It is lower because there are many such variants.
+/// The number of seeds to try for each tiny test, a variant that lasts one second. It is lower than [`SEEDS`] because
+/// there are many such variants.
 const TINY_TEST_SEEDS: u64 = 2;
 
-/// The number of operations in the minimal test. Two operations rarely overlap.
+/// The number of operations in the smallest variant. Two operations rarely overlap.
 pub const MIN_OPERATIONS: f64 = 2.0;
 
 /// The cluster sizes to try for a one-second variant before using all nodes.
@@ -145,7 +146,8 @@ impl Variants<'_> {
     /// Adds one-second variants with 2, 4, 8, … operations, trying small clusters first at each size.
     fn add_tiny_tests(&mut self, min_nodes: usize) {
         let (all, second) = (self.from.nodes.len(), Duration::from_secs(1));
-        // These variants are tried in increasing size, so if the test already is one of them, all smaller ones passed.
+        // These variants are tried in increasing size, so if the current test is already such a variant, all smaller
+        // ones have passed.
         if self.from.time_limit <= second && self.from.rate.log2().fract() == 0.0 {
             return;
         }
@@ -190,7 +192,7 @@ fn resize(config: &mut TestConfig, count: usize) {
     config.nodes.truncate(count);
 }
 
-/// Returns the candidates for reducing `number`: the minimum, half of it, and one less.
+/// Returns the candidates for reducing `number`: `min`, `number / 2` and `number - 1`.
 fn smaller_numbers(number: u64, min: u64) -> Vec<u64> {
     let mut smaller = vec![min, number / 2, number.saturating_sub(1)];
     smaller.retain(|smaller| (min..number).contains(smaller));
