@@ -1,9 +1,9 @@
 //! Runs many tests in virtual time, each generated from a seed. Every test injects faults, heals them, and then
 //! requires the cluster to make progress.
 //!
-//! The report lists the failures, shrinks the first few to smaller tests that still fail, and names the valid tests
+//! The report lists the failures, reduces the first few to smaller tests that still fail, and names the valid tests
 //! with the worst performance. Each test is shown as the `gloomers test` command that reproduces it. The report depends
-//! only on the seeds, not on the number of threads. For external programs, each core runs its own simulator.
+//! only on the seeds, not on the number of threads. For external programs, each worker thread runs its own tracer.
 
 mod case;
 mod generate;

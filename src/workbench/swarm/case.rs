@@ -21,7 +21,7 @@ pub const MAX_TRIES: usize = 300;
 pub const MAX_TRIES_FOR_PROGRAMS: usize = 100;
 
 /// The number of runs reserved for confirming that the shrunk test needs each of its faults: three seeds for each of
-/// eight faults.
+/// the eight kinds of fault (six nemesis faults, loss and duplication).
 const TRIES_FOR_FAULTS: usize = 24;
 
 /// The outcome of one test.
@@ -107,7 +107,7 @@ pub(super) fn shrink_case(
     let max_tries = if config.subject.program().is_some() { MAX_TRIES_FOR_PROGRAMS } else { MAX_TRIES };
     // Use one thread, because the swarm already shrinks several failures in parallel.
     let mut trials = Trials::new(&try_variant, Limits { runs: max_tries - TRIES_FOR_FAULTS, work: None, threads: 1 });
-    // Shrink the faults first, so that the report can name the relevant ones even if time runs out later.
+    // Shrink the set of faults first, so that the report can name the relevant ones even if time runs out later.
     let fewest_faults = shrink(config.clone(), Scope::Faults, &mut trials);
     let smaller = shrink(fewest_faults.config, Scope::All { min_nodes }, &mut trials);
     trials.limits.runs = max_tries;

@@ -24,9 +24,10 @@ const LARGE_CLUSTER: usize = 25;
 const RATES: [f64; 5] = [5.0, 10.0, 20.0, 40.0, 80.0];
 const LATENCIES_MS: [u64; 8] = [0, 0, 1, 5, 20, 50, 100, 200];
 const SHAPES: [Shape; 4] = [Shape::Constant, Shape::Constant, Shape::Uniform, Shape::Exponential];
-/// `None` stands for the default, which depends on the nodes.
+/// The jitter levels to choose from. `None` stands for the default, which depends on whether the nodes are an external
+/// program.
 const JITTERS: [Option<Jitter>; 4] = [None, None, Some(Jitter::Quiet), Some(Jitter::Busy)];
-/// Most tests use one CPU, because tests with several CPUs take longer.
+/// The CPU counts to choose from. Most tests use one CPU, because tests with several CPUs take longer.
 const PROCESSORS: [u32; 4] = [1, 1, 1, 4];
 const DELIVERIES: [Delivery; 3] = [Delivery::Held, Delivery::Held, Delivery::Free];
 

@@ -141,7 +141,7 @@ mod tests {
             Shard::of_task(4, |name| find(name).map(|(_, value)| (*value).to_owned()))
         };
         assert_eq!(task(&[("JOB_COMPLETION_INDEX", "0")]), Ok(Shard { number: 1, total: 4 }));
-        // The index keeps its meaning when a single missing task is rerun on its own.
+        // The index does not depend on SLURM_ARRAY_TASK_MIN, so a single missing task can be rerun on its own.
         let slurm = &[("SLURM_ARRAY_TASK_ID", "4"), ("SLURM_ARRAY_TASK_MIN", "4")];
         assert_eq!(task(slurm), Ok(Shard { number: 4, total: 4 }));
         assert!(task(&[]).is_err());

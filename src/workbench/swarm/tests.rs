@@ -120,8 +120,8 @@ fn reordering_messages_sent_at_the_same_instant_leaves_no_node_behind() {
 
 #[test]
 fn an_incarnation_that_assigned_no_offset_does_not_make_messages_stable() {
-    // Regression: the incarnation's vector made messages stable on other nodes although the incarnation was not
-    // recorded in lin-kv, so the next incarnation assumed that it was the first.
+    // Regression: an incarnation's version vector made other nodes treat messages as stable although that incarnation
+    // was not recorded in lin-kv, so the next incarnation assumed that it was the first.
     let config = TestConfig {
         rate: 10.0,
         time_limit: Duration::from_secs(7),
@@ -189,7 +189,7 @@ fn messages_lost_after_a_long_pause_are_retransmitted_in_time() {
 
 #[test]
 fn registers_may_revert_when_a_node_is_killed() {
-    // A process read values that its node later lost, then read values from other nodes, which therefore appeared to be
+    // A process read values that its node later lost, and then read other nodes' values, which therefore appeared to be
     // newer.
     let many = TestConfig {
         rate: 20.0,

@@ -95,7 +95,7 @@ fn acknowledging_more_than_was_received_is_found() {
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
 fn an_undetected_dropped_message_is_found() {
-    // Each message appears to contain everything since its sender started.
+    // Each message appears to contain its sender's whole log, from the time that the sender started.
     let complete = || -> Misread {
         Box::new(|message| {
             if let Some(after) = message.pointer_mut("/body/log/0") {
