@@ -115,8 +115,8 @@ fn read_at_most(from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Converts line endings to `\n` and removes a byte order mark from the start of every line, because `cat` leaves one
-/// wherever a file began.
+/// Converts line endings to `\n` and removes a byte order mark from the start of every line, because concatenating
+/// files with `cat` leaves a mark at the start of each original file.
 fn normalize(text: &str) -> String {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     text.split_inclusive('\n').map(|line| line.trim_start_matches(BYTE_ORDER_MARK)).collect()
