@@ -1,4 +1,5 @@
-//! Runs variants of a failed test within a work budget, to find out which of them fail in the same way.
+//! Runs variants of a failed test within a budget of estimated CPU time ("work"), to find out which of them fail in the
+//! same way.
 //!
 //! Variants run in parallel, but their results are consumed in order, and any result that a sequential search would not
 //! have needed is discarded. The outcome therefore depends on neither the number of threads nor the machine's load.
@@ -141,10 +142,10 @@ pub struct Limits {
 #[derive(Debug, PartialEq, Eq)]
 pub struct SearchAborted;
 
-/// Runs the variants of one search and caches their results.
+/// Runs variants of a test for one search, and caches their results.
 pub struct Trials<'a, T> {
     try_variant: &'a TryVariant<'a, T>,
-    /// The limits, which the caller may raise between queries.
+    /// The limits, which the caller may raise between calls to [`Self::first_failing`].
     pub limits: Limits,
     tried: Vec<(TestConfig, Trial<T>)>,
     /// The number of runs so far, not counting speculative runs that were discarded.
@@ -152,7 +153,7 @@ pub struct Trials<'a, T> {
     work: u64,
     /// Whether every variant that did not reproduce the failure was valid, since the caller last reset this flag.
     pub others_are_valid: bool,
-    /// Whether any query has returned [`SearchAborted`].
+    /// Whether any call to [`Self::first_failing`] has returned [`SearchAborted`].
     pub is_cut_short: bool,
 }
 
