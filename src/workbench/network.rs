@@ -132,7 +132,7 @@ impl TrailingText {
     pub fn describe(&self) -> String {
         let Self { node, lines, first } = self;
         let lines = if *lines == 1 { "on one line".to_owned() } else { format!("on {lines} lines") };
-        format!("Node {node} printed extra text after a message {lines}, which was ignored. First occurrence: {first}")
+        format!("Node {node} printed extra text after a message {lines}. The text was ignored. First case: {first}")
     }
 }
 

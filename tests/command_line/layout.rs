@@ -85,7 +85,7 @@ fn check_and_explain_wrap_their_prose() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     run(folder.path(), &format!("{INVALID} --experiments 0"), 1);
     let output = run(folder.path(), "check store/latest -w lin-kv", 1);
-    assert_order(&output, &["verdict ", "stats check: ", "no success: ", "operations "]);
+    assert_order(&output, &["verdict ", "stats check: ", "unsuccessful: ", "operations "]);
     run(folder.path(), "check store/latest -w lin-kv --strict --no-stats --consistency-models causal", 0);
     run(folder.path(), "check store/latest -w kafka", 254);
     for line in ["explain", "explain --op 69", "explain --node n1"] {
@@ -97,9 +97,8 @@ fn check_and_explain_wrap_their_prose() {
 fn a_crash_report_is_wrapped() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     write_crashing_node(&folder.path().join("echo"));
-    // `--quiet` hides the progress line for the crash, which quotes the node's stderr verbatim and is not wrapped.
     for (line, status) in [
-        ("test -w echo --quiet --seed 1 --node-count 1 --time-limit 2 --rate 20 --bin ./echo", 255),
+        ("test -w echo --seed 1 --node-count 1 --time-limit 2 --rate 20 --bin ./echo", 255),
         ("explain", 0),
         ("challenges --only 1 --real --bin-dir .", 255),
     ] {

@@ -18,6 +18,7 @@ use crate::edn::Value;
 use crate::history::{Op, OpKind, Process};
 use crate::nemesis::FaultTransition;
 use crate::network::Muted;
+use crate::quote::one_line;
 use crate::runner::{Phase, Resume, TestSnapshot, Watch};
 use crate::scenario::{Scenario, format_duration};
 use crate::terminal;
@@ -255,7 +256,7 @@ impl Watch for TestProgress<'_> {
             return;
         }
         match cause(&output_tail.stderr) {
-            Some(cause) => self.print_verbatim(&format!("{node} crashed ({status}): {cause}")),
+            Some(cause) => self.print(&format!("{node} crashed ({status}): {}", one_line(&cause))),
             None => self.print(&format!("{node} crashed ({status}) without writing to stderr")),
         }
         self.crash_kinds.push(kind);

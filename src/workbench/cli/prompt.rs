@@ -113,7 +113,7 @@ impl Prompt {
                     writeln!(out, "{}", moment.states[node]).ok();
                 } else {
                     let nodes = self.nodes.join(", ");
-                    print_error(out, format_args!("unknown node {name:?}; the nodes are {}", one_line(&nodes)));
+                    print_error(out, format_args!("there is no node {name:?}; the nodes are {}", one_line(&nodes)));
                 }
                 None
             }

@@ -54,7 +54,8 @@ fn explanation(cause: &Cause) -> Explanation {
         (0, true) => format!("{NO_FAULT}. No smaller test was found that fails this way."),
         (1, true) if needs[0].count() > 1 => {
             format!(
-                "some of these message faults, which were not tested individually. Without them, the test {passes}."
+                "one or more of these message faults cause the failure, but they were not tested individually. \
+                 Without them, the test {passes}."
             )
         }
         (1, true) => format!("this fault reproduces the failure. Without it, the test {passes}."),

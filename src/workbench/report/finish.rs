@@ -180,7 +180,7 @@ pub fn finish(
     // A test that the user stopped has not failed, unless its partial history is invalid.
     let was_stopped = outcome.aborted_by.as_ref().is_some_and(TestError::is_requested);
     let has_failed = judgement.verdict() == Verdict::False || !has_passed && !was_stopped;
-    if reproduction.is_none() && has_failed && config.virtual_time {
+    if reproduction.is_none() && has_failed {
         reproduction = Some(original_test(&outcome, judgement.verdict(), config, store));
     }
     let (edn, broken, status) = match &mut judgement {

@@ -201,7 +201,7 @@ impl RunFolder {
             match thread::Builder::new().spawn(write) {
                 Ok(writing) => self.journal = Some(writing),
                 Err(error) => {
-                    self.record_error(error_for("write", &self.path(explain::file::FILE_NAME))(error).to_string())
+                    self.record_error(error_for("write", &self.path(explain::file::FILE_NAME))(error).to_string());
                 }
             }
         }

@@ -114,9 +114,9 @@ impl Test<'_> {
         nodes: impl IntoIterator<Item = (usize, T)>,
         act: fn(&mut Self, usize, T) -> Value,
     ) -> Value {
-        let apply_with_argument =
+        let apply_to_node =
             |(node, argument): (usize, T)| (Value::str(self.config.nodes[node].as_str()), act(self, node, argument));
-        Value::Map(nodes.into_iter().map(apply_with_argument).collect())
+        Value::Map(nodes.into_iter().map(apply_to_node).collect())
     }
 
     fn slow(&mut self, node: usize, lag: Duration) -> Value {

@@ -62,7 +62,7 @@ mod tests {
         errors.note("read", &error("no leader"));
         errors.note("write", &error("no leader"));
         errors.note("read", &error("still no leader"));
-        errors.note("read", &FailureReason::TimeoutHints(TimeoutHints::default()));
+        errors.note("read", &FailureReason::Timeout(TimeoutHints::default()));
         let text: Vec<_> = errors.iter().map(ToString::to_string).collect();
         let expected = [
             "2 × read: error 11 (temporarily-unavailable): no leader",

@@ -69,7 +69,7 @@ impl RequestResult {
     /// Classifies a failed request. `is_regular` returns whether an error code is an expected result of the operation.
     pub(super) fn of_failure(reason: &FailureReason, is_regular: impl Fn(i64) -> bool) -> Self {
         match reason {
-            FailureReason::TimeoutHints(_) => Self::Timeout,
+            FailureReason::Timeout(_) => Self::Timeout,
             FailureReason::Error { code: Some(code), .. } if is_regular(*code) => Self::Declined,
             _ if reason.is_definite() => Self::Refused,
             FailureReason::Error { .. } | FailureReason::Malformed { .. } => Self::Error,

@@ -10,12 +10,18 @@ use crate::format::NewerVersion;
 pub enum ScenarioError {
     /// The file is not TOML, or does not have the structure of a scenario.
     #[error("{}", .0.to_string().trim_end())]
-    Toml(#[from] toml::de::Error),
+    Toml(Box<toml::de::Error>),
     #[error(transparent)]
     Version(#[from] NewerVersion),
     /// A step is invalid. Steps are numbered from 1, in the order of the file.
     #[error("step {number}: {error}")]
     Step { number: usize, error: ActionError },
+}
+
+impl From<toml::de::Error> for ScenarioError {
+    fn from(error: toml::de::Error) -> Self {
+        Self::Toml(Box::new(error))
+    }
 }
 
 /// The reason why an action or its time is invalid.

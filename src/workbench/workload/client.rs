@@ -141,8 +141,8 @@ impl ErrorPolicy {
                 let data = Value::record([("fault", Value::str(fault.as_str()))]);
                 exception(&format!("Malformed RPC response. It cannot be used: {fault}."), Some(data), reason)
             }
-            FailureReason::TimeoutHints(_) if self.maps_errors => understood(unsure, keyword("net-timeout"), reason),
-            FailureReason::TimeoutHints(_) => exception("Client read timeout", None, reason),
+            FailureReason::Timeout(_) if self.maps_errors => understood(unsure, keyword("net-timeout"), reason),
+            FailureReason::Timeout(_) => exception("Client read timeout", None, reason),
             FailureReason::Error { code, text } => {
                 let (_, name, definite) = code.and_then(named).unwrap_or((-1, "unknown", false));
                 if !self.maps_errors {
@@ -175,7 +175,7 @@ impl ClientReply {
             Self::Unreadable { why, body } => {
                 Err(FailureReason::Malformed { fault: format!("the reply cannot be read ({why})"), body })
             }
-            Self::TimedOut(timeout_hints) => Err(FailureReason::TimeoutHints(timeout_hints)),
+            Self::TimedOut(timeout_hints) => Err(FailureReason::Timeout(timeout_hints)),
             Self::Error { code, text } => Err(FailureReason::Error { code, text }),
         }
     }

@@ -45,7 +45,7 @@ impl CheckReport for SetReport {
         let none_stable = (self.stable == 0 && self.verdict() != Verdict::True).then(|| Violation {
             anomaly: "none-stable",
             count: 1,
-            sentence: "no value is stable: the last reads returned none of the added values".to_owned(),
+            sentence: "no value became stable, that is, visible in all later reads".to_owned(),
         });
         lost.into_iter().chain(none_stable).collect()
     }

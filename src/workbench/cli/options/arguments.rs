@@ -147,8 +147,8 @@ pub(super) struct TimeArguments {
     /// Stop at the start of the test, or at --until, and prompt for commands
     #[arg(long)]
     pub(super) interactive: bool,
-    /// Maximum number of reruns to find the faults that cause a failure; also limited to about 10 s of work [default:
-    /// 200]
+    /// Maximum number of reruns to find the faults that cause a failure; the search also stops after about 10 s of work
+    /// [default: 200]
     #[arg(long, value_name = "N")]
     pub(super) experiments: Option<String>,
     /// Delay processes and timers like a real machine: none, quiet or busy [default: quiet with --bin, otherwise none]

@@ -12,7 +12,7 @@ use gossip_gloomers_runtime::time::Duration;
 #[derive(Debug, Clone, PartialEq)]
 pub enum FailureReason {
     /// No reply arrived before the timeout.
-    TimeoutHints(TimeoutHints),
+    Timeout(TimeoutHints),
     /// The reply violates its schema.
     Malformed {
         /// A description of the violation.
@@ -175,7 +175,7 @@ impl Display for TimeoutHints {
 impl Display for FailureReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TimeoutHints(timeout_hints) => timeout_hints.fmt(f),
+            Self::Timeout(timeout_hints) => timeout_hints.fmt(f),
             Self::Malformed { fault, body } => write!(f, "{fault}: {body}"),
             Self::Error { code, text } => {
                 f.write_str(&describe_code(*code))?;
@@ -194,11 +194,11 @@ impl FailureReason {
     #[must_use]
     pub fn kind(&self) -> String {
         match self {
-            Self::TimeoutHints(TimeoutHints { stray: Some(stray), .. }) => {
+            Self::Timeout(TimeoutHints { stray: Some(stray), .. }) => {
                 format!("no reply, {}", stray.mismatch.name())
             }
-            Self::TimeoutHints(TimeoutHints { unfinished: Some(_), .. }) => "no reply, no line end".to_owned(),
-            Self::TimeoutHints(_) => "no reply".to_owned(),
+            Self::Timeout(TimeoutHints { unfinished: Some(_), .. }) => "no reply, no line end".to_owned(),
+            Self::Timeout(_) => "no reply".to_owned(),
             Self::Malformed { fault, .. } => fault.clone(),
             Self::Error { code, .. } => describe_code(*code),
         }
@@ -223,7 +223,7 @@ impl FailureReason {
     #[must_use]
     pub fn describe_request(&self, asked: &str) -> String {
         match self {
-            Self::TimeoutHints(TimeoutHints { timeout, stray, unfinished }) => {
+            Self::Timeout(TimeoutHints { timeout, stray, unfinished }) => {
                 let mut words = format!("did not reply to {asked} within {} s", timeout.as_secs_f64());
                 if let Some(StrayMessage { src, dest, client, body, mismatch, .. }) = stray.as_deref() {
                     let why = match mismatch {
@@ -269,7 +269,7 @@ mod tests {
             body: "{}".into(),
             mismatch,
         };
-        FailureReason::TimeoutHints(TimeoutHints {
+        FailureReason::Timeout(TimeoutHints {
             timeout: Duration::from_secs(5),
             stray: Some(Box::new(stray)),
             unfinished: None,
@@ -313,17 +313,15 @@ mod tests {
 
     #[test]
     fn swapped_addresses_and_a_missing_newline_are_reported() {
-        let FailureReason::TimeoutHints(timeout_hints) = stray(Mismatch::Elsewhere) else {
-            panic!("expected a timeout")
-        };
+        let FailureReason::Timeout(timeout_hints) = stray(Mismatch::Elsewhere) else { panic!("expected a timeout") };
         let stray = timeout_hints
             .stray
             .clone()
             .map(|stray| Box::new(StrayMessage { src: "c2".into(), dest: "n0".into(), ..*stray }));
-        let swapped = FailureReason::TimeoutHints(TimeoutHints { stray, ..timeout_hints.clone() });
+        let swapped = FailureReason::Timeout(TimeoutHints { stray, ..timeout_hints.clone() });
         assert!(swapped.to_string().contains("n0 sent echo_ok with src c2 and dest n0 (swapped?): {}"));
         let unfinished = Some(PartialLine { bytes: 75, is_whole: true, text: "{\"src\"".into() });
-        let open = FailureReason::TimeoutHints(TimeoutHints { stray: None, unfinished, ..timeout_hints });
+        let open = FailureReason::Timeout(TimeoutHints { stray: None, unfinished, ..timeout_hints });
         let words =
             "did not reply to init within 5 s; it wrote 75 bytes without a newline; is stdout flushed? {\"src\"";
         assert_eq!(open.describe_request("init"), words);
