@@ -2,6 +2,9 @@
 //!
 //! Each checker is a pure function of the history, specified in protocol §12 and §13. A checker that cannot decide
 //! returns `:unknown` with a reason. When verdicts are merged, `false` overrides `:unknown`, which overrides `true`.
+//!
+//! The *extended* checks go beyond Maelstrom's. Their findings are stored under the `:gloomers` key of the results, and
+//! count as failures with `--strict`.
 
 /// Defines an enum of anomalies and maps each variant to its name in the results.
 macro_rules! anomalies {
@@ -69,7 +72,7 @@ pub struct CheckerOptions {
     pub availability: Option<Availability>,
     /// Names of the consistency models that transactions must satisfy; empty means Maelstrom's default.
     pub consistency_models: Vec<String>,
-    /// Limits the searches that can take exponential time.
+    /// The budget for searches that can take exponential time.
     pub budget: SearchBudget,
     /// Values sent in requests that the history does not record (see [`sent_values`]). Reading such a value is not an
     /// anomaly.

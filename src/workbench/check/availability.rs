@@ -69,7 +69,7 @@ mod tests {
     use super::*;
     use crate::check::tests;
 
-    /// Builds a history of `operations` reads whose last `failures` reads are indeterminate.
+    /// Builds a history of `operations` reads, of which the last `failures` are indeterminate.
     fn run(operations: usize, failures: usize) -> History {
         let outcome = |i| if i < operations - failures { "ok" } else { "info" };
         tests::run(&(0..operations).map(|i| format!("{i} {} read [1]", outcome(i))).collect::<Vec<_>>())

@@ -13,7 +13,7 @@ pub enum Caveat {
     UnusedModels(&'static str),
     /// Consistency models other than linearizability were requested for registers.
     OnlyLinearizability,
-    /// A counter's adds have too many possible sums, so some reads were only checked against the range of the sums.
+    /// A counter's adds have too many possible sums, so some reads were only checked against the minimum and maximum.
     CounterRange,
     /// Reads of these keys do not identify a unique writer, so the visibility guarantees were not checked for them.
     AmbiguousKeys(Vec<String>),
@@ -28,10 +28,10 @@ pub enum ModelGap {
     AcrossKeys,
     /// Reads of register values whose version order cannot be inferred from the history.
     UnorderedValues,
-    /// Whether a single order of all operations explains the list reads. The field names a stronger model that checks
-    /// this.
+    /// Whether a single order of all operations explains the list reads. The field names a stronger model whose check
+    /// searches for such an order.
     TotalOrder(&'static str),
-    /// The order of writes to registers. The field names a stronger model, which also checks it only partially.
+    /// The order of writes to registers. The field names a stronger model that checks more of that order, but not all.
     RegisterOrder(&'static str),
     /// Reads of aborted writes, because an aborted write was retried with the same value.
     AbortedReads,

@@ -13,7 +13,7 @@ use super::{Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, quot
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
-/// The maximum number of impossible reads in the results.
+/// The maximum number of impossible reads that the results list.
 const MAX_LISTED: usize = 8;
 
 /// The name of the anomaly for a read that no subset of the adds explains.

@@ -56,7 +56,8 @@ fn run_differential<S: Service>(
     }
 }
 
-/// Compares a checker's report and verdict with the oracle's. `expected` is `None` if the checker should fail.
+/// Compares a checker's report and verdict with the oracle's. `expected` is `None` if the checker should return an
+/// error.
 fn compare<R: CheckReport + PartialEq>(
     found: Result<R, CheckError>,
     expected: Option<(Verdict, R)>,

@@ -1,7 +1,7 @@
 //! Checks that every echo reply contains the payload of its request (protocol §13.1).
 //!
-//! A definite error has no payload, so it makes the history invalid. A request that gets no reply is either
-//! indeterminate or never completes, and is ignored.
+//! An error reply has no payload, so a definite error makes the history invalid. A request that gets no reply is
+//! ignored, because it either is indeterminate or never completes.
 
 use super::{CheckReport, Paragraph, Verdict, Violation, in_words, quoted};
 use crate::edn::Value;
@@ -10,7 +10,7 @@ use crate::history::{History, OpKind};
 /// The maximum number of wrong replies that get an explanation.
 const MAX_EXPLAINED: usize = 3;
 
-/// A request whose reply does not echo it.
+/// A request whose payload was not echoed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WrongEcho {
     /// The value of the request.
@@ -21,7 +21,7 @@ pub struct WrongEcho {
     pub reply_index: Option<u64>,
 }
 
-/// The requests whose replies do not echo them.
+/// The requests whose payloads were not echoed.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct EchoReport(pub Vec<WrongEcho>);
 

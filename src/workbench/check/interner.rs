@@ -5,8 +5,8 @@ use std::ops::Index;
 
 use crate::edn::{Identity, Value};
 
-/// Non-negative integers below this limit are looked up in a table instead of a hash map, because the generators count
-/// up from zero. A full table uses 4 MB.
+/// Non-negative integers below this limit are looked up in a table instead of a hash map, because workloads generate
+/// their values by counting up from zero. A full table uses 4 MB.
 const TABLE_SIZE: usize = 1 << 20;
 
 /// Marks an unused table entry.

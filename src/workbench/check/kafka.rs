@@ -1,7 +1,7 @@
 //! Checks the logs of the kafka workload (protocol §13.6).
 //!
-//! The offsets in completed sends and polls determine the order of each log, against which all polls and sends are
-//! checked. [`commits`] checks the committed offsets, which Maelstrom ignores.
+//! The offsets in completed sends and polls determine the order of each log, and all polls and sends are checked
+//! against that order. [`commits`] checks the committed offsets, which Maelstrom ignores.
 
 mod anomaly;
 pub mod commits;
@@ -36,7 +36,7 @@ pub struct KafkaReport {
     pub worst_lag: Option<Lag>,
     /// The errors found, grouped by anomaly.
     pub errors: BTreeMap<LogAnomaly, LogErrors>,
-    /// The distinct errors of indeterminate operations.
+    /// The distinct `:error` values of indeterminate operations.
     pub info_causes: Vec<Value>,
     /// The wrong committed offsets, which Maelstrom does not report.
     pub wrong_offsets: Vec<WrongOffset>,
@@ -95,7 +95,7 @@ fn summarize(anomaly: LogAnomaly, mut cases: Vec<LogCase>) -> LogErrors {
     LogErrors { count, cases }
 }
 
-/// Returns the distinct errors of indeterminate operations.
+/// Returns the distinct `:error` values of indeterminate operations.
 fn causes(history: &History) -> Vec<Value> {
     let mut causes: Vec<Value> = Vec::new();
     for op in history.ops().iter().filter(|op| op.kind == OpKind::Info && matches!(&*op.f, "txn" | "send" | "poll")) {
@@ -108,8 +108,8 @@ fn causes(history: &History) -> Vec<Value> {
 }
 
 impl KafkaReport {
-    /// Drops wrong offsets that a request outside the history may explain. Any map in `sent` may have committed offsets
-    /// for its keys.
+    /// Removes the wrong offsets that a request outside the history may explain. Any map in `sent` is treated as a
+    /// possible commit for each of its keys.
     #[must_use]
     pub fn without_outside_commits(mut self, sent: &[Value]) -> Self {
         self.wrong_offsets.retain(|wrong| sent.iter().all(|offsets| offsets.entry(&wrong.key).is_none()));

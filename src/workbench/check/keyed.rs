@@ -13,8 +13,8 @@ struct Keyed(Vec<(Value, Box<dyn CheckReport>)>);
 /// The history of each key, in the order in which the keys first appear.
 pub type Split = Vec<(Value, History)>;
 
-/// Splits a history with `keyed`, which returns the key of an operation and the operation for that key's history.
-/// Returns `None` if some operation has no key.
+/// Splits a history by key. `keyed` maps an operation to its key and to the operation to record in that key's history.
+/// Returns `None` if any operation has no key.
 pub(super) fn split(history: &History, keyed: impl Fn(&Op) -> Option<(Value, Op)>) -> Option<Split> {
     let (mut keys, mut indices) = (Vec::new(), HashMap::new());
     for (_, op) in history.client_ops() {

@@ -1,5 +1,5 @@
-//! Checks set histories that have several keys. An operation gives its key either in a `:key` field or in a `[key
-//! value]` pair such as `[3 #{1 2}]`.
+//! Checks set histories that have several keys. An operation gives its key either in a `:key` field or in a
+//! `[key value]` pair such as `[3 #{1 2}]`.
 
 use super::{CheckError, CheckReport, keyed, set_full};
 use crate::edn::Value;

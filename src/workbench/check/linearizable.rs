@@ -30,7 +30,7 @@ const MAX_LISTED: usize = 10;
 pub struct LinearizableReport {
     /// The registers, sorted by key.
     pub keys: Vec<KeyReport>,
-    /// Keys that were written and then missing, which Maelstrom does not report.
+    /// Keys that were reported missing after they had been written. Maelstrom does not detect this.
     pub vanished: Vec<Vanished>,
 }
 
@@ -76,7 +76,7 @@ pub struct RegisterViolation {
     pub before: Vec<Configuration>,
     /// Every value that the register could have held at that point.
     pub values: Vec<Value>,
-    /// For each configuration in `before`, Knossos's message explaining why `op` cannot be applied.
+    /// For each configuration in `before`, Knossos's message explaining why `op` is illegal in it.
     pub inconsistencies: Vec<String>,
     /// The completion of an operation that failed with a definite error, but appears to have written the value that
     /// `op` observed.
@@ -126,8 +126,8 @@ pub fn check(history: &History, initial: &Value, budget: &SearchBudget) -> Resul
 }
 
 impl LinearizableReport {
-    /// Guesses the initial value that the system under test uses. Returns the value observed by the first violating
-    /// operation whose register could still have been unwritten.
+    /// Guesses the initial value that the system under test uses. Considers the violations in which the register could
+    /// still have been unwritten, and returns the value observed in the first of them.
     #[must_use]
     pub fn suspected_initial_value(&self) -> Option<Value> {
         self.keys.iter().find_map(|KeyReport { outcome, .. }| {

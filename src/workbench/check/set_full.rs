@@ -1,11 +1,12 @@
 //! Jepsen's `set-full` checker, used for broadcast and g-set (protocol §13.3).
 //!
-//! An element becomes *known* when its add is acknowledged or a read returns it. It is *stable* if the last-invoked
-//! read returns it. It is *lost* if that read misses it although it was already known when the read was invoked.
-//! Otherwise it is *never-read*.
+//! An element becomes *known* when its add is acknowledged or a read returns it. The element is *stable* if the
+//! last-invoked read returns it, and *lost* if it was already known when that read was invoked but is missing from the
+//! result. Any other element is *never-read*.
 //!
-//! A read that extends an earlier read's list takes time proportional to its new elements (see [`tracks`]). Any other
-//! read takes time proportional to the whole set. [`extended`] finds anomalies that Maelstrom does not report.
+//! Checking a read that extends an earlier read's list takes time proportional to the number of new elements (see
+//! [`tracks`]). Any other read takes time proportional to the size of the set. [`extended`] finds anomalies that
+//! Maelstrom does not report.
 
 mod export;
 mod extended;
@@ -96,9 +97,9 @@ pub fn stable_elements(history: &History) -> Vec<(i64, Value)> {
 struct ElementState {
     /// The position of the first acknowledgment or read of the element.
     known: usize,
-    /// The invocation of the last read that returned the element.
+    /// The invocation position of the last read that returned the element.
     last_present: usize,
-    /// The invocation of the last read that missed the element.
+    /// The invocation position of the last read that missed the element.
     last_absent: usize,
     /// The sequence number of the last read that returned the element.
     seen_in: usize,
@@ -107,7 +108,7 @@ struct ElementState {
     failed: usize,
     /// The 0-based position at which the element's last add was invoked.
     invoked_at: usize,
-    /// The completion of the last final read that missed the element after it became known.
+    /// The completion position of the last final read that missed the element after it became known.
     missed: usize,
 }
 
@@ -299,7 +300,7 @@ fn report(history: &History, elements: &Elements) -> Result<SetReport, CheckErro
     let timed = |outcome| with(outcome).map(|id| (elements.all[id].latency_ms(history), id)).collect::<Vec<_>>();
     let (stable, lost) = (timed(ElementOutcome::Stable), timed(ElementOutcome::Lost));
     let late: Vec<_> = stable.iter().copied().filter(|(latency, _)| *latency > 0).collect();
-    // Elements with equal latency are listed in descending order.
+    // Elements with equal latency are listed in descending order of value.
     let mut worst: Vec<_> = late.iter().rev().copied().collect();
     worst.sort_by_key(|(latency, _)| Reverse(*latency));
 

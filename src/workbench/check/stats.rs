@@ -1,4 +1,4 @@
-//! Counts completions by outcome and by operation (protocol §12.2).
+//! Counts completions by outcome and by function (protocol §12.2).
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::{CheckReport, Verdict, Violation};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
-/// Functions that are allowed to never succeed.
+/// Functions (`:f`) that are not required to succeed.
 const EXEMPT: [&str; 2] = ["crash", "debug-topic-partitions"];
 
 /// Operation counts by outcome.
@@ -47,7 +47,7 @@ impl OutcomeCounts {
     }
 }
 
-/// Outcomes of the operations of a run.
+/// The outcome counts for a run.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct StatsReport {
     /// The counts over all operations.

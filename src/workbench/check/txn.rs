@@ -42,8 +42,8 @@ use super::{Caveat, CheckError, SearchBudget, Verdict, quoted};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
-/// The maximum number of edges in a graph, about 500 MB. A transaction normally has only a few edges, unless many
-/// transactions read the initial state or a version that many others overwrote.
+/// The maximum number of edges in a graph. This many take about 500 MB. A transaction normally has only a few edges,
+/// unless many transactions read the initial state or a version that many others overwrote.
 const MAX_EDGES: usize = 20_000_000;
 
 /// The model that is checked by default, as in Maelstrom.
@@ -79,7 +79,7 @@ pub fn check_register(history: &History, models: &[String], budget: &SearchBudge
     check(history, models, budget, TxnWorkload::Register, judge_register)
 }
 
-/// Runs `judge` and the extended checks. Extended anomalies are reported even if `judge` rejects the history.
+/// Runs `judge` and the extended checks. Extended anomalies are reported even if `judge` returns an error.
 fn check(
     history: &History,
     models: &[String],
@@ -141,7 +141,7 @@ fn judge_register(input: TxnHistory<'_>, prohibited: &AnomalySet) -> Result<TxnR
     let mut report =
         TxnReport::of(judge(&register, &register::MAELSTROM_PREFERENCE)?, TxnWorkload::Register, prohibited);
     if report.error.is_none() {
-        // For registers, Maelstrom treats an undecided anomaly as a violation.
+        // For registers, Maelstrom reports an inconclusive check as invalid rather than unknown.
         report.maelstrom.verdict = Verdict::from(report.maelstrom.reported.is_empty());
     }
     let mut observed = register.with_process_order(transactions);

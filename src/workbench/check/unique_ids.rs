@@ -5,7 +5,7 @@ use super::{CheckError, CheckReport, Verdict, Violation};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
-/// The maximum number of duplicated IDs in the results.
+/// The maximum number of duplicated IDs that the results list.
 const MAX_LISTED: usize = 48;
 
 /// The result of checking the generated IDs.

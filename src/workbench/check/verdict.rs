@@ -58,7 +58,7 @@ impl From<bool> for Verdict {
     }
 }
 
-/// The report of one checker. The summary, the HTML report, `JUnit` output, `--strict` and swarms all use this
+/// The report of one checker. The summary, the HTML report, the `JUnit` output, `--strict` and swarms all use this
 /// interface.
 pub trait CheckReport: Any + fmt::Debug + Send + Sync {
     /// Returns the verdict under Maelstrom's rules.
@@ -82,8 +82,8 @@ pub trait CheckReport: Any + fmt::Debug + Send + Sync {
         Vec::new()
     }
 
-    /// Returns the extended violations of a property that the user explicitly requested and that Maelstrom accepts
-    /// without checking. `gloomers check` counts these even without `--strict`.
+    /// Returns the violations of properties that the user explicitly requested but that Maelstrom does not check.
+    /// `gloomers check` counts these violations even without `--strict`.
     fn requested_violations(&self) -> Vec<Violation> {
         Vec::new()
     }

@@ -7,8 +7,8 @@ use super::with_or_without;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
-/// The maximum number of intervals to track. An add takes time proportional to the number of intervals, and a large
-/// delta can double that number. Above this limit, only the minimum and maximum sum are kept.
+/// The maximum number of intervals to track. Processing an add takes time proportional to the number of intervals, and
+/// a large delta can double that number. Above this limit, only the minimum and maximum sums are kept.
 pub(super) const MAX_INTERVALS: usize = 1 << 12;
 
 /// The result of checking the non-final reads.
@@ -16,7 +16,7 @@ pub(super) const MAX_INTERVALS: usize = 1 << 12;
 pub struct NonFinalReads {
     /// The reads that no subset of the adds explains.
     pub impossible: Vec<Op>,
-    /// Whether some read was compared only with the range of the sums.
+    /// Whether any read was checked only against the minimum and maximum sums.
     pub is_approximate: bool,
 }
 

@@ -14,18 +14,18 @@ use crate::history::{History, Op, OpKind, Process};
 /// How two nodes store the committed offset of one log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Design {
-    /// Each node keeps the highest offset and receives the other node's commits after a delay.
+    /// Each node keeps the highest committed offset and receives the other node's commits after a delay.
     Highest,
-    /// A shared store keeps the last offset.
+    /// A shared store keeps the most recently committed offset.
     LastShared,
-    /// Each node keeps the last offset, and the other's commits arrive late.
+    /// Each node keeps the most recently committed offset and receives the other node's commits after a delay.
     LastReplicated,
     /// A buggy design in which nodes drop commits and list random offsets.
     Broken,
 }
 
-/// Two simulated nodes. They return a completion's extra fields as its value, and [`with_fields`] moves them into
-/// place.
+/// Two simulated nodes. They return a completion's extra fields as the completion's value, and [`with_fields`] later
+/// moves those fields to `Op::extra`.
 struct Offsets {
     design: Design,
     held: [Option<i64>; 2],
@@ -106,7 +106,7 @@ fn oracle(history: &History) -> AnomalyByIndex {
     let offset = |op: &Op, field| op.extra(field)?.entry(&Value::Int(9))?.as_int();
     let pairs =
         |f: &'static str| history.pairs().filter_map(move |(begin, end)| Some((begin, end.filter(|_| begin.f == f)?)));
-    // The checker learns the node of a process from its first `assign`.
+    // The checker learns which node a process talks to from the process's first `assign`.
     let is_local = |poll: &Op, list: &Op| {
         let parity = |op: &Op| if let Process::Client(process) = op.process { process % 2 } else { 2 };
         parity(poll) == parity(list)

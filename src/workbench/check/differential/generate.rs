@@ -8,7 +8,7 @@ use crate::history::{History, Op, OpKind, Process};
 
 pub(in super::super) type Rng = ChaCha8Rng;
 
-/// A simulated, possibly buggy service, together with the generator of its requests.
+/// A simulated, possibly buggy service, together with its request generator.
 pub(in super::super) trait Service {
     /// Returns the function and value of the next request from `process`.
     fn request(&mut self, process: u64, rng: &mut Rng) -> (&'static str, Value);

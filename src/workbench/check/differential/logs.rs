@@ -192,7 +192,7 @@ struct Log<'a> {
 }
 
 impl Log<'_> {
-    /// Returns the distance between the last positions of two messages, or 1 if either is not in the log.
+    /// Returns the distance between the last occurrences of two messages, or 1 if either is not in the log.
     fn distance(&self, from: Option<i64>, to: Option<i64>) -> i64 {
         let at = |message: Option<i64>| {
             let message = message?;
@@ -225,7 +225,7 @@ fn log<'a>(all: &[CompletedOp<'_>], key: &'a str) -> Log<'a> {
     Log { key, rows: offsets.into_iter().map(|offset| (offset, at(offset))).collect() }
 }
 
-/// Errors as pairs of an anomaly and a description that can be compared.
+/// The errors found, each as an anomaly and a description that is identical for the checker and the oracle.
 type OracleErrors = Vec<(LogAnomaly, String)>;
 
 /// Finds errors that depend only on the contents of the log.
@@ -326,7 +326,7 @@ fn worst_lag(all: &[CompletedOp<'_>]) -> i64 {
     let mut worst = 0;
     for (at, poll) in all.iter().enumerate().filter(|(_, done)| done.op.f == "poll" && done.is(OpKind::Ok)) {
         for key in KEYS {
-            // The highest offset that the process had seen since the log was last newly assigned to it.
+            // The highest offset that the process has seen since its current assignment to the log began.
             let mine = || all[..=at].iter().filter(|done| done.process == poll.process && done.is(OpKind::Ok));
             let mut position: Option<i64> = None;
             for done in mine() {
@@ -357,7 +357,7 @@ struct Comparable {
     causes: Vec<Value>,
 }
 
-/// The checker lists every error of an anomaly as long as there are at most this many.
+/// The checker lists all errors of one kind as long as there are at most this many.
 const MAX_SHOWN: usize = 8;
 
 impl Comparable {
@@ -479,7 +479,7 @@ fn the_kafka_checker_agrees_with_the_oracle() {
         let report = kafka::check(history).ok();
         let verdict = report.as_ref().map(KafkaReport::verdict);
         let (found, expected) = (report.map(Comparable::of), oracle(history));
-        // The generator cannot produce an allowed anomaly, so any anomaly makes the history invalid.
+        // The generator cannot produce the one anomaly that Jepsen allows, so any anomaly makes the history invalid.
         let valid = expected.as_ref().map(|expected| Verdict::from(expected.counts.is_empty()));
         if (&found, verdict) != (&expected, valid) {
             return Err(format!("found {verdict:?} {found:?}, expected {valid:?} {expected:?}"));

@@ -9,7 +9,7 @@ use crate::check::linearizable::{self, KeyOutcome};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
-/// Two registers that may be stale.
+/// Two registers that may return stale values.
 pub(in super::super) struct Registers {
     held: [Option<i64>; 2],
     stale: f64,
@@ -111,7 +111,7 @@ fn violation(history: &History, key: i64) -> Option<usize> {
     })
 }
 
-/// For each key, the index of the first completion that cannot be linearized, if any.
+/// For each key, the index of the first completion that cannot be linearized, if there is one.
 type Violations = Vec<(Value, Option<u64>)>;
 
 fn oracle(history: &History) -> Violations {

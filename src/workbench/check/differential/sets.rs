@@ -95,7 +95,7 @@ fn outcome<'a>(history: &'a History, element: i64, add: &str) -> OracleOutcome<'
 fn quantiles(outcomes: &[&OracleOutcome<'_>]) -> Option<Quantiles> {
     let mut all: Vec<i64> = outcomes.iter().map(|outcome| outcome.latency_ms).collect();
     all.sort_unstable();
-    // Levels are percentages to avoid floating-point error. The index is n * p, rounded down.
+    // Quantile levels are given as percentages to avoid floating-point error. The index is rounded down.
     let at = |hundredths: usize| all[(all.len() * hundredths / 100).min(all.len() - 1)];
     (!all.is_empty()).then(|| [0, 50, 95, 99, 100].map(at).into())
 }

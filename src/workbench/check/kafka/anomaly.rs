@@ -25,13 +25,13 @@ anomalies! {
         IntNonmonotonicPoll = "int-nonmonotonic-poll",
         /// The sends of a single transaction appear out of order in the log.
         IntNonmonotonicSend = "int-nonmonotonic-send",
-        /// One operation skipped messages in its polls.
+        /// A single operation skipped messages in its polls.
         IntPollSkip = "int-poll-skip",
         /// Other messages were interleaved with the sends of a single transaction.
         IntSendSkip = "int-send-skip",
         /// A message was never polled, although a later one was.
         LostWrite = "lost-write",
-        /// A poll went back to or before the last message of the same process's previous poll.
+        /// A poll started at or before the last message that the same process's previous poll had returned.
         NonmonotonicPoll = "nonmonotonic-poll",
         /// Two consecutive sends by one process appear out of order in the log.
         NonmonotonicSend = "nonmonotonic-send",
@@ -53,7 +53,7 @@ impl LogAnomaly {
         matches!(self, Self::IntSendSkip)
     }
 
-    /// Returns whether the anomaly is about skipped messages. For these anomalies, the results show the largest skips.
+    /// Returns whether the anomaly involves skipped messages. For these anomalies, the results show the largest skips.
     pub(super) const fn is_skip(self) -> bool {
         matches!(self, Self::IntPollSkip | Self::IntSendSkip | Self::PollSkip)
     }
@@ -102,7 +102,7 @@ pub enum LogCase {
     Unseen(UnseenMessages),
 }
 
-/// Two messages that should be adjacent, or in order.
+/// Two messages that should be adjacent in the log, or at least in the given order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MessagePair {
     /// The key of the log.

@@ -11,18 +11,18 @@ use crate::check::quoted;
 use crate::edn::{Identity, Value};
 use crate::history::{History, Op, OpKind, Process};
 
-/// The field of a successful `assign` that holds the offsets listed by the node.
+/// The field of a successful `assign` that holds the node's reply to `list_committed_offsets`.
 pub const LISTED: &str = "committed";
 /// The field of a successful `assign` that holds the index of the client's node.
 pub const NODE: &str = "node-index";
-/// The field of a completed `poll` that holds the offsets its client tried to commit, whether or not it succeeded.
+/// The field of a completed `poll` that holds the offsets its client tried to commit, even if the commit failed.
 pub const ATTEMPTED: &str = "commit";
 
 anomalies! {
     /// An anomaly in the committed offsets.
     CommitAnomaly {
-        /// A node listed an offset below a commit that it had acknowledged, and no other commit explains the lower
-        /// offset.
+        /// A node listed a lower offset than one whose commit it had acknowledged, and no other commit explains the
+        /// lower offset.
         Forgotten = "forgotten-commit",
         /// A node listed an offset that no client had tried to commit.
         Invented = "invented-commit",
@@ -76,7 +76,7 @@ struct Commit {
 struct Commits {
     /// The commits for each log, in completion order.
     by_key: HashMap<Identity, Vec<Commit>>,
-    /// The invocation of the first `poll` that never completed, and so may have committed anything.
+    /// The invocation position of the first `poll` that never completed. That poll may have committed any offset.
     first_unfinished: Option<usize>,
     /// The positions at which nodes were killed or restarted. A node without a disk then forgets its commits.
     restarts: Vec<usize>,
@@ -134,7 +134,7 @@ impl Commits {
 
 /// The entry for one log in a reply to `list_committed_offsets`.
 struct Listing<'a> {
-    /// All commits of the log.
+    /// All commits for the log.
     commits: &'a [Commit],
     listed: Option<i64>,
     node: Option<i64>,
@@ -152,15 +152,15 @@ impl Listing<'_> {
         self.commits.iter().filter(|commit| commit.offset == self.offset() && commit.begin < self.end)
     }
 
-    /// Returns a higher offset that this node acknowledged and that no other commit could have replaced, along with the
-    /// position of the acknowledgment.
+    /// Returns an offset above the listed one whose commit this node acknowledged and no other commit could have
+    /// replaced, along with the position of the acknowledgment.
     fn forgotten(&self, restarts: &[usize]) -> Option<(i64, usize)> {
         let is_local = |commit: &Commit| self.node.is_some() && commit.node == self.node;
         let is_before = |commit: &Commit, position| commit.acknowledged.is_some_and(|end| end < position);
         let higher = self.commits.iter().filter(|commit| commit.offset > self.offset());
         let last =
             higher.filter(|commit| is_local(commit) && is_before(commit, self.begin)).max_by_key(|it| it.begin)?;
-        // A commit on another node may arrive late and replace the offset. It cannot remove the key, however.
+        // A commit from another node may arrive late and replace the offset, but it cannot explain a missing key.
         let is_older = |source: &Commit| is_before(source, last.begin) && (is_local(source) || self.listed.is_none());
         let has_restarted = restarts.iter().any(|restart| (last.begin..self.end).contains(restart));
         (!has_restarted && self.sources().all(is_older)).then_some((last.offset, last.acknowledged?))

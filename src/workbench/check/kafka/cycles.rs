@@ -1,16 +1,16 @@
 //! Finds dependency cycles among sends and polls.
 //!
 //! A send has only real-time dependencies, and a poll also depends on the sends of its messages. Every cycle therefore
-//! contains a poll that completed before the send of one of its messages was invoked. If the spans between such polls
-//! and sends overlap, they belong to the same strongly connected component, for which Elle reports one cycle. No graph
-//! search is needed.
+//! contains a poll that completed before the send of one of its messages was invoked. The interval from such a poll to
+//! that send is called a span. Overlapping spans belong to the same strongly connected component, for which Elle
+//! reports one cycle. No graph search is needed.
 
 use super::record::{LogHistory, LogOp, MessageId};
 use super::{CasesByAnomaly, LogAnomaly, LogCase};
 use crate::history::{History, OpKind};
 
-/// The history positions from a poll's completion to the later invocation of the send of its message. Overlapping spans
-/// are merged into one.
+/// The range of history positions from a poll's completion to the later invocation of the send whose message the poll
+/// returned. Overlapping spans are merged into one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Span {
     start: usize,
@@ -66,8 +66,8 @@ fn spans(record: &LogHistory<'_>) -> Vec<Span> {
     merged
 }
 
-/// Returns the strongly connected component of a span: the operations that are ordered both after its start and before
-/// its end.
+/// Returns the strongly connected component of a span: the operations that are ordered after the span's start and
+/// before the span's end.
 fn component<'r, 'a>(record: &'r LogHistory<'a>, span: Span) -> Vec<&'r LogOp<'a>> {
     let is_before = |step: &LogOp<'_>| step.is_txn && step.is(OpKind::Ok) && step.span.1 < span.end;
     let is_after = |step: &LogOp<'_>| step.is_txn && step.span.0 > span.start;

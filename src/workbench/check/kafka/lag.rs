@@ -1,4 +1,4 @@
-//! Measures consumer lag: how long a process's next unseen message had been in the log when its poll was invoked.
+//! Measures consumer lag: how long a process's next unseen message had been in the log when the process polled.
 
 use std::collections::BTreeMap;
 

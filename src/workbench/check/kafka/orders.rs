@@ -1,4 +1,4 @@
-//! Infers the message order of each log from the offsets in sends and polls, and finds contradictions in it.
+//! Infers each log's message order from the offsets in sends and polls, and finds contradictions in that order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,8 +41,8 @@ impl LogOrders {
         Self(orders)
     }
 
-    /// Returns the messages between the two in `pair`, and the distance from the first to the second. If either
-    /// position is unknown, the distance is 1, so that no anomaly is reported.
+    /// Returns the messages that lie between the two messages in `pair`, and the distance from the first to the second.
+    /// If either position is unknown, the distance is 1, so that no anomaly is reported.
     pub(super) fn between(&self, key: usize, pair: [Option<usize>; 2]) -> (&[usize], i64) {
         let position = |message: Option<usize>| self.0.get(&key)?.positions.get(&message?).copied();
         match (self.0.get(&key), pair.map(position)) {

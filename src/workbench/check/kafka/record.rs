@@ -43,7 +43,7 @@ impl LogOp<'_> {
         message_ids(&self.sends)
     }
 
-    /// Returns the highest offset that the operation saw in each log, or -1 for a log that it polled without result.
+    /// Returns the highest offset that the operation saw in each log, or -1 if its poll of a log returned no messages.
     pub(super) fn highest(&self) -> impl Iterator<Item = (usize, i64)> {
         let highest = |pairs: &[(Option<i64>, usize)]| pairs.iter().filter_map(|(offset, _)| *offset).max();
         let polled = self.polls.iter().map(move |(key, pairs)| (*key, highest(pairs).unwrap_or(-1)));
@@ -184,7 +184,7 @@ impl<'a> LogHistory<'a> {
         }
     }
 
-    /// Reports transactions that polled their own sends.
+    /// Reports transactions that polled a message that they sent themselves.
     pub(super) fn precommitted_reads(&self, errors: &mut CasesByAnomaly) {
         for step in &self.steps {
             if let Some((key, message)) = step.reads().find(|id| step.writes().any(|sent| sent == *id)) {

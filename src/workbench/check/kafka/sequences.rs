@@ -87,8 +87,8 @@ impl SequenceChecker<'_, '_> {
     }
 }
 
-/// Groups operations by process. Processes follow the iteration order of a Clojure map, so that ties between errors are
-/// broken as in Maelstrom.
+/// Groups operations by process. The groups are in the iteration order of a Clojure map, so that ties between errors
+/// are broken as in Maelstrom.
 fn by_process<'r, 'a>(record: &'r LogHistory<'a>) -> Vec<Vec<&'r LogOp<'a>>> {
     let mut processes: Vec<(u64, Vec<&LogOp<'_>>)> = Vec::new();
     let mut indices: BTreeMap<u64, usize> = BTreeMap::new();

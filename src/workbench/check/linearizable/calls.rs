@@ -1,4 +1,4 @@
-//! Converts the operations on each key into calls over interned values, the input to the search.
+//! Converts the operations on each key into the input of the search: calls whose values are interned.
 
 use std::borrow::Cow;
 

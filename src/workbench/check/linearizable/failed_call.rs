@@ -28,7 +28,7 @@ pub(super) fn cause(
     let until_then: Vec<RegisterCall> = until_then.collect();
     let changes = |call: &RegisterCall| call.effect != RegisterOp::Cas(found, found);
     let sets = |call: &&RegisterCall| call.invocation < end && call.effect.sets() == Some(found) && changes(call);
-    // A cas that reported a mismatch or a missing key was probably right. Try it last, and do not let it take effect
+    // A cas that reported a mismatch or a missing key probably did fail. Try it last, and do not let it take effect
     // after its completion.
     let is_refused = |call: &RegisterCall| {
         let error = history.ops()[call.end()].error.as_ref().map(Value::to_string).unwrap_or_default();

@@ -2,14 +2,16 @@
 //!
 //! The algorithm is just-in-time linearization (Lowe, *Testing for linearizability*, 2017). It walks through the
 //! invocations and completions while maintaining the set of possible configurations. A configuration consists of the
-//! register's value and the set of open calls that are already linearized. A call does not have to be linearized until
-//! it completes. The search is complete, and exponential only in the number of open calls.
+//! register's value and the set of open (invoked but not completed) calls that are already linearized. A call does not
+//! have to be linearized until it completes. The search is exhaustive, and exponential only in the number of open
+//! calls.
 //!
 //! Three rules prune configurations:
 //!
-//! - An open read is linearized as soon as the register holds its value.
+//! - An open read is linearized as soon as the register holds the value that the read returns.
 //! - Among identical unacknowledged calls, the earliest is linearized first.
-//! - A configuration is dropped if an otherwise equal one has linearized only a subset of its unacknowledged calls.
+//! - If two configurations differ only in which unacknowledged calls they have linearized, and one set of calls
+//!   contains the other, the configuration with the larger set is dropped.
 //!
 //! If there are still too many configurations, a depth-first search tries them one at a time, which is fast when a
 //! linearization exists.
@@ -24,10 +26,10 @@ use thiserror::Error;
 use super::calls::{RegisterCall, RegisterOp};
 use crate::check::SearchBudget;
 
-/// The maximum number of open calls on one key, limited by the width of the `u128` masks. Maelstrom retires a key after
-/// 20 processes.
+/// The maximum number of open calls on one key, limited by the width of the `u128` masks. Maelstrom stays well below
+/// this limit, because it retires a key once 20 processes have used it.
 pub(super) const MAX_OPEN: usize = 128;
-/// The maximum number of configurations in memory, about 100 MB.
+/// The maximum number of configurations in memory. This many take about 100 MB.
 pub(super) const MAX_CONFIGS: usize = 1 << 20;
 /// The step limit per key, about ten seconds of work. The breadth-first and depth-first searches each get this many
 /// steps. A deadline lifts the limit only for the depth-first search, which often succeeds where the breadth-first
@@ -35,8 +37,8 @@ pub(super) const MAX_CONFIGS: usize = 1 << 20;
 pub(super) const MAX_STEPS: u64 = 8_000_000;
 /// The number of steps between deadline checks, about one millisecond of work.
 const STEPS_PER_DEADLINE_CHECK: u64 = 1 << 10;
-/// The step limit for computing the configurations that precede a read of an unwritten value. They only add detail to
-/// the report and do not affect the verdict.
+/// The step limit for computing the configurations that precede a read of an unwritten value. These configurations only
+/// add detail to the report and do not affect the verdict.
 const MAX_PREFIX_STEPS: u64 = 200_000;
 
 /// The limit that ended a search.
@@ -191,8 +193,8 @@ struct SearchState {
     last: Option<usize>,
 }
 
-/// A set of states with dominated states removed. A state dominates an otherwise equal state that has linearized a
-/// superset of its unacknowledged calls.
+/// A set of states with dominated states removed. State A dominates an otherwise equal state B if B has linearized a
+/// superset of the unacknowledged calls that A has.
 #[derive(Debug, Default)]
 struct Frontier {
     states: Vec<SearchState>,
@@ -407,7 +409,7 @@ impl Open {
         self.slots.iter().position(|open| *open == Some(call)).expect("a call completes after its invocation")
     }
 
-    /// Linearizes the call in `slot`, followed by every open read that it satisfies. Returns `None` if the step is
+    /// Linearizes the call in `slot`, followed by every open read of the resulting value. Returns `None` if the step is
     /// illegal or pruned.
     fn step(&self, calls: &[RegisterCall], state: SearchState, slot: usize) -> Option<SearchState> {
         let call = self.slots[slot].filter(|_| state.done & (1 << slot) == 0)?;

@@ -1,5 +1,5 @@
-//! Finds operations that found a key missing after a write to it was acknowledged. Maelstrom accepts these, because it
-//! treats a read of nil as legal in every state and ignores failed operations.
+//! Finds operations that reported a key as missing after a write to that key was acknowledged. Maelstrom accepts such
+//! operations, because it treats a read of nil as legal in every state and ignores failed operations.
 
 use super::calls::pair;
 use crate::check::interner::Interner;

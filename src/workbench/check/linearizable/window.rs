@@ -1,4 +1,4 @@
-//! Finds the shortest window of a history that proves a call cannot be linearized, and renders it as a timeline.
+//! Finds the shortest window of a history that proves a call cannot be linearized, and draws the window as a timeline.
 //!
 //! A window is a proof if its calls have no linearization, regardless of the register's value at the start and of which
 //! open calls were already linearized. Reads that the proof does not need are omitted.

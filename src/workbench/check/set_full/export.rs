@@ -6,7 +6,7 @@ use crate::edn::Value;
 use crate::history::Op;
 
 impl CheckReport for SetReport {
-    /// Returns invalid if an element was lost, and otherwise unknown if no element is stable.
+    /// The verdict is invalid if an element was lost. Otherwise it is unknown if no element is stable.
     fn verdict(&self) -> Verdict {
         match (self.lost.len(), self.stable) {
             (0, 0) => Verdict::Unknown,

@@ -4,8 +4,8 @@
 //!
 //! - Its check for duplicates never fires.
 //! - It ignores values that were never added.
-//! - It accepts values whose add failed, although a failed add must not take effect (§2.4). An indeterminate add may.
-//! - Only the last-invoked final read counts, so a value may be missing on every other node.
+//! - It accepts values whose add failed, although only a successful or indeterminate add may take effect (§2.4).
+//! - It considers only the last-invoked final read, so it misses values that are absent from the other nodes.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,11 @@ use crate::history::{History, Process};
 /// The maximum number of cases per anomaly that get an explanation.
 const MAX_EXPLAINED: usize = 3;
 
-/// The quiet period after which a read counts as final. g-set does not mark its final reads, but waits ten seconds
-/// before them. One second is subtracted to allow for clock skew.
+/// The quiet period after which a read counts as final. The g-set workload does not mark its final reads, but waits ten
+/// seconds before them. One second is subtracted to allow for clock skew.
 const QUIET_NS: i64 = 9_000_000_000;
 
-/// Values that appeared more than once in a read, indexed by ID.
+/// Values that appeared more than once in a read, indexed by value ID.
 #[derive(Default)]
 pub(super) struct Duplicates(BTreeMap<usize, Duplicate>);
 
@@ -30,7 +30,7 @@ struct Duplicate {
     /// The last read in which the value was duplicated. `times` counts its occurrences in that read so far.
     read: usize,
     times: usize,
-    /// The highest count in any one read. `position` is the completion of that read.
+    /// The highest count in any one read. `position` is the history position of that read's completion.
     max_times: usize,
     position: usize,
 }

@@ -41,7 +41,7 @@ impl Track {
     }
 
     /// Returns the 1-based invocation positions of the last read that returned element `id` and the last read that
-    /// missed it. Only reads that completed after the add was invoked, at `invoked`, are considered.
+    /// missed it. Only reads that completed after `invoked`, the position of the add's invocation, are considered.
     pub(super) fn last(&self, invoked: usize, id: usize, latest: &RangeMaxima) -> [usize; 2] {
         let start = self.reads.partition_point(|(end, _)| *end < invoked);
         let end = self.reads.len();

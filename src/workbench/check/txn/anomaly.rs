@@ -95,7 +95,7 @@ const NONADJACENT_ITEM: Family =
 const G2: Family = [Anomaly::G2, Anomaly::G2Process, Anomaly::G2Realtime];
 const G2_ITEM: Family = [Anomaly::G2Item, Anomaly::G2ItemProcess, Anomaly::G2ItemRealtime];
 
-/// Maps each family to the families that it implies, variant by variant.
+/// Maps each family to the families that it implies. Each variant implies the same variant of those families.
 const FAMILIES: [(Family, &[Family]); 9] = [
     (G0, &[G1C]),
     (G1C, &[G1]),
@@ -212,8 +212,8 @@ pub(super) fn classify(labels: &[u8]) -> Anomaly {
     family[if count(REALTIME) > 0 { 2 } else { usize::from(count(PROCESS) > 0) }]
 }
 
-/// A rule that `model` prohibits cycles made of `labels`. With `extended_by_rw`, the cycle may also contain rw edges,
-/// as long as no two are adjacent.
+/// A rule stating that `model` prohibits cycles made of `labels`. With `extended_by_rw`, the cycle may also contain rw
+/// edges, as long as no two are adjacent.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct CycleRule {
     pub(super) anomaly: Anomaly,

@@ -56,7 +56,7 @@ impl<'a> AppendAnalysis<'a> {
                         if !list.is_empty() {
                             lists.entry(step.key).or_default().insert((list.len(), list));
                         }
-                        // An unacknowledged read did not read the initial state.
+                        // An unacknowledged read has no result, so its nil is not a read of the initial state.
                         if transaction.kind == OpKind::Ok || seen.is_some() {
                             new.readers.entry((step.key, list.last().copied())).or_default().push(txn_id);
                         }
@@ -86,8 +86,8 @@ impl<'a> AppendAnalysis<'a> {
         new
     }
 
-    /// Returns the element that precedes `element`, if any. An append that was never read is ordered after all elements
-    /// that were.
+    /// Returns the element that precedes `element`, if any. An element that was never read is ordered after all the
+    /// elements that were read.
     fn previous(&self, key: u32, element: u32) -> Option<u32> {
         let order = self.order.get(&key)?;
         let index = self.index.get(&(key, element)).copied().unwrap_or(order.len());

@@ -20,7 +20,7 @@ const MAX_STEPS_LISTED: usize = 4;
 pub enum TxnCase {
     /// No transaction depends on another.
     EmptyGraph,
-    /// The progress of the unfinished search for cycles.
+    /// The cycle search timed out. Holds the progress that it had made.
     SearchTimeout(CycleSearchTimeout),
     /// A dependency cycle.
     Cycle(TxnCycle),
@@ -44,20 +44,20 @@ pub enum TxnCase {
 #[allow(missing_docs, reason = "the fields are described on the variants and named after the keys in the results")]
 #[derive(Debug, Clone, PartialEq)]
 pub enum ReadAnomaly {
-    /// The value is an aborted or intermediate write. `own` is set if the write is in the reader's own request.
+    /// The value comes from an aborted or intermediate write. `own` is set if the write is in the reader's own request.
     Dirty { writer: Op, element: Option<Value>, own: bool },
     /// The list contains duplicate elements, given here with their counts.
     Duplicates(Vec<(Value, usize)>),
     /// The read contradicts earlier steps of its transaction, which imply the value `expected`. Unless `whole` is set,
     /// `expected` is only a suffix of the list.
     Internal { expected: Value, whole: bool },
-    /// The list contains an element that the same transaction only appends later.
+    /// The list contains an element that the same transaction does not append until later.
     Future(Value),
     /// The value was never written.
     Invented { key: Value, value: Value },
-    /// The transaction's previous step on the key read nil.
+    /// The read returned a value, although the transaction's previous step on the key read nil.
     AfterNil,
-    /// The read misses a value that it must see, which the transaction `source` wrote or read.
+    /// The read misses a value that it must see. `source` is the transaction that wrote or read that value.
     Missed { value: Value, source: Op },
     /// The value's write was invoked only after the read.
     Premature { value: Value, writer: Op },
@@ -90,9 +90,9 @@ pub struct EdgeEvidence {
     pub key: Value,
     /// The version that the earlier transaction read or wrote, or `None` for the initial state.
     pub value: Option<Value>,
-    /// The version that the later transaction replaced it with, if any.
+    /// The version that the later transaction wrote in place of `value`, if any.
     pub next: Option<Value>,
-    /// The index of the relevant step in the earlier and in the later transaction.
+    /// The indices of the relevant steps in the earlier and the later transaction.
     pub steps: [Option<usize>; 2],
 }
 

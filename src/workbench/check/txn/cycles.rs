@@ -2,7 +2,7 @@
 //!
 //! The search for a cycle class starts from each edge with a label that the class requires, and looks for a path back
 //! along the allowed edges. Reachability is computed for 64 candidate edges at a time, which makes a complete search
-//! affordable. The shortest cycle through the first few candidates is reported.
+//! affordable. The first few candidates that lie on a cycle are compared, and the shortest cycle is reported.
 
 mod paths;
 
@@ -91,8 +91,8 @@ pub(super) fn search(graph: &Graph, budget: &SearchBudget) -> CycleSearchResult 
     search
 }
 
-/// Returns the smallest strongly connected component that uses only the edges in `rule`. A single vertex counts if it
-/// has a self-loop.
+/// Returns the smallest strongly connected component that uses only the edge labels in `rule`. A single vertex counts
+/// if it has a self-loop.
 fn component(part: &Graph, rule: &CycleRule) -> Option<Vec<u32>> {
     let allowed = |edge: &Edge| edge.labels & rule.labels != 0;
     let smallest = |components: Components| components.nontrivial().into_iter().min_by_key(Vec::len);
@@ -120,7 +120,7 @@ fn cycle(part: &Graph, class: CycleClass, budget: &SearchBudget) -> Option<Vec<u
     let is_nonadjacent = class.anti_dependencies == AntiDependencies::Nonadjacent;
     let doubled = is_nonadjacent.then(|| part.without_adjacent_anti(plain, |edge| edge.label == RW));
     let graph = doubled.as_ref().unwrap_or(part);
-    // In the doubled graph, an rw edge leads from an even state to an odd state.
+    // The doubled graph has two states per vertex, and an rw edge leads from an even state to an odd state.
     let states = |from: u32, to: u32| if is_nonadjacent { (2 * from, 2 * to + 1) } else { (from, to) };
     let components = Components::new(graph, allowed);
     let mut candidates = Vec::new();

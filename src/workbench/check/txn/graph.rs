@@ -1,4 +1,4 @@
-//! The dependency graph of transactions, with labeled edges, and its strongly connected components.
+//! The transaction dependency graph, which has labeled edges, and its strongly connected components.
 
 use crate::check::to_u32;
 
@@ -34,7 +34,7 @@ pub(super) struct Graph {
 pub(super) type Edges = Vec<(u32, u32, u8)>;
 
 impl Graph {
-    /// Builds a graph, merging parallel edges. Each edge reports the first of its labels that appears in `preference`.
+    /// Builds a graph, merging parallel edges. An edge is reported under whichever label comes first in `preference`.
     ///
     /// As in Elle, only [`WR`] self-loops are kept, but a discarded self-loop still makes the graph non-empty.
     pub(super) fn new(vertices: usize, mut edges: Edges, preference: &[u8]) -> Self {
@@ -111,8 +111,8 @@ impl Graph {
         subgraph
     }
 
-    /// Returns a doubled graph in which no path has two adjacent anti-dependencies. Vertex 2v + 1 stands for v reached
-    /// by an anti-dependency, and vertex 2v for v reached by any other edge.
+    /// Returns a doubled graph in which no path has two adjacent anti-dependencies. Each original vertex v becomes two
+    /// vertices: 2v + 1 if it is reached by an anti-dependency, and 2v if it is reached by any other edge.
     pub(super) fn without_adjacent_anti(&self, plain: impl Fn(&Edge) -> bool, anti: impl Fn(&Edge) -> bool) -> Self {
         let row = |state: u32| {
             let as_plain = |edge: &Edge| plain(edge).then_some(Edge { to: 2 * edge.to, ..*edge });
@@ -132,8 +132,8 @@ pub(super) const NO_VERTEX: u32 = u32::MAX;
 
 /// The strongly connected components of a graph, computed by an iterative version of Tarjan's algorithm (1972).
 ///
-/// petgraph takes three times as long on 20,000 transactions, because it needs its own graph type and either recursion
-/// or two passes.
+/// The `petgraph` crate takes three times as long on 20,000 transactions, because it needs its own graph type and
+/// either recursion or two passes.
 #[derive(Debug)]
 pub(super) struct Components {
     /// The component ID of each vertex. An edge between components always leads to a lower ID.
@@ -200,7 +200,7 @@ impl Components {
         self.sizes.push(size);
     }
 
-    /// Returns the vertices of each component that has more than one. Components are ordered by their first vertex.
+    /// Returns the vertices of each component that has two or more. Components are ordered by their first vertex.
     pub(super) fn nontrivial(&self) -> Vec<Vec<u32>> {
         let mut indices = vec![NO_VERTEX; self.sizes.len()];
         let mut nontrivial: Vec<Vec<u32>> = Vec::new();

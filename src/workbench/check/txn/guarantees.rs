@@ -19,17 +19,18 @@ pub(super) enum Guarantee {
     MonotonicWrites,
     /// An append comes after the elements that its process had read from the list.
     WritesFollowReads,
-    /// A process that has seen a write sees the earlier writes of the same writer, to any key.
+    /// A process that has seen a write also sees the same writer's earlier writes to all keys.
     Pram,
     /// A process that has seen a write also sees the writes that the writer had seen.
     Causal,
-    /// A read sees the writes that were acknowledged or read before it began.
+    /// A read sees the writes that were acknowledged or read before it was invoked.
     RealTime,
     /// All processes see the values of a register in the same order.
     SingleOrder,
-    /// A transaction that has seen one write of another transaction sees all of them in its later reads.
+    /// Once a transaction has seen one write of another transaction, its later reads see all of that transaction's
+    /// writes.
     AtomicView,
-    /// As [`Self::AtomicView`], but also in its earlier reads of other keys.
+    /// Like [`Self::AtomicView`], but the guarantee also covers the transaction's earlier reads of other keys.
     AtomicReads,
 }
 
@@ -63,16 +64,16 @@ const GUARANTEE_ANOMALIES: [Anomaly; 8] = [
 /// but Elle does not report them for those models.
 const PRAM_ANOMALIES: [Anomaly; 3] = [Anomaly::G1a, Anomaly::DuplicateElements, Anomaly::Invented];
 
-/// Pairs of a transactional model and a single-operation model whose guarantees it provides. The dependency graph
-/// covers these guarantees for lists, but lacks the necessary edges for registers. The weaker `strong-*` models are
-/// omitted because they allow stale reads.
+/// Pairs of a transactional model and a single-operation model whose guarantees the transactional model provides. The
+/// dependency graph covers these guarantees for lists, but lacks the necessary edges for registers. The weaker
+/// `strong-*` models are omitted because they allow stale reads.
 const REGISTER_GUARANTEES: [(&str, &str); 2] =
     [("strong-session-snapshot-isolation", "sequential"), ("strong-snapshot-isolation", "linearizable")];
 
 /// The properties of a history that limit the checks.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct HistoryLimits {
-    /// The history is too large for [`Guarantee::Causal`].
+    /// The history is too large to check [`Guarantee::Causal`].
     pub(super) is_too_large: bool,
     /// An aborted write was retried with the same value, so a read of that value may be legal.
     pub(super) has_retried_write: bool,
@@ -84,8 +85,8 @@ pub(super) struct ExtraChecks {
     pub(super) guarantees: BTreeSet<Guarantee>,
     /// The anomalies prohibited by requested models that Elle does not fully check.
     pub(super) prohibited: AnomalySet,
-    /// Anomalies that prove a prohibited cycle even if the dependency graph lacks its edges. They count only under
-    /// `--strict`, and are reported only if there is no other violation.
+    /// Anomalies that prove a prohibited cycle exists, even if the dependency graph lacks the cycle's edges. They count
+    /// only under `--strict`, and are reported only if there is no other violation.
     pub(super) implied: AnomalySet,
     pub(super) caveats: Vec<Caveat>,
 }
@@ -142,7 +143,7 @@ impl ExtraChecks {
         }
     }
 
-    /// Adds the strict checks for a model that Elle covers. `models` holds that model and all weaker ones.
+    /// Adds the `--strict` checks for a model that Elle covers. `models` holds that model and all weaker ones.
     fn add_implied(&mut self, models: &ModelNames, workload: TxnWorkload) {
         if models.contains("repeatable-read") {
             self.implied.insert(Anomaly::Internal);
@@ -180,7 +181,7 @@ fn coverage(model: &str, workload: TxnWorkload) -> Coverage {
             ModelGap::UnorderedValues
         }
         "monotonic-writes" | "writes-follow-reads" if workload.is_list() => ModelGap::AcrossKeys,
-        // A register read reveals only one write, and these models allow any sequence of reads.
+        // A register read reveals only one write, so no sequence of register reads can violate these models.
         "monotonic-writes" | "writes-follow-reads" => ModelGap::Everything("strong-session-serializable"),
         "PRAM" | "causal" | "sequential" => order("strong-session-serializable"),
         "linearizable" => order("strict-serializable"),

@@ -1,9 +1,9 @@
 //! Analyzes read-write register transactions (protocol §13.9), for which only a partial version order can be inferred.
 //!
-//! Maelstrom infers only that nil comes first, and that a write follows the version that its transaction read. It
-//! therefore rarely detects a dirty write (G0). The extended rules also assume that no process sees a key revert to an
-//! earlier version, except for keys where the history contradicts this assumption. Under real-time models, a version
-//! also follows every version whose writer completed before its own writer was invoked.
+//! Maelstrom infers only that nil comes first, and that a write follows the version that the writing transaction read.
+//! Maelstrom therefore rarely detects a dirty write (G0). The extended rules also assume that no process sees a key
+//! revert to an earlier version, except for keys where the history contradicts this assumption. Under real-time models,
+//! version B also follows version A if A's writer completed before B's writer was invoked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +17,9 @@ use super::{CheckError, MAX_EDGES, TxnHistory, bounded, realtime, written_twice}
 use crate::check::{quoted, to_u32};
 use crate::edn::Value;
 
-/// Maelstrom reports an edge that is both wr and ww as wr. Every ww edge that it infers is of that kind.
+/// If an edge is both wr and ww, Maelstrom reports it as wr. Every ww edge that Maelstrom infers is also a wr edge.
 pub(super) const MAELSTROM_PREFERENCE: [u8; 5] = [WR, WW, RW, PROCESS, REALTIME];
-/// The extended rules report such an edge as ww.
+/// If an edge is both wr and ww, the extended rules report it as ww.
 pub(super) const EXTENDED_PREFERENCE: [u8; 5] = [WW, WR, RW, PROCESS, REALTIME];
 
 /// A value of a key; `None` is nil.
@@ -28,7 +28,7 @@ type RegisterVersion = Option<u32>;
 /// The external reads and writes of each version, and the inferred order of the versions.
 #[derive(Clone)]
 pub(super) struct RegisterAnalysis {
-    /// Each acknowledged transaction's external reads: the first value read from each key before writing it.
+    /// Each acknowledged transaction's external reads: the first value it read from each key before writing that key.
     reads: Vec<BTreeMap<u32, RegisterVersion>>,
     /// Each acknowledged transaction's external writes: the last value written to each key.
     writes: Vec<BTreeMap<u32, RegisterVersion>>,
@@ -220,8 +220,8 @@ fn step_index(transactions: &Transactions, txn_id: u32, key: u32, action: &Micro
     transactions.of(txn_id).steps.iter().position(|step| step.key == key && step.action == *action)
 }
 
-/// Returns a transaction's external reads and writes: the first value read from each key before writing it, and the
-/// last value written. A buggy reply may claim to have written nil.
+/// Returns a transaction's external reads and writes: the first value it read from each key before writing that key,
+/// and the last value it wrote to each key. A buggy reply may claim to have written nil.
 fn external(
     transactions: &Transactions,
     transaction: &Txn,

@@ -25,8 +25,8 @@ pub struct TxnReport {
     /// The anomalies that the requested models prohibit although Elle does not.
     requested: AnomalySet,
     caveats: Vec<Caveat>,
-    /// Whether any read was checked against a requested guarantee. Such checks work even with an empty dependency
-    /// graph.
+    /// Whether any read was checked against a requested guarantee. Such checks work even if the dependency graph is
+    /// empty.
     pub(crate) has_checked_guarantees: bool,
 }
 
@@ -41,8 +41,8 @@ impl AnomalyVerdict {
     /// Computes the verdict: invalid if a prohibited anomaly was found, and otherwise unknown if the check was
     /// inconclusive.
     ///
-    /// Prohibited and inconclusive anomalies are reported. A `-cycle-exists` anomaly is omitted if a more specific
-    /// anomaly already rules out its model.
+    /// Prohibited anomalies are reported, as are those that make the check inconclusive. A `-cycle-exists` anomaly is
+    /// omitted if a more specific anomaly already rules out the same model.
     pub(super) fn of(found: &CasesByAnomaly, prohibited: &AnomalySet) -> Self {
         let is_violation = |anomaly: &Anomaly| prohibited.contains(anomaly) || EXTENDED.contains(anomaly);
         let all = || found.keys().copied().filter(|anomaly| is_violation(anomaly) || UNDECIDED.contains(anomaly));

@@ -67,8 +67,8 @@ pub(super) fn invented(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     }
 }
 
-/// Reports transactions that read a key as nil and then as a value, without writing it in between. Maelstrom's version
-/// of Elle misses these, because it treats nil as an unknown state.
+/// Reports transactions that read nil from a key and later read a value from it, without writing the key in between.
+/// Maelstrom's version of Elle misses these transactions, because it treats nil as an unknown state.
 pub(super) fn reads_after_nil(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     for (txn_id, transaction) in input.transactions.acknowledged() {
         let mut was_nil = HashSet::new();
@@ -122,8 +122,8 @@ fn aborted(transactions: &Transactions) -> HashMap<(u32, u32), usize> {
     failed.flat_map(|failed| writes(&failed.steps).map(|write| (write, failed.end))).collect()
 }
 
-/// Maps each `(key, value)` that its own transaction overwrote to that transaction's history position. Both requests
-/// and replies count, and the latest occurrence wins.
+/// Maps each intermediate `(key, value)` write, which the same transaction later overwrote, to that transaction's
+/// history position. Both requests and replies count, and the latest occurrence wins.
 fn intermediate(transactions: &Transactions) -> HashMap<(u32, u32), usize> {
     let mut found = HashMap::new();
     for (position, steps) in transactions.attempts() {

@@ -16,7 +16,7 @@ use super::register::cycles_of;
 use super::transactions::{MicroOpKind, Transactions, writes};
 use crate::history::{OpKind, Process};
 
-/// The maximum total size of the vector clocks, about 400 MB. Each write needs one entry per process.
+/// The maximum total number of vector clock entries, which take about 400 MB. Each write needs one entry per process.
 const MAX_CLOCK_ENTRIES: usize = 50_000_000;
 
 /// Returns the properties of a history that limit which checks can run.
@@ -66,7 +66,7 @@ struct Versions {
     by_key: HashMap<u32, BTreeMap<usize, Vec<(usize, RequiredValue)>>>,
     /// For registers, the step at which a process first read or wrote a version.
     first_seen: HashMap<(usize, KeyVersion), usize>,
-    /// Registers to which nil or a repeated value was written, so that a read does not identify its writer.
+    /// Registers whose reads do not identify a writer, because nil or a repeated value was written to them.
     ambiguous: HashSet<u32>,
 }
 
@@ -233,7 +233,7 @@ impl<'a> VisibilityPass<'a> {
         }
     }
 
-    /// Updates a session with the result of its read.
+    /// Updates a process's session with the result of a read.
     fn observe(&mut self, process: usize, txn_id: u32, read: &Read<'a>) {
         self.sessions[process].last_read.insert(read.key, (read.seen, txn_id));
         for version in read.seen.iter().map(|value| (read.key, *value)) {
@@ -269,7 +269,8 @@ impl<'a> VisibilityPass<'a> {
                 Guarantee::MonotonicWrites => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.last_written)?),
                 Guarantee::WritesFollowReads => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.last_seen)?),
                 Guarantee::Pram => (Anomaly::MissedDependency, self.missed_dependency(session, read)?),
-                // `Causal` only widens the clocks that `Pram` checks, and `conflicting_orders` checks `SingleOrder`.
+                // `Causal` only adds entries to the clocks that `Pram` checks. `conflicting_orders` checks
+                // `SingleOrder`.
                 Guarantee::Causal | Guarantee::SingleOrder => return None,
                 Guarantee::RealTime => match self.stale(txn_id, read) {
                     Some(required) => (Anomaly::StaleRead, required),
@@ -286,7 +287,7 @@ impl<'a> VisibilityPass<'a> {
         })
     }
 
-    /// Returns a value, and its writer, that was read before it was written in process order or real-time order.
+    /// Returns a value that was read before it was written, in process order or real-time order, along with its writer.
     fn premature(&self, process: usize, txn_id: u32, index: usize, read: &Read<'_>) -> Option<(u32, u32)> {
         let reader = self.input.transactions.of(txn_id);
         read.seen.iter().find_map(|value| {
@@ -376,13 +377,13 @@ impl<'a> VisibilityPass<'a> {
             |value: u32| Some(self.input.transactions.of(self.versions.writes.get(&(read.key, value))?.transaction));
         let seen = read.seen.first().and_then(|seen| writer(*seen)).filter(|seen| seen.kind == OpKind::Ok);
         let is_later = |value: u32| seen.zip(writer(value)).is_some_and(|(seen, other)| seen.end < other.begin);
-        // A value that completed before the returned value's write was invoked cannot be newer.
+        // A value that was acknowledged or read before the returned value's write was invoked cannot be the newer one.
         let older = seen.map_or(0, |seen| completed.partition_point(|(end, _)| *end < seen.begin));
         before.skip(older).rfind(|(value, _)| self.misses(read, *value) || is_later(*value))
     }
 
-    /// Returns a write that the read misses although its transaction observed another write by the same writer.
-    /// `counts` selects the steps to consider by index and key.
+    /// Returns a write that the read misses although the reading transaction observed another write by the same writer.
+    /// `counts` selects, by index and key, the steps to consider.
     fn fractured(&self, txn_id: u32, read: &Read<'_>, counts: impl Fn(usize, u32) -> bool) -> Option<RequiredValue> {
         let transactions = self.input.transactions;
         let mut writers = BTreeSet::new();

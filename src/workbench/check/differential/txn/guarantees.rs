@@ -1,5 +1,6 @@
-//! Differential tests for session guarantees, atomic visibility and reads after nil. The oracle compares each read with
-//! every earlier step. A database that provides the guarantees must not cause a false positive.
+//! Differential tests for session guarantees, atomic visibility and reads that follow a read of nil. The oracle
+//! compares each read with every earlier micro-operation. A database that provides the guarantees must not cause a
+//! false positive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::check::txn::{Anomaly, ReadAnomaly, TxnCase, TxnReport, model_names};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
-/// A step of an acknowledged transaction.
+/// A micro-operation, or step, of an acknowledged transaction.
 #[derive(Clone, Copy)]
 struct AckedMop<'a> {
     txn: &'a Txn,

@@ -42,8 +42,8 @@ impl History<'_> {
         Some(orders)
     }
 
-    /// Returns whether an element is missing from every completion's appends, although it appears in a key's order or
-    /// is the only append requested for its key.
+    /// Returns whether some element is not appended by any completion, although it appears in its key's order or is the
+    /// only element that clients tried to append to that key.
     pub(super) fn has_unwritten(&self, orders: &Orders) -> bool {
         let ended = |key: i64, element: i64| {
             self.txns.iter().flat_map(|txn| &txn.ended).any(|mop| is_write_of(mop, key, element))

@@ -13,8 +13,8 @@ pub(super) const RW: u8 = 4;
 const PROCESS: u8 = 8;
 const REALTIME: u8 = 16;
 
-/// Non-cycle anomalies. Every model prohibits the first two, and most models prohibit all seven. Only some prohibit
-/// [`INTERNAL`] and [`LOST_UPDATE`].
+/// Non-cycle anomalies. Every model prohibits the first two, and most models prohibit all seven. [`INTERNAL`] and
+/// [`LOST_UPDATE`] are kept separate because only some models prohibit them.
 const FORBIDDEN: [&str; 7] =
     ["duplicate-elements", "cyclic-versions", "G1a", "G1b", "dirty-update", "incompatible-order", "future-read"];
 const INTERNAL: &str = "internal";
@@ -59,8 +59,8 @@ impl Model {
     }
 }
 
-/// Cycle classes in two chains, without and with rw edges. Within a chain, each class implies the next. Each class has
-/// a plain, a process and a real-time variant.
+/// Cycle classes in two chains: first those without rw edges, then those with rw edges. Within a chain, each class
+/// implies the next. Each class has a plain, a process and a real-time variant.
 const CLASSES: [&[[&str; 3]]; 2] = [
     &[["G0", "G0-process", "G0-realtime"], ["G1c", "G1c-process", "G1c-realtime"]],
     &[
@@ -90,15 +90,15 @@ pub(super) struct Naive {
     pub(super) is_undecidable: bool,
     /// The non-cycle anomalies that the checker must report.
     pub(super) reported: BTreeSet<&'static str>,
-    /// Every class of cycles that occurs.
+    /// Every cycle class that occurs.
     pub(super) cycles: BTreeSet<&'static str>,
     /// The anomalies that Maelstrom does not detect.
     pub(super) extended: BTreeSet<&'static str>,
 }
 
 impl Naive {
-    /// Analyzes a history. Returns `None` if two different lists tie for a key's longest read, which makes its order
-    /// ambiguous.
+    /// Analyzes a history. Returns `None` if two different lists tie for a key's longest read, which makes the key's
+    /// element order ambiguous.
     pub(super) fn new(txns: &[Txn], is_list: bool, model: &Model) -> Option<Self> {
         let history = History { txns };
         let mut graph = Graph::new(txns.len(), is_list);

@@ -44,7 +44,7 @@ impl History<'_> {
         }
     }
 
-    /// Adds the dependency edges and returns whether any value that was read has more than one writer.
+    /// Adds the dependency edges to `graph`. Returns whether any value that was read has more than one writer.
     pub(super) fn register_edges(&self, ignore_follows: bool, graph: &mut Graph) -> bool {
         let mut is_ambiguous = false;
         for key in 1..=3 {

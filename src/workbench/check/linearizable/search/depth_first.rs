@@ -104,7 +104,7 @@ fn advance(search_events: &[SearchEvent], mut at: usize, mut state: SearchState)
     (at, state)
 }
 
-/// Precomputes the data for each event, and returns it with the calls that are still open at the end. Returns `None` if
+/// Precomputes the data for each event, and also returns the calls that are still open at the end. Returns `None` if
 /// too many calls are open at once.
 fn search_events(calls: &[RegisterCall], events: &[Event]) -> Option<(Vec<SearchEvent>, Open)> {
     let mut open = Open::default();

@@ -9,7 +9,7 @@ fn extended(more: &[&str]) -> Value {
     result(&[&["0 ok add 7"], more].concat()).get("gloomers").expect("the key is always present").clone()
 }
 
-/// Checks a history after marking the operations at the positions in `finals` as final.
+/// Marks the operations at the positions in `finals` as final, and then checks the history.
 fn marked(lines: &[&str], finals: &[usize]) -> SetReport {
     let mut ops = run(lines).ops().to_vec();
     for position in finals {

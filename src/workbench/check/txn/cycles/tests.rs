@@ -58,7 +58,7 @@ fn only_the_most_specific_cycles_of_a_component_are_reported() {
 
 #[test]
 fn a_cycle_rules_out_a_model_even_if_reported_as_another_class() {
-    // This happens with registers, where every inferred overwrite is also a read.
+    // Edges with both labels occur with registers, where every inferred ww edge is also a wr edge.
     let graph = Graph::new(2, vec![(0, 1, WW), (0, 1, WR), (1, 0, WW), (1, 0, WR)], &[WR, WW, RW]);
     let found = search(&graph, &SearchBudget::default());
     assert_eq!(found.cycles.iter().map(|cycle| cycle.anomaly.name()).collect::<Vec<_>>(), ["G1c"]);

@@ -1,4 +1,4 @@
-//! Tests each guarantee that Elle does not check with a small history.
+//! Uses small histories to test the guarantees that Elle does not check.
 
 use super::*;
 

@@ -41,7 +41,7 @@ fn reading_an_own_write_is_g1b_if_the_reply_omits_the_write() {
 
 #[test]
 fn unreported_anomalies_also_rule_out_models() {
-    // The graph is empty. Read-uncommitted allows G1b, so it is not reported, but it still rules out read-committed.
+    // The graph is empty. G1b goes unreported because read-uncommitted allows it, but still rules out read-committed.
     let lines = ["0 invoke txn [[:w 1 1] [:w 1 2] [:r 1 nil]]", "0 ok txn [[:r 1 1]]"];
     let result = written(&lines, "read-uncommitted");
     assert_eq!(types(&result), ["empty-transaction-graph"]);
