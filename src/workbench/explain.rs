@@ -1,11 +1,14 @@
 //! Explains why a test failed, down to the message that was dropped.
 //!
-//! The history, the message journal and the faults turn each anomaly into an [`Explanation`]. Each step of an
-//! explanation makes one claim that the journal or the history proves. Hints point to common bugs and cite their
-//! evidence.
+//! Each anomaly is turned into an [`Explanation`] using the history, the faults and the journal, which records the
+//! messages of the run. Each step of an explanation makes one claim that the journal or the history proves. Hints point
+//! to common bugs and cite their evidence.
 //!
 //! Everything here is a pure function of the [`Evidence`]. If a value cannot be traced through the message bodies, the
 //! explanation says so instead of guessing.
+//!
+//! In these modules, a *server* is a node or one of Maelstrom's services, such as seq-kv. A node is *muted* once it
+//! prints an invalid line: as in Maelstrom, all of its later output is ignored.
 
 mod bodies;
 mod calls;
@@ -99,8 +102,8 @@ pub struct ExplanationStep {
     /// The machine-readable claim.
     #[serde(flatten)]
     pub claim: Claim,
-    /// The time in microseconds since the start of the history. It is displayed in front of the sentence, which
-    /// therefore does not repeat it.
+    /// The time in microseconds since the start of the history. It is displayed in front of the sentence, so the
+    /// sentence does not mention it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_us: Option<i64>,
     /// The node that the step is about.
@@ -129,7 +132,7 @@ pub enum Claim {
     Has,
     /// The operation's result does not contain the value being explained.
     Lacks,
-    /// The node sent these messages. All of them carry the value and had the same fate.
+    /// The node sent the step's messages. All of them carry the value and had the same fate (delivered, dropped, …).
     Sent {
         /// The receiver.
         to: String,
@@ -137,11 +140,11 @@ pub enum Claim {
         #[serde(serialize_with = "fate_name")]
         fate: Option<Fate>,
     },
-    /// The node first received the value at that time, in this message.
+    /// The node first received the value at the step's time, in the step's message.
     Had,
-    /// After that time, no message carrying the value was sent or delivered to the node.
+    /// After the step's time, no message carrying the value was sent or delivered to the node.
     NotSent,
-    /// The node was killed or paused at that time.
+    /// The node was killed or paused at the step's time.
     Outage,
     /// A fact about the run as a whole.
     Remark {
@@ -175,7 +178,7 @@ impl Explanation {
     #[must_use]
     pub fn has_same_cause(&self, other: &Self) -> bool {
         let symptom = |it: &Self| it.symptom.replace(|letter: char| letter.is_ascii_digit(), "");
-        // Values that are lost for the same reason still take different paths.
+        // Ignore the steps of traced values, because values that are lost for the same reason take different paths.
         let shape =
             |it: &Self| it.value.is_none().then(|| it.steps.iter().map(ExplanationStep::shape).collect::<Vec<_>>());
         self.topic == other.topic
@@ -200,13 +203,14 @@ impl ExplanationStep {
         Self::of(Claim::Operation { kind: op.kind.name() }, sentence).at(op.time / 1_000).on(node).by(op)
     }
 
-    /// Creates a step about an operation. `describe` receives the node's name, and the operation's index is appended.
+    /// Creates a step about an operation. `describe` builds the sentence from the node's name, and the operation's
+    /// index is appended to the result.
     fn from_op(evidence: &Evidence<'_>, op: &Op, describe: impl FnOnce(&str) -> String) -> Self {
         let node = evidence.node_of(op);
         Self::operation(op, node, format!("{} (operation {}).", describe(node), op.index))
     }
 
-    /// Creates a step about a message and its fate, at the time when it was sent.
+    /// Creates a step about a message and its fate. The step's time is the message's send time.
     fn sent(evidence: &Evidence<'_>, record: &MessageRecord, sentence: String) -> Self {
         let claim = Claim::Sent { to: record.dest.to_string(), fate: record.fates.first().map(|(_, fate)| *fate) };
         Self::of(claim, sentence).at(evidence.us(record.sent)).with([record.id])
@@ -287,7 +291,7 @@ fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> 
         .then_some(Hint::NoCommunication)
 }
 
-/// A user's question about a run, whether it passed or failed.
+/// A user's question about a run. The run may have passed or failed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Question {
     /// Asks for the path of a value through the cluster.
@@ -299,7 +303,7 @@ pub enum Question {
     },
     /// Asks for the trace of the operation with this index.
     Operation(u64),
-    /// Asks for a summary of the activity of this node.
+    /// Asks for a summary of this node's activity.
     Node(String),
 }
 
@@ -378,7 +382,8 @@ pub struct ExplainedAnomalies {
     pub explanations: Vec<Explanation>,
     /// The number of further anomalies that were not explained.
     pub omitted: usize,
-    /// The number of leading explanations that decide Maelstrom's verdict, or may be the cause of one that does.
+    /// The number of explanations at the front of the list whose problems decide Maelstrom's verdict, or may have
+    /// caused an anomaly that decides it.
     pub decisive: usize,
     /// The number of explanations after the decisive ones that decide the verdict only with `--strict`.
     pub strict: usize,
@@ -407,7 +412,7 @@ impl ExplainedAnomalies {
         Self { explanations, omitted: left, decisive, strict, has_workload_anomalies: cases.has_workload_anomalies }
     }
 
-    /// Explains a history that fails Maelstrom's check or a strict one, without using its messages.
+    /// Explains a history that fails Maelstrom's checks or the extended checks, without using the journal.
     fn of_history(report: &dyn CheckReport) -> Self {
         let counts = report.verdict() != Verdict::True;
         let has_failed = counts || report.extended_verdict() == Some(Verdict::False);

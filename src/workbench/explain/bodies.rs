@@ -1,14 +1,15 @@
 //! Finds client values in message bodies, whatever protocol the program under test uses.
 //!
 //! A value may appear as a number, a string or an object key at any depth. Small numbers often mean something else, so
-//! a path such as `gossip.values[]` is considered to hold values only if it passes three checks:
+//! a JSON path such as `gossip.values[]` counts as a *value path* only if it passes three checks:
 //!
 //! - It almost always holds a value that a client had already sent.
-//! - It is not a counter. A counter runs from 0 or 1 without gaps and ends well below the numbers at another path.
-//! - It does not hold deltas. If no path keeps up with the clients' values, small repeating numbers are deltas.
+//! - It is not a counter. A counter starts at 0 or 1, has no gaps, and ends well below the numbers at some other path.
+//! - It does not hold deltas. Clients' values grow over time; if no path follows that growth, small repeating numbers
+//!   are taken to be deltas.
 //!
-//! A value that belongs to a key, such as a log entry, matches only if the key is a sibling or an ancestor in the JSON.
-//! A string that contains a JSON object or array is parsed and searched too.
+//! A value that belongs to a key, such as an entry in a log, matches only if that key is a sibling or an ancestor in
+//! the JSON. A string that contains a JSON object or array is parsed and searched too.
 //!
 //! For messages defined by the workload or a service, the [`Roles`] specify what each field holds. For example, an
 //! offset is neither a value nor a key.
@@ -52,16 +53,17 @@ fn text_of(value: &Value) -> String {
     value.as_str().filter(|text| is_number(text)).map_or_else(|| value.to_json(), str::to_owned)
 }
 
-/// At most one in this many scalars at a value path may be something that no client had sent yet.
+/// At a value path, at most one scalar in this many may be something that no client had sent yet.
 const TOLERANCE: usize = 100;
-/// A number lags behind another if it is below this fraction of it.
+/// One number lags behind another if their ratio is below this fraction, given as (numerator, denominator).
 const LAG_THRESHOLD: (u64, u64) = (3, 4);
 
-/// Small numbers can be distinguished from values only once the largest value is at least this large.
+/// Other small numbers can be told apart from the clients' values only once some value has reached this size.
 const MIN_JUDGED_VALUE: u64 = 8;
-/// At a value path, more than one in this many numbers is close to the newest value.
+/// A path keeps up with the clients only if more than one number in this many is close to the newest client value.
 const RECENT_RATIO: usize = 10;
-/// At a value path, at most one in this many numbers is first sent by a node that had not received it.
+/// A path keeps up with the clients only if at most one distinct number in this many is first sent by a node that had
+/// not received it.
 const UNRECEIVED_RATIO: usize = 4;
 
 /// Returns whether `last` lags well behind `other`.
@@ -81,7 +83,7 @@ struct PathStats {
     others: usize,
     /// Whether the protocol defines this path as holding values.
     is_defined: bool,
-    /// The count of numbers seen after the clients' values had become large enough to compare against.
+    /// The count of numbers seen after the clients' values had reached [`MIN_JUDGED_VALUE`].
     judged: usize,
     /// The count of `judged` numbers that were close to the newest value.
     recent: usize,
@@ -121,13 +123,14 @@ impl PathStats {
         }
     }
 
-    /// Returns whether recent values appear at this path, sent by nodes that had received them.
+    /// Returns whether the path keeps up with the clients: it holds recent values, sent by nodes that had received
+    /// them.
     fn keeps_up(&self) -> bool {
         self.recent * RECENT_RATIO > self.judged && self.unreceived * UNRECEIVED_RATIO <= self.distinct.len()
     }
 
-    /// Returns whether the path keeps repeating small numbers while the clients moved on to larger values. A list
-    /// counts only if it repeats a number within one message, which a set of values would not do.
+    /// Returns whether the path keeps repeating small numbers even though the clients have moved on to larger values. A
+    /// list counts only if it repeats a number within one message, which a set of values would not do.
     fn are_deltas(&self) -> bool {
         let is_small = self.others == 0 && self.distinct.first().is_some_and(|first| *first <= 1);
         is_small && !self.keeps_up() && self.seen > 2 * self.distinct.len() && (self.repeats || !self.is_list)
@@ -198,7 +201,7 @@ pub struct ValuePaths {
 
 impl ValuePaths {
     /// Infers the value paths from the messages. `greatest` is the [running maximum](ClientValues::greatest) of the
-    /// workload's values only, because a scenario may send arbitrary numbers.
+    /// workload's values. It excludes a scenario's values, because a scenario may send arbitrary numbers.
     #[must_use]
     pub fn find<'a>(
         roles: Roles,
@@ -263,7 +266,7 @@ impl ValuePaths {
         self.paths.iter().any(|path| path.strip_prefix(kind).is_some_and(|rest| rest.starts_with('.')))
     }
 
-    /// Returns, for each item, the indexes of the messages that carry it. Makes a single pass over the messages.
+    /// Returns, for each item, the indices of the messages that carry it. Makes a single pass over the messages.
     #[must_use]
     pub fn carriers<'a>(
         &self,
@@ -296,7 +299,7 @@ impl ValuePaths {
     }
 }
 
-/// Returns whether a body may contain the value. This is a cheap prefilter that allows for other escapes in strings.
+/// Returns whether a body may contain the value. This cheap prefilter allows for strings that are escaped differently.
 fn mentions(body: &str, value: &str) -> bool {
     let inner = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
     inner.map_or_else(|| body.contains(value), |inner| body.contains(inner) || body.contains('\\'))
@@ -341,7 +344,7 @@ fn parse_nested_json(value: &mut Json) {
     }
 }
 
-/// An array nested in an array is treated as a tuple, whose first elements each get their own path.
+/// Path suffixes for an array within an array. It is treated as a tuple, whose first four elements each get a path.
 const TUPLE: [&str; 4] = ["[0]", "[1]", "[2]", "[3]"];
 
 /// Visits every scalar in a message body that may be a value.
@@ -373,7 +376,7 @@ struct Walk<'v> {
 }
 
 impl Walk<'_> {
-    /// Records a candidate key for sibling and nested values, and returns its index in `around`.
+    /// Records a candidate key for sibling and nested values, and returns the key's index in `around`.
     fn key(&mut self, key: &Json, role: Option<Role>) -> Option<usize> {
         let may_be = self.has_keys && role.is_none_or(|role| role == Role::Key) && (key.is_string() || key.is_number());
         self.around.push(may_be.then(|| key.as_str().map_or_else(|| key.to_string(), str::to_owned))?);
@@ -407,7 +410,7 @@ impl Walk<'_> {
                 let places: Vec<_> = members.values().map(|member| self.key(member, role)).collect();
                 let (names, beside) = (format!("{path}{{}}"), self.around.len());
                 for ((name, member), own) in members.iter().zip(places) {
-                    // A member name may be data itself, so visit it as well as using it in the path.
+                    // A member name may itself be data, so visit it in addition to using it in the path.
                     let data = Json::from(name.as_str());
                     self.value(&names, &data, of_names, None);
                     self.key(&data, of_names);

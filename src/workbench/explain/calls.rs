@@ -60,7 +60,7 @@ impl KvCall<'_> {
         if let CallKind::Write(value) | CallKind::Swap { to: value, .. } = &self.action { Some(value) } else { None }
     }
 
-    /// Returns the request in the form that facts use.
+    /// Returns the request in the form that hints and remarks use.
     pub(super) fn named(&self) -> ServiceCall {
         let (node, service) = (self.node.to_owned(), self.service.to_owned());
         ServiceCall { node, service, key: self.key.to_string(), message: self.request.id }
@@ -71,8 +71,8 @@ impl KvCall<'_> {
         MessageAt { message: record.id, time_us: self.at_us }
     }
 
-    /// Returns the value that the call tried to store for a workload key. The service may hold one key per workload
-    /// key, or a single map of all keys.
+    /// Returns the value that the call tried to store for a workload key. The node may use one service key per workload
+    /// key, or a single service key that holds a map of all workload keys.
     fn of_key(&self, key: &str) -> Option<&Json> {
         let new = if let CallKind::Refused(new) = &self.action { new } else { self.stored()? };
         new.get(key).or_else(|| is_for(&self.key, key).then_some(new))
@@ -111,7 +111,7 @@ enum FindingKind {
     StaleRead { is_missing: bool },
     /// A cas succeeded although its expected value had already been replaced.
     StaleSwap,
-    /// A write lowered a number in a workload that only increments.
+    /// A write lowered a number, although the workload only increments.
     Decrease,
 }
 
@@ -120,9 +120,10 @@ impl Finding {
         matches!(self.kind, FindingKind::StaleRead { .. })
     }
 
-    /// Returns whether one of the finding's calls, and the read before it, happened during one of these operations.
+    /// Returns whether one of the finding's calls, including any read that it was based on, happened during one of
+    /// `ops`.
     fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[OpPair<'_>]) -> bool {
-        // If clients overwrite values anyway, being overwritten is normal, so only the overwriting call counts.
+        // Where clients overwrite values by design, being overwritten is normal, so only the overwriting call counts.
         let overwrites = matches!(evidence.setting.workload.descriptor().data, Data::Registers | Data::Versions);
         let has = |op: &OpPair<'_>, (node, times): &(String, [i64; 2])| {
             node == evidence.node_of(op.0) && times.iter().all(|us| span(*op).contains(us))
@@ -222,7 +223,7 @@ pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<Fin
                 last_read.insert(own, call);
                 continue;
             }
-            // A cas that changes nothing may be ordered at an earlier point by seq-kv.
+            // seq-kv may order a cas that changes nothing at an earlier point in time.
             CallKind::Swap { from, to } if from == to => continue,
             CallKind::Refused(_) => continue,
             CallKind::Write(value) | CallKind::Swap { to: value, .. } => value,
@@ -234,8 +235,8 @@ pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<Fin
     findings
 }
 
-/// Returns the findings related to these operations. A stale read counts only if the node relied on it, that is, if it
-/// was the node's last call for that key.
+/// Returns the findings related to these operations. A stale read counts only if the node relied on it, that is, if the
+/// read was the node's last call for that key during the operation.
 pub(super) fn about(
     evidence: &Evidence<'_>,
     calls: &[KvCall<'_>],
@@ -250,7 +251,7 @@ pub(super) fn about(
     all.iter().filter(is_own).cloned().collect()
 }
 
-/// Returns the message ID and value of the last read reply that a node received for each key.
+/// Returns, for each key, the message ID and value of the last reply to a read that the node received.
 pub(super) fn last_read_replies<'c>(calls: &'c [KvCall<'_>], node: &str) -> HashMap<&'c Json, (u64, Option<&'c Json>)> {
     let reads = calls.iter().filter(|call| call.node == node && call.action == CallKind::Read);
     let reads = reads.filter(|read| read.reply.has_arrived());

@@ -36,7 +36,8 @@ fn aborted(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>, item:
     })
 }
 
-/// Returns a hint if a retry stored a map of all keys that includes a value missing from the transaction's reads.
+/// Returns a hint if a retried transaction stored a map of all keys, and the map has a value that the transaction's
+/// reads omit.
 fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Option<Hint> {
     let (reader, own, attempts) = (txn.1?, items(txn.0), calls::during(evidence, calls, txn));
     let mut attempts = attempts.into_iter().filter(|call| own.last().is_some_and(|item| call.has(item)));
@@ -55,7 +56,8 @@ fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Op
     Some(Hint::ReadsOfEarlierAttempt { node, failed, succeeded, key: missed.key?, value: missed.value, op })
 }
 
-/// Returns a hint if one transaction accessed separate service keys, and another made a conflicting call in between.
+/// Returns a hint if a transaction accessed several service keys in separate calls, and another transaction made a
+/// conflicting call in between.
 fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_>]) -> Option<Hint> {
     let of = |txn: &OpPair<'_>| {
         let (keys, writes): (Vec<_>, _) = (parts(txn.0).map(|[_, key, _]| key.to_json()).collect(), items(txn.0));

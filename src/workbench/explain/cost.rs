@@ -1,5 +1,5 @@
-//! Breaks down the latency and message count of a set workload that lost no values. This helps when a run misses a
-//! challenge's performance limit.
+//! Breaks down the latency and message count of a set workload that lost no values. This helps when a run fails to meet
+//! a challenge's performance target.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -32,7 +32,7 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     }
     let stable = stable_elements(evidence.history);
     let (latency, slowest) = stable.last()?;
-    // The journal of a long run is truncated, so skip values that may still have been spreading at that point.
+    // The journal of a long run is truncated, so skip values that may still have been spreading when it ended.
     let truncated_at = evidence.journal.truncated_at()[1].map(|end| evidence.us(end));
     let begun_by = truncated_at.map_or(i64::MAX, |end| end - latency * 1_000);
     let begun =
@@ -111,7 +111,7 @@ fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<Explanat
     (all > 0).then(|| Remark::Copies { values: journeys.len(), copies: all, redundant, needed_per_value }.step())
 }
 
-/// Reports message types that grow over time, which is typical of sending the full state.
+/// Reports message types whose size grows over time, which is typical of nodes that send their full state.
 fn growth(evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
     let mut lengths: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for record in evidence.server_messages() {

@@ -80,8 +80,8 @@ fn explain(
     Explanation { hints, ..Explanation::new(Topic::WrongSum, title, steps) }
 }
 
-/// Returns the findings for the keys that the node read, narrowed to the key that held its sum if there is one. A stale
-/// read counts only if it was the node's last read of that key.
+/// Returns the findings for the service keys that the node read. If one key held the sum that the node returned, the
+/// findings are narrowed to that key. A stale read counts only if it was the node's last read of its key.
 fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read: &Op) -> Vec<Finding> {
     let before = &calls[..calls.partition_point(|call| call.at_us <= read.time / 1_000)];
     let mut last_reads = calls::last_read_replies(before, evidence.node_of(read));
@@ -121,8 +121,8 @@ fn no_op_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: &Op) -> Opti
     (stores.find(|call| call.key == *key)?.stored()? == value).then_some(hint)
 }
 
-/// Returns a hint if the adds acknowledged after a failed cas total exactly `missing`. The total must match because a
-/// node may also keep such adds and store them later.
+/// Returns a hint if the adds acknowledged after a failed cas sum to exactly `missing`. An exact match is required
+/// because a node may also keep such adds and store them later.
 fn ignored(evidence: &Evidence<'_>, calls: &[KvCall<'_>], missing: i64) -> Option<Hint> {
     let refusal = |(add, by): (OpPair<'_>, i64)| {
         let last = calls::during(evidence, calls, add).into_iter().rfind(|call| call.action != CallKind::Read)?;
@@ -134,13 +134,14 @@ fn ignored(evidence: &Evidence<'_>, calls: &[KvCall<'_>], missing: i64) -> Optio
     (sum == missing).then_some(Hint::AddsAfterFailedCas { missing, count: ignored.len(), op, refusal })
 }
 
-/// Returns a hint if the adds acknowledged while their node had a write or cas outstanding total exactly `missing`.
+/// Returns a hint if the adds acknowledged while their node had a write or cas in flight sum to exactly `missing`.
 fn lost_during_flush(evidence: &Evidence<'_>, calls: &[KvCall<'_>], missing: i64) -> Option<Hint> {
     let mut by_node: HashMap<&str, Vec<&KvCall<'_>>> = HashMap::new();
     for call in calls {
         by_node.entry(call.node).or_default().push(call);
     }
-    // The node may have chosen the value to store before the read that precedes the write, so try both intervals.
+    // The node may have chosen the value to store before the read that precedes the write. Try the interval from the
+    // write alone, and then the interval from that read.
     [0, 1].into_iter().find_map(|back| {
         let within = |(add, by): (OpPair<'_>, i64)| {
             let own = by_node.get(evidence.node_of(add.0))?;
@@ -161,7 +162,8 @@ fn lost_during_flush(evidence: &Evidence<'_>, calls: &[KvCall<'_>], missing: i64
     })
 }
 
-/// Returns a hint if two cas requests succeeded for one add, and the read equals the total of all successful ones.
+/// Returns a hint if two cas requests succeeded for one add, and the read equals the sum of the increments of all
+/// successful cas requests.
 fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: i64) -> Option<Hint> {
     let added = |call: &KvCall<'_>| {
         let CallKind::Swap { from, to } = &call.action else { return None };

@@ -1,5 +1,5 @@
 //! Explains node crashes. Each cause is reported once, with the affected nodes, the first node's crash output and the
-//! last messages that node received.
+//! last messages that the first node received.
 
 use std::collections::HashSet;
 
@@ -15,14 +15,14 @@ use gossip_gloomers_runtime::time::Time;
 /// The maximum number of causes in the one-line summary.
 const MAX_CAUSES: usize = 2;
 
-/// The maximum number of last-received messages listed.
+/// The maximum number of received messages that are listed for a crash.
 const MAX_RECEIVED: usize = 3;
 /// The maximum number of bytes quoted from a body.
 const MAX_BODY: usize = 100;
 
 /// A crash is attributed to a message only if it happens within this time after delivery.
 const MAX_CRASH_DELAY_US: i64 = 50_000;
-/// The number of a crashed node's most recent requests that are checked for a missing reply.
+/// The number of a crashed node's most recent outgoing requests that are checked for a missing reply.
 const MAX_REQUESTS: usize = 20;
 
 /// Nodes that crashed for the same reason.
@@ -98,13 +98,13 @@ pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = Explan
     std::iter::once(heading).chain(lines.iter().map(|line| Remark::StderrLine { line: line.clone() })).map(Remark::step)
 }
 
-/// Returns one explanation for each cause of a crash.
+/// Returns one explanation for each distinct cause of crashes.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
     CrashGroup::of(evidence.journal).into_iter().map(|deaths| deaths.explain(evidence))
 }
 
-/// Summarizes the crashes in one line, such as `n0 through n4 crashed, starting at 1.31 s (exit status: 1): KeyError:
-/// 'n1'`.
+/// Summarizes the crashes in one line, such as
+/// `n0 through n4 crashed, starting at 1.31 s (exit status: 1): KeyError: 'n1'`.
 #[must_use]
 pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
     let (all, nodes) = (CrashGroup::of(evidence.journal), &evidence.setting.nodes);
@@ -121,8 +121,8 @@ pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
     format!("{everyone}{causes}{others}")
 }
 
-/// Lists the messages delivered to a node at the last delivery time up to `end`. All of them are listed because we
-/// cannot tell which one the node read last.
+/// Lists the last messages delivered to a node at or before `end`. If several arrived at the same instant, all are
+/// listed, because we cannot tell which one the node read last.
 pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, words: &str) -> Vec<ExplanationStep> {
     let received = evidence.journal.records().iter().filter(|record| &*record.dest == node);
     let mut received: Vec<_> =

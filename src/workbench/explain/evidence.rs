@@ -63,7 +63,8 @@ pub struct Evidence<'a> {
     faults: OnceCell<Faults>,
     by_thread: OnceCell<Vec<Vec<usize>>>,
     paths: OnceCell<ValuePaths>,
-    /// For each receiver and message type, the last time a server sent a message with a payload beyond the envelope.
+    /// For each receiver and message type, the last time that a server sent it a message with any field outside
+    /// [`ENVELOPE`].
     latest: OnceCell<HashMap<(String, Option<String>), Time>>,
 }
 
@@ -94,7 +95,7 @@ impl<'a> Evidence<'a> {
         self.faults.get_or_init(|| Faults::of(self.history))
     }
 
-    /// Returns, for each thread, the journal indexes of the messages to and from its clients.
+    /// Returns, for each thread, the journal indices of the messages to and from its clients.
     fn by_thread(&self) -> &[Vec<usize>] {
         self.by_thread.get_or_init(|| {
             let threads: HashMap<usize, usize> = self.journal.threads().iter().copied().collect();
@@ -110,7 +111,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// Converts a time to microseconds since the start of the history, rounding down like operation times.
+    /// Converts a time to microseconds since the start of the history. Rounds down, as is done for operation times.
     pub(super) fn us(&self, time: Time) -> i64 {
         let ns = time.as_nanos().wrapping_sub(self.journal.zero_ns()).cast_signed();
         ns.div_euclid(1_000)
@@ -132,13 +133,13 @@ impl<'a> Evidence<'a> {
         node.map_or("?", String::as_str)
     }
 
-    /// Returns the time at which the journal of a long run was truncated. Its later messages are unknown.
+    /// Returns the time at which the journal of a long run was truncated. Messages after that time are unknown.
     pub(super) fn truncated_at(&self) -> Option<i64> {
         self.journal.truncated_at().into_iter().flatten().min().map(|end| self.us(end))
     }
 
-    /// Returns whether a node was sent messages of a type outside `known` at or after `since`. Such messages may carry
-    /// a value in a form that we cannot recognize, such as a range, a delta or compressed data.
+    /// Returns whether, at or after `since`, a node was sent messages whose type is not in `known`. Such messages may
+    /// carry a value in a form that we cannot recognize, such as a range, a delta or compressed data.
     pub(super) fn has_other_messages(&self, node: &str, since: i64, known: &[Option<String>]) -> bool {
         let latest = self.latest.get_or_init(|| {
             let has_content = |record: &&MessageRecord| {
@@ -233,7 +234,8 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// Returns the requests that a scenario sent. They come from clients without a thread, after the history started.
+    /// Returns the requests that a scenario sent: those sent after the history started by clients that belong to no
+    /// thread.
     fn scenario_requests(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
         let threads: HashSet<usize> = self.journal.threads().iter().map(|(client, _)| *client).collect();
         self.journal.records().iter().filter(move |record| {

@@ -1,4 +1,5 @@
-//! The types shared by [hints](super::Hint) and [remarks](super::Remark), and the macro that declares both.
+//! The types shared by [hints](super::Hint) and [remarks](super::Remark), which together are called facts, and the
+//! macro that declares both.
 //!
 //! Field names follow one convention. A name ending in `_us` is in microseconds, and times count from the start of the
 //! history. `op` is an index into the history, and a message is identified by its ID in the journal. Keys and values
@@ -90,7 +91,8 @@ impl Display for PollExchange {
     }
 }
 
-/// A reply that a node sent without waiting for other nodes: no message sent after the request had reached it yet.
+/// A reply that a node sent without waiting for other nodes: no message sent after the request had reached the node by
+/// the time it replied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LocalReply {
     pub(super) node: String,
@@ -142,19 +144,19 @@ pub struct IdParts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Weight {
-    /// Only adds that the reading node received count.
+    /// Only the adds that the reading node received are counted.
     OwnOnly,
     /// Negative adds are ignored.
     NonNegative,
-    /// Negative adds of other nodes are ignored.
+    /// Negative adds on other nodes are ignored.
     OthersNonNegative,
     /// Signs are ignored.
     Absolute,
     /// Each add counts as 1.
     One,
-    /// Adds that the reading node received count twice.
+    /// The adds that the reading node received are counted twice.
     OwnTwice,
-    /// Adds of other nodes count twice.
+    /// The adds on other nodes are counted twice.
     OthersTwice,
 }
 

@@ -26,7 +26,7 @@ use gossip_gloomers_runtime::time::Time;
 /// The journal's file name in a run's folder.
 pub const FILE_NAME: &str = "messages.jsonl.zst";
 
-/// The maximum total number of list elements written. Later lists are omitted.
+/// The maximum total number of list elements in the file. Once it is reached, further lists are omitted.
 const MAX_ELEMENTS: usize = 4_000_000;
 
 #[derive(Serialize, Deserialize)]
@@ -111,7 +111,7 @@ struct StoredMessage<'a> {
     fates: Vec<(u64, Cow<'a, str>)>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     twice: bool,
-    /// Whether this is data sent over a node's own socket, for which only the size is recorded.
+    /// Whether this is data that a node sent over its own socket. Only the size of such data is recorded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_transfer: bool,
     #[serde(borrow)]

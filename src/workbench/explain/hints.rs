@@ -23,7 +23,7 @@ facts! {
 
         // Sets.
 
-        /// Among `count` acknowledged values, only 0 is affected.
+        /// Of `count` acknowledged values, only the value 0 is affected.
         OnlyZeroLost { count: usize } =>
             format!("0 is the only one of {count} values that is affected. Many languages treat 0 as false."),
         /// A node had the value, received other values from `sender`, and then omitted the value from the read `op`.
@@ -47,7 +47,7 @@ facts! {
             },
             seconds(*lacked_us)
         ),
-        /// A node sent `copies` of the value to some nodes, but only ever sent replies to the nodes in `left_out`.
+        /// A node sent `copies` of the value to some nodes, but sent nothing except replies to the nodes in `left_out`.
         NeighborLeftOut {
             node: String,
             since_us: i64,
@@ -69,27 +69,28 @@ facts! {
                 (true, _) => ", its neighbors in the topology",
             }
         ),
-        /// A node acknowledged the value and was killed before another node received it.
+        /// A node acknowledged the value and was killed before any other node received the value.
         ReplyBeforeReplication { node: String, replied_us: i64, killed_us: i64 } => format!(
             "{node} replied at {}, before any message with the value had reached another node, and was killed at {}.",
             seconds(*replied_us),
             seconds(*killed_us)
         ),
-        /// A node had the value but omitted it from a later `batch` to a node that never received it.
+        /// A node had the value but omitted it from a later `batch` to a node that never received the value.
         NotPassedOn { node: String, since_us: i64, to: String, message_type: String, batch: MessageAt } => format!(
             "{node} received the value at {}, but it does not appear in {node}'s {message_type} to {to} {batch} or in \
              any other message to {to}.",
             seconds(*since_us)
         ),
-        /// The value reached a node after it sent a `batch` and before the reply to that batch (`answer`) arrived.
+        /// The value reached a node after the node sent a `batch` and before the reply to that batch (`answer`)
+        /// arrived.
         DroppedWithAnswer { node: String, to: String, message_type: String, batch: MessageAt, answer: MessageAt } =>
             format!(
                 "the value reached {node} between its {message_type} to {to} {batch} and the reply {answer}. Other \
                  values that were never forwarded have the same timing. When a reply arrives, clear only the values \
                  that were in that batch."
             ),
-        /// A node stopped after some `tries`, although a `longer` series of retries exists. `answer` is a reply from a
-        /// different receiver, if there was one.
+        /// A node gave up after `tries` attempts, although another message (`longer`) was retried more often. `answer`
+        /// is a reply from a different receiver, if there was one.
         RetriesEndedEarly {
             node: String,
             to: String,
@@ -107,7 +108,8 @@ facts! {
                  receiver."
             ))
         ),
-        /// A node received the value in `count` messages, the last of which held sets no larger than its own.
+        /// A node received the value in `count` messages. The most recent ones held sets no larger than the node's own
+        /// set.
         SmallerSetsIgnored { node: String, count: usize, largest_size: usize, own_size: usize } => format!(
             "{node} received the value in {count} messages. The last of them held at most {largest_size} values, and \
              {node} has {own_size}. A set can contain new values even if it is no larger than the node's own."
@@ -233,14 +235,15 @@ facts! {
             "{node}'s write to {key} {write} stored the value that the key already had, so seq-kv may still return \
              stale data. Write a different value each time."
         ),
-        /// The read is short by exactly the adds whose cas failed. `op` is the first of these adds, and `refusal` is
-        /// the reply to its cas.
+        /// The read is too low by exactly the sum of the adds whose cas failed. `op` is the first of these adds, and
+        /// `refusal` is the reply to its cas.
         AddsAfterFailedCas { missing: i64, count: usize, op: u64, refusal: u64 } => format!(
             "the read is short by {missing}, which is the total of {} acknowledged right after a failed cas. The first \
              is operation {op} (message {refusal}).",
             counted(*count, "add")
         ),
-        /// The read is short by exactly the adds that arrived during a write. `op` is the first of these adds.
+        /// The read is too low by exactly the sum of the adds that arrived during a write. `op` is the first of these
+        /// adds.
         AddsDuringFlush { missing: i64, count: usize, op: u64, write: u64 } => format!(
             "the read is short by {missing}, which is the total of {} acknowledged while the node was storing earlier \
              adds. The first is operation {op} (message {write}).",
@@ -259,7 +262,7 @@ facts! {
              {second}. The reply to the first {}. A cas may take effect even if no reply arrives.",
             first_took_us.map_or_else(|| "never arrived".to_owned(), |us| format!("took {}", duration(us)))
         ),
-        /// Every final read equals the sum of the adds under this weight.
+        /// Every final read equals the sum of the adds when they are counted as `weight` describes.
         WeightedSum { weight: Weight } => format!("every final read equals {}.", match weight {
             Weight::OwnOnly => "the sum of the node's own adds only",
             Weight::NonNegative => "the sum of the non-negative adds only",
@@ -273,8 +276,8 @@ facts! {
         SumSinceKill =>
             "every final read omits exactly the adds whose node was later killed. A killed node loses everything it \
              had in memory.",
-        /// Every final read combines the numbers at `path` in messages from other nodes. As an example, `node` computes
-        /// `folded` for `sender`, whose adds total `actual`.
+        /// Every final read combines the numbers at `path` in messages from other nodes. The remaining fields give an
+        /// example: `node` computes `folded` for `sender`, although the sum of the sender's adds is `actual`.
         SumOfMessages {
             fold: Fold,
             message_type: String,
@@ -295,7 +298,7 @@ facts! {
 
         // Unique IDs.
 
-        /// A node returned the ID although its cas had failed.
+        /// A node returned the ID although the node's cas had failed.
         IdAfterFailedCas { node: String, cas: MessageAt, op: u64 } =>
             format!("{node}'s cas {cas} failed, but {node} returned the ID without retrying (operation {op})."),
         /// A node generated IDs from `first` to `last`, was killed, and continued with `next`.
@@ -341,23 +344,24 @@ facts! {
 
         // Logs.
 
-        /// Two nodes each assigned the offset locally, although the send `forwarded_op` involved another node.
+        /// Two nodes each assigned the same offset locally, although another send (`forwarded_op`) did involve a second
+        /// server.
         TwoOwners { nodes: [String; 2], ops: [u64; 2], forwarded_op: u64 } => format!(
             "{} and {} each assigned this offset without waiting for another server (operations {} and {}). Other \
              sends, such as operation {forwarded_op}, did involve another server. All nodes must agree on which node \
              owns a log.",
             nodes[0], nodes[1], ops[0], ops[1]
         ),
-        /// A poll skipped an `offset` whose send was still in progress, and returned the `next` one.
+        /// A poll skipped `offset`, whose send was still in progress, and returned the later offset `next`.
         PollAcrossGap { poll: PollExchange, offset: i64, next: i64 } => format!(
             "{poll} and returned offset {next} but not {offset} (message {}). The send for offset {offset} had not \
              completed when the poll started. A poll must stop at the first gap.",
             poll.reply
         ),
-        /// A poll skipped an acknowledged `offset`, and returned the `next` one.
+        /// A poll skipped the acknowledged `offset` and returned the later offset `next`.
         OffsetLeftOut { poll: PollExchange, offset: i64, next: i64 } =>
             format!("{poll} and returned offset {next} but not {offset} (message {}).", poll.reply),
-        /// A poll returned a `first` offset below the requested one.
+        /// A poll's reply started at the offset `first`, which is below the requested offset.
         OffsetsTooEarly { poll: PollExchange, first: i64, is_renumbered: bool } => format!(
             "{poll}, but its reply starts at offset {first} (message {}).{}",
             poll.reply,
@@ -372,7 +376,7 @@ facts! {
 
         // Registers.
 
-        /// A key vanished after a write of 0, and no operation ever observed that value.
+        /// A key vanished after a write of 0, and no operation ever observed the value 0.
         ZeroNeverFound => "no read or cas ever found the value 0 in any key. Many languages treat 0 as false.",
         /// A node served a read from its local state after a write on another node.
         StaleReplica { answer: LocalReply } => format!("{answer}. It used its local state, which may be stale."),
@@ -399,7 +403,7 @@ facts! {
         /// No cas failed its comparison.
         CasNeverRefused { accepted: usize } =>
             format!("{} succeeded, and none failed its comparison.", counted(*accepted, "cas operation")),
-        /// No cas that expected one particular value failed its comparison, although others did.
+        /// No cas that expected the value `from` failed its comparison, although some that expected other values did.
         CasFromValueNeverRefused { from: String, accepted: usize, others_refused: usize } => format!(
             "{} from {from} succeeded and none failed its comparison, while {others_refused} from other values did.",
             counted(*accepted, "cas operation")

@@ -16,7 +16,7 @@ const MAX_REQUESTS: usize = 4;
 
 /// A 64-bit float represents every integer up to 2^53 exactly.
 const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
-/// The number of IDs that must fit a pattern before it is considered more than chance.
+/// The number of IDs that must fit a pattern before the pattern is considered more than a coincidence.
 const MIN_SAMPLES: usize = 20;
 
 /// Explains each duplicate ID.
@@ -121,7 +121,7 @@ fn clock_based(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
     (i128::from(apart) < 1_000_000_000 / rate + 1_000_000).then_some(hint)
 }
 
-/// Returns a hint if the IDs end in unordered numbers from a range so small that collisions are likely.
+/// Returns a hint if the IDs end in random-looking numbers from a range so small that collisions are likely.
 fn small_random_range(evidence: &Evidence<'_>) -> Option<Hint> {
     let ending = |op: &Op| {
         op.value.to_json().rsplit(|it: char| !it.is_ascii_alphanumeric()).find(|it| !it.is_empty())?.parse().ok()

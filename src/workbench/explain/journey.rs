@@ -27,7 +27,7 @@ pub(super) struct Journey<'a> {
     pub(super) carriers: Vec<&'a MessageRecord>,
     /// For each server, when it first received the value and in which message.
     pub(super) holders: BTreeMap<&'a str, (Time, &'a MessageRecord)>,
-    /// Messages that carry the value although their sender had not visibly received it.
+    /// Messages that carry the value although the journal does not show their sender receiving it.
     pub(super) unexplained: Vec<&'a MessageRecord>,
 }
 
@@ -211,8 +211,8 @@ impl<'a> Journey<'a> {
         steps
     }
 
-    /// Claims that the value was not sent to a node after `since`. Falls back to a weaker remark if the journal cannot
-    /// prove that.
+    /// Returns a step claiming that the value was not sent to a node after `since`. Falls back to a weaker remark if
+    /// the journal cannot prove the claim.
     fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since: i64, sentence: String) -> ExplanationStep {
         let kinds: Vec<_> = self.carriers.iter().filter(|it| &*it.dest == node).map(|it| it.kind()).collect();
         if evidence.truncated_at().is_some() {
@@ -225,8 +225,8 @@ impl<'a> Journey<'a> {
         }
     }
 
-    /// Explains a missing value when nodes use their own sockets. If only one node had the value, reports when data
-    /// from that node next reached `node`.
+    /// Explains a missing value when nodes communicate over their own sockets. If only one node had the value, reports
+    /// when data from that holder next reached `node`.
     fn silence(&self, evidence: &Evidence<'_>, node: &str) -> Option<ExplanationStep> {
         let transfers = evidence.journal.transfers();
         transfers.first()?;
@@ -266,7 +266,7 @@ impl<'a> Journey<'a> {
         steps
     }
 
-    /// Returns a remark if a node sent the value without having visibly received it.
+    /// Returns a remark if a node sent the value although the journal does not show the node receiving it.
     pub(super) fn unknown_source(&self, evidence: &Evidence<'_>) -> Option<ExplanationStep> {
         let first = self.unexplained.first()?;
         let sent = evidence.when(first);

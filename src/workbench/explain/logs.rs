@@ -165,7 +165,7 @@ fn offset(op: &Op, key: &Value, message: &Value) -> Option<i64> {
     sent(op).find(|(log, _, other)| log == key && other == message)?.1
 }
 
-/// Lists the first poll on each node that returned an offset and value accepted by `is_wanted`.
+/// Lists, for each node, the first poll that returned an offset and value that satisfy `is_wanted`.
 fn polls(
     evidence: &Evidence<'_>,
     key: &Value,
@@ -266,7 +266,7 @@ fn narrate_skip<'c>(evidence: &Evidence<'_>, sequence: &'c MessagePair) -> Narra
     }
     for op in ops {
         let of_log: Vec<_> = polled(op).into_iter().filter(|(other, ..)| other == key).collect();
-        // A long list is truncated, so start it at the gap.
+        // A long list is truncated when printed, so start it at the skipped entries.
         let gap = of_log.iter().position(|(.., message)| message == first).filter(|_| ops.len() == 1);
         let of_log = of_log.into_iter().skip(gap.unwrap_or_default());
         let of_log: Vec<_> =

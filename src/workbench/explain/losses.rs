@@ -20,10 +20,10 @@ use gossip_gloomers_runtime::time::Time;
 /// A sender that has been silent for less than this multiple of its longest retry interval may just be backing off.
 const MAX_BACKOFF_FACTOR: i64 = 4;
 
-/// The number of values that must share a pattern before it is considered more than chance.
+/// The number of values that must share a pattern before the pattern is considered more than a coincidence.
 const MIN_SAMPLES: usize = 5;
 
-/// The number of most recent messages on a link that are examined, for example for outstanding replies.
+/// The number of a link's most recent messages that are examined, such as when looking for outstanding replies.
 const MAX_RECENT: usize = 8;
 
 /// The maximum number of messages searched for a repeated message or value.
@@ -49,7 +49,7 @@ fn size(record: &MessageRecord) -> Option<usize> {
     body.values().filter_map(|member| member.as_array().map(Vec::len)).max()
 }
 
-/// Returns a hint if a node demonstrably had the value, and then lost it after receiving a message without it.
+/// Returns a hint if a node demonstrably had the value, and then lost it after receiving a message that lacked it.
 pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, node: &str) -> Option<Hint> {
     let given = evidence.us(journey.had(node)?.0);
     let later = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > given).filter_map(|(_, end)| end);
@@ -83,8 +83,8 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     (!was_out && evidence.truncated_at().is_none()).then_some(hint)
 }
 
-/// Returns a hint if a node had the value but sent only replies to a neighbor that never received it. Without a
-/// topology, every node counts as a neighbor of the `origin`.
+/// Returns a hint if a node had the value but sent nothing except replies to a neighbor that never received the value.
+/// Without a topology, every node counts as a neighbor of `origin`, the node that acknowledged the value.
 pub(super) fn skipped_neighbor(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
     let given = evidence.journal.records().iter().take_while(|it| evidence.us(it.sent) <= 0);
     let topology = given.filter(|it| evidence.is_client(&it.src)).find_map(|request| request.member("topology"));
@@ -119,7 +119,7 @@ pub(super) fn skipped_neighbor(evidence: &Evidence<'_>, journey: &Journey<'_>, o
     })
 }
 
-/// Returns a hint if the node that acknowledged a value was killed before any of its copies arrived.
+/// Returns a hint if the node that acknowledged a value was killed before any copy that it sent had arrived.
 pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) -> Option<Hint> {
     let end = subject.acknowledgment().filter(|_| subject.is_traceable && evidence.truncated_at().is_none())?;
     let (node, at) = (evidence.node_of(end), end.time / 1_000);
@@ -133,8 +133,9 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) ->
     })
 }
 
-/// Returns hints if a node had the value and kept sending other values to a node that never received it, although no
-/// copy was dropped. The `origin` is preferred, because other nodes may not be meant to forward the value.
+/// Returns hints if a node had the value and kept sending other values to a node that never received this one, although
+/// no copy was dropped. `origin`, the node that acknowledged the value, is examined first, because other nodes may not
+/// be meant to forward it.
 pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Vec<Hint> {
     let is_without = |it: &&MessageRecord| {
         let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);
@@ -171,8 +172,8 @@ pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, 
     std::iter::once(not_forwarded).chain(open).collect()
 }
 
-/// Removes the `DroppedWithAnswer` hints unless every unforwarded value has one and there are enough to rule out
-/// chance.
+/// Removes the `DroppedWithAnswer` hints unless every unforwarded value has such a hint and there are enough of them to
+/// rule out a coincidence.
 pub(super) fn remove_coincidences(explanations: &mut [Explanation]) {
     let is_dropped = |hint: &Hint| matches!(hint, Hint::DroppedWithAnswer { .. });
     let hints = explanations.iter().flat_map(|it| &it.hints);
@@ -205,7 +206,8 @@ fn retries_ended_early(evidence: &Evidence<'_>, carriers: &[&MessageRecord], fai
     Some(Hint::RetriesEndedEarly { node: src.to_string(), to: dest.to_string(), tries, longer: from(more), answer })
 }
 
-/// Returns a hint if a node repeatedly received the value in full sets no larger than its own, and never kept it.
+/// Returns a hint if a node never kept the value, although it repeatedly received the value in another node's full set,
+/// which was no larger than its own.
 pub(super) fn ignored(evidence: &Evidence<'_>, journey: &Journey<'_>, read: &Op) -> Option<Hint> {
     let (node, own) = (evidence.node_of(read), read.value.items()?.count());
     let given = journey.carriers.iter().filter(|it| &*it.dest == node && it.has_arrived());

@@ -13,7 +13,8 @@ use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Rem
 use crate::history::{Op, OpKind};
 use crate::network::MessageRecord;
 
-/// This many cas operations are unlikely to all succeed by chance, since each succeeds about one time in five.
+/// This many cas operations are unlikely to all succeed by chance. Clients use five different values, so each
+/// cas succeeds about one time in five.
 const MIN_CAS_SUCCESSES: usize = 5;
 
 /// Explains the violation for each key.
@@ -66,7 +67,7 @@ fn effect((begin, end): OpPair<'_>) -> [Option<Value>; 2] {
     }
 }
 
-/// Returns the last write of each value that the `shown` operations observed but did not store.
+/// Returns the last write of each value that one of the `shown` operations observed but none of them stored.
 fn earlier<'a>(evidence: &Evidence<'a>, key: &Value, shown: &[OpPair<'a>]) -> Vec<OpPair<'a>> {
     let last = shown.iter().map(|(begin, _)| begin.index).max().unwrap_or_default();
     let all = evidence.history.pairs().take_while(|(begin, _)| begin.index < last);
@@ -175,7 +176,7 @@ fn explain(
             let is_involved =
                 |it: &MessageRecord| (&*it.src, &*it.dest) == (node, writer) && during.contains(&evidence.us(it.sent));
             is_elsewhere |= writer != node && !has_failed(end) && !evidence.server_messages().any(is_involved);
-            // A node to which others forward their writes is the primary, and needs no confirmation.
+            // A node to which others forward their writes is the primary, so it need not wait for another node.
             let is_passed_on = |it: &MessageRecord| {
                 &*it.dest == writer && it.member("msg_id").is_some() && it.kind().is_some_and(|it| it == "write")
             };
@@ -248,7 +249,8 @@ fn created(
     (values == [Value::Nil]).then_some(Hint::CasCreatedKey { call })
 }
 
-/// Returns a hint if no cas ever failed its comparison, either overall or for the culprit's expected value.
+/// Returns a hint if no cas ever failed its comparison, either at all or among those that expected the same value as
+/// `culprit`.
 fn unchecked(evidence: &Evidence<'_>, culprit: OpPair<'_>) -> Option<Hint> {
     let from = effect(culprit)[0].clone()?;
     let (mut accepted, mut refused) = ([0; 2], [0; 2]);

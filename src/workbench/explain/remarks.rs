@@ -9,7 +9,7 @@ use crate::explain::{Outage, PartitionSpan};
 facts! {
     /// The fact behind a [remark](super::Claim::Remark). "The value" means the value being explained.
     pub enum Remark {
-        /// A statement about other runs, such as a result of the experiments.
+        /// A statement about other runs, such as a result of the experiments, which rerun variants of a failed test.
         Note { #[serde(skip)] text: String } => text,
         /// The journal was truncated before the messages that a claim would need.
         JournalIncomplete => "The run was too long to record every message, so other messages may have been sent.",
@@ -19,21 +19,21 @@ facts! {
         /// The heading of an excerpt from a node's stderr.
         Stderr { node: String, is_empty: bool } =>
             format!("{node} wrote{}", if *is_empty { " nothing to stderr." } else { " to stderr:" }),
-        /// A line of that excerpt.
+        /// A line of an excerpt from a node's stderr.
         StderrLine { line: String } => format!("  {}", line.replace('\t', "    ")),
         /// The location of a node's complete stderr output.
         LogFile { node: String } => format!("The full output is in node-logs/{node}.log in the run's folder."),
         /// The first report of a data race.
         RaceReported { node: String, time_us: i64 } =>
             format!("{node} reported the race. Both stack traces are in node-logs/{node}.log in the run's folder."),
-        /// A node did not reply to some requests. If it `is_silent`, it sent no reply at all after its exception.
+        /// A node did not reply to some requests. If `is_silent` is set, it sent no reply at all after its exception.
         UnansweredRequests { node: String, count: usize, is_silent: bool } =>
             format!("{node} never replied to {}.", counted(*count, "client request")),
         /// The nodes sent no reply after the requests in the preceding steps.
         AnsweredNobody { nodes: NodeList } => format!("After that, {nodes} sent no more replies."),
         /// The line that caused a node to be muted.
         InvalidOutput { node: String, reason: String, line: String } => format!("{node} printed {reason}: {line}"),
-        /// The rule that such a line breaks.
+        /// The rule that an invalid output line breaks.
         OutputRule =>
             "Each line on stdout must be one JSON message, such as \
              {\"src\":\"n1\",\"dest\":\"n2\",\"body\":{\"type\":\"…\"}}, whose src and dest exist. Print anything else \
@@ -90,7 +90,7 @@ facts! {
 
         /// No value can be recognized in the messages between nodes.
         ValuesNotVisible => "No values could be recognized in the messages between nodes.",
-        /// Like `ValuesNotVisible`, in the explanation of a lost value.
+        /// Like `ValuesNotVisible`, but worded for the explanation of a lost value.
         LossNotTraceable =>
             "No values could be recognized in the messages between nodes. The program may be sending deltas or \
              encoding its state.",
@@ -98,19 +98,19 @@ facts! {
         LogsNotVisible => "No log entries could be recognized in the messages between nodes.",
         /// The nodes communicate over sockets, whose content is not recorded.
         OwnSockets => "The value cannot be traced between nodes because they communicate over their own sockets.",
-        /// More groups of messages failed than are listed.
+        /// There are more groups of undelivered messages than are listed.
         MoreFailures { count: usize } =>
             format!("Not shown: {} of undelivered messages.", counted(*count, "more group")),
         /// More nodes received the value than are listed.
         MoreHolders { count: usize } => format!("{} received it later.", counted(*count, "more node")),
-        /// A node was sent messages that may carry the value in another form. The value `is_visible` if it appears in
-        /// any message between servers.
+        /// A node was sent messages that may carry the value in another form. `is_visible` is set if the value appears
+        /// in any message between servers.
         OtherMessages { node: String, since_us: i64, is_visible: bool } => format!(
             "Other messages were sent to {node} after {}, but the value does not appear in {}.",
             seconds(*since_us),
             if *is_visible { "any that arrived" } else { "any message between servers" }
         ),
-        /// A node sent the value without having visibly received it.
+        /// A node sent the value although the journal does not show the node receiving it.
         UnknownSource { node: String, sent: MessageAt } => format!(
             "{node} sent the value (message {}), although it does not appear in any message that {node} had received.",
             sent.message
@@ -188,14 +188,14 @@ facts! {
             let until = until_us.map_or_else(String::new, |until| format!(" (up to {})", seconds(until)));
             format!("Messages between servers per operation{until}: {}.", each.collect::<Vec<_>>().join(", "))
         },
-        /// The total number of `copies` sent for a sample of `values`, and how many of the copies were `redundant`.
+        /// The total number of `copies` sent for a sample of `values`, and how many of those copies were `redundant`.
         Copies { values: usize, copies: usize, redundant: usize, needed_per_value: usize } => format!(
             "On average, a value was sent in {} messages between servers; {needed_per_value} would be enough to reach \
              every node. Of these, {} went to nodes that got the value from another message.",
             quotient(*copies, *values),
             quotient(*redundant, *values)
         ),
-        /// The mean size of the first fifth and the last fifth of the messages of one type.
+        /// The mean message size in the first 20% and the last 20% of the messages of one type.
         GrowingMessages { message_type: String, first_bytes: usize, last_bytes: usize } => format!(
             "{message_type} messages grew from an average of {first_bytes} bytes at the start to {last_bytes} at the \
              end."
@@ -203,7 +203,7 @@ facts! {
 
         // Key-value services. Here, a message's time is when the service handled the request.
 
-        /// A read returned a `value`, or found no key, although `writer` had changed the key `age_us` earlier.
+        /// A read returned an old `value`, or found no key, although `writer` had changed the key `age_us` earlier.
         StaleRead {
             node: String,
             service: String,
@@ -255,7 +255,7 @@ facts! {
             "No poll returned value {value}{}.",
             offset.map_or_else(String::new, |offset| format!(" at offset {offset}"))
         ),
-        /// None of the non-empty `polls` returned this log entry.
+        /// None of the non-empty polls returned this log entry. `polls` is their count.
         InNoPoll { value: String, polls: usize } => match polls {
             0 => "No poll returned anything.".to_owned(),
             1 => format!("The only non-empty poll did not return value {value}."),
@@ -275,8 +275,9 @@ facts! {
             seconds(*ended_us),
             seconds(*began_us)
         ),
-        /// A dependency whose `kind` is `ww`, `wr`, `rw` or `process`. In `key`, `next` followed `value`, and
-        /// `micro_ops` are the indexes of the micro-operations that prove it. The checker supplies the description.
+        /// A dependency whose `kind` is `ww`, `wr`, `rw` or `process`. The version `next` of `key` followed the version
+        /// `value`, and `micro_ops` holds the indices of the micro-operations that prove the dependency. The checker
+        /// supplies the description.
         Dependency {
             before: Transaction,
             after: Transaction,

@@ -97,8 +97,8 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
         let number = request.member("msg_id");
         let is_reply_to_request = |record: &&&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
         let reply = exchange.replies.iter().find(is_reply_to_request);
-        // Messages sent at the same instant as the reply belong to this request. At a timeout they may belong to the
-        // next request, which can arrive at that instant.
+        // Messages sent at the same instant as the reply belong to this request. Messages sent at the instant of a
+        // timeout may instead belong to the next request, which can arrive at that instant.
         let replied_at = reply.map_or(until, |reply| evidence.us(reply.sent) + 1);
         let sent = requests_between(evidence, node, at, replied_at);
         let is_concurrent = |other: &OpPair<'_>| {

@@ -16,7 +16,7 @@ use crate::network::Fate;
 /// The maximum number of undelivered messages listed when a value cannot be traced.
 const MAX_FAILED: usize = 5;
 
-/// An anomaly that only the strict check reports, or `None` for a lost value.
+/// An anomaly that only the extended checks report, or `None` for a lost value.
 type StrictAnomaly<'r> = Option<(SetAnomaly, &'r SetCase)>;
 
 /// Returns every value that has an anomaly. Lost values come first, because only they affect Maelstrom's verdict.
@@ -41,7 +41,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAno
     if let Some(only) = cases.explanations.first_mut().filter(|_| zero.is_some()) {
         only.hints = zero.into_iter().collect();
     }
-    // Show explanations with hints first, unless they are under a quarter of the group and thus atypical.
+    // Show explanations with hints first, unless they make up less than a quarter of their group and are thus atypical.
     let (lost, others) = cases.explanations.split_at_mut(cases.decisive);
     let is_usual = |some: &&mut [Explanation]| 4 * some.iter().filter(|it| !it.hints.is_empty()).count() >= some.len();
     for some in [lost, others].into_iter().filter(is_usual) {
@@ -136,7 +136,8 @@ impl SetElement<'_, '_> {
             }
             (None, None) => format!("value {name} is missing from the {reads}"),
         };
-        // Start with the earliest node that received the value and lost it. Later nodes may have depended on that one.
+        // Start with the earliest node that received the value and lost it, because other nodes may have relied on that
+        // node.
         let origin = self.subject.acknowledgment().map(|end| evidence.node_of(end));
         let given = |node: &str, read: &Op| {
             self.subject.journey.had(node).map(|(at, _)| evidence.us(at)).filter(|us| *us < read.time / 1_000)

@@ -18,8 +18,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 /// In real time, the arrival of a request and the exception that it caused may be recorded up to this far apart.
 const MAX_EXCEPTION_DELAY: Duration = Duration::from_millis(100);
 
-/// A node counts as stopped after this many updates without a message to another server. A few are normal, because the
-/// node may be batching.
+/// A node counts as stopped once clients have requested this many updates without the node sending a message to another
+/// server. A few such updates are normal, because the node may be batching.
 const MIN_UNSENT_UPDATES: usize = 5;
 /// A node counts as stuck only if the test continued for this long after the first symptom.
 const MIN_STUCK_US: i64 = 5_000_000;
@@ -181,8 +181,9 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     Some(Explanation::new(Topic::Waiting, title, steps))
 }
 
-/// Returns the first request to another node that got no reply, provided that the sender then sent only such requests
-/// and left its clients waiting. This excludes fire-and-forget gossip, after which the sender would have carried on.
+/// Returns the node's first request to another node that got no reply, provided that the node then sent only requests
+/// of the same type and left its clients waiting. This excludes fire-and-forget gossip, after which the node would have
+/// carried on.
 fn last_request<'a>(evidence: &Evidence<'a>, node: &str) -> Option<&'a MessageRecord> {
     let records = evidence.journal.records();
     let is_reply = |record: &MessageRecord| record.member("in_reply_to").is_some();
@@ -230,7 +231,7 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let title = format!("{node} sent no messages after {since}, although it received {count} more requests");
     let next =
         records.iter().filter(|it| &*it.dest == node).flat_map(MessageRecord::arrivals).filter(|at| *at > last).min();
-    // A leaked lock blocks the request after the one that acquired it, so show both.
+    // A lock that one request never releases blocks the next request, so show both requests.
     let mut steps = last_received(evidence, node, last, "Before going silent, it last received");
     steps.extend(last_received(evidence, node, next?, "Next, it received"));
     if steps.iter().all(|step| !step.messages.contains(&left[0].id)) {

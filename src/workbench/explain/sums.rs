@@ -133,7 +133,7 @@ fn received_numbers<'a>(evidence: &Evidence<'a>) -> ReceivedNumbers<'a> {
         let mut parts = vec![(String::new(), serde_json::from_str(&record.body).unwrap_or_default())];
         while let Some((path, part)) = parts.pop() {
             if let Json::Object(members) = part {
-                // In a map keyed by add or by node, only the sender's entry can be the sender's sum.
+                // In a map keyed by add or by node, only the entry under the sender's name can hold the sender's sum.
                 let is_large = members.len() > MAX_MEMBERS;
                 let is_wanted = |name: &str| !ENVELOPE.contains(&name) && (!is_large || name == &*record.src);
                 let members = members.into_iter().filter(|(name, _)| is_wanted(name));

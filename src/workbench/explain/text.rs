@@ -51,8 +51,9 @@ impl Explanation {
     pub fn lines(&self, max_lines: usize) -> Vec<ReportLine> {
         let mut now = i64::MIN;
         let line = |step: &ExplanationStep| {
-            // "No node sent it" holds from some time onward. If that time precedes the previous step, showing it would
-            // only confuse. Other steps always need their time, because their sentences omit it.
+            // A claim such as "no node sent the value" holds from some time onward. If that time precedes the previous
+            // step, showing it would only confuse the reader. Other steps always need their time, because their
+            // sentences omit it.
             let is_interval = step.claim == Claim::NotSent
                 || matches!(step.fact(), Some(Remark::OtherMessages { .. } | Remark::JournalIncomplete));
             let time_us = step.time_us.filter(|us| !is_interval || *us >= now);

@@ -2,7 +2,8 @@
 
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 
-/// The kind of an explanation. In JSON, its [name](Self::name) is stored under the key `anomaly`, next to its fields.
+/// The kind of an explanation. In JSON, the topic's [name](Self::name) is stored under the key `anomaly`, next to the
+/// topic's fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Topic {
     /// Nodes exited before the end of the test.
@@ -43,7 +44,7 @@ pub enum Topic {
     Id,
     /// The latency and the message count of a valid run.
     Cost,
-    /// The result of the experiments.
+    /// The result of the experiments, which rerun variants of a failed test to find its cause.
     Cause {
         /// Whether the test is known to fail without any injected fault.
         needs_no_fault: bool,

@@ -24,13 +24,15 @@ const MAX_CHARS: usize = 120;
 /// The maximum number of writers listed for a cyclic version order.
 const MAX_WRITERS: usize = 4;
 
-/// Explains the cases. The first case of every anomaly precedes the second of any, and smaller cases come first.
+/// Explains the reported cases. Every anomaly's first case comes before any anomaly's second case, and cases with fewer
+/// transactions come first.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAnomalies {
     let mut cases: Vec<_> = report.reported_cases().collect();
     cases.retain(|(_, case, _)| {
         !matches!(case, TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Component(_))
     });
-    // An incompatible order precedes cycles of the same size, which may depend on one of the two orders.
+    // List an incompatible order before cycles of the same size, because those cycles may depend on one of the two
+    // conflicting orders.
     cases.sort_by_key(|(_, case, _)| (transactions(case), matches!(case, TxnCase::Cycle(_))));
     let mut counts: HashMap<&str, usize> = HashMap::new();
     let mut place = |name| *counts.entry(name).and_modify(|count| *count += 1).or_default();
@@ -73,7 +75,7 @@ fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op) -> ExplanationStep 
     ExplanationStep::from_op(evidence, op, |node| format!("{name} {verb} on {node}: {steps}"))
 }
 
-/// Describes one edge of a cycle. Each end is a transaction with the number in its label.
+/// Describes one edge of a cycle. Each end is a transaction and its label number, such as 1 for `T1`.
 fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> Remark {
     let ops = ends.map(|(_, op)| op);
     let [before, after] = ends.map(|(number, op)| Transaction { number, op: op.index });
@@ -151,7 +153,7 @@ fn explain(
     Explanation::new(Topic::Anomaly(anomaly), title, steps)
 }
 
-/// Returns the transaction, key and value of each read in a case that missed a value or saw a forbidden one.
+/// Returns the transaction, key and value for each of a case's reads that missed a value or saw a forbidden one.
 fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
     if let TxnCase::Cycle(cycle) = case {
         let missed = cycle.transactions.iter().zip(&cycle.edges).filter(|(_, edge)| edge.label == RW);
@@ -164,7 +166,7 @@ fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
     }
 }
 
-/// Returns a hint if the reader's node received an intermediate write of a transaction from another node.
+/// Returns a hint if another node sent one of a transaction's intermediate writes to the reader's node.
 fn partial_transaction_hint(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
     let TxnCase::Read { fault: ReadAnomaly::Dirty { writer, .. }, .. } = case else { return None };
     let (reader, key, seen) = reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
@@ -178,7 +180,7 @@ fn partial_transaction_hint(evidence: &Evidence<'_>, case: &TxnCase) -> Option<H
     is_partial.then_some(Hint::PartOfTransaction { node, key, seen, seen_message: first, last, last_message: next })
 }
 
-/// Returns a step for when the reader's node received the value that the reader missed or should not have seen.
+/// Returns a step that says when the reader's node received the value that the reader missed or should not have seen.
 fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Option<ExplanationStep> {
     let node = evidence.node_of(reader);
     let (at, record) = subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;

@@ -76,7 +76,7 @@ pub fn times(count: usize) -> String {
     }
 }
 
-/// Formats a count with a regular noun, such as `1 message` or `2 messages`.
+/// Formats a count and a noun that has a regular plural, such as `1 message` or `2 messages`.
 #[must_use]
 pub fn counted(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
