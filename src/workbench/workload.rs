@@ -52,7 +52,7 @@ impl Invocation {
     }
 }
 
-/// The next action of a client that performs an operation.
+/// The next action of a client that is performing an operation.
 #[derive(Debug, Clone)]
 pub enum ClientAction {
     /// Send a request to the client's node.
@@ -92,7 +92,8 @@ pub trait Workload {
     /// Returns the client's first action for an operation.
     fn begin(&mut self, thread: usize, invocation: &Invocation) -> ClientAction;
 
-    /// Returns the client's next action after a reply that matches its schema. `reply` holds the fields of the body.
+    /// Returns the client's next action after a reply that matches the expected schema. `reply` holds the body's
+    /// fields.
     fn on_reply(&mut self, thread: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction;
 
     /// Returns extra fields for the completion that is about to be recorded for this thread.
@@ -109,7 +110,7 @@ pub trait Workload {
         false
     }
 
-    /// Sets the numbers of nodes and client threads, or rejects them. Called before any other method.
+    /// Tells the workload the numbers of nodes and client threads, which it may reject. Called before any other method.
     fn fits(&mut self, _nodes: usize, _threads: usize) -> Result<(), SizeError> {
         Ok(())
     }
@@ -130,7 +131,7 @@ pub trait Workload {
         false
     }
 
-    /// Returns the requests that are sent to every node after the test. All replicas must give the same replies.
+    /// Returns the probes that read every node's state after the test. All replicas must give the same replies.
     fn convergence_probes(&self, _history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
         Vec::new()
     }
@@ -150,7 +151,7 @@ pub struct WorkloadOptions {
     pub latency: Duration,
     /// The number of active keys in the transaction and kafka workloads.
     pub key_count: u64,
-    /// The maximum number of operations in a transaction.
+    /// The maximum number of micro-operations in a transaction.
     pub max_txn_length: u64,
     /// The number of writes after which a key is retired.
     pub max_writes_per_key: u64,

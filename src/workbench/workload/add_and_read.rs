@@ -16,7 +16,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 const READ: &str = "{\"type\":\"read\"}";
 
-/// The request types and fields of a workload, and the generator of the values to add.
+/// A workload's request types and fields, and its generator of values to add.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AddRequests {
     /// The name of the add operation, which is also the type of its request.
@@ -42,7 +42,7 @@ pub(super) struct AddAndRead {
     /// The topology to send to the nodes before the first operation.
     topology: Option<Topology>,
     added: i64,
-    /// The threads that have not yet performed their final read. The last one reads next.
+    /// The threads that have not yet performed their final read. The last thread in the list reads next.
     to_read: Option<Vec<usize>>,
 }
 

@@ -76,11 +76,11 @@ pub enum ClientReply {
 /// How a workload's clients treat errors (the two tables of protocol §2.4).
 #[derive(Debug, Clone, Copy)]
 pub struct ErrorPolicy {
-    /// Whether errors and timeouts are mapped to `:fail` or `:info`. Otherwise each is recorded as an exception.
+    /// Whether errors and timeouts are mapped to `:fail` or `:info`. If false, each is recorded as an exception.
     pub maps_errors: bool,
-    /// The operations that have no side effects, so that any error is a definite failure.
+    /// The operations that have no side effects. Any error in one of them is a definite failure.
     pub idempotent: &'static [&'static str],
-    /// Whether a client is kept after an operation of unknown outcome, rather than replaced.
+    /// Whether a client is reused, rather than replaced, after an operation whose outcome is unknown.
     pub reusable: bool,
 }
 
@@ -197,7 +197,7 @@ fn object(members: Vec<(Box<str>, Value)>) -> String {
 }
 
 impl Schema {
-    /// Describes the first way in which a reply violates the schema. The text is recorded in histories.
+    /// Describes the first way in which a reply violates the schema. The description is recorded in histories.
     #[must_use]
     pub fn violation(&self, members: &[(Box<str>, Value)]) -> Option<String> {
         if let Some(fault) = self.wrong_type(members) {
@@ -294,7 +294,7 @@ pub struct Client {
 struct Waiting {
     deadline: Time,
     timeout: Duration,
-    /// The message that best explains a missing reply, among those that arrived while the client waited.
+    /// Of the messages that arrived while the client waited, the one that best explains a missing reply.
     stray: Option<Box<StrayMessage>>,
 }
 
@@ -368,7 +368,8 @@ impl Client {
         })
     }
 
-    /// Returns whether the client has sent a request with this `msg_id`, other than the one that was replied to last.
+    /// Returns whether `in_reply_to` is the `msg_id` of one of the client's requests, other than the last one to get a
+    /// reply.
     #[must_use]
     pub fn expects(&self, in_reply_to: u64) -> bool {
         (1..=self.sent).contains(&in_reply_to) && in_reply_to != self.answered
@@ -394,7 +395,7 @@ impl Client {
         waiting.note_stray(StrayMessage { src, dest, client, kind, body: quote(body), mismatch: Mismatch::Elsewhere });
     }
 
-    /// Times the request out if its deadline has passed. `unfinished` returns the node's output after its last newline.
+    /// Times out the request if its deadline has passed. `unfinished` returns the node's output after its last newline.
     pub fn expire(&mut self, now: Time, unfinished: impl FnOnce() -> Option<PartialLine>) -> Option<ClientReply> {
         let Waiting { timeout, stray, .. } = self.waiting.take_if(|waiting| waiting.deadline <= now)?;
         Some(ClientReply::TimedOut(TimeoutHints { timeout, stray, unfinished: unfinished() }))

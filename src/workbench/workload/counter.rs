@@ -58,6 +58,7 @@ const DELTAS: AddRequests = AddRequests {
     marks_final: true,
 };
 
-/// A negative delta is discarded and the operation is generated again, so a third of the operations are adds.
+/// The adds of a g-counter. If a delta is negative, a new operation is generated instead, so a third of the operations
+/// are adds.
 const INCREMENTS: AddRequests =
     AddRequests { generate: |_, rng| Some(rng.random_range(-5..5)).filter(|delta| *delta >= 0), ..DELTAS };

@@ -1,6 +1,6 @@
 //! The list of all workloads, and the [`Descriptor`] that defines each of them.
 //!
-//! No other code in the workbench distinguishes between workloads. It uses the descriptor of the workload under test.
+//! The rest of the workbench does not distinguish between workloads. It uses the descriptor of the workload under test.
 
 use super::roles::Body;
 use super::{Workload, WorkloadOptions, broadcast, counter, echo, g_set, kafka, lin_kv, txn, unique_ids};
@@ -64,7 +64,7 @@ impl Data {
         !matches!(self, Self::Nothing | Self::Set)
     }
 
-    /// Returns whether a correct cluster may serve clients only on a leader, while the other nodes refuse every
+    /// Returns whether a correct cluster may serve clients only from its leader, while the other nodes refuse every
     /// request.
     pub const fn may_have_leader(self) -> bool {
         matches!(self, Self::Logs | Self::Registers | Self::Lists | Self::Versions)
@@ -88,7 +88,7 @@ pub struct SwarmRules {
     pub threads: usize,
     /// The faults that the swarm may inject.
     pub faults: &'static [Fault],
-    /// Whether messages may be duplicated. A service executes a duplicated request twice, which no node can prevent.
+    /// Whether messages may be duplicated. A service executes a duplicated request twice, and no node can prevent that.
     pub duplication: bool,
     /// The consistency model to check, if not the default.
     pub model: Option<&'static str>,
@@ -112,14 +112,14 @@ impl SwarmRules {
     };
 }
 
-/// The data that a killed node may lose although the checks require it.
+/// The data loss that is excused after a node is killed, although the checks would normally report it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LossOnKill {
     /// The node may not lose anything.
     Nothing,
-    /// The node may lose the order of values, which only the extended checks require.
+    /// The node may lose the order of values. Only the extended checks would report this.
     Order,
-    /// The node may lose values, which Maelstrom's checks also require.
+    /// The node may lose values. Maelstrom's checks would report this too.
     Values,
     /// The cluster may lose data only if every node that stored it has lost its state.
     Everything,
@@ -136,7 +136,7 @@ pub enum Agreement {
     Complete,
 }
 
-/// No workload has this name. The message is the one that Maelstrom prints.
+/// The error for an unknown workload name. Its message is the same as Maelstrom's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("Failed to validate \"--workload {0}\": Must be one of {known}", known = WorkloadKind::names())]
 pub struct UnknownWorkload(String);

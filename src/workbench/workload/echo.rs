@@ -31,7 +31,7 @@ pub(super) const ECHO: Descriptor = Descriptor {
 struct Echo;
 
 impl Workload for Echo {
-    /// In Maelstrom each thread has its own generator, so the thread is picked uniformly at random.
+    /// In Maelstrom each thread has its own operation generator, so the thread is picked uniformly at random.
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.uniform(rng)?;
         let payload = format!("Please echo {}", rng.random_range(0..128));

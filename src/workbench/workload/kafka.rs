@@ -1,8 +1,8 @@
 //! The kafka workload: clients append to logs and poll them from where they left off (protocol §10.2).
 //!
-//! A client requests the committed offsets of newly assigned keys but still starts at offset 0, because Maelstrom's
-//! client looks for them in the wrong place in the reply. The history records the listed offsets and the commits, so
-//! that [`commits`] can check them.
+//! A client requests the committed offsets of newly assigned keys but still starts at offset 0. This mirrors
+//! Maelstrom's client, which looks for the offsets in the wrong place in the reply. The history records the listed
+//! offsets and the commits, so that [`commits`] can check them.
 
 mod catch_up;
 mod offsets;
@@ -56,9 +56,9 @@ pub(super) const KAFKA: Descriptor = Descriptor {
 
 const OFFSETS: Role = Role::ByKey(&Role::Other);
 
-/// One in this many operations is postponed, and the client is assigned the operation's key instead.
+/// One operation in this many is postponed, so that the client can first be assigned that operation's key.
 const ASSIGN_ONE_IN: u32 = 64;
-/// One in this many assignments also includes all keys with messages that no client has polled.
+/// One assignment in this many also includes all keys with messages that no client has polled.
 const WIDEN_ONE_IN: u32 = 3;
 /// The mean time between crashes of one client.
 const CRASH_INTERVAL: Duration = Duration::from_secs(30);
@@ -82,7 +82,7 @@ struct Kafka {
     /// The number of nodes. Threads are assigned to nodes round-robin.
     nodes: usize,
     micro_ops: MicroOps,
-    /// An operation that was generated and then postponed for an assignment.
+    /// An operation that was generated and then postponed until after an assignment.
     pending: Option<MicroOp>,
     crashes: Option<Stagger>,
     unseen: Unseen,
@@ -122,7 +122,7 @@ impl Kafka {
         Invocation::new("assign", keys(sent.into_iter().chain(more))).marked("unseen", self.unseen.to_value())
     }
 
-    /// Handles the result of a poll. The position advances immediately, even if the commit fails later.
+    /// Handles the result of a poll. The client's positions advance immediately, even if the commit fails later.
     fn polled(&mut self, thread: usize, msgs: Value) -> ClientAction {
         let consumer = self.consumer(thread);
         let mut commits = Vec::new();

@@ -15,12 +15,12 @@ pub(super) struct MicroOp {
     pub(super) value: Option<i64>,
 }
 
-/// Generates micro-operations. Each active key is picked twice as often as the one before it. A key that has reached
-/// its write limit is replaced by a new key at the same position.
+/// Generates micro-operations. Each active key is picked twice as often as the preceding key in `active`. A key that
+/// has reached its write limit is replaced by a new key at the same position.
 #[derive(Debug)]
 pub(super) struct MicroOps {
     active: Vec<i64>,
-    /// The value of the next write to each active key that has been written.
+    /// The next value to write, for each active key that has already been written.
     next: BTreeMap<i64, i64>,
     next_key: i64,
     writes: i64,

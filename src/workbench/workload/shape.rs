@@ -1,5 +1,5 @@
 //! Verifies that a stored history belongs to the requested workload. Checkers ignore unknown operations, so an empty
-//! history or one from another workload would otherwise be valid.
+//! history, or a history from another workload, would otherwise be reported as valid.
 
 mod fields;
 
@@ -37,7 +37,7 @@ pub enum WrongWorkload {
         workload: &'static str,
         /// A description of the operations that the workload expects.
         known: &'static str,
-        /// A clause that suggests the workloads which the history does match. It may be empty.
+        /// A clause that suggests the workloads that the history does match. It may be empty.
         others: String,
     },
 }
@@ -45,7 +45,7 @@ pub enum WrongWorkload {
 /// Prepares a stored history for the checker of its workload.
 ///
 /// # Errors
-/// Fails if the history has no operations, operations of another workload, or fields that cannot be used.
+/// Fails if the history is empty, contains operations of another workload, or has fields that cannot be used.
 pub fn prepared(workload: WorkloadKind, history: History) -> Result<History, WrongWorkload> {
     let history = completed(workload, fields::normalized(workload.descriptor().data, history)?);
     admit(workload, &history)?;
@@ -94,8 +94,8 @@ fn with_key(history: &History) -> Option<History> {
     history.client_ops().all(|(_, op)| is_single(op)).then(|| history.ops().iter().map(keyed).collect())
 }
 
-/// If the history has no invocations, returns a copy with invocations. Each is placed as early as its process allows,
-/// so that the copy implies no real-time order that the original lacks.
+/// If the history has no invocations, returns a copy with invocations added. Each invocation is placed as early as its
+/// process allows, so that the copy implies no real-time order that the original lacks.
 fn with_invocations(history: &History) -> Option<History> {
     if history.invocation_count() > 0 {
         return None;
@@ -115,8 +115,8 @@ pub(super) fn is_read(op: &Op, passes: fn(&Value) -> bool) -> bool {
     op.f == "read" && (op.kind != OpKind::Ok || passes(&op.value))
 }
 
-/// Returns whether an operation is a transaction that consists of writes called `write` and of reads whose results
-/// satisfy `passes`.
+/// Returns whether an operation is a transaction that consists only of writes whose name equals `write`, and reads
+/// whose results satisfy `passes`.
 pub(super) fn is_txn(op: &Op, write: &str, passes: fn(&Value) -> bool) -> bool {
     let is_step = |step: &Value| {
         let of_read = || verb(step) == Some("r") && item(step, 2).is_some_and(|value| passes(&value));

@@ -45,7 +45,7 @@ pub(super) const TXN_RW_REGISTER: Descriptor = Descriptor {
     swarm: SwarmRules { max_nodes: 5, model: Some("read-committed"), loss: LossOnKill::Order, ..SwarmRules::DEFAULT },
 };
 
-/// The roles of a transaction: a list of micro-operations, each with a name, a key and a value.
+/// The roles within a transaction, which is a list of micro-operations that each have a name, a key and a value.
 const STEPS: Role = Role::Each(&Role::Tuple(&[Role::Other, Role::Key, Role::Values]));
 const BODIES: &[Body] = &[("txn", &[("txn", STEPS)]), ("txn_ok", &[("txn", STEPS)])];
 
@@ -103,7 +103,7 @@ impl Workload for Txn {
         ClientAction::Send(Request::new(body, "txn_ok", self.write.reply()))
     }
 
-    /// The transaction in the reply is the operation's value, whatever was requested.
+    /// The operation's value is the transaction in the reply, even if it differs from the request.
     fn on_reply(&mut self, _: usize, _: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
         let Value::Vector(ops) = field(reply, "txn") else { return ClientAction::Complete(Value::Vector(Vec::new())) };
         ClientAction::Complete(Value::Vector(ops.into_iter().map(named).collect()))
@@ -111,7 +111,7 @@ impl Workload for Txn {
 
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
         match self.write {
-            // The checker compares every list that was read anyway.
+            // No probes are needed, because the checker already compares all lists that were read.
             WriteKind::Append => Vec::new(),
             WriteKind::Register => {
                 let keys = written(history);
@@ -211,7 +211,8 @@ mod tests {
         assert_eq!(lengths[0], 0);
         assert!(lengths[1..].iter().all(|count| (4_800..5_200).contains(count)), "{lengths:?}");
         let share = 1_000 * appends / all;
-        // 17 of 33 generated operations are writes. One of those finds its key retired and is generated again.
+        // A key averages 17 reads and 17 attempted writes. The last write is discarded because it exceeds the limit of
+        // 16 per key, so 16 of every 33 micro-operations are appends.
         assert!((475..495).contains(&share), "{share}");
     }
 

@@ -22,7 +22,7 @@ fn timed_out() -> ClientReply {
     ClientReply::TimedOut(TimeoutHints { timeout: TIMEOUT, ..TimeoutHints::default() })
 }
 
-/// Sends `asked` requests, delivers these bodies, and returns the description of the resulting timeout.
+/// Sends as many requests as `asked`, delivers `bodies`, and returns the description of the resulting timeout.
 fn timeout_hints(asked: usize, bodies: &[&str]) -> String {
     let mut client = Client::new(0, 0, "c2");
     for _ in 0..asked {

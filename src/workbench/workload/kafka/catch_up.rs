@@ -1,5 +1,5 @@
-//! The final phase of the kafka workload. Each thread gets a new client, assigns all keys from offset 0, and polls for
-//! up to 10 s until it has seen the highest known offset of each key.
+//! The final phase of the kafka workload. Each thread gets a new client, assigns itself all keys from offset 0, and
+//! polls for up to 10 s until it has seen the highest known offset of each key.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -12,7 +12,7 @@ use crate::generator::Threads;
 use gossip_gloomers_runtime::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(10);
-/// The mean time between polls of a thread.
+/// The mean time between one thread's polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl CatchUp {
         Self { keys: keys(known.keys().copied()), readers: vec![reader; threads] }
     }
 
-    /// Records the highest offsets of a thread's poll.
+    /// Records the highest offsets that a thread's poll returned.
     pub(super) fn saw(&mut self, thread: usize, polled: &Offsets) {
         let missing = &mut self.readers[thread].missing;
         missing.retain(|key, wanted| polled.get(key).is_none_or(|offset| offset < wanted));

@@ -6,7 +6,7 @@ use crate::workload::client::Request;
 use crate::workload::convergence_probe::{ConvergenceProbe, items};
 use crate::workload::field;
 
-/// Reads all messages and offsets in the log of a key, by polling until a poll returns nothing.
+/// Reads all messages and offsets in a key's log, by polling until a poll returns nothing.
 #[derive(Debug)]
 pub(super) struct LogProbe(pub(super) Box<str>);
 

@@ -1,4 +1,4 @@
-//! Tests of the mix of generated operations and of the requests that the clients send for them.
+//! Tests the mix of generated operations, and the requests that the clients send for them.
 
 use rand::SeedableRng as _;
 
@@ -51,11 +51,12 @@ fn count(ops: &[Invocation], f: &str) -> usize {
 fn nearly_half_of_the_operations_send_one_in_64_assigns_and_each_client_crashes_every_30_s() {
     let ops = generated(600_000, |_, _| {});
     assert!(count(&ops[..3], "crash") > 0, "the first one is due immediately");
-    // Four clients for 600 s.
+    // Four clients that each crash about every 30 s crash about 80 times in 600 s.
     assert!((60..100).contains(&count(&ops, "crash")), "{}", count(&ops, "crash"));
     assert!((9_000..9_750).contains(&count(&ops, "assign")), "{}", count(&ops, "assign"));
     let (sends, polls) = (count(&ops, "send"), count(&ops, "poll"));
-    // 17 of 33 generated operations are writes. One of those finds its key retired and is generated again.
+    // A key averages 17 reads and 17 attempted writes. The last write is discarded because it exceeds the limit of 16
+    // per key, so 16 of every 33 operations are sends.
     assert!((484..486).contains(&(1_000 * sends / (sends + polls))), "{sends} {polls}");
 }
 

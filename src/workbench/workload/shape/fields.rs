@@ -1,7 +1,7 @@
 //! Normalizes the fields of a stored history to the form that the checkers read, or rejects them with a reason.
 //!
-//! Other tools put a field only on the invocation or only on the completion, omit values, or put the key in a separate
-//! field. A checker would silently ignore all of these.
+//! Other tools may put a field only on the invocation or only on the completion, omit values, or put the key in a
+//! separate field. A checker would silently ignore all of these variations.
 
 use thiserror::Error;
 
@@ -11,7 +11,7 @@ use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 use crate::workload::Data;
 
-/// Functions whose value is an argument, which the completion repeats.
+/// Functions (`:f`) whose value is an argument, which the completion repeats.
 const WITH_ARGUMENT: [&str; 4] = ["write", "cas", "add", "broadcast"];
 /// Functions whose successful completion has a result as its value.
 const WITH_RESULT: [&str; 6] = ["read", "generate", "echo", "txn", "send", "poll"];
@@ -30,7 +30,7 @@ pub struct BadField {
 /// The reason why a field cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FieldProblem {
-    /// The value is missing. The text lists the other fields, because one of them may hold the value.
+    /// The value is missing. The string lists the operation's other fields, because one of them may hold the value.
     #[error("has no :value{0}")]
     NoValue(String),
     /// The invocation and the completion disagree on this field.
@@ -45,13 +45,14 @@ pub enum FieldProblem {
     /// Only some operations have a `:key`.
     #[error("has no :key, although other operations have one")]
     NoKey,
-    /// The workload cannot be split by `:key`.
+    /// The workload's histories cannot be split by `:key`.
     #[error("has a :key, but only lin-kv, set and counter histories can be split by :key")]
     UnusableKey,
     /// The operation has a `:key` and another key in its value.
     #[error("has a :key, and another key in its :value")]
     TwoKeys,
-    /// With `--initial-value`, the initial state cannot be told apart from this value.
+    /// With `--initial-value`, a value that the transaction reads or writes cannot be told apart from the initial
+    /// state.
     #[error("{0}, so its transaction cannot be checked with this --initial-value")]
     InitialValue(String),
 }
@@ -111,7 +112,7 @@ fn normalize_marks(op: &mut Op) -> Result<(), BadField> {
     Ok(())
 }
 
-/// Copies each field that only the invocation or only the completion has to the other one.
+/// Copies fields between an invocation and its completion, so that each has the fields that only the other had.
 fn reconcile(begin: &mut Op, end: &mut Op) -> Result<(), BadField> {
     for name in ["key", "final?"] {
         match (begin.extra(name).cloned(), end.extra(name).cloned()) {
@@ -128,7 +129,7 @@ fn reconcile(begin: &mut Op, end: &mut Op) -> Result<(), BadField> {
         }
         return if begin.value.same(&end.value) { Ok(()) } else { Err(bad(end, FieldProblem::Contradiction("value"))) };
     }
-    // An operation that did not succeed has no result. Some programs put the error in its place.
+    // An operation that did not succeed has no result, although some tools store the error as its value.
     if has_argument && !begin.value.is_nil() || !is_ok && (end.f == "read" || end.value.is_nil()) {
         end.value = begin.value.clone();
     } else if has_argument {
@@ -185,8 +186,8 @@ fn repeats_key(op: &Op) -> bool {
 /// checker assumes that registers start as nil.
 ///
 /// # Errors
-/// Fails if a transaction writes `initial` or reads nil, because the rewritten history would confuse either with the
-/// initial state.
+/// Fails if a transaction writes `initial` or reads nil, because in the rewritten history both would be
+/// indistinguishable from the initial state.
 pub fn with_initial_as_nil(history: History, initial: &Value) -> Result<History, BadField> {
     let mut ops = history.into_ops();
     for op in ops.iter_mut().filter(|op| op.is_client()) {
