@@ -1,8 +1,8 @@
 //! EDN, the format of Maelstrom's histories and results.
 //!
-//! Maps keep the order of their entries because people read the results, whereas the available EDN crates sort them.
-//! Characters, and number formats that no checker needs (ratios, decimals, hexadecimal), are kept as symbols so that
-//! they print as they were read.
+//! Maps preserve the order of their entries, because people read the results. The available EDN crates sort the entries
+//! instead. Character literals and the number formats that no checker needs (ratios, decimals, hexadecimal) are kept as
+//! symbols, so that they print as they were read.
 
 mod delta;
 mod ints;
@@ -46,7 +46,7 @@ pub enum Value {
     List(Vec<Value>),
     /// `[1 2]`
     Vector(Vec<Value>),
-    /// A vector that contains only integers. The long reads of the broadcast workload use it to share their common
+    /// A vector that contains only integers. This form lets the long reads of the broadcast workload share their common
     /// prefixes.
     Ints(Ints),
     /// `{:a 1}`, in the order written
@@ -85,7 +85,7 @@ impl Value {
         Self::Int(i64::try_from(n).unwrap_or(i64::MAX))
     }
 
-    /// Converts a 32-bit float so that it prints as in Clojure, with the shortest decimal that identifies it.
+    /// Converts a 32-bit float so that it prints as in Clojure: as the shortest decimal that round-trips.
     #[must_use]
     pub fn single(number: f32) -> Self {
         Self::Float(number.to_string().parse().unwrap_or_else(|_| f64::from(number)))
@@ -145,7 +145,7 @@ impl Value {
         if let Self::Int(number) = self { Some(*number) } else { None }
     }
 
-    /// Returns a float or an `i64` as a float, rounding if necessary.
+    /// Returns the number as an `f64` if the value is a float or an `i64`, rounding if necessary.
     #[expect(clippy::cast_precision_loss, reason = "only used for displayed statistics")]
     #[must_use]
     pub const fn as_float(&self) -> Option<f64> {

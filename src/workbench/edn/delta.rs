@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::Ints;
 
-/// Encodes each list as a delta against the sender's previous list, which is often a prefix of it.
+/// Encodes each list as a delta against the sender's previous list, which is often a prefix of the new one.
 #[derive(Debug)]
 pub struct DeltaEncoder<'a> {
     last: HashMap<&'a str, Ints>,
@@ -19,7 +19,7 @@ impl<'a> DeltaEncoder<'a> {
     }
 
     /// Returns the length of the prefix that `list` shares with the sender's previous list, and the remaining elements.
-    /// Returns `None` if those would exceed the limit.
+    /// Returns `None` if the remaining elements would exceed the encoder's total limit.
     pub fn of(&mut self, sender: &'a str, list: &Ints) -> Option<(usize, Vec<i64>)> {
         let keep = self.last.get(sender).map_or(0, |before| list.common_start(before));
         self.elements_left = self.elements_left.checked_sub(list.len() - keep)?;

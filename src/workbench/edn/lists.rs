@@ -1,4 +1,4 @@
-//! Parses long lists of integers, sharing common prefixes with earlier lists without parsing them again.
+//! Parses long lists of integers. A prefix that a list has in common with an earlier list is shared, not parsed again.
 
 use super::Ints;
 
@@ -32,9 +32,9 @@ struct CachedList {
 }
 
 impl ListCache {
-    /// Parses the list at the start of `text` and returns it with its length in bytes. Returns `None` if the list is
-    /// short or contains anything but plain integers. A prefix that matches a cached list is only compared, not parsed
-    /// again.
+    /// Parses the list at the start of `text`, and returns the list and the length of its text in bytes. Returns `None`
+    /// if the list is short or contains anything but plain integers. A prefix that matches a cached list is only
+    /// compared, not parsed again.
     pub fn read(&mut self, text: &str, separator: Separator) -> Option<(Ints, usize)> {
         let text = text.as_bytes();
         if text.first() != Some(&b'[') || memchr::memchr(b']', text.get(..MIN_TEXT)?).is_some() {
@@ -43,7 +43,7 @@ impl ListCache {
         let best = self.0.iter().enumerate().map(|(at, known)| (at, common(&known.text, text)));
         let (best, shared) = best.max_by_key(|(at, shared)| (*shared, usize::MAX - at)).unwrap_or_default();
         let known = self.0.get(best);
-        // The common prefix is reusable as a whole only if it ends at the end of an element in both texts.
+        // The whole common prefix is reusable only if it ends on an element boundary in both texts.
         let is_end = |of: &[u8]| of.get(shared).is_none_or(|byte| !byte.is_ascii_digit());
         let is_whole = shared > 1 && text[shared - 1].is_ascii_digit() && is_end(text);
         let known = known.filter(|_| shared > 1);

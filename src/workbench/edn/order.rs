@@ -1,4 +1,4 @@
-//! Equality and order of values, as in Clojure.
+//! Equality and ordering of values, as in Clojure.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -13,8 +13,8 @@ use super::Value;
 #[error("{0} and {1} cannot be compared")]
 pub struct Incomparable(Box<str>, Box<str>);
 
-/// A value in a form that can be a map key. Two identities are equal if their values are the [`same`](Value::same).
-/// Their order is arbitrary.
+/// A value in a form that can be a map key. Two identities are equal if their values are the [`same`](Value::same). The
+/// sort order of identities is arbitrary.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity(Box<str>);
 

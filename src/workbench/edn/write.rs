@@ -7,8 +7,8 @@ use std::fmt::{self, Write};
 
 use super::Value;
 
-/// The last column of a pretty-printed line. Closing brackets and commas of outer collections may extend beyond it, as
-/// they do in Jepsen's files.
+/// The last column of a pretty-printed line. Closing brackets and commas of outer collections may extend beyond this
+/// column, as they do in Jepsen's files.
 const RIGHT_MARGIN: usize = 70;
 
 impl Value {
@@ -83,7 +83,7 @@ fn head(tag: &str, value: &Value) -> String {
     format!("#{tag}{}", if is_bracketed { "" } else { " " })
 }
 
-/// Writes a float as Java does: in plain notation from 0.001 to below ten million, and as `d.dEn` otherwise.
+/// Writes a float as Java does: in plain notation if 0.001 ≤ |x| < 10^7, and in scientific notation otherwise.
 fn write_float(number: f64, out: &mut impl Write) -> fmt::Result {
     if number.is_nan() {
         out.write_str("##NaN")

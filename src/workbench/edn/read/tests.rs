@@ -1,4 +1,4 @@
-//! Tests of the reader on all forms that occur in histories and results, and on invalid input.
+//! Tests the reader on all forms that occur in histories and results, and on invalid input.
 
 use proptest::prelude::*;
 
