@@ -1,4 +1,4 @@
-//! A history is the ordered list of the invocations and completions of the clients and the nemesis.
+//! A history is the ordered list of all invocations and completions, by both the clients and the nemesis.
 
 #[cfg(feature = "command")]
 mod compressed;
@@ -37,7 +37,8 @@ pub enum OpKind {
 /// The process that performs an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Process {
-    /// A client process. Its ID is the thread index plus the concurrency times the thread's number of crashes.
+    /// A client process. Its ID is `thread + concurrency * crashes`, where `crashes` counts the thread's earlier
+    /// crashes.
     Client(u64),
     /// The nemesis.
     Nemesis,
@@ -90,7 +91,8 @@ impl Op {
     }
 }
 
-/// An invocation or completion without its counterpart. A run cannot produce one, and every checker rejects it.
+/// An invocation or completion that cannot be paired. A run never produces such an entry, and every checker rejects a
+/// history that has one.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Unpaired {
     /// A completion without an invocation.
@@ -185,7 +187,7 @@ impl History {
         self.partners.get(position).copied().flatten()
     }
 
-    /// Returns the first invocation or completion that lacks its counterpart.
+    /// Returns the first invocation or completion that cannot be paired.
     #[must_use]
     pub const fn unpaired(&self) -> Option<&Unpaired> {
         self.unpaired.as_ref()

@@ -1,18 +1,18 @@
 //! Writes long histories in Zstandard format, in time proportional to the number of operations rather than the length
 //! of the text.
 //!
-//! A read of a growing set starts with the elements of an earlier read, whose position in the text is known. It is
-//! therefore encoded as a copy of the earlier read followed by the new elements. A general compressor would have to
-//! search gigabytes of text for that match. Any `zstd` can decompress the file. The format is RFC 8878; this module
-//! uses only raw blocks and blocks that contain a single match.
+//! A read of a growing set starts with the elements of an earlier read, whose position in the text is known. The new
+//! read is therefore encoded as a copy of the earlier read followed by the new elements. A general-purpose compressor
+//! would have to search gigabytes of text for that match. Any `zstd` can decompress the file. The format is defined in
+//! RFC 8878; this module uses only raw blocks and blocks that contain a single match.
 
 use std::io::{self, Write};
 
 use super::{Format, History};
 use crate::edn::{Ints, Value};
 
-/// The maximum distance of a copy, which is also the amount of memory that a decompressor needs. By default `zstd`
-/// accepts up to 128 MiB, and [`ruzstd`] up to 100 MB.
+/// The maximum distance in bytes between a copy and its source, which is also the amount of memory that a decompressor
+/// needs. By default `zstd` accepts up to 128 MiB, and [`ruzstd`] up to 100 MB.
 const WINDOW: u64 = 1 << WINDOW_LOG;
 const WINDOW_LOG: u8 = 26;
 

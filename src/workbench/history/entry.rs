@@ -108,7 +108,7 @@ fn has_operation(text: &str) -> bool {
     words.windows(3).any(|three| three[0].parse::<u64>().is_ok() && is_kind(three[1]) && three[2].starts_with(':'))
 }
 
-/// Stores the value of a key, and fails if the key has occurred before.
+/// Stores a field's value, or fails if the entry has already set that field.
 fn put<T>(place: &mut Option<T>, value: T) -> Result<(), &'static str> {
     if place.replace(value).is_some() { Err(DUPLICATE_KEY) } else { Ok(()) }
 }

@@ -14,7 +14,7 @@ const BUFFER: usize = 1 << 20;
 /// The number of bytes needed to detect the file type. The tar header is the longest signature.
 const START: u64 = 512;
 
-/// The file types that the user must convert first: the offset and bytes of their signature, and a description.
+/// The file types that the user must convert first, as `(signature offset, signature, description)`.
 const UNSUPPORTED: [(usize, &[u8], &str); 6] = [
     (0, b"PK\x03\x04", "a ZIP archive; extract it first"),
     (257, b"ustar", "a tar archive; extract it first"),
@@ -45,8 +45,8 @@ pub fn decoded(source: impl Read + 'static) -> io::Result<Box<dyn BufRead>> {
     }
 }
 
-/// Returns a buffered reader whose first buffer has enough bytes to detect the file type, even if a pipe delivers them
-/// in smaller chunks.
+/// Returns a buffered reader whose first buffer has enough bytes to detect the file type, even if a pipe delivers those
+/// bytes in smaller chunks.
 fn with_start(mut source: impl Read) -> impl BufRead {
     let mut start = Vec::new();
     // Defer an error until the reader reaches it, so that the message can name the line.
@@ -115,7 +115,7 @@ mod tests {
 
     use super::*;
 
-    /// Decodes bytes of which the first arrives alone, as from a slow pipe.
+    /// Decodes `bytes`, delivering the first byte on its own as a slow pipe might.
     fn piped(bytes: &[u8]) -> String {
         let source = Cursor::new(bytes[..1].to_vec()).chain(Cursor::new(bytes[1..].to_vec()));
         io::read_to_string(decoded(source).expect("a known kind")).expect("text")

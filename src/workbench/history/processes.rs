@@ -6,7 +6,7 @@ use super::entry::{name, natural};
 use super::{Op, OpKind, Process};
 use crate::edn::{Identity, Value};
 
-/// The way in which a file identifies processes. Its first client operation decides this.
+/// The way in which a file identifies processes, as determined by the file's first client operation.
 #[derive(Default)]
 pub(super) enum ProcessIds {
     /// No client operation has been read yet.
@@ -49,7 +49,7 @@ impl ProcessIds {
 /// Assigns entries without a `:process` to as few processes as possible.
 #[derive(Default)]
 pub(super) struct AnonymousProcesses {
-    /// The processes with a pending operation, by the operation's function.
+    /// The processes with a pending operation, keyed by the operation's `:f`.
     busy: HashMap<String, Vec<u64>>,
     free: Vec<u64>,
     count: u64,

@@ -1,5 +1,5 @@
-//! Reads histories from `gloomers`, Jepsen and other tools. The entries are EDN maps or JSON objects, optionally inside
-//! one list, or lines of `history.txt`.
+//! Reads histories written by `gloomers`, Jepsen and other tools. The entries are either lines of `history.txt`, or EDN
+//! maps or JSON objects, which may be enclosed in one list.
 //!
 //! The text is read line by line, so that a long file is not held in memory. Only if a value spans several lines is the
 //! rest of the file read at once.
@@ -117,7 +117,7 @@ fn unify_line_ends(text: &mut String) {
     }
 }
 
-/// The state of reading a history.
+/// The parser's state while it reads a history.
 #[derive(Default)]
 struct HistoryParser {
     history: History,
@@ -153,9 +153,9 @@ impl HistoryParser {
         Ok(())
     }
 
-    /// Appends the entry that `value` describes. Indices must increase, and an entry without an index gets its
-    /// position. Times may decrease, because Jepsen's workers read the clock some time before they append to the
-    /// history.
+    /// Appends the entry that `value` describes. Indices must increase, and an entry without an index uses its position
+    /// as its index. Times may decrease, because there is a delay between a Jepsen worker reading the clock and
+    /// appending to the history.
     fn take(&mut self, value: Value) -> Result<(), &'static str> {
         let ParsedEntry { index, process, has_value, mut op } = ParsedEntry::new(value)?;
         op.process = self.processes.of(process, &op)?;
