@@ -58,15 +58,15 @@ impl MainPhase {
     /// Creates a phase that starts at `now`. `rate` is in operations per second; with a rate of 0, the clients stay
     /// idle until the time limit. `nemesis` holds the number of nemesis streams and their mean interval.
     pub fn new(rate: f64, nemesis: (usize, Duration), limit: Duration, now: Time) -> Self {
-        // A lower rate could overflow a duration. At this rate, only the first operation is ever invoked.
+        // A lower rate could overflow a `Duration`. Even at this rate, only the first operation is ever invoked.
         const MIN_RATE: f64 = 1e-9;
         let clients = (rate > 0.0).then(|| Stagger::new(Duration::from_secs_f64(1.0 / rate.max(MIN_RATE))));
         let began = clients.is_none().then_some(now);
         Self { clients, nemesis: vec![Stagger::new(nemesis.1); nemesis.0], limit, began }
     }
 
-    /// Returns the next step at `now`. `rng` must be the nemesis's own generator, so that the clients' random choices
-    /// do not depend on whether there is a nemesis.
+    /// Returns the next step at `now`. `rng` must be the nemesis's own random number generator, so that the clients'
+    /// random choices do not depend on whether there is a nemesis.
     ///
     /// The phase ends when no operation is due before the deadline and none is outstanding. Outstanding operations
     /// matter because a busy thread may become free before the deadline and invoke another operation.
@@ -112,7 +112,7 @@ impl MainPhase {
         Some((first, stream))
     }
 
-    /// Records that the step that [`MainPhase::next`] returned was taken at `now`.
+    /// Records that `step`, which [`MainPhase::next`] returned, was taken at `now`.
     pub fn dispatched(&mut self, step: PhaseStep, now: Time, rng: &mut ChaCha8Rng) {
         self.began.get_or_insert(now);
         let stagger = match step {
@@ -169,7 +169,7 @@ impl Threads {
         (self.pointer..count).chain(0..self.pointer.min(count)).find(|&thread| self.free[thread] && some(thread))
     }
 
-    /// Picks a free thread uniformly at random, as Jepsen does when each thread has its own generator.
+    /// Picks a free thread uniformly at random, as Jepsen does when each thread has its own operation generator.
     pub fn uniform(&self, rng: &mut ChaCha8Rng) -> Option<usize> {
         let free = self.free.iter().filter(|free| **free).count();
         let chosen = if free == 0 { return None } else { rng.random_range(0..free) };
@@ -305,7 +305,7 @@ mod tests {
             let began = played.clients[0].min(*played.nemesis.first().unwrap_or(&played.clients[0]));
             let last = *played.clients.last().expect("the first one is due immediately");
             prop_assert!(played.clients.iter().chain(&played.nemesis).all(|at| at.since(began) < limit));
-            // Otherwise there would have been time for another operation before the limit.
+            // The last operation must be close to the limit, or there would have been time for another one.
             let gap = Duration::from_secs_f64(2.0 / rate).max(played.longest) + slack * 2;
             prop_assert!((last + gap).since(began) >= limit, "the last of {} at {last:?}", played.clients.len());
             if slack.is_zero() {
