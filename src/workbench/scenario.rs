@@ -66,7 +66,7 @@ pub enum ScenarioAction {
         /// The fault to apply to the message.
         message_fault: MessageFault,
     },
-    /// Sets the probability that a message between servers is dropped from now on.
+    /// Sets the drop probability for all later messages between servers.
     Loss(f64),
     /// Sends a request from an extra client. The request is not recorded in the history.
     Send {
@@ -80,7 +80,7 @@ pub enum ScenarioAction {
 /// An action and the time at which it is due.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ScenarioStep {
-    /// The due time, measured like the times in the history.
+    /// The due time, on the same clock as the times in the history.
     pub at: Duration,
     /// The action as the user wrote it.
     pub text: String,
@@ -131,7 +131,8 @@ impl Scenario {
                 text if text.contains('"') && text.chars().all(|letter| letter != '\'' && is_visible(letter)) => {
                     format!("'{text}'")
                 }
-                // A JSON string is also a TOML string once the filter has escaped DEL, which JSON allows.
+                // A JSON string is also a valid TOML string once the filter has escaped DEL, which only JSON allows
+                // unescaped.
                 text => Filter::default().apply(&serde_json::Value::from(text).to_string()),
             };
             format!("[[step]]\nat = \"{}\"\ndo = {text}\n", format_duration(step.at))
@@ -343,7 +344,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, ActionError> {
     units.into_iter().find_map(parse).ok_or_else(|| ActionError::Duration(text.to_owned()))
 }
 
-/// Formats a duration to the nanosecond, in the syntax that [`duration`] parses.
+/// Formats a duration to the nanosecond, in the syntax that [`parse_duration`] accepts.
 pub fn format_duration(at: Duration) -> String {
     let digits = format!("{}.{:09}", at.as_secs(), at.subsec_nanos());
     format!("{}s", digits.trim_end_matches('0').trim_end_matches('.'))

@@ -1,4 +1,4 @@
-//! The errors of parsing scenario files and actions.
+//! Errors from parsing scenario files and actions.
 
 use thiserror::Error;
 
@@ -13,7 +13,7 @@ pub enum ScenarioError {
     Toml(Box<toml::de::Error>),
     #[error(transparent)]
     Version(#[from] NewerVersion),
-    /// A step is invalid. Steps are numbered from 1, in the order of the file.
+    /// A step is invalid. Steps are numbered from 1, in file order.
     #[error("step {number}: {error}")]
     Step { number: usize, error: ActionError },
 }

@@ -1,4 +1,4 @@
-//! Converts the actions of the nemesis into scenario lines that replay them.
+//! Converts nemesis actions into scenario lines that replay them.
 
 use super::format_duration;
 use crate::cluster::Skew;

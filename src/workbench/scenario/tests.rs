@@ -1,4 +1,4 @@
-//! Tests of scenario parsing and its error messages.
+//! Tests for scenario parsing and its error messages.
 
 use super::*;
 
