@@ -1,8 +1,8 @@
 //! A test kit that runs any [`Node`], or any program, in virtual time, with the workloads, network, faults and checkers
 //! of `gloomers test`.
 //!
-//! A simulation is reproducible from its seed, and fast: a simulated minute of five nodes takes a fraction of a second.
-//! The report's `Debug` output contains the builder calls that reproduce it.
+//! A simulation is reproducible from its seed, and fast: simulating five nodes for a minute takes a fraction of a
+//! second. The report's `Debug` output contains the builder calls that reproduce the simulation.
 //!
 //! ```
 //! use std::time::Duration;
@@ -54,8 +54,8 @@ pub type Failure = TestError;
 /// A builder for simulated tests; [`Simulation::run`] runs one.
 ///
 /// The defaults are the same as for `gloomers test`: five nodes with one client each, five operations per second for a
-/// minute, no latency and no faults. The seed is 0. Programs run with the jitter of a quiet machine, and other nodes
-/// run without jitter.
+/// minute, no latency and no faults. The seed is 0. Programs run with the scheduling jitter of a lightly loaded
+/// machine, and nodes that are Rust types or handlers run without jitter.
 #[derive(Clone)]
 pub struct Simulation {
     config: TestConfig,
@@ -65,7 +65,7 @@ pub struct Simulation {
     calls: String,
 }
 
-/// Rewrites a type name to the path by which programs import it. Programs use the crate that re-exports the runtime.
+/// Rewrites a type name to the path that users import it by, through the crate that re-exports the runtime.
 fn as_imported(name: &str) -> String {
     name.replace("gossip_gloomers_runtime::", "gossip_gloomers::")
 }
@@ -120,9 +120,9 @@ impl Simulation {
     }
 
     /// Simulates a cluster of processes that run this executable, like `gloomers test --bin PROGRAM --virtual-time`.
-    /// The program can be written in any language and is not modified. `docs/programs-in-virtual-time.md` describes how
-    /// this works and its limits. It requires Linux; if the program cannot be traced, [`Simulation::run`] fails with
-    /// the reason.
+    /// The program can be written in any language and is not modified. `docs/programs-in-virtual-time.md` describes the
+    /// mechanism and its limits. Running programs requires Linux; if the program cannot be traced, [`Simulation::run`]
+    /// fails with the reason.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -174,8 +174,8 @@ impl Simulation {
         self.with_call(format_args!("nodes({count})"))
     }
 
-    /// Sets the command-line arguments of each node, which its [`Options`](gossip_gloomers_runtime::node::Options)
-    /// parse.
+    /// Sets the command-line arguments of each node. They are parsed by the node's
+    /// [`Options`](gossip_gloomers_runtime::node::Options).
     #[must_use]
     pub fn arguments<S: Into<String>>(mut self, arguments: impl IntoIterator<Item = S>) -> Self {
         self.config.arguments = arguments.into_iter().map(Into::into).collect();
@@ -218,15 +218,15 @@ impl Simulation {
         self.with_call(format_args!("latency_shape(Shape::{shape:?})"))
     }
 
-    /// Sets whether a link delivers messages in order, as in Maelstrom, or each message after its own latency.
+    /// Sets whether a link delivers messages in order, as in Maelstrom, or delivers each message after its own latency.
     #[must_use]
     pub fn delivery(mut self, delivery: Delivery) -> Self {
         self.config.delivery = delivery;
         self.with_call(format_args!("delivery(Delivery::{delivery:?})"))
     }
 
-    /// Adds scheduling delays to messages and nodes, as on a quiet or a busy machine. The default is quiet for
-    /// programs, and no jitter for other nodes.
+    /// Adds scheduling delays to messages and nodes, as on a quiet or a busy machine. By default, programs run as on a
+    /// quiet machine, and nodes that are Rust types or handlers have no jitter.
     #[must_use]
     pub fn jitter(mut self, jitter: Jitter) -> Self {
         self.config.jitter = jitter;
@@ -255,13 +255,13 @@ impl Simulation {
         self.with_call(format_args!("faults(&{faults:?}, {interval:?})"))
     }
 
-    /// Partitions the network and heals it again, at this mean interval.
+    /// Alternately partitions and heals the network, with this mean time between changes.
     #[must_use]
     pub fn partition(self, interval: Duration) -> Self {
         self.faults(&[Fault::Partition], interval)
     }
 
-    /// Sets the availability that the nodes must reach.
+    /// Sets the availability that the nodes must achieve.
     #[must_use]
     pub fn availability(mut self, availability: Availability) -> Self {
         self.config.availability = Some(availability);
@@ -305,7 +305,7 @@ impl Simulation {
         self
     }
 
-    /// Runs the test, from the start of the nodes to the verdict.
+    /// Runs the whole test, from starting the nodes to checking the history.
     ///
     /// # Errors
     /// Fails if the configuration is invalid ([`TestError::InvalidConfig`]) or a node does not start.

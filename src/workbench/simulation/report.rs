@@ -13,7 +13,7 @@ use crate::report::summary::abridged;
 use crate::runner::{Outcome, TestConfig};
 use gossip_gloomers_runtime::time::Duration;
 
-/// The history and results of a simulation. Its `Debug` output begins with the builder calls that reproduce it.
+/// The history and results of a simulation. The `Debug` output begins with the builder calls that reproduce the run.
 pub struct Report {
     replay: String,
     assessment: Assessment,
@@ -44,8 +44,8 @@ impl Report {
         self.assessment.results.verdict()
     }
 
-    /// Returns whether no node crashed and the test passed both Maelstrom's checks and the extended checks of
-    /// `--strict`.
+    /// Returns whether no node crashed and the test passed both Maelstrom's checks and the extended checks that
+    /// `--strict` enforces.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         self.crash.is_none() && self.assessment.strict_verdict() == Verdict::True
