@@ -30,7 +30,7 @@ pub use lines::lines;
 /// The syntax of all actions, for error messages and the prompt's help.
 pub const ACTIONS: &str = "\
 cut A B | C            partition the network; nodes that are not listed can still reach all nodes
-cut A > B C            drop messages from A to B and C, in that direction only; separate several with commas
+cut A > B C            drop messages from A to B and C, but not the reverse; separate multiple one-way cuts with commas
 heal                   end the partition
 kill A B               kill these nodes
 start                  restart all killed nodes

@@ -95,7 +95,7 @@ impl ModelGap {
                  for registers"
             ),
             Self::AbortedReads => f.write_str(
-                "a write of an aborted transaction was repeated, so reads of aborted writes are not checked",
+                "an aborted write was retried with the same value, so reads of aborted writes are not checked",
             ),
             Self::Transitivity => f.write_str(
                 "the history is too large to follow dependencies through a third process, so those are not checked",

@@ -34,14 +34,14 @@ struct CrashGroup<'a> {
 impl<'a> CrashGroup<'a> {
     /// Groups the crashes by cause, ordered by the first crash in each group.
     fn of(journal: &'a Journal) -> Vec<Self> {
-        let kind = |death: &CrashRecord| (death.status.clone(), cause_signature(&death.stderr_excerpt));
+        let kind = |crash: &CrashRecord| (crash.status.clone(), cause_signature(&crash.stderr_excerpt));
         let mut sorted: Vec<_> = journal.crashes().iter().collect();
-        sorted.sort_by_key(|death| death.at);
+        sorted.sort_by_key(|crash| crash.at);
         let mut all: Vec<Self> = Vec::new();
-        for death in sorted {
-            match all.iter_mut().find(|deaths| kind(deaths.first) == kind(death)) {
-                Some(deaths) => deaths.nodes.push(&death.node),
-                None => all.push(Self { first: death, nodes: vec![&death.node] }),
+        for crash in sorted {
+            match all.iter_mut().find(|group| kind(group.first) == kind(crash)) {
+                Some(group) => group.nodes.push(&crash.node),
+                None => all.push(Self { first: crash, nodes: vec![&crash.node] }),
             }
         }
         all
@@ -100,7 +100,7 @@ pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = Explan
 
 /// Returns one explanation for each distinct cause of crashes.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
-    CrashGroup::of(evidence.journal).into_iter().map(|deaths| deaths.explain(evidence))
+    CrashGroup::of(evidence.journal).into_iter().map(|group| group.explain(evidence))
 }
 
 /// Summarizes the crashes in one line, such as
@@ -108,13 +108,13 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanati
 #[must_use]
 pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
     let (all, nodes) = (CrashGroup::of(evidence.journal), &evidence.setting.nodes);
-    let causes = all.iter().take(MAX_CAUSES).map(|deaths| {
-        let crashed = of_nodes(&deaths.nodes, nodes);
-        let cause = cause(&deaths.first.stderr_excerpt).map_or_else(String::new, |cause| format!(": {cause}"));
-        format!("{crashed} crashed{} ({}){cause}", deaths.when(evidence), deaths.first.status)
+    let causes = all.iter().take(MAX_CAUSES).map(|group| {
+        let crashed = of_nodes(&group.nodes, nodes);
+        let cause = cause(&group.first.stderr_excerpt).map_or_else(String::new, |cause| format!(": {cause}"));
+        format!("{crashed} crashed{} ({}){cause}", group.when(evidence), group.first.status)
     });
     let causes = causes.collect::<Vec<_>>().join("; ");
-    let others: usize = all.iter().skip(MAX_CAUSES).map(|deaths| deaths.nodes.len()).sum();
+    let others: usize = all.iter().skip(MAX_CAUSES).map(|group| group.nodes.len()).sum();
     let others = if others > 0 { format!("; {others} more crashed for other reasons") } else { String::new() };
     let crashed = evidence.journal.crashes().len();
     let everyone = if crashed == nodes.len() && crashed > 1 { "all nodes are down: " } else { "" };

@@ -42,7 +42,7 @@ struct Header {
     missing_from_ns: [Option<u64>; 2],
     muted: Vec<StoredMute>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    died: Vec<StoredDeath>,
+    died: Vec<StoredCrash>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     stderr: Vec<StoredStderr>,
 }
@@ -82,7 +82,7 @@ impl StoredStderr {
 }
 
 #[derive(Serialize, Deserialize)]
-struct StoredDeath {
+struct StoredCrash {
     at_ns: u64,
     node: String,
     status: String,
@@ -141,7 +141,7 @@ pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
         reason: mute.reason.clone(),
         unknown: mute.unknown.clone(),
     });
-    let died = journal.crashes().iter().map(|CrashRecord { at, node, status, stderr_excerpt: wrote }| StoredDeath {
+    let died = journal.crashes().iter().map(|CrashRecord { at, node, status, stderr_excerpt: wrote }| StoredCrash {
         at_ns: at.as_nanos(),
         node: node.to_string(),
         status: status.clone(),
@@ -251,17 +251,17 @@ pub fn read(from: impl Read) -> io::Result<StoredJournal> {
         MuteRecord { at, node, line, reason, unknown }
     };
     let mutes = header.muted.into_iter().map(mute).collect();
-    let death = |StoredDeath { at_ns, node, status, wrote }| {
+    let crash = |StoredCrash { at_ns, node, status, wrote }| {
         let (at, node) = (Time::from_nanos(at_ns), node.into());
         CrashRecord { at, node, status, stderr_excerpt: wrote }
     };
-    let deaths = header.died.into_iter().map(death).collect();
+    let crashes = header.died.into_iter().map(crash).collect();
     let ends = header.missing_from_ns.map(|end| end.map(Time::from_nanos));
     let journal = Journal::stored(Time::from_nanos(header.zero_ns), records, ignored, mutes, header.threads, ends);
     let journal = journal.with_stored_transfers(transfers);
     let setting = header.setting;
     let stderr = header.stderr.into_iter().map(StoredStderr::restored).collect();
-    Ok(StoredJournal { setting, journal: journal.with_crashes(deaths).with_stderr(stderr), ignored: ignored_keys })
+    Ok(StoredJournal { setting, journal: journal.with_crashes(crashes).with_stderr(stderr), ignored: ignored_keys })
 }
 
 #[cfg(test)]
@@ -294,11 +294,11 @@ mod tests {
         let ends = [None, Some(Time::from_millis(9))];
         let journal = Journal::stored(Time::from_millis(2), records, unheard, mutes, vec![(3, 0)], ends);
         let (status, wrote) = ("exit status: 1".into(), vec!["KeyError: 4".into()]);
-        let death = CrashRecord { at: Time::from_millis(8), node: "n1".into(), status, stderr_excerpt: wrote };
+        let crash = CrashRecord { at: Time::from_millis(8), node: "n1".into(), status, stderr_excerpt: wrote };
         let times = vec![Time::from_millis(7), Time::from_millis(7), Time::from_millis(8)];
         let traces = vec![(times[1], vec!["  File \"n.py\", line 4".into(), "KeyError: 4".into()])];
         let stderr = Stderr { text: "<a>\n\nKeyError: 4\n".into(), times, left: 1, traces };
-        let journal = journal.with_crashes(vec![death]).with_stderr(vec![("n1".into(), stderr)]);
+        let journal = journal.with_crashes(vec![crash]).with_stderr(vec![("n1".into(), stderr)]);
         let workload = crate::workload::WorkloadKind::Broadcast;
         let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);
         let setting = RunInfo {

@@ -25,7 +25,7 @@ facts! {
 
         /// Of `count` acknowledged values, only the value 0 is affected.
         OnlyZeroLost { count: usize } =>
-            format!("0 is the only one of {count} values that is affected. Many languages treat 0 as false."),
+            format!("of {count} values, only the value 0 is affected. Many languages treat 0 as false."),
         /// A node had the value, received other values from `sender`, and then omitted the value from the read `op`.
         ValueReplaced {
             node: String,
@@ -405,7 +405,7 @@ facts! {
             format!("{} succeeded, and none failed its comparison.", counted(*accepted, "cas operation")),
         /// No cas that expected the value `from` failed its comparison, although some that expected other values did.
         CasFromValueNeverRefused { from: String, accepted: usize, others_refused: usize } => format!(
-            "{} from {from} succeeded and none failed its comparison, while {others_refused} from other values did.",
+            "{} expecting {from} succeeded and none failed, while {others_refused} expecting other values failed.",
             counted(*accepted, "cas operation")
         ),
     }

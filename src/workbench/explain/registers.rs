@@ -99,13 +99,13 @@ fn describe_op((begin, end): OpPair<'_>) -> String {
 
 /// Returns a step such as `A client of n1 wrote 4 (operation 57, invoked at 1.31 s, took 20 ms).`
 fn op_step(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, suffix: &str) -> ExplanationStep {
-    let (node, describe_op, from) = (evidence.node_of(begin), describe_op((begin, end)), begin.time / 1_000);
+    let (node, action, from) = (evidence.node_of(begin), describe_op((begin, end)), begin.time / 1_000);
     let timing = end.map_or_else(
         || "never completed".to_owned(),
         |end| format!("invoked at {}, took {}", seconds(from), duration(end.time / 1_000 - from)),
     );
     let op = end.unwrap_or(begin);
-    let sentence = format!("A client of {node} {describe_op} (operation {}, {timing}){suffix}.", op.index);
+    let sentence = format!("A client of {node} {action} (operation {}, {timing}){suffix}.", op.index);
     ExplanationStep::operation(op, node, sentence)
 }
 

@@ -191,7 +191,7 @@ facts! {
         /// The total number of `copies` sent for a sample of `values`, and how many of those copies were `redundant`.
         Copies { values: usize, copies: usize, redundant: usize, needed_per_value: usize } => format!(
             "On average, a value was sent in {} messages between servers; {needed_per_value} would be enough to reach \
-             every node. Of these, {} went to nodes that got the value from another message.",
+             every node. Of the messages sent, {} went to nodes that got the value from another message.",
             quotient(*copies, *values),
             quotient(*redundant, *values)
         ),

@@ -106,7 +106,7 @@ impl<'a> LoggedException<'a> {
         let nodes = of_nodes(&self.nodes, &evidence.setting.nodes);
         let (since, words) = (seconds(evidence.us(self.since)), cause(self.wrote).unwrap_or_default());
         let when = match self.nodes[..] {
-            [first, _, ..] => format!("(first {first} at {since})"),
+            [first, _, ..] => format!("(starting with {first} at {since})"),
             _ => format!("at {since}"),
         };
         match self.impact {
@@ -188,8 +188,8 @@ fn last_request<'a>(evidence: &Evidence<'a>, node: &str) -> Option<&'a MessageRe
     let records = evidence.journal.records();
     let is_reply = |record: &MessageRecord| record.member("in_reply_to").is_some();
     let last = records.iter().rfind(|record| &*record.src == node).filter(|last| evidence.is_node(&last.dest))?;
-    let handled_requests = records.iter().rposition(|it| it.src == last.dest && it.dest == last.src && is_reply(it));
-    let own = records[handled_requests.unwrap_or_default()..].iter().filter(|record| record.src == last.src);
+    let last_reply = records.iter().rposition(|it| it.src == last.dest && it.dest == last.src && is_reply(it));
+    let own = records[last_reply.unwrap_or_default()..].iter().filter(|record| record.src == last.src);
     let is_alike = |it: &MessageRecord| it.kind() == last.kind() && it.member("msg_id").is_some() && !is_reply(it);
     let mut own = own.skip_while(|record| record.dest != last.dest || !is_alike(record));
     let first = own.next().filter(|first| keeps_running(evidence, node, first.sent) && !has_traces(evidence, node))?;

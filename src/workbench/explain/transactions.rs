@@ -272,6 +272,6 @@ fn subject<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<Tr
 
 /// Traces a value that a transaction wrote. Returns `None` if no transaction wrote it.
 pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Option<Explanation> {
-    let explain_path = subject(evidence, key, value)?.explain_path(evidence, &value.to_json());
-    Some(Explanation { key: Some(key.to_json()), ..explain_path })
+    let path = subject(evidence, key, value)?.explain_path(evidence, &value.to_json());
+    Some(Explanation { key: Some(key.to_json()), ..path })
 }

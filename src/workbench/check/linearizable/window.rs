@@ -217,7 +217,7 @@ fn caption_for_failed_call(
         .map_or_else(String::new, |error| format!(" {}", truncate_chars(&quote(&error.to_string()), MAX_ERROR_CHARS)));
     format!(
         "key {}: process {}'s {} would be explained by process {}'s {}, but that operation failed with the \
-         definite error{error} (operation {}), so it must not take effect",
+         definite error{error} (operation {}), so it must not have taken effect",
         quoted(key),
         process(culprit),
         describe_call(calls, culprit),

@@ -157,7 +157,7 @@ impl SetViolation {
                     format!("{value} appears in {read}, but no client had tried to add it by then")
                 }
                 SetAnomaly::Failed => {
-                    format!("{value} appears in {read}, but its add failed and must not take effect")
+                    format!("{value} appears in {read}, but its add failed and must not have taken effect")
                 }
                 SetAnomaly::Missing => {
                     format!("{value} was acknowledged or read before the final reads began, but is missing from {read}")

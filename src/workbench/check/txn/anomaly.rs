@@ -268,10 +268,10 @@ impl Anomaly {
 
 const DESCRIPTIONS: [(Anomaly, &str); 26] = [
     (Anomaly::G0, "transactions overwrote each other's writes in a cycle"),
-    (Anomaly::G1a, "a read observed a write of an aborted transaction"),
-    (Anomaly::G1b, "a read observed an intermediate write of another transaction"),
+    (Anomaly::G1a, "a read observed a write by an aborted transaction"),
+    (Anomaly::G1b, "a read observed an intermediate write by another transaction"),
     (Anomaly::G1c, "transactions read or overwrote each other's writes in a cycle"),
-    (Anomaly::GSingleItem, "a transaction missed a write of a transaction that must precede it"),
+    (Anomaly::GSingleItem, "a transaction missed a write by a transaction that must precede it"),
     (
         Anomaly::GNonadjacentItem,
         "transactions missed each other's writes in a way that no sequence of snapshots allows",

@@ -146,7 +146,7 @@ fn a_cycle_is_reported_with_its_steps_and_an_explanation() {
     assert!(steps.starts_with(expected), "{steps}");
     let words = lines_of(&append_report(&lines, "strict-serializable"));
     let expected = [
-        "1 × G-single-item-realtime: a transaction missed a write of a transaction that must precede it, taking \
+        "1 × G-single-item-realtime: a transaction missed a write by a transaction that must precede it, taking \
          real-time order into account",
         "T1 < T2 < T1, a cycle of 2 transactions",
         "T1 is process 1's transaction 3 [[\"r\",1,null]]",

@@ -228,7 +228,7 @@ impl FailureReason {
                 if let Some(StrayMessage { src, dest, client, body, mismatch, .. }) = stray.as_deref() {
                     let why = match mismatch {
                         Mismatch::Elsewhere => {
-                            format!("its src is {src} and its dest {dest}, which should be {client}")
+                            format!("its src is {src} and its dest is {dest}, but dest should be {client}")
                         }
                         Mismatch::Missing | Mismatch::NotAnInteger { .. } | Mismatch::Other { .. } => {
                             format!("in_reply_to is {}", mismatch.in_reply_to())

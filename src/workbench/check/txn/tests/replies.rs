@@ -107,7 +107,7 @@ fn all_cases_are_counted_but_only_three_are_explained() {
     let extended = result.get("gloomers").expect("the key is always present");
     assert_eq!(extended.get("counts").map(ToString::to_string), Some("{:G1b 9}".to_owned()));
     let words = lines_of(&written_report(&concurrent(&all), "read-committed"));
-    assert_eq!(words[0], "9 × G1b: a read observed an intermediate write of another transaction");
+    assert_eq!(words[0], "9 × G1b: a read observed an intermediate write by another transaction");
     assert_eq!(
         words
             .iter()
