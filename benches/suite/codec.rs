@@ -191,7 +191,7 @@ fn write_one(criterion: &mut Criterion, case: &str, message: &impl Serialize) {
     let contenders: [Writer<'_>; 4] = [
         ("ours", &|out| black_box(message).encode(out).expect("the message serializes")),
         ("simd_json_typed", &|out| {
-            simd_json::serde::to_writer(out, black_box(message)).expect("the message serializes")
+            simd_json::serde::to_writer(out, black_box(message)).expect("the message serializes");
         }),
         ("serde_json_typed", &|out| serde_json::to_writer(out, black_box(message)).expect("the message serializes")),
         ("serde_json_value", &|out| serde_json::to_writer(out, black_box(&value)).expect("the message serializes")),
