@@ -104,6 +104,8 @@ fn run(block: &str, programs: &Path) -> Option<String> {
         let mut shell = Command::new("sh");
         shell.args(["-c", command]).current_dir(&here);
         shell.env("PATH", &search_path).env("PYTHONDONTWRITEBYTECODE", "1");
+        // Cargo's library path adds system calls to every program start, which would cut the search for a cause short.
+        shell.env_remove("LD_LIBRARY_PATH");
         let output = shell.output().expect("run sh");
         let printed = [output.stdout, output.stderr].concat();
         let printed = String::from_utf8_lossy(&printed);
