@@ -122,7 +122,7 @@ pub(crate) fn a_bad_init_reply_is_diagnosed() {
         ("init-without-in-reply-to", "instead: in_reply_to is missing"),
         ("init-in-reply-to-0", "instead: in_reply_to is 0, not 1"),
         ("pretty-init", "each message must be on a single line"),
-        ("swapped-init", "its src is c0 and its dest n0, which should be c0"),
+        ("swapped-init", "its src is c0 and its dest is n0, but dest should be c0"),
         ("dies-of-swapped-init", "n0 sent init_ok with src c0 and dest n0 (swapped?)"),
         ("byte-order-mark", "a byte order mark (U+FEFF) before its message"),
         ("endless-init", "bytes without a newline; is stdout flushed? {"),
@@ -194,17 +194,18 @@ pub(crate) fn the_last_value_of_a_duplicate_key_wins() {
 pub(crate) fn text_after_a_message_on_its_line_is_quoted_and_fails_a_strict_test() {
     std::thread::scope(|scope| {
         for (bug, quoted, strict, status) in [
-            ("two-on-a-line", "First occurrence: {", "", 0),
-            ("two-on-a-line", "First occurrence: {", "--strict", 1),
-            ("trailing-text", "First occurrence: and more", "--strict", 1),
+            ("two-on-a-line", "First case: {", "", 0),
+            ("two-on-a-line", "First case: {", "--strict", 1),
+            ("trailing-text", "First case: and more", "--strict", 1),
         ] {
             scope.spawn(move || {
                 let run = Run::of_broken(bug, &format!("{ECHO} {strict}"));
                 run.assert_verdict(status == 0, status);
                 let lines = run.count("/gloomers/unread/0/lines");
                 assert_eq!(lines, run.count("/stats/ok-count"));
-                let expected =
-                    format!("Node n0 printed extra text after a message on {lines} lines, which was ignored. {quoted}");
+                let expected = format!(
+                    "Node n0 printed extra text after a message on {lines} lines. The text was ignored. {quoted}"
+                );
                 assert!(run.reports(&expected), "{}", run.stdout);
             });
         }
