@@ -38,7 +38,7 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     Cow::Owned(line)
 }
 
-/// Quotes a word for a POSIX shell, using one line of visible characters.
+/// Quotes a word for a POSIX shell. The result is a single line with no control or invisible characters.
 ///
 /// The `$'…'` syntax is used only for words with control or invisible characters, because older versions of dash do not
 /// support it.

@@ -27,10 +27,10 @@ fn results(folder: &Path) -> Value {
 fn a_failed_test_reports_its_minimal_cause_and_a_command_that_reproduces_it() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (status, output) = run(folder.path(), FAILURE);
-    let cause = format!("\n{ONE_FAULT}\n   0.60 s  kill n0 n2, until 3.03 s\n");
+    let cause = format!("\n{ONE_FAULT}\n   0.60 s  kill n0 n2 (until 3.03 s)\n");
     assert!(status == Some(1) && output.contains(&cause), "{output}");
     let cause = &results(folder.path())["gloomers"]["cause"];
-    assert_eq!((&cause["needs"][0]["what"], &cause["smallest"]), (&"kill n0 n2, until 3.03 s".into(), &true.into()));
+    assert_eq!((&cause["needs"][0]["what"], &cause["smallest"]), (&"kill n0 n2 (until 3.03 s)".into(), &true.into()));
     let (_, explained) = run(folder.path(), "explain");
     assert!(mentions(&explained, ONE_FAULT), "{explained}");
     let (_, command) = explained.split_once("\ngloomers ").expect("a command");

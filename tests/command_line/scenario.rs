@@ -55,7 +55,7 @@ fn an_interactive_session_is_saved_as_a_scenario_that_reproduces_its_history() {
     let typed = "run 500ms\ncut n0 | n1 n2\nstep\nstep\nsend n1 {\"type\":\"read\"}\nkill n2\nrun 300ms\nstart\nheal\n\
                  slow n0 20ms\nstep\npause n1\nrun 100ms\nresume\nend-slow\nskew n2 1.1\ncontinue\n";
     let session = run(folder.path(), "--virtual-time --interactive", typed);
-    assert!(session.stderr.contains("send to n1: {\"type\":\"read_ok\""), "{}", session.stderr);
+    assert!(session.stderr.contains("extra request to n1: {\"type\":\"read_ok\""), "{}", session.stderr);
     assert!(session.stdout.contains("\nverdict "), "{}", session.stdout);
     let history = file(folder.path(), "history.edn");
     let saved = file(folder.path(), "scenario.toml");
@@ -103,7 +103,7 @@ fn until_prints_the_nodes_and_the_messages_in_flight_and_exits_with_2() {
         assert!(line.is_some_and(|line| line.contains(" { ")), "{node}: {}", stopped.stderr);
     }
     assert!(stopped.stderr.contains(" -> "), "a message should be in flight: {}", stopped.stderr);
-    assert_eq!(stopped.stdout.lines().last(), Some("Stopped as requested; all nodes have been stopped."));
+    assert_eq!(stopped.stdout.lines().last(), Some("The test was stopped as requested."));
     let operations = file(folder.path(), "history.edn").lines().count();
     assert!(operations > 5, "the partial history should be saved");
 }
@@ -178,7 +178,12 @@ fn scenario_steps_run_at_their_scheduled_times() {
         assert!(expected.1 == fault.1 && (0.0..1e-6).contains(&late), "{expected:?} {faults:?}");
     }
     assert!(faults.len() >= expected.len(), "{faults:?}");
-    assert!(outcome.stderr.contains("send to n1: {\"type\":\"read_ok\""), "{}{}", outcome.stdout, outcome.stderr);
+    assert!(
+        outcome.stderr.contains("extra request to n1: {\"type\":\"read_ok\""),
+        "{}{}",
+        outcome.stdout,
+        outcome.stderr
+    );
 }
 
 #[test]
@@ -190,7 +195,7 @@ fn requests_to_a_killed_node_do_not_keep_the_test_from_ending() {
     std::fs::write(folder.path().join("dead.toml"), scenario).expect("the file is writable");
     let outcome = run(folder.path(), "--virtual-time --scenario dead.toml", "");
     assert_eq!(outcome.status, 0, "{}{}", outcome.stdout, outcome.stderr);
-    assert_eq!(outcome.stderr.matches("send to n0: ").count(), 3, "{}", outcome.stderr);
+    assert_eq!(outcome.stderr.matches("extra request to n0: ").count(), 3, "{}", outcome.stderr);
 }
 
 #[test]

@@ -213,7 +213,7 @@ fn the_client_timeline_follows_the_time_range_of_the_diagram() {
     browser.click(&center_of("#zoom-all"));
     let all = browser.evaluate("report.operations.start_us.length");
     assert_eq!(browser.evaluate("timeline.inView().length"), all);
-    // An operation is found at the position of its bar, also after zooming.
+    // An operation is found at the position of its bar, even after zooming.
     browser.click(&center_of("#zoom-in"));
     browser.click(&center_of("#zoom-in"));
     let found = "timeline.inView().every((i) => (([x, y, width, height]) => \

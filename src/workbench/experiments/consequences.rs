@@ -14,7 +14,9 @@ pub(super) fn consequence(records: &[MessageRecord], index: usize, message_fault
         MessageFault::Dropped => {
             let (kind, content) = (request?.kind()?, request?.content());
             let mut again = later.iter().filter(is_reverse).filter(|other| other.has_arrived());
-            again.any(|other| other.content() == content).then(|| format!(", and {src} receives the same {kind} again"))
+            again
+                .any(|other| other.content() == content)
+                .then(|| format!(", and {src} receives the same `{kind}` again"))
         }
         MessageFault::Delayed(_) => {
             let is_same_link = |other: &&MessageRecord| other.src == *src && other.dest == *dest;
@@ -28,17 +30,17 @@ pub(super) fn consequence(records: &[MessageRecord], index: usize, message_fault
             let is_alike = |other: &&MessageRecord| is_same_link(other) && other.kind() == record.kind();
             if request.is_some() {
                 let kind = before(record).filter(is_reverse).find(is_request)?.kind()?;
-                Some(format!(", and {dest} sends {src} another request ({kind}) before it arrives"))
+                Some(format!(", and {dest} sends {src} another `{kind}` request before it arrives"))
             } else if earlier.iter().rfind(is_alike).as_ref().is_some_and(is_later) {
-                Some(format!(", and overtakes the previous {}", record.kind()?))
+                Some(format!(", and overtakes the previous `{}` message", record.kind()?))
             } else if let Some(other) = before(record).filter(is_same_link).find(is_earlier) {
-                Some(format!(", and a later {} overtakes it", other.kind()?))
+                Some(format!(", and a later `{}` message overtakes it", other.kind()?))
             } else {
                 let id = record.member("msg_id")?;
                 let reply =
                     later.iter().filter(is_reverse).find(|other| other.member("in_reply_to").as_ref() == Some(&id))?;
                 let kind = before(reply).filter(is_same_link).find(is_request)?.kind()?;
-                Some(format!(", and {src} sends {dest} another request ({kind}) before the reply arrives"))
+                Some(format!(", and {src} sends {dest} another `{kind}` request before the reply arrives"))
             }
         }
         MessageFault::Duplicated => None,
@@ -79,7 +81,7 @@ mod tests {
         let after = |body, arrived| {
             of(1, MessageFault::Dropped, &[("a", ADD, 0, Some(1)), ("b", DONE, 1, None), ("a", body, 9, arrived)])
         };
-        assert_eq!(after(AGAIN, Some(10)).as_deref(), Some(", and b receives the same add again"));
+        assert_eq!(after(AGAIN, Some(10)).as_deref(), Some(", and b receives the same `add` again"));
         assert_eq!([after(AGAIN, None), after(OTHER, Some(10))], [None, None]);
     }
 
@@ -89,13 +91,13 @@ mod tests {
             |next| of(1, LATE, &[("a", ADD, 0, Some(1)), ("b", DONE, 1, Some(51)), ("a", OTHER, next, Some(70))]);
         assert_eq!(
             [reply(30), reply(51)],
-            [Some(", and a sends b another request (add) before it arrives".into()), None]
+            [Some(", and a sends b another `add` request before it arrives".into()), None]
         );
         let first = |arrived| of(0, LATE, &[("a", ADD, 0, Some(50)), ("a", OTHER, 9, Some(arrived))]);
-        assert_eq!([first(10), first(60)], [Some(", and a later add overtakes it".into()), None]);
+        assert_eq!([first(10), first(60)], [Some(", and a later `add` message overtakes it".into()), None]);
         let second = of(1, LATE, &[("a", ADD, 0, Some(50)), ("a", OTHER, 9, Some(10))]);
-        assert_eq!(second.as_deref(), Some(", and overtakes the previous add"));
+        assert_eq!(second.as_deref(), Some(", and overtakes the previous `add` message"));
         let retry = of(0, LATE, &[("a", ADD, 0, Some(50)), ("b", DONE, 50, Some(60)), ("a", AGAIN, 55, Some(65))]);
-        assert_eq!(retry.as_deref(), Some(", and a sends b another request (add) before the reply arrives"));
+        assert_eq!(retry.as_deref(), Some(", and a sends b another `add` request before the reply arrives"));
     }
 }

@@ -38,7 +38,7 @@ facts! {
             replacement: MessageAt,
         } => format!(
             "{node} had the value at {} ({}) but not at {} (operation {op}). In between it received sets without the \
-             value, starting with {sender}'s {message_type} {replacement}. Merge incoming values into the existing \
+             value, starting with {sender}'s `{message_type}` message {replacement}. Merge incoming values into the existing \
              set instead of replacing it.",
             seconds(*had_us),
             match witness {
@@ -77,7 +77,7 @@ facts! {
         ),
         /// A node had the value but omitted it from a later `batch` to a node that never received the value.
         NotPassedOn { node: String, since_us: i64, to: String, message_type: String, batch: MessageAt } => format!(
-            "{node} received the value at {}, but it does not appear in {node}'s {message_type} to {to} {batch} or in \
+            "{node} received the value at {}, but it does not appear in its `{message_type}` message to {to} {batch} or in \
              any other message to {to}.",
             seconds(*since_us)
         ),
@@ -85,9 +85,9 @@ facts! {
         /// arrived.
         DroppedWithAnswer { node: String, to: String, message_type: String, batch: MessageAt, answer: MessageAt } =>
             format!(
-                "the value reached {node} between its {message_type} to {to} {batch} and the reply {answer}. Other \
-                 values that were never forwarded have the same timing. When a reply arrives, clear only the values \
-                 that were in that batch."
+                "{node} received the value after it sent `{message_type}` to {to} {batch}, but before the reply \
+                 arrived {answer}. Other values that were never forwarded also arrived while a reply was pending. \
+                 When a reply arrives, remove only the values that it acknowledges from the send queue."
             ),
         /// A node gave up after `tries` attempts, although another message (`longer`) was retried more often. `answer`
         /// is a reply from a different receiver, if there was one.
@@ -98,14 +98,14 @@ facts! {
             longer: MessageFrom,
             answer: Option<MessageFrom>,
         } => format!(
-            "{node} sent the value to {to} {} without success and then stopped, although {} retried another message \
-             for longer (message {}).{}",
+            "{node} sent the value to {to} {} without success and then stopped. The program can retry more often \
+             than that, as {} did with message {}.{}",
             times(*tries),
             longer.node,
             longer.message,
             answer.as_ref().map_or_else(String::new, |MessageFrom { node, message }| format!(
-                " {node} did acknowledge the value (message {message}). Track acknowledgments separately for each \
-                 receiver."
+                " A different receiver, {node}, did acknowledge the value (message {message}). Track acknowledgments \
+                 separately for each receiver."
             ))
         ),
         /// A node received the value in `count` messages. The most recent ones held sets no larger than the node's own
@@ -287,7 +287,7 @@ facts! {
             folded: i64,
             actual: i64,
         } => format!(
-            "every final read equals the node's own adds plus {} `{path}` in each other node's {message_type} \
+            "every final read equals the node's own adds plus {} `{path}` in each other node's `{message_type}` \
              messages. By that rule {node} counts {folded} for {sender}, but {sender}'s adds total {actual}.",
             match fold {
                 Fold::Last => "the last",
@@ -298,7 +298,7 @@ facts! {
 
         // Unique IDs.
 
-        /// A node returned the ID although the node's cas had failed.
+        /// A node returned the ID even though its cas had failed.
         IdAfterFailedCas { node: String, cas: MessageAt, op: u64 } =>
             format!("{node}'s cas {cas} failed, but {node} returned the ID without retrying (operation {op})."),
         /// A node generated IDs from `first` to `last`, was killed, and continued with `next`.

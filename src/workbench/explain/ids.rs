@@ -38,7 +38,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], findings: &[Finding], 
     let pairs: Vec<_> = evidence.history.pairs().filter(is_match).collect();
     let (generated, name): (Vec<&Op>, _) = (pairs.iter().filter_map(|(_, end)| *end).collect(), id.to_json());
     let nodes: BTreeSet<&str> = generated.iter().map(|end| evidence.node_of(end)).collect();
-    let title = format!("ID {name} was generated {} by {}", times(generated.len()), list(&nodes));
+    let title = format!("ID {name} was generated {} on {}", times(generated.len()), list(&nodes));
     let step = |end: &&Op| {
         let before = of_node(evidence, end).take_while(|other| other.index < end.index).last();
         let before =

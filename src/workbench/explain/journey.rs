@@ -293,7 +293,7 @@ impl<'a> Journey<'a> {
             let (sent, src) = (evidence.us(record.sent), &record.src);
             let since = self.holders.get(&**src).map(|(since, _)| evidence.us(*since));
             let held = since.map_or(String::new(), |since| format!(" held it for {} and then", duration(sent - since)));
-            let kind = record.kind().unwrap_or_else(|| "a message".to_owned());
+            let kind = record.kind().map_or_else(|| "a message".to_owned(), |kind| format!("`{kind}`"));
             let (id, count) = (list(&ids), if ids.len() == 1 { "message" } else { "messages" });
             let (node, after, took) = (list(&names), duration(at - begun_us), duration(at - sent));
             let sentence = format!(

@@ -36,7 +36,7 @@ fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
 
 fn late(evidence: &Evidence<'_>, client: &str, request: &MessageRecord, at: i64) -> ExplanationStep {
     let sent = evidence.us(request.sent);
-    let kind = request.kind().unwrap_or_else(|| "request".to_owned());
+    let kind = request.kind().map_or_else(|| "request".to_owned(), |kind| format!("`{kind}` request"));
     let waited = seconds(at - sent);
     let sentence = format!(
         "{client} sent its last {kind} (message {}). It had stopped waiting when the reply came {waited} later.",

@@ -40,7 +40,7 @@ facts! {
              to stderr.",
         /// The number of messages that a node printed while muted, and the first of them.
         Unheard { count: usize, message_type: Option<String>, to: String, time_us: i64 } => {
-            let kind = message_type.as_deref().unwrap_or("a message");
+            let kind = message_type.as_ref().map_or_else(|| "a message".to_owned(), |kind| format!("`{kind}`"));
             match count {
                 1 => format!("The only message it printed after being muted ({kind} to {to}) was ignored."),
                 _ => format!(
@@ -77,7 +77,7 @@ facts! {
         Muted { time_us: i64, reason: String } => format!("It was muted because it printed {reason}."),
         /// The messages of one type sent by or to the node.
         Traffic { node: String, is_sender: bool, message_type: String, count: usize, arrived: usize } => format!(
-            "Messages of type {message_type} {} {node}: {count} sent, {arrived} delivered.",
+            "Messages of type `{message_type}` {} {node}: {count} sent, {arrived} delivered.",
             if *is_sender { "from" } else { "to" }
         ),
         /// The operations of the node's clients.
@@ -184,7 +184,7 @@ facts! {
         ),
         /// The most frequent message types between servers. In a long run, only messages up to `until_us` are counted.
         MessagesPerOperation { operations: usize, until_us: Option<i64>, counts: Vec<TypeCount> } => {
-            let each = counts.iter().map(|it| format!("{} {}", quotient(it.count, *operations), it.message_type));
+            let each = counts.iter().map(|it| format!("{} `{}`", quotient(it.count, *operations), it.message_type));
             let until = until_us.map_or_else(String::new, |until| format!(" (up to {})", seconds(until)));
             format!("Messages between servers per operation{until}: {}.", each.collect::<Vec<_>>().join(", "))
         },
@@ -197,7 +197,7 @@ facts! {
         ),
         /// The mean message size in the first 20% and the last 20% of the messages of one type.
         GrowingMessages { message_type: String, first_bytes: usize, last_bytes: usize } => format!(
-            "{message_type} messages grew from an average of {first_bytes} bytes at the start to {last_bytes} at the \
+            "`{message_type}` messages grew from an average of {first_bytes} bytes at the start to {last_bytes} at the \
              end."
         ),
 
@@ -245,7 +245,7 @@ facts! {
         } else {
             let share =
                 |NodeAdds { node, adds, sum }: &NodeAdds| format!("{sum} from {} on {node}", counted(*adds, "add"));
-            format!("The acknowledged adds total {sum}: {}.", list(shares.iter().map(share)))
+            format!("The acknowledged adds total {sum} ({}).", list(shares.iter().map(share)))
         },
         /// Adds that timed out or never completed.
         IndeterminateAdds { count: usize } =>

@@ -42,8 +42,11 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
         explanation.symptom = format!("{} {error}", first.f);
         if count > 1 {
             let all = evidence.history.pairs().filter(|(begin, _)| begin.f == first.f).count();
-            explanation.title =
-                format!("{count} of {all} {} operations did not succeed ({error}). The first was:", first.f);
+            explanation.title = if count == all {
+                format!("none of the {all} {} operations succeeded ({error}). The first was:", first.f)
+            } else {
+                format!("{count} of {all} {} operations did not succeed ({error}). The first was:", first.f)
+            };
         }
         let is_decisive = is_total || stats.never_succeeded().any(|(never, _)| never == &*first.f);
         if is_decisive { &mut decisive } else { &mut others }.push(explanation);
@@ -112,7 +115,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
         if let Some(reply) = reply {
             let (sent, kind) = (evidence.us(reply.sent), reply.kind().unwrap_or_default());
             let took = duration(sent - at);
-            let sentence = format!("{took} later, {node} replied with {kind} (message {}).", reply.id);
+            let sentence = format!("{took} later, {node} replied with `{kind}` (message {}).", reply.id);
             steps.push(ExplanationStep::sent(evidence, reply, sentence).on(node));
         } else {
             steps.extend(unanswered(evidence, request, node, at, until));
@@ -191,10 +194,10 @@ pub(super) fn reply_to<'a>(
     replies.find(|record| evidence.is_between_servers(record) && record.member("in_reply_to").as_ref() == Some(&number))
 }
 
-/// Returns a step such as `n1 sent put to n0 (message 259). It was delivered at 6.03 s.`, with `more` appended.
+/// Returns a step such as "n1 sent `put` to n0 (message 259). It was delivered at 6.03 s.", with `more` appended.
 pub(super) fn message_step(evidence: &Evidence<'_>, record: &MessageRecord, more: &str) -> ExplanationStep {
     let MessageRecord { id, src, dest, .. } = record;
-    let kind = record.kind().unwrap_or_else(|| "an untyped message".to_owned());
+    let kind = record.kind().map_or_else(|| "an untyped message".to_owned(), |kind| format!("`{kind}`"));
     let sentence =
         format!("{src} sent {kind} to {dest} (message {id}). It was {}{more}.", describe_fate(evidence, record));
     ExplanationStep::sent(evidence, record, sentence).on(src)
@@ -274,7 +277,7 @@ fn misdirected(
         let is_for_client = &*record.src == node && record.dest == request.src;
         is_within && is_for_client && number(record).is_none_or(|number| !asked.contains(&number))
     })?;
-    let kind = reply.kind().unwrap_or_else(|| "a message".to_owned());
+    let kind = reply.kind().map_or_else(|| "a message".to_owned(), |kind| format!("`{kind}`"));
     let given =
         number(reply).map_or_else(|| "without in_reply_to".to_owned(), |number| format!("with in_reply_to {number}"));
     let expected = request.member("msg_id").map_or_else(String::new, |number| format!(", which is {number}"));

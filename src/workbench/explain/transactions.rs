@@ -186,7 +186,7 @@ fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Op
     let (at, record) = subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;
     let (us, MessageRecord { id, src, .. }) = (evidence.us(at), record);
     let sentence = format!(
-        "{node} first received {} for key {} from {src} ({}, message {id}), {} it replied to operation {}.",
+        "{node} first received {} for key {} from {src} (`{}`, message {id}), {} it replied to operation {}.",
         value.to_json(),
         key.to_json(),
         record.kind()?,

@@ -60,7 +60,7 @@ fn explanation(cause: &Cause) -> Explanation {
         }
         (1, true) => format!("this fault reproduces the failure. Without it, the test {passes}."),
         (count, true) => {
-            format!("these {count} faults together reproduce the failure. If any one is removed, the test {passes}.")
+            format!("these {count} faults together reproduce the failure. If one is removed, the test {passes}.")
         }
         (1, false) => "this fault reproduces the failure, but it may not be minimal.".to_owned(),
         (count, false) => format!("these {count} faults reproduce the failure, but fewer may be enough."),
@@ -89,7 +89,7 @@ fn explanation(cause: &Cause) -> Explanation {
             NeededLatency::Varying if needs.is_empty() => {
                 format!("With a constant latency of {mean} ms, the test does not fail in this way.")
             }
-            NeededLatency::Varying => format!("This happens in {test}, where every other message takes {mean} ms."),
+            NeededLatency::Varying => format!("This happens in {test}, where all other messages take {mean} ms."),
         })
     }));
     if *deviation == Deviation::Messages {
