@@ -38,8 +38,8 @@ facts! {
             replacement: MessageAt,
         } => format!(
             "{node} had the value at {} ({}) but not at {} (operation {op}). In between it received sets without the \
-             value, starting with {sender}'s `{message_type}` message {replacement}. Merge incoming values into the existing \
-             set instead of replacing it.",
+             value, starting with {sender}'s `{message_type}` message {replacement}. Merge incoming values \
+             into the existing set instead of replacing it.",
             seconds(*had_us),
             match witness {
                 Witness::Message(message) => format!("message {message}"),
@@ -77,8 +77,8 @@ facts! {
         ),
         /// A node had the value but omitted it from a later `batch` to a node that never received the value.
         NotPassedOn { node: String, since_us: i64, to: String, message_type: String, batch: MessageAt } => format!(
-            "{node} received the value at {}, but it does not appear in its `{message_type}` message to {to} {batch} or in \
-             any other message to {to}.",
+            "{node} received the value at {}, but it does not appear in its `{message_type}` message to {to} \
+             {batch} or in any other message to {to}.",
             seconds(*since_us)
         ),
         /// The value reached a node after the node sent a `batch` and before the reply to that batch (`answer`)
