@@ -155,7 +155,7 @@ fn a_failed_test_reports_which_check_failed_why_and_what_to_look_at() {
     assert!(mentions(&result.output, "verdict invalid availability check: "), "{}", result.output);
     let reason = "% of the operations succeeded, too few for --availability total";
     assert!(mentions(&result.output, reason), "{}", result.output);
-    let files = result.output.lines().find_map(|line| line.strip_prefix("look at         ")).expect("files to look at");
+    let files = result.output.lines().find_map(|line| line.strip_prefix("see also        ")).expect("files to look at");
     for file in files.split(", ") {
         assert!(result.folder.path().join("store/latest").join(file).exists(), "{file}");
     }

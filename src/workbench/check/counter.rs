@@ -125,7 +125,7 @@ impl CheckReport for CounterReport {
         let range = |(low, high): &(i64, i64)| if low == high { low.to_string() } else { format!("{low} to {high}") };
         let ranges: Vec<_> = self.acceptable.iter().map(range).collect();
         let (read, should) = (brief_list(&distinct, ", "), brief_list(&ranges, " or "));
-        let sentence = format!("the final reads returned {read}, but the counter should be {should}");
+        let sentence = format!("the counter should be {should}, but the final reads returned {read}");
         vec![Violation { anomaly: "errors", count: self.wrong.len(), sentence }]
     }
 

@@ -178,7 +178,7 @@ impl CheckReport for KafkaReport {
         let violation = |anomaly: LogAnomaly| {
             let count = self.errors[&anomaly].count;
             let (name, first) = (anomaly.name(), self.sentences(anomaly).into_iter().next());
-            let first = first.map_or_else(|| name.to_owned(), |first| format!("{name}: {first}"));
+            let first = first.map_or_else(|| name.to_owned(), |first| format!("{name} (first case: {first})"));
             Violation { anomaly: anomaly.name(), count, sentence: format!("{count} × {first}") }
         };
         self.bad().map(violation).collect()
@@ -192,7 +192,7 @@ impl CheckReport for KafkaReport {
         let violation = |kind: CommitAnomaly| {
             let (anomaly, count) = (kind.name(), self.wrong_offsets(kind).count());
             let first = self.wrong_offsets(kind).next()?.sentence();
-            Some(Violation { anomaly, count, sentence: format!("{count} × {anomaly}: {first}") })
+            Some(Violation { anomaly, count, sentence: format!("{count} × {anomaly} (first case: {first})") })
         };
         COMMIT_ANOMALIES.into_iter().filter_map(violation).collect()
     }

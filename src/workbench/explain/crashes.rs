@@ -59,7 +59,7 @@ impl<'a> CrashGroup<'a> {
         if evidence.truncated_at().is_some_and(|end| end <= evidence.us(*at)) {
             return Vec::new();
         }
-        let received = last_received(evidence, node, *at, "Before crashing, it last received");
+        let received = last_received(evidence, node, *at, "Its last input before the crash was");
         let is_recent =
             received.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < MAX_CRASH_DELAY_US);
         let own = records.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it));

@@ -115,7 +115,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
         if let Some(reply) = reply {
             let (sent, kind) = (evidence.us(reply.sent), reply.kind().unwrap_or_default());
             let took = duration(sent - at);
-            let sentence = format!("{took} later, {node} replied with `{kind}` (message {}).", reply.id);
+            let sentence = format!("{node} replied with `{kind}` after {took} (message {}).", reply.id);
             steps.push(ExplanationStep::sent(evidence, reply, sentence).on(node));
         } else {
             steps.extend(unanswered(evidence, request, node, at, until));

@@ -232,8 +232,8 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let next =
         records.iter().filter(|it| &*it.dest == node).flat_map(MessageRecord::arrivals).filter(|at| *at > last).min();
     // A lock that one request never releases blocks the next request, so show both requests.
-    let mut steps = last_received(evidence, node, last, "Before going silent, it last received");
-    steps.extend(last_received(evidence, node, next?, "Next, it received"));
+    let mut steps = last_received(evidence, node, last, "Its last input before it went silent was");
+    steps.extend(last_received(evidence, node, next?, "Its next input was"));
     if steps.iter().all(|step| !step.messages.contains(&left[0].id)) {
         steps.push(message_step(evidence, left[0], ". No reply arrived"));
     }

@@ -88,7 +88,7 @@ fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
     by_symptom.into_iter().map(finding).collect()
 }
 
-/// Returns the stall of the node that received these requests, if any.
+/// Given one node's requests, returns when and how that node stalled, or `None` if it did not.
 fn node_stall(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig) -> Option<(Symptom, Stall)> {
     let works = |result: RequestResult| result.is_healthy(config.workload.descriptor().data);
     let operation_stalls = by_operation(requests).into_iter().filter_map(|(f, requests)| {

@@ -15,7 +15,7 @@ use crate::scenario::{Scenario, ScenarioStep, format_duration};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The start of the title if the test fails without any fault.
-const NO_FAULT: &str = "the failure needs no injected fault";
+const NO_FAULT: &str = "the failure occurs without injected faults";
 
 /// The file in a run's folder that holds the scenario.
 const SCENARIO: &str = "cause.toml";

@@ -76,7 +76,7 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
         }
     }
     if facts.folder.is_some() && !look_at.is_empty() {
-        details.line("look at", &look_at.join(", "));
+        details.line("see also", &look_at.join(", "));
     }
     Summary { verdict: verdict.text, details: details.text }
 }
@@ -179,9 +179,9 @@ impl SummaryText {
         };
         let maelstrom = assessment.results.verdict().word();
         let qualifier = if assessment.caveat().is_some() {
-            format!("; Maelstrom's verdict is {maelstrom}, but --strict would fail the test")
+            format!(" ({maelstrom} under Maelstrom's rules, but --strict would fail the test)")
         } else if assessment.verdict != Verdict::True && assessment.not_passed().all(|it| it.check.is_strict()) {
-            format!(" with --strict; Maelstrom's verdict is {maelstrom}")
+            format!(" with --strict ({maelstrom} under Maelstrom's rules)")
         } else {
             String::new()
         };
@@ -390,7 +390,7 @@ results         store/here
         let text = summarized(undecided_results(), &facts());
         assert!(text.starts_with("verdict         invalid\n                stats check: "), "{text}");
         assert!(text.contains("\n                workload check: ") && text.contains(":cas nil"), "{text}");
-        assert!(text.ends_with("\nlook at         history.txt, node-logs, results.edn\n"), "{text}");
+        assert!(text.ends_with("\nsee also        history.txt, node-logs, results.edn\n"), "{text}");
     }
 
     #[test]

@@ -30,7 +30,7 @@ impl Display for StaleReader {
         write!(
             f,
             "{node} got a stale read from seq-kv at {read:.1} s: it saw the state as of {state:.1} s, which had since \
-             been overwritten. A node sees the latest state after it makes a write that changes a value"
+             been overwritten. To get a fresh read from seq-kv, first write a new value to any key"
         )
     }
 }

@@ -18,7 +18,7 @@ const MAX_WIDTH: usize = 80;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cells {
     Words,
-    /// One character per cell, under two-line column titles such as `5c` above `far`.
+    /// Each cell is one character. A column header has two lines: the challenge (`5c`), then its variant (`far`).
     Marks,
     Markdown,
 }

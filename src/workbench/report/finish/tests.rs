@@ -213,7 +213,7 @@ fn a_muted_node_fails_only_a_strict_test_and_never_changes_maelstroms_verdict() 
         assert_eq!(text.contains("NODE n1 WAS MUTED"), status == VALID, "{text}");
         assert!(last.is_some_and(|last| last.contains(closing)), "{text}");
         let verdict = text.lines().find_map(|line| line.strip_prefix("verdict         ")).expect("a verdict");
-        let expected = if status == VALID { "valid" } else { "invalid with --strict; Maelstrom's verdict is valid" };
+        let expected = if status == VALID { "valid" } else { "invalid with --strict (valid under Maelstrom's rules)" };
         assert_eq!(verdict, expected, "the verdict must agree with the closing line");
         let results = std::fs::read_to_string(root.path().join("latest/results.edn")).expect("results");
         let results = edn::read(&results).expect("EDN");
