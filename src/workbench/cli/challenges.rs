@@ -29,7 +29,8 @@ const AFTER_HELP: &str = "With --bin-dir, programs are matched to challenges by 
     NAME = COMMAND LINE, and paths may be relative to the manifest.\n\n\
     Programs run in virtual time where possible. To pass a challenge, a program must get a valid verdict, \
     keep replying, retain what was written, and stay within the published limits. A challenge without a program \
-    does not count as a failure. With several folders, as in --bin-dir submissions/*/, the table has one row per folder.\n\n\
+    does not count as a failure. With several folders, as in --bin-dir submissions/*/, the table has one \
+    row per folder.\n\n\
     Exit status: 0 if every challenge was met, 1 if a challenge was not met, 254 for invalid arguments, 255 if a \
     challenge could not be run, 130 after Ctrl-C.";
 

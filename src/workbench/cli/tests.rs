@@ -20,8 +20,10 @@ fn commands(markdown: &str) -> Vec<Vec<&str>> {
     let blocks = markdown.split("\n```").skip(1).step_by(2).filter(|block| !block.starts_with("text"));
     let lines = blocks.flat_map(|block| block.lines().skip(1)).map(|line| line.trim_start_matches("$ "));
     let words = lines.filter_map(|line| line.strip_prefix("gloomers ")).map(|line| {
-        // Stop at the first shell operator or comment.
-        line.split_whitespace().take_while(|word| !matches!(*word, "#" | "|" | ">" | "\\")).collect()
+        // Stop at the first shell operator or comment, or where a page abridges a printed command.
+        line.split_whitespace()
+            .take_while(|word| !matches!(*word, "#" | "|" | ">" | "\\") && !word.starts_with("[...]"))
+            .collect()
     });
     words.collect()
 }

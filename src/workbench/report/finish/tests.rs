@@ -119,11 +119,11 @@ fn a_minimal_test_replaces_the_original_in_the_command() {
 }
 
 #[test]
-fn only_a_failed_test_in_virtual_time_prints_a_command() {
+fn only_a_failed_test_prints_a_command() {
     let has_command = |outcome, line| finished(outcome, line).1.contains("\ngloomers test ");
     assert!(has_command(crashed(&[("n2", "oh no")]), "-w unique-ids --virtual-time"));
     assert!(!has_command(outcome(), "-w unique-ids --virtual-time"));
-    assert!(!has_command(duplicate_ids(), "-w unique-ids"));
+    assert!(has_command(duplicate_ids(), "-w unique-ids"));
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
         assert_eq!(status, expected, "{text}");
         let warning = format!("!!! CUT SHORT: The test ended early, after 0.0 s ({why})");
         assert!(unwrapped(&text).starts_with(&warning), "{text}");
-        assert!(text.contains("\nverdict         inconclusive; "), "{text}");
+        assert!(text.contains("\nverdict         inconclusive (valid under"), "{text}");
         assert_eq!(text.lines().last(), Some(closing));
         let read = |name: &str| std::fs::read_to_string(root.path().join("latest").join(name)).expect("a file");
         let results = edn::read(&read("results.edn")).expect("EDN");
