@@ -7,16 +7,17 @@
 mod calls;
 mod export;
 mod failed_call;
+mod model;
 mod search;
 mod vanished;
+mod violation;
 mod window;
-
-use std::collections::BTreeSet;
 
 use calls::RegisterCalls;
 pub use search::GaveUp;
-use search::{Config, LinearizationSearch, SearchOutcome};
+use search::{Config, SearchOutcome};
 pub use vanished::Vanished;
+use violation::Unlinearizable;
 
 use super::{CheckError, SearchBudget};
 use crate::edn::Value;
@@ -46,8 +47,8 @@ pub struct KeyReport {
 /// The outcome of the search for an order of the operations on a register.
 #[derive(Debug, Clone, PartialEq)]
 pub enum KeyOutcome {
-    /// The history is linearizable. Holds a sample of the possible final configurations.
-    Linearizable(Vec<Configuration>),
+    /// The history is linearizable. Holds the final configuration of the linearization that the search found.
+    Linearizable(Box<Configuration>),
     /// The search gave up.
     Undecided(GaveUp),
     /// The history is not linearizable.
@@ -74,7 +75,7 @@ pub struct RegisterViolation {
     pub previous_ok: Option<Op>,
     /// A sample of the configurations that were possible just before `op` completed.
     pub before: Vec<Configuration>,
-    /// Every value that the register could have held at that point.
+    /// Every value that the register could have held at that point. Empty if listing them would take too long.
     pub values: Vec<Value>,
     /// For each configuration in `before`, Knossos's message explaining why `op` is illegal in it.
     pub inconsistencies: Vec<String>,
@@ -94,23 +95,23 @@ pub struct RegisterViolation {
 /// Fails if an operation's value is not a `[key argument]` pair.
 pub fn check(history: &History, initial: &Value, budget: &SearchBudget) -> Result<LinearizableReport, CheckError> {
     let of_key = |(key, calls): (Value, RegisterCalls)| {
-        let configurations = |configs: &[Config]| {
-            configs.iter().take(MAX_LISTED).map(|config| configuration(history, &calls, config)).collect()
-        };
-        let outcome = match LinearizationSearch::new(budget).run(&calls.all) {
-            SearchOutcome::Linearizable(frontier) => KeyOutcome::Linearizable(configurations(&frontier)),
+        let configuration = |config: &Config<u32>| configuration(history, &calls, config);
+        let outcome = match violation::decide(&calls.all, budget) {
+            SearchOutcome::Linearizable(config) => KeyOutcome::Linearizable(Box::new(configuration(&config))),
             SearchOutcome::GaveUp(end) => KeyOutcome::Undecided(end),
-            SearchOutcome::Violation(violation) => {
-                let call = &calls.all[violation.call];
+            SearchOutcome::Violation(call) => {
+                let violation = Unlinearizable::new(&calls.all, call, budget);
+                let call = &calls.all[call];
                 let before = calls.all.iter().filter_map(|call| call.completion).filter(|at| *at < call.end());
-                let frontier = violation.frontier.iter().take(MAX_LISTED);
-                let states: BTreeSet<u32> = violation.frontier.iter().map(|config| config.state).collect();
+                let frontier = violation.frontier.sample.iter();
+                let mut states = violation.frontier.states.clone().unwrap_or_default();
+                states.sort_unstable();
                 let window = window::shortest(&calls, &violation, budget);
                 let failed_call = failed_call::cause(history, &calls, &violation, budget);
                 KeyOutcome::Violation(Box::new(RegisterViolation {
                     op: history.ops()[call.end()].clone(),
                     previous_ok: before.max().map(|at| history.ops()[at].clone()),
-                    before: configurations(&violation.frontier),
+                    before: frontier.clone().map(configuration).collect(),
                     values: states.into_iter().map(|state| calls.value(state).clone()).collect(),
                     inconsistencies: frontier.map(|config| calls.inconsistency(call, config.state)).collect(),
                     window: window::render(history, &key, &calls, &window, failed_call.as_ref()),
@@ -141,7 +142,7 @@ impl LinearizableReport {
 
 /// Converts a search configuration for the report. Each call is represented by its completion if it was acknowledged,
 /// and otherwise by its invocation.
-fn configuration(history: &History, calls: &RegisterCalls, config: &Config) -> Configuration {
+fn configuration(history: &History, calls: &RegisterCalls, config: &Config<u32>) -> Configuration {
     let op = |call: usize| history.ops()[calls.all[call].end()].clone();
     Configuration {
         value: calls.value(config.state).clone(),

@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
+use super::model::{Access, Call, Model};
 use crate::check::interner::Interner;
 use crate::check::{CheckError, to_u32};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
 /// A register operation on interned values. ID 0 is the initial value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum RegisterOp {
     /// A read that returned this value.
     Read(u32),
@@ -18,16 +19,35 @@ pub(super) enum RegisterOp {
     Cas(u32, u32),
 }
 
-impl RegisterOp {
-    /// Returns the register's value after this operation, or `None` if the operation is illegal in `state`.
-    pub(super) fn apply(self, state: u32) -> Option<u32> {
-        match self {
-            Self::Read(value) => (value == state).then_some(state),
-            Self::Write(value) => Some(value),
-            Self::Cas(from, to) => (from == state).then_some(to),
+/// The model of a compare-and-set register. Its state is the ID of its value.
+pub(super) struct Register;
+
+impl Model for Register {
+    type State = u32;
+    type Op = RegisterOp;
+
+    fn initial(&self) -> u32 {
+        0
+    }
+
+    fn step(&self, state: u32, op: RegisterOp) -> Option<u32> {
+        match op {
+            RegisterOp::Read(value) => (value == state).then_some(state),
+            RegisterOp::Write(value) => Some(value),
+            RegisterOp::Cas(from, to) => (from == state).then_some(to),
         }
     }
 
+    fn access(&self, op: RegisterOp) -> Access<u32> {
+        match op {
+            RegisterOp::Read(value) => Access::Transition(value, value),
+            RegisterOp::Write(value) => Access::Overwrite(value),
+            RegisterOp::Cas(from, to) => Access::Transition(from, to),
+        }
+    }
+}
+
+impl RegisterOp {
     /// Returns the value that this operation writes, if any.
     pub(super) const fn sets(self) -> Option<u32> {
         if let Self::Write(value) | Self::Cas(_, value) = self { Some(value) } else { None }
@@ -38,20 +58,40 @@ impl RegisterOp {
     }
 }
 
-/// An operation that took effect, or may have.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct RegisterCall {
-    pub(super) effect: RegisterOp,
-    pub(super) invocation: usize,
-    /// The history position of the acknowledgment. An unacknowledged call may take effect at any later time, or never.
-    pub(super) completion: Option<usize>,
+pub(super) type RegisterCall = Call<RegisterOp>;
+
+/// The invocation or completion of a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Event {
+    Begin(usize),
+    End(usize),
 }
 
-impl RegisterCall {
-    /// Returns the position of the acknowledgment, or of the invocation if there is none.
-    pub(super) fn end(&self) -> usize {
-        self.completion.unwrap_or(self.invocation)
+impl Event {
+    pub(super) const fn call(self) -> usize {
+        match self {
+            Self::Begin(call) | Self::End(call) => call,
+        }
     }
+
+    /// Returns the event's position in the history.
+    pub(super) fn position(self, calls: &[RegisterCall]) -> usize {
+        match self {
+            Self::Begin(call) => calls[call].invocation,
+            Self::End(call) => calls[call].end(),
+        }
+    }
+}
+
+/// Returns the invocations and completions of `calls` in history order.
+pub(super) fn events(calls: &[RegisterCall]) -> Vec<Event> {
+    let mut events: Vec<(usize, Event)> = Vec::with_capacity(2 * calls.len());
+    for (index, call) in calls.iter().enumerate() {
+        events.push((call.invocation, Event::Begin(index)));
+        events.extend(call.completion.map(|at| (at, Event::End(index))));
+    }
+    events.sort_unstable_by_key(|(position, _)| *position);
+    events.into_iter().map(|(_, event)| event).collect()
 }
 
 /// The calls on one key in invocation order, and the values that they refer to.
@@ -75,9 +115,6 @@ impl RegisterCalls {
     }
     pub(super) fn value(&self, id: u32) -> &Value {
         &self.values[id as usize]
-    }
-    pub(super) fn value_count(&self) -> u32 {
-        to_u32(self.values.values().len())
     }
 
     /// Returns Knossos's message for a call that is illegal when the register holds `state`.

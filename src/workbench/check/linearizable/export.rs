@@ -114,8 +114,8 @@ impl KeyReport {
         let configs =
             |configs: &[Configuration]| ("configs", Value::List(configs.iter().map(Configuration::to_edn).collect()));
         let linearizable = match &self.outcome {
-            KeyOutcome::Linearizable(possible) => {
-                Value::record([valid, configs(possible), ("final-paths", Value::List(vec![]))])
+            KeyOutcome::Linearizable(last) => {
+                Value::record([valid, configs(std::slice::from_ref(last)), ("final-paths", Value::List(vec![]))])
             }
             KeyOutcome::Undecided(end) => Value::record([valid, ("error", Value::str(end.to_string()))]),
             KeyOutcome::Violation(violation) => {

@@ -1,13 +1,12 @@
 //! Explains a violation by finding an operation that took effect even though it failed with a definite error.
 
-use super::calls::{RegisterCall, RegisterCalls, RegisterOp};
-use super::search::{LinearizationSearch, SearchOutcome, Unlinearizable};
+use super::calls::{Register, RegisterCall, RegisterCalls, RegisterOp};
+use super::search::{SearchOutcome, linearize};
+use super::violation::{Unlinearizable, detail_budget};
 use crate::check::SearchBudget;
 use crate::edn::Value;
 use crate::history::History;
 
-/// The step limit for each search. The result only improves the explanation and does not affect the verdict.
-const MAX_STEPS: u64 = 200_000;
 /// The maximum number of failed calls to try, starting with the latest.
 const MAX_TRIED: usize = 8;
 
@@ -44,7 +43,7 @@ pub(super) fn cause(
                 ..**failed_call
             },
         );
-        matches!(LinearizationSearch::within(MAX_STEPS, budget).run(&all), SearchOutcome::Linearizable(_))
+        matches!(linearize(&Register, &all, detail_budget(&all, budget)), SearchOutcome::Linearizable(_))
     };
     let last = calls.all.iter().rfind(sets).map(|call| call.invocation);
     let failed_call = calls.failed_calls.iter().rev().filter(|call| last.is_none_or(|last| call.invocation > last));

@@ -50,8 +50,8 @@ fn a_timeout_reports_the_undecided_keys() {
     let history = run(&lines);
     assert_eq!(check(&history, &Value::Nil, &SearchBudget::default()).expect("well formed").verdict(), Verdict::True);
     let result = check(&history, &Value::Nil, &SearchBudget::until(|| true)).expect("well formed").to_edn();
-    let error =
-        "the search gave up on 1 of 2 keys: key 1: the search timed out (raise the limit with --check-timeout SECONDS)";
+    let error = "the search gave up on 1 of 2 keys: key 1: the search timed out (raise the limit with --check-timeout \
+                 SECONDS); it had linearized the first 14 of 15 acknowledged operations";
     assert_eq!(Verdict::of(&result), Verdict::Unknown);
     assert_eq!(result.get("error").and_then(Value::as_str), Some(error));
 }
@@ -214,10 +214,14 @@ fn malformed_register_operations_are_errors() {
 
 #[test]
 fn too_many_concurrent_operations_give_an_unknown_verdict() {
-    let lines: Vec<_> = (0..=search::MAX_OPEN).map(|i| format!("{i} invoke write [0 {i}]")).collect();
-    let result = results(&lines);
+    let writes = |count| ["invoke", "ok"].map(|kind| (0..count).map(move |i| format!("{i} {kind} write [0 {i}]")));
+    let lines = |count: usize| writes(count).into_iter().flatten().collect::<Vec<_>>();
+    assert_eq!(Verdict::of(&results(&lines(search::MAX_OPEN))), Verdict::True);
+    let stale = ["0 ok write [0 1]", "0 ok write [0 2]", "0 ok read [0 1]"].map(String::from);
+    assert_eq!(Verdict::of(&results(&[&stale, &lines(search::MAX_OPEN + 1)[..]].concat())), Verdict::False);
+    let result = results(&lines(search::MAX_OPEN + 1));
     assert_eq!(Verdict::of(&result), Verdict::Unknown);
-    assert!(result.to_string().contains("more than 128 operations"), "{result}");
+    assert!(result.to_string().contains("more than 128 acknowledged operations"), "{result}");
     assert_eq!(result.get("failures").map(ToString::to_string).as_deref(), Some("[]"));
 }
 
@@ -233,25 +237,6 @@ fn a_correct_register_is_linearizable_until_a_read_is_corrupted() {
             let read = &mut *reads[middle];
             read.value = Value::ints([numbers(&read.value)[0].unwrap_or_default(), 99].to_vec());
             assert_eq!(verdict(&ops.into_iter().collect()), Verdict::False, "seed {seed}");
-        }
-    }
-}
-
-#[test]
-fn breadth_first_and_depth_first_search_agree() {
-    for seed in 0..1_000 {
-        let history = generate(seed, 24, |_| registers(0.1));
-        for (_, calls) in calls::by_key(&history, &Value::Nil).expect("well formed") {
-            let budget = SearchBudget::default();
-            let [breadth_first, depth_first] =
-                [LinearizationSearch::new(&budget), LinearizationSearch::within(0, &budget)]
-                    .map(|search| search.run(&calls.all));
-            let violation = |outcome: &SearchOutcome| match outcome {
-                SearchOutcome::Violation(violation) => Some(violation.call),
-                SearchOutcome::Linearizable(_) | SearchOutcome::GaveUp(_) => None,
-            };
-            assert!(!matches!(depth_first, SearchOutcome::GaveUp(_)), "seed {seed}");
-            assert_eq!(violation(&breadth_first), violation(&depth_first), "seed {seed}");
         }
     }
 }

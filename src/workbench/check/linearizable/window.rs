@@ -5,20 +5,21 @@
 
 use std::collections::BTreeSet;
 
-use super::calls::{RegisterCall, RegisterCalls, RegisterOp};
-use super::search::{Event, LinearizationSearch, SearchOutcome, Unlinearizable, events};
+use super::calls::{Event, Register, RegisterCall, RegisterCalls, RegisterOp, events};
+use super::search::{StepBudget, is_window_linearizable};
+use super::violation::Unlinearizable;
 use crate::check::{SearchBudget, quoted};
 use crate::edn::Value;
 use crate::history::History;
 use crate::quote::{quote, truncate_chars};
 
-/// The maximum number of acknowledged writes and cas calls that may be open at the start of a window. Each one doubles
-/// the work.
-const MAX_OPEN_BEFORE: usize = 8;
 /// The step limit for searching one window. A window that needs more would be too complex to read.
-const MAX_STEPS: u64 = 200_000;
+const MAX_STEPS: u64 = 1_000_000;
 /// The maximum number of events in a window.
 const MAX_EVENTS: usize = 1_000;
+/// The maximum number of rows for timed-out calls that were invoked before the window. These calls stay open forever,
+/// so a long history can have hundreds.
+const MAX_EARLIER_ROWS: usize = 8;
 
 /// The maximum width of the time axis, in columns. Longer windows put several events in one column.
 const MAX_COLUMNS: usize = 64;
@@ -46,6 +47,8 @@ pub(super) struct Window {
     /// The history position at which the window starts.
     pub(super) begin: usize,
     reason: WindowKind,
+    /// The number of earlier timed-out calls that the search considered, but that `calls` omits.
+    omitted: usize,
 }
 
 /// Returns the shortest window that proves the violation. If none is found before the deadline, returns the window that
@@ -57,25 +60,36 @@ pub(super) fn shortest(calls: &RegisterCalls, violation: &Unlinearizable, budget
         return window(calls, culprit, &[culprit], &[Event::Begin(culprit)], WindowKind::UnwrittenValue);
     }
     let end = all.iter().position(|event| *event == Event::End(culprit)).map_or(all.len(), |at| at + 1);
-    for begin in (end.saturating_sub(MAX_EVENTS)..end).rev().take_while(|_| !budget.is_exhausted()) {
-        let (open, within) = (open_at(&all, begin), &all[begin..end]);
-        if fails(calls, within, &open, budget) {
-            return narrowed(calls, culprit, open, within.to_vec(), budget);
+    // If a window is a proof, so is every longer window. Double the length until the window is not linearizable, then
+    // bisect. A window that is too complex to search counts as too long.
+    let (mut too_short, mut long_enough, mut proof) = (0, end.min(MAX_EVENTS) + 1, None);
+    while too_short + 1 < long_enough && !budget.is_exhausted() {
+        let length = (2 * too_short + 1).min(too_short.midpoint(long_enough));
+        let (open, within) = (open_at(&all, end - length), &all[end - length..end]);
+        match is_linearizable(calls, within, &open, budget) {
+            Some(true) => too_short = length,
+            Some(false) => (long_enough, proof) = (length, Some((open, within))),
+            None => long_enough = length,
         }
+    }
+    if let Some((open, within)) = proof {
+        return narrowed(calls, culprit, open, within.to_vec(), budget);
     }
     let own = all.iter().position(|event| *event == Event::Begin(culprit)).unwrap_or_default();
     let own = own.min(end);
     window(calls, culprit, &open_at(&all, own), &all[own..end], WindowKind::NeedsEarlierHistory)
 }
 
-fn fails(calls: &RegisterCalls, within: &[Event], open: &[usize], budget: &SearchBudget) -> bool {
-    let undecided = open.iter().filter(|call| calls.all[**call].completion.is_some());
-    if undecided.filter(|call| !calls.all[**call].effect.is_read()).count() > MAX_OPEN_BEFORE {
-        return false;
-    }
-    let search = LinearizationSearch::within(MAX_STEPS, budget);
-    let outcome = search.run_from_any_state(&calls.all, within, calls.value_count(), open);
-    matches!(outcome, SearchOutcome::Violation(_))
+/// Returns whether the events `within` a window can be linearized after some earlier history, or `None` if the search
+/// gave up. `open` lists the calls that are open at the start of the window.
+fn is_linearizable(calls: &RegisterCalls, within: &[Event], open: &[usize], budget: &SearchBudget) -> Option<bool> {
+    let [since, until] = [within.first(), within.last()]
+        .map(|event| event.expect("a window contains the violation").position(&calls.all));
+    let invoked = within.iter().filter(|event| matches!(event, Event::Begin(_))).map(|event| event.call());
+    let included = open.iter().copied().chain(invoked).map(|call| calls.all[call]);
+    // A call that completes after the window need not take effect within it, just like a timed-out call.
+    let included = included.map(|call| RegisterCall { completion: call.completion.filter(|at| *at <= until), ..call });
+    is_window_linearizable(&Register, &included.collect::<Vec<_>>(), since, StepBudget::within(MAX_STEPS, budget))
 }
 
 /// Returns the calls that are open just before the event at index `begin`.
@@ -103,23 +117,32 @@ fn narrowed(
     reads.sort_unstable();
     reads.dedup();
     reads.retain(|call| *call != culprit && calls.all[*call].effect.is_read());
-    for read in reads {
+    for read in reads.into_iter().take_while(|_| !budget.is_exhausted()) {
         let fewer: Vec<_> = within.iter().copied().filter(|event| event.call() != read).collect();
         let fewer_open: Vec<_> = open.iter().copied().filter(|call| *call != read).collect();
-        if fails(calls, &fewer, &fewer_open, budget) {
+        if is_linearizable(calls, &fewer, &fewer_open, budget) == Some(false) {
             (within, open) = (fewer, fewer_open);
         }
     }
     window(calls, culprit, &open, &within, WindowKind::SelfContained)
 }
 
+/// Selects the calls to show. If there are too many earlier timed-out calls, only the latest that could have written
+/// the value that the culprit observed are shown.
 fn window(calls: &RegisterCalls, culprit: usize, open: &[usize], within: &[Event], reason: WindowKind) -> Window {
-    let shown: BTreeSet<_> = within.iter().map(|event| event.call()).chain(open.iter().copied()).collect();
-    let begins = within.iter().map(|event| match *event {
-        Event::Begin(call) => calls.all[call].invocation,
-        Event::End(call) => calls.all[call].end(),
-    });
-    Window { culprit, reason, begin: begins.min().unwrap_or_default(), calls: shown.into_iter().collect() }
+    let (mut timed_out, acknowledged): (Vec<usize>, Vec<usize>) =
+        open.iter().partition(|call| calls.all[**call].completion.is_none());
+    let considered = timed_out.len();
+    if considered > MAX_EARLIER_ROWS {
+        let (RegisterOp::Read(found) | RegisterOp::Cas(found, _) | RegisterOp::Write(found)) =
+            calls.all[culprit].effect;
+        timed_out.retain(|call| calls.all[*call].effect.sets() == Some(found));
+        timed_out.drain(..timed_out.len().saturating_sub(MAX_EARLIER_ROWS));
+    }
+    let omitted = considered - timed_out.len();
+    let shown: BTreeSet<_> = within.iter().map(|event| event.call()).chain(acknowledged).chain(timed_out).collect();
+    let begin = within.first().expect("a window contains the violation").position(&calls.all);
+    Window { calls: shown.into_iter().collect(), culprit, begin, reason, omitted }
 }
 
 /// Renders a window as a caption followed by one timeline row per call.
@@ -149,10 +172,15 @@ pub(super) fn render(
     };
     let names: Vec<_> = window.calls.iter().map(|call| name(&calls.all[*call])).collect();
     let width = names.iter().map(|name| name.chars().count()).max().unwrap_or_default();
-    let caption = match failed_call {
+    let mut caption = match failed_call {
         Some(failed_call) => caption_for_failed_call(history, key, calls, culprit, failed_call),
         None => caption(history, key, calls, culprit, window.reason),
     };
+    if window.omitted > 0 && failed_call.is_none() {
+        let (count, subject) =
+            (window.omitted, if window.omitted == 1 { "operation that is" } else { "operations that are" });
+        caption = format!("{caption}; the search also tried {count} earlier indeterminate {subject} not shown");
+    }
     let mut lines = vec![caption];
     for (call, name) in window.calls.iter().zip(names) {
         let shown = &calls.all[*call];

@@ -1,0 +1,116 @@
+//! Remembers the configurations from which the search failed, and the shortages of timed-out calls that it met there.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hash, Hasher};
+
+use crate::check::to_u32;
+
+/// A hash map for keys that consist of a few IDs. It is several times faster than the default for such keys.
+pub(super) type FastMap<K, V> = HashMap<K, V, BuildHasherDefault<FoldHasher>>;
+
+/// Hashes each word by a wide multiplication whose halves are folded together.
+#[derive(Default)]
+pub(super) struct FoldHasher(u64);
+
+impl Hasher for FoldHasher {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.write_u64(u64::from(*byte));
+        }
+    }
+
+    fn write_u32(&mut self, word: u32) {
+        self.write_u64(u64::from(word));
+    }
+
+    fn write_usize(&mut self, word: usize) {
+        self.write_u64(word as u64);
+    }
+
+    fn write_u64(&mut self, word: u64) {
+        /// 2^64 divided by the golden ratio.
+        const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+        let (high, low) = halves(u128::from(self.0 ^ word ^ MULTIPLIER) * u128::from(MULTIPLIER));
+        self.0 = high ^ low;
+    }
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "each cast keeps one half")]
+const fn halves(number: u128) -> (u64, u64) {
+    ((number >> 64) as u64, number as u64)
+}
+
+/// A point in the search, apart from the timed-out calls that were used to reach it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Point<S> {
+    /// The next completion.
+    pub(super) at: usize,
+    pub(super) state: S,
+    /// The mask of open acknowledged calls that are already linearized.
+    pub(super) done: u128,
+}
+
+/// A [`Point`] without the padding that a `u128` requires.
+type Key<S> = (u32, S, (u64, u64));
+
+impl<S: Copy> Point<S> {
+    fn key(&self) -> Key<S> {
+        (to_u32(self.at), self.state, halves(self.done))
+    }
+}
+
+/// A condition for a failure: at least `used` calls of `pool` are already linearized.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Shortage {
+    pub(super) pool: usize,
+    pub(super) used: usize,
+}
+
+/// A failure that recurs whenever all of its shortages hold.
+struct Failure {
+    shortages: Box<[Shortage]>,
+    /// The index of the previous failure at the same point.
+    previous: Option<u32>,
+}
+
+/// The failures at each point.
+pub(super) struct Memo<S> {
+    /// The index of the latest failure at each point.
+    latest: FastMap<Key<S>, u32>,
+    /// All failures. The first has no shortages, and is shared by all points that fail unconditionally.
+    failures: Vec<Failure>,
+    shortages: usize,
+}
+
+impl<S: Copy + Eq + Hash> Memo<S> {
+    pub(super) fn new() -> Self {
+        let failures = vec![Failure { shortages: Box::default(), previous: None }];
+        Self { latest: FastMap::default(), failures, shortages: 0 }
+    }
+
+    /// Returns the number of points, failures and shortages. For a register, each takes at most 40 bytes.
+    pub(super) fn entries(&self) -> usize {
+        self.latest.len() + self.failures.len() + self.shortages
+    }
+
+    pub(super) fn insert(&mut self, point: &Point<S>, shortages: &[Shortage]) {
+        if shortages.is_empty() {
+            self.latest.insert(point.key(), 0);
+        } else {
+            let previous = self.latest.insert(point.key(), to_u32(self.failures.len()));
+            self.failures.push(Failure { shortages: shortages.into(), previous });
+            self.shortages += shortages.len();
+        }
+    }
+
+    /// Returns the shortages of each failure at `point`, starting with the latest failure.
+    pub(super) fn failures(&self, point: &Point<S>) -> impl Iterator<Item = &[Shortage]> + use<'_, S> {
+        let failure = |index: u32| &self.failures[index as usize];
+        let latest = self.latest.get(&point.key()).copied().map(failure);
+        std::iter::successors(latest, move |later| later.previous.map(failure)).map(|failure| &*failure.shortages)
+    }
+}
