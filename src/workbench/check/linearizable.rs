@@ -152,4 +152,6 @@ fn configuration(history: &History, calls: &RegisterCalls, config: &Config<u32>)
 }
 
 #[cfg(test)]
+mod long_histories;
+#[cfg(test)]
 mod tests;
