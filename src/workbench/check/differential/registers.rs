@@ -2,7 +2,7 @@
 
 use rand::RngExt as _;
 
-use super::generate::{Rng, Service, one_of};
+use super::generate::{Rng, Service, generate, one_of};
 use super::{CheckReport as _, Verdict, run_differential};
 use crate::check::SearchBudget;
 use crate::check::linearizable::{self, KeyOutcome};
@@ -13,11 +13,13 @@ use crate::history::{History, Op, OpKind};
 pub(in super::super) struct Registers {
     held: [Option<i64>; 2],
     stale: f64,
+    /// The probability that an operation times out.
+    timeouts: f64,
 }
 
 /// Creates registers that misbehave with probability `stale`.
 pub(in super::super) const fn registers(stale: f64) -> Registers {
-    Registers { held: [None; 2], stale }
+    Registers { held: [None; 2], stale, timeouts: 0.1 }
 }
 
 fn pair(key: i64, value: Value) -> Value {
@@ -48,7 +50,7 @@ impl Service for Registers {
         let numbers = numbers(requested);
         let key = numbers[0].expect("a key");
         let held = &mut self.held[usize::from(key == 1)];
-        let times_out = rng.random_bool(0.1);
+        let times_out = rng.random_bool(self.timeouts);
         let happens = !times_out || rng.random_bool(0.5);
         let fits = f != "cas" || *held == numbers[1] || rng.random_bool(self.stale);
         if happens && fits && f != "read" && !rng.random_bool(self.stale) {
@@ -120,22 +122,44 @@ fn oracle(history: &History) -> Violations {
     [0, 1].into_iter().filter(is_used).map(|key| (Value::Int(key), violation(key))).collect()
 }
 
+/// Compares the checker's verdict and the first violation on each key with the oracle's.
+fn judge(history: &History) -> Result<Vec<&'static str>, String> {
+    let report =
+        linearizable::check(history, &Value::Nil, &SearchBudget::default()).map_err(|problem| problem.to_string())?;
+    let violation = |outcome: &KeyOutcome| match outcome {
+        KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
+        KeyOutcome::Violation(violation) => Some(violation.op.index),
+    };
+    let found: Violations = report.keys.iter().map(|of| (of.key.clone(), violation(&of.outcome))).collect();
+    let expected = oracle(history);
+    let verdict = Verdict::from(expected.iter().all(|(_, violation)| violation.is_none()));
+    if (report.verdict(), &found) == (verdict, &expected) {
+        return Ok(vec![verdict.word()]);
+    }
+    Err(format!("found {found:?}, expected {expected:?}"))
+}
+
+/// The histories have fewer operations than this, because the oracle takes exponential time.
+const OPERATIONS: usize = 18;
+
+fn random_registers(rng: &mut Rng) -> Registers {
+    Registers { timeouts: one_of(rng, &[0.1, 0.25, 0.4]), ..registers(one_of(rng, &[0.0, 0.0, 0.1, 0.3])) }
+}
+
 #[test]
 fn the_linearizability_checker_agrees_with_the_oracle() {
-    let judge = |history: &History| {
-        let report = linearizable::check(history, &Value::Nil, &SearchBudget::default())
-            .map_err(|problem| problem.to_string())?;
-        let violation = |outcome: &KeyOutcome| match outcome {
-            KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
-            KeyOutcome::Violation(violation) => Some(violation.op.index),
-        };
-        let found: Violations = report.keys.iter().map(|of| (of.key.clone(), violation(&of.outcome))).collect();
-        let expected = oracle(history);
-        let verdict = Verdict::from(expected.iter().all(|(_, violation)| violation.is_none()));
-        if (report.verdict(), &found) == (verdict, &expected) {
-            return Ok(vec![verdict.word()]);
-        }
-        Err(format!("found {found:?}, expected {expected:?}"))
-    };
-    run_differential(18, |rng| registers(one_of(rng, &[0.0, 0.0, 0.1, 0.3])), judge, &["valid", "invalid"]);
+    run_differential(OPERATIONS, random_registers, judge, &["valid", "invalid"]);
+}
+
+#[test]
+#[ignore = "takes about a minute"]
+fn the_linearizability_checker_agrees_with_the_oracle_on_100_000_histories_with_timeouts() {
+    let may_have_written = |op: &Op| op.is_client() && op.kind == OpKind::Info && op.f != "read";
+    let histories = (0..).map(|seed| (seed, generate(seed, OPERATIONS, random_registers)));
+    let mut invalid = 0;
+    for (seed, history) in histories.filter(|(_, history)| history.ops().iter().any(may_have_written)).take(100_000) {
+        let labels = judge(&history).unwrap_or_else(|difference| panic!("seed {seed}: {difference}"));
+        invalid += usize::from(labels == ["invalid"]);
+    }
+    assert!(invalid > 5_000, "only {invalid} histories are invalid");
 }
