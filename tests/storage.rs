@@ -306,7 +306,7 @@ fn each_iteration_syncs_once_before_it_replies() {
     let folder = tempfile::tempdir().expect("create a folder");
     let trace = folder.path().join("trace");
     let mut strace = Command::new("strace");
-    strace.arg("-o").arg(&trace).args(["-s", "4096", "-e", "trace=read,write,fdatasync,epoll_wait"]);
+    strace.arg("-o").arg(&trace).args(["-s", "4096", "-e", "trace=read,write,fdatasync"]);
     strace.arg(env!("CARGO_BIN_EXE_broadcast")).arg("--data-dir").arg(folder.path().join("n1"));
     let child = strace
         .stdin(Stdio::piped())
@@ -326,7 +326,7 @@ fn each_iteration_syncs_once_before_it_replies() {
     drop(process.stdin);
     process.child.wait().expect("the process exits");
     let trace = fs::read_to_string(trace).expect("read the trace");
-    let iterations: Vec<&str> = trace.split("epoll_wait(").filter(|calls| calls.contains("broadcast_ok")).collect();
+    let iterations: Vec<&str> = trace.split("read(0,").filter(|calls| calls.contains("broadcast_ok")).collect();
     assert!(iterations.len() >= 100, "{}", iterations.len());
     for calls in iterations {
         let at = |call: &str| calls.find(call).expect(call);

@@ -39,6 +39,16 @@ pub trait StateMachine {
     /// and must be left unchanged.
     fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time);
 
+    /// Like [`on_lines`](Self::on_lines), but may stop after any line once the output holds `max_output` bytes or more.
+    /// Returns the length of the lines that were handled, of which there is at least one. The remaining lines must be
+    /// left unchanged, because the host passes them again when it has written the output.
+    ///
+    /// The default handles all lines.
+    fn on_lines_until_full(&mut self, buffer: &mut [u8], lines: usize, now: Time, _max_output: usize) -> usize {
+        self.on_lines(buffer, lines, now);
+        lines
+    }
+
     /// Handles all deadlines at or before `now`.
     fn on_deadline(&mut self, now: Time);
 
@@ -195,11 +205,12 @@ impl<N: Node> Engine<N> {
         let len = early.len();
         early.resize(len + PADDING, 0);
         self.replaying = true;
-        self.handle(&mut early, len);
+        self.handle(&mut early, len, usize::MAX);
         self.replaying = false;
     }
 
-    fn handle(&mut self, buffer: &mut [u8], len: usize) {
+    /// Handles lines until the output holds `max_output` bytes, and returns the length of those that were handled.
+    fn handle(&mut self, buffer: &mut [u8], len: usize, max_output: usize) -> usize {
         let mut start = 0;
         while let Some(end) = memchr(b'\n', &buffer[start..len]) {
             let line = end - usize::from(end > 0 && buffer[start + end - 1] == b'\r');
@@ -207,7 +218,11 @@ impl<N: Node> Engine<N> {
                 self.on_line(&mut buffer[start..], line);
             }
             start += end + 1;
+            if self.out.lines().len() >= max_output {
+                break;
+            }
         }
+        start
     }
 
     #[cold]
@@ -219,8 +234,12 @@ impl<N: Node> Engine<N> {
 
 impl<N: Node> StateMachine for Engine<N> {
     fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
+        self.on_lines_until_full(buffer, lines, now, usize::MAX);
+    }
+
+    fn on_lines_until_full(&mut self, buffer: &mut [u8], lines: usize, now: Time, max_output: usize) -> usize {
         self.out.on_lines(now);
-        self.handle(buffer, lines);
+        self.handle(buffer, lines, max_output)
     }
 
     fn on_deadline(&mut self, now: Time) {

@@ -6,12 +6,13 @@
 //!
 //! As long as no deadline is set and stdout is not full, stdin is the only event source. The loop then waits in a
 //! blocking `read`, and a round trip costs two system calls. Once a deadline is set or stdout fills up, stdin becomes
-//! non-blocking for the rest of the run, and a round trip costs three: poll, read and write. Input that cannot be
-//! polled, such as a file, gets one blocking read per wake-up, and deadlines are handled between reads. epoll timeouts
-//! are rounded up to whole milliseconds, so a timer can fire up to one millisecond late.
+//! non-blocking, and a round trip costs three: poll, read and write. The loop returns to blocking reads when it has not
+//! needed to poll for a while. Input that cannot be polled, such as a file, gets one blocking read per wake-up, and
+//! deadlines are handled between reads. epoll timeouts are rounded up to whole milliseconds, so a timer can fire up to
+//! one millisecond late.
 //!
 //! Line length is bounded by [`MAX_LINE`](crate::wire::MAX_LINE), the work per wake-up by [`READS_PER_WAKE`], and
-//! unwritten output by [`PENDING_LIMIT`].
+//! buffered output by [`PENDING_LIMIT`].
 
 mod input;
 mod nonblocking;
@@ -33,16 +34,21 @@ use std::os::fd::BorrowedFd;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Maximum number of output bytes that may wait for a full stdout before the state machine is paused.
+/// Maximum size of the output buffer, in bytes, before the state machine is paused.
 ///
-/// Below the limit, the loop keeps reading, so the other side can write all its requests before it reads any replies.
-/// Above the limit, the loop handles neither input nor deadlines until stdout has drained, as if the process were
-/// blocked in `write`. The limit can be exceeded by the output that one read produces.
+/// Below the limit, the loop keeps reading even if stdout is full, so the other side can write all its requests before
+/// it reads any replies. At the limit, the loop handles neither input nor deadlines until it has written more than half
+/// of the buffer, as if the process were blocked in `write`. An [`Engine`](crate::engine::Engine) stops in the middle
+/// of a batch, so it exceeds the limit only by the output for one line or one round of timers.
 pub const PENDING_LIMIT: usize = 1 << 20;
 
 /// Maximum number of reads per wake-up. These reads cover about a megabyte of input. The limit bounds how long timers
 /// and output are delayed.
 pub const READS_PER_WAKE: usize = 8;
+
+/// How long the loop keeps polling after the last deadline or blocked write. Switching to blocking reads and back costs
+/// six system calls, so the delay keeps a node with occasional timers from switching on every request.
+const BLOCK_AFTER: Duration = Duration::from_millis(100);
 
 /// The mio tokens for stdin and stdout.
 const INPUT: Token = Token(0);
@@ -60,6 +66,11 @@ pub fn host<M: StateMachine>(machine: &mut M) -> ExitCode {
 pub fn host_durable<M: StateMachine>(machine: &mut M, storage: Storage) -> ExitCode {
     let (input, output) = (rustix::stdio::stdin(), rustix::stdio::stdout());
     exit_code(EventLoop::open(input, output, Some(storage)).and_then(|event_loop| event_loop.serve(machine)))
+}
+
+/// Returns whether the output buffer has reached [`PENDING_LIMIT`].
+fn is_full<M: StateMachine>(machine: &mut M) -> bool {
+    machine.output().len() >= PENDING_LIMIT
 }
 
 fn exit_code(ended: io::Result<()>) -> ExitCode {
@@ -104,6 +115,10 @@ struct EventLoop<'fd> {
     output: Output<'fd>,
     storage: Option<Storage>,
     origin: Instant,
+    /// The time at which input or deadlines were last handled.
+    handled_at: Time,
+    /// The time at which the loop may return to blocking reads.
+    poll_until: Time,
 }
 
 impl<'fd> EventLoop<'fd> {
@@ -116,6 +131,8 @@ impl<'fd> EventLoop<'fd> {
             output: Output::open(output)?,
             storage,
             origin: Instant::now(),
+            handled_at: Time::ZERO,
+            poll_until: Time::ZERO,
         })
     }
 
@@ -132,10 +149,13 @@ impl<'fd> EventLoop<'fd> {
 
     /// Waits until input is available, the output becomes writable, or a deadline expires.
     fn wait<M: StateMachine>(&mut self, machine: &mut M) -> io::Result<()> {
-        let full = self.output.is_full(machine.output());
+        let full = is_full(machine);
         let deadline = if full { None } else { machine.next_deadline() };
-        if deadline.is_some() || self.output.is_blocked() || !self.input.is_ready() {
+        if deadline.is_some() || self.output.is_blocked() {
+            self.poll_until = self.handled_at + BLOCK_AFTER;
             self.input.stop_blocking(self.poll.registry())?;
+        } else if self.handled_at >= self.poll_until {
+            self.input.resume_blocking(self.poll.registry())?;
         }
         let may_read = !full && self.input.is_ready();
         if may_read && self.output.is_blocked() {
@@ -144,13 +164,13 @@ impl<'fd> EventLoop<'fd> {
             let timeout = deadline.map(|at| at.since(self.now()));
             self.poll(timeout)?;
         }
-        if may_read && self.input.blocks() { self.input.read() } else { Ok(()) }
+        if may_read && self.input.blocks() { self.input.read(self.poll.registry()) } else { Ok(()) }
     }
 
     /// Handles one wake-up.
     fn wake_up<M: StateMachine>(&mut self, machine: &mut M) -> io::Result<()> {
         let start = machine.output().len();
-        if !self.output.is_full(machine.output()) {
+        if !is_full(machine) {
             self.handle(machine)?;
         }
         // Output left over from an earlier wake-up does not depend on this commit, but delaying it is harmless.
@@ -182,12 +202,13 @@ impl<'fd> EventLoop<'fd> {
     /// Handles all input that is available without blocking, and then any expired deadlines.
     fn handle<M: StateMachine>(&mut self, machine: &mut M) -> io::Result<()> {
         let now = self.now();
+        self.handled_at = now;
         self.input.feed(machine, now);
         for _ in 0..READS_PER_WAKE {
-            if self.input.blocks() || !self.input.is_ready() || self.output.is_full(machine.output()) {
+            if self.input.blocks() || !self.input.is_ready() || is_full(machine) {
                 break;
             }
-            self.input.read()?;
+            self.input.read(self.poll.registry())?;
             self.input.feed(machine, now);
         }
         if machine.next_deadline().is_some_and(|at| at <= now) {

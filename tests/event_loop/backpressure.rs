@@ -1,8 +1,14 @@
 //! Tests the event loop when stdout is slow, full or closed.
 
 use crate::event_loop::echo::{Echo, assert_same, numbered_lines, read_all, serve, write_all};
-use gossip_gloomers::event_loop::PENDING_LIMIT;
+use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine};
+use gossip_gloomers::event_loop::{self, PENDING_LIMIT};
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::nodes::Broadcast;
+use gossip_gloomers::time::Time;
+use serde_json::{Value, json};
 use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -42,7 +48,7 @@ fn a_reader_that_pauses_gets_everything_later_and_memory_stays_bounded() {
         assert!(taken <= PENDING_LIMIT + MAX_BUFFERED, "reading must stop at the limit, but {taken} bytes were read");
         assert_same(&read_all(from), &lines);
         let peak = served.finish().peak;
-        assert!(peak <= 2 * PENDING_LIMIT + MAX_BUFFERED, "{peak} bytes of output were buffered");
+        assert!(peak <= PENDING_LIMIT + MAX_BUFFERED, "{peak} bytes of output were buffered");
     }
 }
 
@@ -55,7 +61,68 @@ fn memory_stays_bounded_when_input_is_a_file() {
     let served = serve(file.reopen().expect("the file is accessible"), output, Echo::default());
     thread::sleep(Duration::from_millis(100));
     assert_same(&read_all(from), &lines);
-    assert!(served.finish().peak <= 2 * PENDING_LIMIT + MAX_BUFFERED);
+    assert!(served.finish().peak <= PENDING_LIMIT + MAX_BUFFERED);
+}
+
+/// A broadcast node that records the largest size of its output buffer.
+struct MeasuredNode {
+    engine: Engine<Broadcast>,
+    peak: usize,
+}
+
+impl StateMachine for MeasuredNode {
+    fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
+        self.engine.on_lines(buffer, lines, now);
+    }
+
+    fn on_lines_until_full(&mut self, buffer: &mut [u8], lines: usize, now: Time, max_output: usize) -> usize {
+        self.engine.on_lines_until_full(buffer, lines, now, max_output)
+    }
+
+    fn on_deadline(&mut self, now: Time) {
+        self.engine.on_deadline(now);
+    }
+
+    fn next_deadline(&self) -> Option<Time> {
+        self.engine.next_deadline()
+    }
+
+    fn output(&mut self) -> &mut Vec<u8> {
+        self.peak = self.peak.max(self.engine.output().len());
+        self.engine.output()
+    }
+}
+
+#[test]
+fn large_replies_to_one_batch_exceed_the_limit_by_at_most_one_reply() {
+    const READS: usize = 300;
+    let mut bodies = vec![json!({"type": "init", "node_id": "n0", "node_ids": ["n0"]})];
+    bodies.push(json!({"type": "broadcast", "message": "x".repeat(30_000)}));
+    bodies.extend(vec![json!({"type": "read"}); READS]);
+    let request = |(id, mut body): (usize, Value)| {
+        body["msg_id"] = id.into();
+        json!({"src": "c1", "dest": "n0", "body": body}).to_string()
+    };
+    // The last line has no newline, so it is handled only after the end of the input.
+    let requests = bodies.into_iter().enumerate().map(request).collect::<Vec<_>>().join("\n");
+    let file = tempfile::NamedTempFile::new().expect("create a file");
+    std::fs::write(&file, &requests).expect("write the file");
+    let (pipe, to) = io::pipe().expect("a pipe is available");
+    write_all(to, requests.into_bytes());
+    for input in [OwnedFd::from(pipe), file.reopen().expect("the file is accessible").into()] {
+        let (from, output) = io::pipe().expect("a pipe is available");
+        let reader = thread::spawn(move || io::read_to_string(from).expect("the replies are text"));
+        let engine = Engine::new(EngineConfig { incarnation: 1, seed: 1, options: Settings::default() });
+        let mut node = MeasuredNode { engine, peak: 0 };
+        event_loop::serve(input.as_fd(), output.as_fd(), &mut node).expect("the loop ends without an error");
+        drop(output);
+
+        let replies = reader.join().expect("the reader does not panic");
+        let in_order = replies.lines().enumerate().all(|(id, reply)| reply.contains(&format!("\"in_reply_to\":{id}")));
+        assert!(in_order && replies.lines().count() == READS + 2);
+        let longest = replies.lines().map(str::len).max().expect("there are replies");
+        assert!((PENDING_LIMIT..=PENDING_LIMIT + longest).contains(&node.peak), "{} bytes were buffered", node.peak);
+    }
 }
 
 #[test]

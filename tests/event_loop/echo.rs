@@ -21,6 +21,8 @@ pub(crate) struct Echo {
     /// The interval between deadlines, or `None` for no deadlines.
     period: Option<Duration>,
     next: Time,
+    /// The deadline that a line has set with [`Echo::ARM_TIMER`].
+    armed: Option<Time>,
     /// The times at which deadlines fired.
     pub(crate) ticks: Vec<Time>,
     /// How many times `output` was called. The event loop calls it a few times per iteration.
@@ -34,6 +36,9 @@ pub(crate) struct Echo {
 }
 
 impl Echo {
+    /// A line that sets a distant deadline. The next other line makes that deadline due.
+    pub(crate) const ARM_TIMER: &str = "arm a timer";
+
     /// Creates a state machine with a deadline every `ms` milliseconds, which forces the event loop to poll.
     pub(crate) fn ticking(ms: u64) -> Self {
         Self { period: Some(Duration::from_millis(ms)), ..Self::default() }
@@ -41,13 +46,18 @@ impl Echo {
 }
 
 impl StateMachine for Echo {
-    fn on_lines(&mut self, buffer: &mut [u8], lines: usize, _now: Time) {
+    fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
         assert!(lines > 0, "called without lines");
         assert_eq!(buffer[lines - 1], b'\n', "a line is incomplete");
         assert!(buffer.len() >= lines + PADDING, "the buffer has no padding for in-place parsing");
         for line in buffer[..lines].split_inclusive(|&byte| byte == b'\n') {
             self.output.extend_from_slice(self.prompt.as_bytes());
             self.output.extend_from_slice(line);
+            if line.starts_with(Self::ARM_TIMER.as_bytes()) {
+                self.armed = Some(now + TIMEOUT);
+            } else {
+                self.armed = self.armed.and(Some(now));
+            }
         }
         // Overwrite the input, as in-place parsing would.
         buffer[..lines].fill(b'\n');
@@ -58,11 +68,12 @@ impl StateMachine for Echo {
     fn on_deadline(&mut self, now: Time) {
         assert!(self.next_deadline().is_some_and(|at| at <= now), "fired early");
         self.ticks.push(now);
-        self.next = now + self.period.expect("there is a deadline only with a period");
+        self.armed = None;
+        self.next = now + self.period.unwrap_or_default();
     }
 
     fn next_deadline(&self) -> Option<Time> {
-        self.period.map(|_| self.next)
+        self.period.map(|_| self.next).or(self.armed)
     }
 
     fn output(&mut self) -> &mut Vec<u8> {

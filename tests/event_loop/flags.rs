@@ -1,10 +1,12 @@
 //! Tests that the event loop restores each descriptor's `O_NONBLOCK` flag when it returns.
 
-use crate::event_loop::echo::{Echo, serve};
+use crate::event_loop::echo::{Echo, TIMEOUT, serve};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
-use std::io::{self, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
+use std::thread;
+use std::time::{Duration, Instant};
 
 fn is_blocking(fd: impl AsFd) -> bool {
     !fcntl_getfl(fd).expect("the descriptor is open").contains(OFlags::NONBLOCK)
@@ -25,6 +27,33 @@ fn blocking_mode_is_restored_after_eof() {
         served.finish();
         assert!(is_blocking(input) && is_blocking(output));
     }
+}
+
+/// A round trip with a blocking read costs two system calls instead of three.
+#[test]
+fn reads_block_while_no_deadline_is_pending_and_timers_still_fire_afterward() {
+    let (input, mut to) = io::pipe().expect("a pipe is available");
+    let (from, output) = io::pipe().expect("a pipe is available");
+    let served = serve(clone(&input), output, Echo::default());
+    let mut replies = BufReader::new(from).lines().map(|line| line.expect("the read succeeds"));
+    let mut round_trip = |line: &str| {
+        writeln!(to, "{line}").expect("write to the event loop");
+        assert_eq!(replies.next().as_deref(), Some(line));
+    };
+    let start = Instant::now();
+    for _ in 0..3 {
+        round_trip(Echo::ARM_TIMER);
+        // The loop has started to poll by the time it handles the next line.
+        round_trip(Echo::ARM_TIMER);
+        assert!(!is_blocking(&input));
+        while !is_blocking(&input) {
+            assert!(start.elapsed() < TIMEOUT, "the loop still polls");
+            thread::sleep(Duration::from_millis(20));
+            round_trip("line");
+        }
+    }
+    drop(to);
+    assert_eq!(served.finish().ticks.len(), 3);
 }
 
 #[test]

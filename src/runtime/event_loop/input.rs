@@ -1,11 +1,11 @@
 //! Reads stdin into a single buffer, in which lines are parsed in place.
 //!
-//! `buffer[start..end]` holds the unhandled input, which is at most one partial line after [`Input::feed`]. It is moved
-//! to the front only when little free space remains. A line is therefore copied at most once, unless it is so long that
-//! the buffer has to grow.
+//! `buffer[start..end]` holds the unhandled input. After [`Input::feed`] that is at most one partial line, unless the
+//! output is full. The input is moved to the front only when little free space remains. A line is therefore copied at
+//! most once, unless it is so long that the buffer has to grow.
 
-use super::INPUT;
 use super::nonblocking::NonBlocking;
+use super::{INPUT, PENDING_LIMIT};
 use crate::engine::StateMachine;
 use crate::time::Time;
 use crate::wire::{MAX_LINE, PADDING};
@@ -82,14 +82,19 @@ impl<'fd> Input<'fd> {
         })
     }
 
-    /// Returns whether the end of the input has been reached.
+    /// Returns whether the input has ended and all of it has been handled.
     pub(super) fn has_ended(&self) -> bool {
-        self.ended
+        self.ended && !self.has_lines()
     }
 
-    /// Returns whether the input may be readable.
+    /// Returns whether the buffer holds complete lines that have not been handled.
+    const fn has_lines(&self) -> bool {
+        self.lines > self.start
+    }
+
+    /// Returns whether there are unhandled lines, or the descriptor may be readable.
     pub(super) fn is_ready(&self) -> bool {
-        self.ready && !self.ended
+        self.has_lines() || self.ready && !self.ended
     }
 
     /// Returns whether a read may block.
@@ -117,13 +122,28 @@ impl<'fd> Input<'fd> {
         Ok(())
     }
 
+    /// Switches back to blocking reads, unless the descriptor is non-blocking for another reason: it may share its open
+    /// file with stdout, or another process may have set the flag.
+    pub(super) fn resume_blocking(&mut self, registry: &Registry) -> io::Result<()> {
+        if self.mode == Mode::Polled && self.flags.was_set() {
+            registry.deregister(&mut SourceFd(&self.fd.as_raw_fd()))?;
+            self.flags.restore()?;
+            self.mode = Mode::Blocking;
+            self.ready = true;
+        }
+        Ok(())
+    }
+
     pub(super) fn on_event(&mut self, event: &Event) {
         self.ready = true;
         self.closed |= event.is_read_closed();
     }
 
-    /// Performs one read. All earlier input must have been handled by [`Input::feed`].
-    pub(super) fn read(&mut self) -> io::Result<()> {
+    /// Performs one read, unless the lines from an earlier read are still waiting for [`Input::feed`].
+    pub(super) fn read(&mut self, registry: &Registry) -> io::Result<()> {
+        if self.has_lines() {
+            return Ok(());
+        }
         self.reserve();
         let limit = self.buffer.len() - PADDING;
         let free_space = &mut self.buffer[self.end..limit];
@@ -140,7 +160,10 @@ impl<'fd> Input<'fd> {
             Err(Errno::INTR) => {}
             // This can also happen in blocking mode, if `O_NONBLOCK` was set via the terminal's stdout or by another
             // process.
-            Err(Errno::AGAIN) if self.mode != Mode::Unpollable => self.ready = false,
+            Err(Errno::AGAIN) if self.mode != Mode::Unpollable => {
+                self.ready = false;
+                self.stop_blocking(registry)?;
+            }
             // The terminal has hung up.
             Err(Errno::IO) if self.file_type == FileType::CharacterDevice => self.finish(),
             Err(error) => return Err(error.into()),
@@ -148,14 +171,19 @@ impl<'fd> Input<'fd> {
         Ok(())
     }
 
-    /// Passes the complete lines to the state machine.
+    /// Passes the complete lines to the state machine, until its output is full.
     pub(super) fn feed<M: StateMachine>(&mut self, machine: &mut M, now: Time) {
         if let Some(length) = self.skipped.take() {
             machine.on_oversize(length);
         }
-        if self.lines > self.start {
-            machine.on_lines(&mut self.buffer[self.start..], self.lines - self.start, now);
-            self.start = self.lines;
+        if self.has_lines() {
+            let length = self.lines - self.start;
+            let handled = machine.on_lines_until_full(&mut self.buffer[self.start..], length, now, PENDING_LIMIT);
+            assert!((1..=length).contains(&handled), "the state machine handled {handled} of {length} bytes");
+            self.start += handled;
+            if self.has_lines() {
+                return;
+            }
         }
         if self.start == self.end {
             self.rewind();

@@ -28,15 +28,24 @@ impl<'fd> NonBlocking<'fd> {
         }
         Ok(())
     }
+
+    /// Returns whether this guard has set `O_NONBLOCK`.
+    pub(super) const fn was_set(&self) -> bool {
+        self.was_set
+    }
+
+    /// Clears `O_NONBLOCK` if this guard has set it.
+    pub(super) fn restore(&mut self) -> io::Result<()> {
+        if std::mem::take(&mut self.was_set) {
+            fcntl_setfl(self.fd, fcntl_getfl(self.fd)? - OFlags::NONBLOCK)?;
+        }
+        Ok(())
+    }
 }
 
 impl Drop for NonBlocking<'_> {
     fn drop(&mut self) {
-        if self.was_set
-            && let Ok(flags) = fcntl_getfl(self.fd)
-        {
-            // `drop` cannot report an error.
-            let _ = fcntl_setfl(self.fd, flags - OFlags::NONBLOCK);
-        }
+        // `drop` cannot report an error.
+        let _ = self.restore();
     }
 }

@@ -11,6 +11,9 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 /// Maximum capacity, in bytes, that the output buffer retains once it is empty.
 const MAX_RETAINED_OUTPUT: usize = 1 << 20;
+/// The same limit after a batch that filled the buffer. More output is then likely to follow, and shrinking the buffer
+/// would cost a page fault for every page of it.
+const MAX_RETAINED_WHILE_BUSY: usize = 4 * PENDING_LIMIT;
 
 /// The descriptor that lines are written to.
 #[derive(Debug)]
@@ -40,11 +43,6 @@ impl<'fd> Output<'fd> {
         self.blocked
     }
 
-    /// Returns whether the unwritten output has reached [`PENDING_LIMIT`].
-    pub(super) fn is_full(&self, pending: &[u8]) -> bool {
-        pending.len() - self.written >= PENDING_LIMIT
-    }
-
     pub(super) fn on_writable(&mut self) {
         self.blocked = false;
     }
@@ -61,8 +59,9 @@ impl<'fd> Output<'fd> {
             }
         }
         if self.written == pending.len() {
+            let retained = if pending.len() >= PENDING_LIMIT { MAX_RETAINED_WHILE_BUSY } else { MAX_RETAINED_OUTPUT };
             pending.clear();
-            pending.shrink_to(MAX_RETAINED_OUTPUT);
+            pending.shrink_to(retained);
             self.written = 0;
         } else if self.written > pending.len() / 2 {
             // Compacting only after more than half has been written keeps the amortized cost at one copy per byte.
