@@ -32,8 +32,8 @@ cargo bench --bench figures -- faults                prints the cost of partitio
 cargo bench --bench figures -- jitter                prints how often 3d and 3e meet their limits with jitter
 cargo bench --bench figures -- punctuality           prints how many values meet --max-staleness with jitter
 ";
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/results.md");
-const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/staleness.svg");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/results.md");
+const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/staleness.svg");
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
