@@ -21,6 +21,8 @@ pub(crate) struct Case {
 const ECHO: &str = "echo";
 const UNIQUE_IDS: &str = "unique-ids";
 const BROADCAST: &str = "broadcast";
+const TXN: &str = "txn";
+const LIN_KV: &str = "lin-kv";
 
 /// The first message ID. All IDs have four digits, so that every echo message is 92 bytes plus a newline.
 const FIRST_ID: usize = 1_000;
@@ -135,6 +137,16 @@ pub(crate) fn all() -> Vec<Case> {
         Case::steady("read of 10,000 integers", BROADCAST, &filled(10_000), 500, |number| {
             from_client(number, r#""type":"read""#)
         }),
+        Case::steady("txn of 4 micro-operations", TXN, &[init(1)], MESSAGES, |number| {
+            let [a, b] = [number % 10, number % 7];
+            let txn = format!(r#"[["r",{a},null],["w",{a},{number}],["r",{b},null],["w",{b},{number}]]"#);
+            from_client(number, format_args!(r#""type":"txn","txn":{txn}"#))
+        })
+        .at_most(14_000),
+        Case::steady("lin-kv write", LIN_KV, &[init(1)], MESSAGES, |number| {
+            from_client(number, format_args!(r#""type":"write","key":{},"value":{number}"#, number % 10))
+        })
+        .at_most(5_400),
         receiving,
         merging,
         start,

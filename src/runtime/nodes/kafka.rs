@@ -246,9 +246,8 @@ pub struct Kafka {
 }
 
 impl Kafka {
-    /// Appends `[key, message]`, given as JSON text.
-    fn append(&mut self, from: ReplyTo, text: &[u8], out: &mut Outbox<Self>) {
-        let (Raw(key), message) = Operation::decode(text).expect("`on_send` wrote a two-element array");
+    /// Appends a message to the log of a key. Both are JSON text.
+    fn append(&mut self, from: ReplyTo, (Raw(key), message): (Raw<'_>, Raw<'_>), out: &mut Outbox<Self>) {
         let topics = self.log.view();
         let clock = topics.clock(key);
         let offset = topics.offset(clock, self.log.me().node);
@@ -261,13 +260,14 @@ impl Kafka {
         text.clear();
         text.push(b'[');
         write_str(&mut text, key);
+        let comma = text.len();
         text.push(b',');
         message.write(&mut text);
         text.push(b']');
         if let Err(limit) = SEND_LIMIT.admit(&text) {
             out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message());
         } else if self.may_assign {
-            self.append(from, &text, out);
+            self.append(from, (Raw(&text[1..comma]), Raw(&text[comma + 1..text.len() - 1])), out);
         } else if !self.waiting.push(from, &text) {
             out.reply_error(
                 from,
@@ -372,7 +372,7 @@ impl Kafka {
     fn resume(&mut self, out: &mut Outbox<Self>) {
         self.may_assign = true;
         while let Some((from, text)) = self.waiting.pop() {
-            self.append(from, &text, out);
+            self.append(from, Operation::decode(&text).expect("`on_send` wrote a two-element array"), out);
         }
     }
 

@@ -59,20 +59,18 @@ impl Registers {
         self.table.get(key).map_or(b"null", |(_, value)| value)
     }
 
-    /// Returns whether the reply to a transaction, given as JSON text, fits in [`MAX_REPLY`].
-    fn fits_reply(&self, text: &[u8]) -> bool {
-        // Try a cheap upper bound first: each micro-operation is at least as long as `["r",1,1]`, and its result is no
-        // longer than the longest value ever written.
-        let micro_ops = text.len() / 9 + 1;
-        let upper_bound = micro_ops.saturating_mul(self.longest.max(text.len())).saturating_add(text.len());
-        upper_bound <= MAX_REPLY || self.reply_bytes(text) <= MAX_REPLY
+    /// Returns whether the reply to a transaction fits in [`MAX_REPLY`].
+    fn fits_reply(&self, txn: &Transaction<'_>) -> bool {
+        // Try a cheap upper bound first: no result is longer than the transaction or the longest value ever written.
+        let upper_bound = txn.ops.len().saturating_mul(self.longest.max(txn.bytes)).saturating_add(txn.bytes);
+        upper_bound <= MAX_REPLY || self.reply_bytes(&txn.ops) <= MAX_REPLY
     }
 
     #[cold]
-    fn reply_bytes(&self, text: &[u8]) -> usize {
+    fn reply_bytes(&self, ops: &[MicroOp<'_>]) -> usize {
         let mut written = BTreeMap::new();
         let mut bytes = 0;
-        for op in micro_ops(text) {
+        for op in ops {
             if op.writes {
                 written.insert(op.key, op.value.len());
             }
@@ -82,16 +80,16 @@ impl Registers {
         bytes
     }
 
-    /// Executes a transaction given as JSON text, and replies to the client. Aborts the transaction and returns `false`
+    /// Executes a transaction and replies to the client. Aborts the transaction and returns `false`
     /// if the reply would be too large.
-    fn execute(&mut self, from: ReplyTo, text: &[u8], stamp: Timestamp, out: &mut Outbox<Txn>) -> bool {
-        if !self.fits_reply(text) {
+    fn execute(&mut self, from: ReplyTo, txn: &Transaction<'_>, stamp: Timestamp, out: &mut Outbox<Txn>) -> bool {
+        if !self.fits_reply(txn) {
             out.reply_error(from, ErrorCode::ABORT, REPLY_TOO_LARGE);
             return false;
         }
         let reply = out.reply(from, "txn_ok").field_unchecked("txn", |out| {
             let mut done = Array::begin(out);
-            for op in micro_ops(text) {
+            for op in &txn.ops {
                 if op.writes {
                     self.time = stamp.0;
                     self.write(stamp, op.key, op.value);
@@ -161,9 +159,22 @@ impl<'a> Operation<'a> for Writes<'a> {
 const READ: &[u8] = b"\"r\"";
 const WRITE: &[u8] = b"\"w\"";
 
-/// Iterates over the micro-operations of a transaction given as JSON text.
-fn micro_ops(text: &[u8]) -> impl Iterator<Item = MicroOp<'_>> {
-    elements(text).filter_map(MicroOp::read)
+/// A parsed transaction, which borrows from its JSON text.
+struct Transaction<'a> {
+    ops: SmallVec<[MicroOp<'a>; 16]>,
+    /// The length of the JSON text.
+    bytes: usize,
+}
+
+impl<'a> Transaction<'a> {
+    /// Parses a JSON array. Returns `None` if an element is not a micro-operation.
+    fn parse(text: &'a [u8]) -> Option<Self> {
+        let mut ops = SmallVec::new();
+        for op in elements(text) {
+            ops.push(MicroOp::read(op)?);
+        }
+        Some(Self { ops, bytes: text.len() })
+    }
 }
 
 /// One micro-operation of a transaction.
@@ -194,14 +205,14 @@ pub struct Txn {
 }
 
 impl Txn {
-    /// Executes a transaction, given as JSON text, unless it is too large.
-    fn execute(&mut self, from: ReplyTo, text: &[u8], out: &mut Outbox<Self>) {
+    /// Executes a transaction unless it is too large.
+    fn execute(&mut self, from: ReplyTo, txn: &Transaction<'_>, out: &mut Outbox<Self>) {
         let Origin { node, incarnation } = self.log.me();
         let time = self.log.view().time.saturating_add(1);
-        let writes = micro_ops(text).filter(|op| op.writes);
+        let writes = txn.ops.iter().filter(|op| op.writes);
         let op = Writes { time, pairs: writes.map(|op| (op.key, op.value)).collect() };
         let done = self.log.append_with(&op, out, |registers, out| {
-            let is_executed = registers.execute(from, text, (time, node, incarnation), out);
+            let is_executed = registers.execute(from, txn, (time, node, incarnation), out);
             is_executed && !op.pairs.is_empty()
         });
         if let Err(limit) = done {
@@ -213,13 +224,17 @@ impl Txn {
         let mut text = std::mem::take(&mut self.scratch);
         text.clear();
         txn.write(&mut text);
-        if txn.items().is_none() || !elements(&text).all(|op| MicroOp::read(op).is_some()) {
-            let why = "txn: a list of [\"r\", key, null] and [\"w\", key, value] is wanted";
-            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, why);
-        } else if self.log.is_bootstrapped(out.now()) {
-            self.execute(from, &text, out);
-        } else if !self.waiting.push(from, &text) {
-            out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, "too many transactions wait for the first peer");
+        match txn.items().and_then(|_| Transaction::parse(&text)) {
+            None => {
+                let why = "txn: a list of [\"r\", key, null] and [\"w\", key, value] is wanted";
+                out.reply_error(from, ErrorCode::MALFORMED_REQUEST, why);
+            }
+            Some(txn) if self.log.is_bootstrapped(out.now()) => self.execute(from, &txn, out),
+            Some(_) if self.waiting.push(from, &text) => {}
+            Some(_) => {
+                let why = "too many transactions wait for the first peer";
+                out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, why);
+            }
         }
         self.scratch = text;
     }
@@ -227,7 +242,7 @@ impl Txn {
     fn on_progress(&mut self, out: &mut Outbox<Self>) {
         if self.log.is_bootstrapped(out.now()) {
             while let Some((from, text)) = self.waiting.pop() {
-                self.execute(from, &text, out);
+                self.execute(from, &Transaction::parse(&text).expect("`on_txn` has parsed it before"), out);
             }
         }
     }
