@@ -263,7 +263,7 @@ facts! {
         },
         /// The values that a register could have held before the operation that cannot be linearized.
         PossibleValues { key: String, values: Vec<String> } => format!(
-            "In every valid order of the other operations, key {key} was {} at that point.",
+            "The operations that had completed by then leave key {key} at {}.",
             values.join(" or ")
         ),
 
