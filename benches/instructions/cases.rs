@@ -142,11 +142,11 @@ pub(crate) fn all() -> Vec<Case> {
             let txn = format!(r#"[["r",{a},null],["w",{a},{number}],["r",{b},null],["w",{b},{number}]]"#);
             from_client(number, format_args!(r#""type":"txn","txn":{txn}"#))
         })
-        .at_most(14_000),
+        .with_limit(14_000),
         Case::steady("lin-kv write", LIN_KV, &[init(1)], MESSAGES, |number| {
             from_client(number, format_args!(r#""type":"write","key":{},"value":{number}"#, number % 10))
         })
-        .at_most(5_400),
+        .with_limit(5_400),
         receiving,
         merging,
         start,
