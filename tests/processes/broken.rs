@@ -93,7 +93,7 @@ pub(crate) fn serve(bug: &str) {
                 std::process::exit(EXIT_STATUS);
             }
             "prints-garbage" if requests == GOOD_REQUESTS + 1 => {
-                print_line(&format!("{GARBAGE}\n  at line 7\n{LAST_GARBAGE_LINE}"))
+                print_line(&format!("{GARBAGE}\n  at line 7\n{LAST_GARBAGE_LINE}"));
             }
             "never-answers" => continue,
             "slow" => sleep(Duration::from_millis(100)),
