@@ -11,7 +11,7 @@ mod orders;
 mod record;
 mod sequences;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use super::{CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
@@ -19,7 +19,6 @@ use crate::history::{History, OpKind};
 use commits::{CommitAnomaly, WrongOffset};
 use orders::LogOrders;
 use record::LogHistory;
-use sequences::SequenceChecker;
 
 pub use anomaly::{LogAnomaly, LogCase, MessagePair, UnseenMessages};
 pub use lag::Lag;
@@ -68,15 +67,13 @@ pub fn check(history: &History) -> Result<KafkaReport, CheckError> {
     orders.inconsistent_offsets(&record, &mut errors)?;
     orders.duplicates(&record, &mut errors);
     orders.lost_writes(&record, &mut errors);
-    let mut sequences = SequenceChecker { record: &record, orders: &orders, errors: &mut errors };
-    sequences.within_operations();
-    sequences.between_operations();
     if let Some(unseen) = record.unseen()? {
         errors.insert(LogAnomaly::Unseen, vec![LogCase::Unseen(unseen)]);
     }
+    let errors = errors.into_iter().map(|(anomaly, cases)| (anomaly, summarize(anomaly, cases)));
     Ok(KafkaReport {
         worst_lag: lag::worst(&record, history),
-        errors: errors.into_iter().map(|(anomaly, cases)| (anomaly, summarize(anomaly, cases))).collect(),
+        errors: errors.chain(sequences::check(&record, &orders)).collect(),
         info_causes: causes(history),
         wrong_offsets: commits::check(history),
     })
@@ -85,26 +82,26 @@ pub fn check(history: &History) -> Result<KafkaReport, CheckError> {
 /// Counts the cases of an anomaly and selects the ones to show in the results.
 fn summarize(anomaly: LogAnomaly, mut cases: Vec<LogCase>) -> LogErrors {
     let count = cases.iter().map(LogCase::count).sum();
+    select_shown(anomaly, &mut cases, LogCase::rank);
+    LogErrors { count, cases }
+}
+
+/// Keeps only the cases that the results show, in the order in which they are shown.
+fn select_shown<T>(anomaly: LogAnomaly, cases: &mut Vec<T>, rank: impl FnMut(&T) -> i64) {
     if let Some(shown) = anomaly.shown() {
-        cases.sort_by_key(LogCase::rank);
+        cases.sort_by_key(rank);
         if anomaly.is_skip() {
             drop(cases.drain(..cases.len().saturating_sub(shown)));
         }
         cases.truncate(shown);
     }
-    LogErrors { count, cases }
 }
 
 /// Returns the distinct `:error` values of indeterminate operations.
 fn causes(history: &History) -> Vec<Value> {
-    let mut causes: Vec<Value> = Vec::new();
-    for op in history.ops().iter().filter(|op| op.kind == OpKind::Info && matches!(&*op.f, "txn" | "send" | "poll")) {
-        let cause = op.error.clone().unwrap_or_default();
-        if !causes.iter().any(|known| known.same(&cause)) {
-            causes.push(cause);
-        }
-    }
-    causes
+    let ops = history.ops().iter().filter(|op| op.kind == OpKind::Info && matches!(&*op.f, "txn" | "send" | "poll"));
+    let mut seen = HashSet::new();
+    ops.map(|op| op.error.clone().unwrap_or_default()).filter(|cause| seen.insert(cause.identity())).collect()
 }
 
 impl KafkaReport {

@@ -1,5 +1,7 @@
 //! The anomalies of the kafka workload, with their results in Maelstrom's format and their descriptions.
 
+use std::sync::Arc;
+
 use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::Op;
@@ -58,7 +60,7 @@ impl LogAnomaly {
         matches!(self, Self::IntPollSkip | Self::IntSendSkip | Self::PollSkip)
     }
 
-    /// Returns how many cases the results show after sorting by [`LogCase::rank`], or `None` to show all cases
+    /// Returns how many cases the results show after sorting them by size, or `None` to show all cases
     /// unsorted.
     pub(super) fn shown(self) -> Option<usize> {
         let as_found = [
@@ -81,7 +83,7 @@ impl LogAnomaly {
 #[derive(Debug, Clone, PartialEq)]
 pub enum LogCase {
     /// A message whose send failed, and the poll that returned it.
-    AbortedRead { key: Value, value: Value, writer: Op, reader: Op },
+    AbortedRead { key: Value, value: Value, writer: Op, reader: Arc<Op> },
     /// A message that was polled before it was sent.
     RealtimeCycle { key: Value, value: Value, sent: Op, polled: Op },
     /// The indices of the operations that depend on each other.
@@ -93,7 +95,7 @@ pub enum LogCase {
     /// An offset, its position among the log's known offsets, and the messages reported at that offset.
     InconsistentOffsets { key: Value, offset: i64, index: usize, values: Vec<Value> },
     /// A message that was never polled, its position in the log, and the last message that was polled.
-    LostWrite { key: Value, value: Value, index: usize, max_read_index: usize, writer: Op, max_read: Option<Op> },
+    LostWrite { key: Value, value: Value, index: usize, max_read_index: usize, writer: Op, max_read: Option<Arc<Op>> },
     /// A message that a transaction both sends and polls.
     PrecommittedRead { key: Value, value: Value, op: Op },
     /// Two messages out of order.
@@ -135,14 +137,11 @@ impl LogCase {
         if let Self::Duplicate { offsets, .. } = self {
             return length(offsets.len());
         }
-        if let Self::InconsistentOffsets { values, .. } = self {
-            return length(values.len());
-        }
-        if let Self::Sequence(sequence) = self { sequence.delta } else { 0 }
+        if let Self::InconsistentOffsets { values, .. } = self { length(values.len()) } else { 0 }
     }
 
     pub(super) fn to_edn(&self, anomaly: LogAnomaly) -> Value {
-        let shown = |op: &Option<Op>| op.as_ref().map_or(Value::Nil, Op::to_value);
+        let shown = |op: &Option<Arc<Op>>| op.as_deref().map_or(Value::Nil, Op::to_value);
         let key = |key: &Value| ("key", key.clone());
         let value = |value: &Value| ("value", value.clone());
         match self {

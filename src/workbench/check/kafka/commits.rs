@@ -94,9 +94,13 @@ pub(super) fn check(history: &History) -> Vec<WrongOffset> {
         if commits.first_unfinished.is_some_and(|unfinished| unfinished < end) {
             continue;
         }
+        // Inserting in reverse order keeps the first entry of a repeated key.
+        let entries = listed.entries().unwrap_or_default().iter().rev();
+        let offsets: HashMap<_, _> = entries.map(|(key, offset)| (key.identity(), offset.as_int())).collect();
         for key in op.value.items().into_iter().flatten() {
-            let listed = listed.entry(&key).and_then(Value::as_int);
-            let of_key = commits.by_key.get(&key.identity()).map_or(&[][..], Vec::as_slice);
+            let identity = key.identity();
+            let listed = offsets.get(&identity).copied().flatten();
+            let of_key = commits.by_key.get(&identity).map_or(&[][..], Vec::as_slice);
             let listing = Listing { commits: of_key, listed, node: node_of(op), begin, end };
             let is_invented = listed.is_some_and(|offset| offset > 0) && listing.sources().next().is_none();
             let forgotten = if is_invented { None } else { listing.forgotten(&commits.restarts) };
@@ -162,7 +166,8 @@ impl Listing<'_> {
             higher.filter(|commit| is_local(commit) && is_before(commit, self.begin)).max_by_key(|it| it.begin)?;
         // A commit from another node may arrive late and replace the offset, but it cannot explain a missing key.
         let is_older = |source: &Commit| is_before(source, last.begin) && (is_local(source) || self.listed.is_none());
-        let has_restarted = restarts.iter().any(|restart| (last.begin..self.end).contains(restart));
+        let next_restart = restarts.get(restarts.partition_point(|restart| *restart < last.begin));
+        let has_restarted = next_restart.is_some_and(|restart| *restart < self.end);
         (!has_restarted && self.sources().all(is_older)).then_some((last.offset, last.acknowledged?))
     }
 }

@@ -5,7 +5,7 @@
 //! that send is called a span. Overlapping spans belong to the same strongly connected component, for which Elle
 //! reports one cycle. No graph search is needed.
 
-use super::record::{LogHistory, LogOp, MessageId};
+use super::record::{LogHistory, MessageId};
 use super::{CasesByAnomaly, LogAnomaly, LogCase};
 use crate::history::{History, OpKind};
 
@@ -23,14 +23,14 @@ struct Span {
 
 /// Adds the real-time cycles to `errors`, and reports an empty dependency graph.
 pub(super) fn find(record: &LogHistory<'_>, history: &History, errors: &mut CasesByAnomaly) {
-    for span in spans(record) {
+    let spans = spans(record);
+    for (span, indices) in spans.iter().zip(components(record, &spans)) {
         errors.entry(LogAnomaly::RealtimeCycle).or_default().push(LogCase::RealtimeCycle {
             key: record.keys[span.id.0].clone(),
             value: record.messages[span.id.1].clone(),
             sent: record.steps[span.writer].op.clone(),
             polled: record.steps[span.reader].op.clone(),
         });
-        let indices = component(record, span).iter().map(|step| step.op.index).collect();
         errors.entry(LogAnomaly::CycleExists).or_default().push(LogCase::CycleExists { indices });
     }
     let txns = || record.steps.iter().filter(|step| step.is_txn);
@@ -66,17 +66,26 @@ fn spans(record: &LogHistory<'_>) -> Vec<Span> {
     merged
 }
 
-/// Returns the strongly connected component of a span: the operations that are ordered after the span's start and
-/// before the span's end.
-fn component<'r, 'a>(record: &'r LogHistory<'a>, span: Span) -> Vec<&'r LogOp<'a>> {
-    let is_before = |step: &LogOp<'_>| step.is_txn && step.is(OpKind::Ok) && step.span.1 < span.end;
-    let is_after = |step: &LogOp<'_>| step.is_txn && step.span.0 > span.start;
-    let is_polled_before = |step: &LogOp<'_>| {
-        let mut readers = step.writes().filter_map(|id| record.readers.get(&id)).flatten();
-        readers.any(|reader| is_before(&record.steps[*reader]))
-    };
-    let polls_after = |step: &LogOp<'_>| step.reads().filter_map(|id| record.writer(id)).any(is_after);
-    let belongs =
-        |step: &&LogOp<'_>| (is_after(step) || polls_after(step)) && (is_before(step) || is_polled_before(step));
-    record.steps.iter().filter(belongs).collect()
+/// Returns the strongly connected component of each span: the indices of the operations that are ordered after the
+/// span's start and before the span's end. The spans must be sorted and disjoint.
+fn components(record: &LogHistory<'_>, spans: &[Span]) -> Vec<Vec<u64>> {
+    if spans.is_empty() {
+        return Vec::new();
+    }
+    let mut components = vec![Vec::new(); spans.len()];
+    for step in record.steps.iter().filter(|step| step.is_txn) {
+        // An operation is ordered after the sends that it polled, and before the polls that returned its messages.
+        let writers = step.reads().filter_map(|id| record.writer(id));
+        let last_invoked = writers.fold(step.span.0, |last, writer| last.max(writer.span.0));
+        let readers = step.writes().filter_map(|id| record.readers.get(&id)).flatten();
+        let successors = readers.map(|reader| &record.steps[*reader]).chain([step]);
+        let completions = successors.filter(|it| it.is(OpKind::Ok)).map(|it| it.span.1);
+        let Some(first_completed) = completions.min() else { continue };
+        let first = spans.partition_point(|span| span.end <= first_completed);
+        let end = spans.partition_point(|span| span.start < last_invoked);
+        for component in components.get_mut(first..end).unwrap_or_default() {
+            component.push(step.op.index);
+        }
+    }
+    components
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::record::LogHistory;
+use super::record::{LogHistory, LogOp};
 use super::{CasesByAnomaly, CheckError, LogAnomaly, LogCase};
 use crate::edn::Value;
 
@@ -127,7 +127,7 @@ impl LogOrders {
                     index: first[message],
                     max_read_index: bound,
                     writer: writer.op.clone(),
-                    max_read: proof.map(|step| step.op.clone()),
+                    max_read: proof.map(LogOp::shared_op),
                 });
             }
         }

@@ -1,7 +1,9 @@
 //! Parses the sends, polls and assignments of a history, interning keys and messages. Also finds the anomalies that do
 //! not depend on log order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 use super::{CasesByAnomaly, CheckError, LogAnomaly, LogCase, UnseenMessages};
 use crate::check::interner::Interner;
@@ -30,9 +32,16 @@ pub(super) struct LogOp<'a> {
     pub(super) sends: Pairs,
     pub(super) polls: Pairs,
     pub(super) assigned: Vec<usize>,
+    shared: OnceCell<Arc<Op>>,
 }
 
 impl LogOp<'_> {
+    /// Returns a copy of the operation that all cases share. A final poll covers every log, so one copy per case would
+    /// take quadratic time and memory.
+    pub(super) fn shared_op(&self) -> Arc<Op> {
+        Arc::clone(self.shared.get_or_init(|| Arc::new(self.op.clone())))
+    }
+
     pub(super) fn is(&self, kind: OpKind) -> bool {
         self.op.kind == kind
     }
@@ -88,6 +97,7 @@ impl<'a> LogHistory<'a> {
                 sends: Vec::new(),
                 polls: Vec::new(),
                 assigned: Vec::new(),
+                shared: OnceCell::new(),
             };
             for part in op.value.items().into_iter().flatten() {
                 if is_txn {
@@ -96,6 +106,8 @@ impl<'a> LogHistory<'a> {
                     step.assigned.push(record.keys.intern(&part));
                 }
             }
+            step.sends = group_by_key(step.sends);
+            step.polls = group_by_key(step.polls);
             record.steps.push(step);
         }
         record.connect()?;
@@ -112,7 +124,7 @@ impl<'a> LogHistory<'a> {
                     [offset, message] => (parse_offset(offset, step.op)?, &**message),
                     _ => (None, &**sent),
                 };
-                add(&mut step.sends, key, vec![(offset, self.messages.intern(message))]);
+                step.sends.push((key, vec![(offset, self.messages.intern(message))]));
             }
             (Some("poll"), [_, polled]) => {
                 for (key, pairs) in polled.entries().unwrap_or_default() {
@@ -124,7 +136,7 @@ impl<'a> LogHistory<'a> {
                         let message = self.messages.intern(message);
                         read.push((parse_offset(offset, step.op)?, message));
                     }
-                    add(&mut step.polls, key, read);
+                    step.polls.push((key, read));
                 }
             }
             _ => {}
@@ -178,7 +190,7 @@ impl<'a> LogHistory<'a> {
                     key: self.keys[id.0].clone(),
                     value: self.messages[id.1].clone(),
                     writer: writer.op.clone(),
-                    reader: step.op.clone(),
+                    reader: step.shared_op(),
                 });
             }
         }
@@ -209,9 +221,10 @@ impl<'a> LogHistory<'a> {
         let Some(last) = oks().next_back() else { return Ok(None) };
         // Jepsen computes sent minus polled for each log. As a side effect, if the last successful operation is the
         // first to poll a log that has no successful send, the messages it polled count as unseen.
+        let earlier = oks().rev().skip(1).flat_map(|step| step.polls.iter().chain(&step.sends));
+        let earlier_keys: HashSet<usize> = earlier.map(|(key, _)| *key).collect();
         for (key, pairs) in &last.polls {
-            let touches = |step: &LogOp<'_>| step.polls.iter().chain(&step.sends).any(|(other, _)| other == key);
-            if oks().filter(|step| touches(step)).count() == 1 && !pairs.is_empty() {
+            if !earlier_keys.contains(key) && !pairs.is_empty() {
                 unseen.entry(*key).or_default().extend(pairs.iter().map(|(_, message)| *message));
             }
         }
@@ -231,11 +244,21 @@ impl<'a> LogHistory<'a> {
     }
 }
 
-fn add(of: &mut Pairs, key: usize, pairs: Vec<(Option<i64>, usize)>) {
-    match of.iter_mut().find(|(other, _)| *other == key) {
-        Some((_, before)) => before.extend(pairs),
-        None => of.push((key, pairs)),
+/// Merges the entries that have the same key, and keeps the keys in order of first appearance.
+fn group_by_key(entries: Pairs) -> Pairs {
+    if entries.len() < 2 {
+        return entries;
     }
+    let mut grouped = Pairs::with_capacity(entries.len());
+    let mut indices = HashMap::with_capacity(entries.len());
+    for (key, pairs) in entries {
+        let index = *indices.entry(key).or_insert(grouped.len());
+        match grouped.get_mut(index) {
+            Some((_, before)) => before.extend(pairs),
+            None => grouped.push((key, pairs)),
+        }
+    }
+    grouped
 }
 
 fn parse_offset(offset: &Value, op: &Op) -> Result<Option<i64>, CheckError> {

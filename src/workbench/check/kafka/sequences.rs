@@ -1,13 +1,13 @@
 //! Checks that polls and sends follow the order of the logs, within an operation and between consecutive operations of
 //! a process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::orders::LogOrders;
 use super::record::{LogHistory, LogOp, Pairs};
-use super::{CasesByAnomaly, LogAnomaly, LogCase, MessagePair};
+use super::{LogAnomaly, LogCase, LogErrors, MessagePair, select_shown};
 use crate::edn::Value;
-use crate::history::OpKind;
+use crate::history::{Op, OpKind};
 
 /// The anomaly to report when messages are skipped (if skipping is an error), and the anomaly to report when they are
 /// out of order.
@@ -18,42 +18,71 @@ fn runs(pairs: &Pairs) -> impl Iterator<Item = (usize, Vec<usize>)> {
     pairs.iter().map(|(key, pairs)| (*key, pairs.iter().map(|(_, message)| *message).collect()))
 }
 
-/// Compares the order of messages in operations with the inferred log order.
-pub(super) struct SequenceChecker<'r, 'a> {
-    pub(super) record: &'r LogHistory<'a>,
-    pub(super) orders: &'r LogOrders,
-    pub(super) errors: &'r mut CasesByAnomaly,
+/// Returns the anomalies in the order of the messages within and between operations.
+pub(super) fn check(record: &LogHistory<'_>, orders: &LogOrders) -> Vec<(LogAnomaly, LogErrors)> {
+    let mut checker = SequenceChecker { record, orders, found: BTreeMap::new() };
+    checker.within_operations();
+    checker.between_operations();
+    let summarize = |(anomaly, mut pairs): (LogAnomaly, Vec<WrongPair<'_>>)| {
+        let count = pairs.len();
+        select_shown(anomaly, &mut pairs, |pair| pair.delta);
+        (anomaly, LogErrors { count, cases: pairs.iter().map(|pair| pair.to_case(record)).collect() })
+    };
+    checker.found.into_iter().map(summarize).collect()
 }
 
-impl SequenceChecker<'_, '_> {
-    /// Reports an anomaly unless the two messages in `pair`, taken from `steps`, are consecutive in the log.
-    fn compare(&mut self, key: usize, pair: [Option<usize>; 2], steps: &[&LogOp<'_>], (skip, back): SequenceAnomalies) {
-        let (between, delta) = self.orders.between(key, pair);
+/// A [`MessagePair`] that borrows its operations. A final poll covers every log and can have an anomaly in each, so
+/// operations are copied only for the few cases that the results show.
+struct WrongPair<'r> {
+    key: usize,
+    messages: [Option<usize>; 2],
+    delta: i64,
+    skipped: &'r [usize],
+    ops: Vec<&'r Op>,
+}
+
+impl WrongPair<'_> {
+    fn to_case(&self, record: &LogHistory<'_>) -> LogCase {
+        let message = |message: usize| record.messages[message].clone();
+        LogCase::Sequence(MessagePair {
+            key: record.keys[self.key].clone(),
+            values: self.messages.map(|of| of.map_or(Value::Nil, message)),
+            delta: self.delta,
+            skipped: self.skipped.iter().copied().map(message).collect(),
+            ops: self.ops.iter().copied().cloned().collect(),
+        })
+    }
+}
+
+/// Compares the order of messages in operations with the inferred log order.
+struct SequenceChecker<'r> {
+    record: &'r LogHistory<'r>,
+    orders: &'r LogOrders,
+    found: BTreeMap<LogAnomaly, Vec<WrongPair<'r>>>,
+}
+
+impl<'r> SequenceChecker<'r> {
+    /// Reports an anomaly unless the two messages, taken from `ops`, are consecutive in the log.
+    fn compare(&mut self, key: usize, messages: [Option<usize>; 2], ops: &[&'r Op], (skip, back): SequenceAnomalies) {
+        let (skipped, delta) = self.orders.between(key, messages);
         let anomaly = match delta {
             1 => None,
             2.. => skip,
             _ => Some(back),
         };
         let Some(anomaly) = anomaly else { return };
-        let message = |message: usize| self.record.messages[message].clone();
-        self.errors.entry(anomaly).or_default().push(LogCase::Sequence(MessagePair {
-            key: self.record.keys[key].clone(),
-            values: pair.map(|of| of.map_or(Value::Nil, message)),
-            delta,
-            skipped: between.iter().copied().map(message).collect(),
-            ops: steps.iter().map(|step| step.op.clone()).collect(),
-        }));
+        self.found.entry(anomaly).or_default().push(WrongPair { key, messages, delta, skipped, ops: ops.to_vec() });
     }
 
     /// Checks that, within a transaction, polls return consecutive messages and sends appear in order.
-    pub(super) fn within_operations(&mut self) {
+    fn within_operations(&mut self) {
         const POLLS: SequenceAnomalies = (Some(LogAnomaly::IntPollSkip), LogAnomaly::IntNonmonotonicPoll);
         const SENDS: SequenceAnomalies = (Some(LogAnomaly::IntSendSkip), LogAnomaly::IntNonmonotonicSend);
         for step in &self.record.steps {
             for (pairs, anomalies) in [(&step.polls, POLLS), (&step.sends, SENDS)] {
                 for (key, messages) in runs(pairs) {
                     for pair in messages.windows(2) {
-                        self.compare(key, [Some(pair[0]), Some(pair[1])], &[step], anomalies);
+                        self.compare(key, [Some(pair[0]), Some(pair[1])], &[step.op], anomalies);
                     }
                 }
             }
@@ -63,7 +92,7 @@ impl SequenceChecker<'_, '_> {
     /// Checks consecutive operations of each process. While a log stays assigned, each poll must resume right after the
     /// last polled message; a poll that omits the log does not move that position. A process's sends must appear in the
     /// log in the order in which they were sent.
-    pub(super) fn between_operations(&mut self) {
+    fn between_operations(&mut self) {
         const POLLS: SequenceAnomalies = (Some(LogAnomaly::PollSkip), LogAnomaly::NonmonotonicPoll);
         const SENDS: SequenceAnomalies = (None, LogAnomaly::NonmonotonicSend);
         for (steps, anomalies) in by_process(self.record).iter().flat_map(|steps| [(steps, POLLS), (steps, SENDS)]) {
@@ -72,11 +101,12 @@ impl SequenceChecker<'_, '_> {
             let mut latest: BTreeMap<usize, (&LogOp<'_>, Option<usize>)> = BTreeMap::new();
             for step in steps.iter().filter(|step| is_poll || !step.is(OpKind::Fail)) {
                 if !step.is_txn && !step.is(OpKind::Fail) {
-                    latest.retain(|key, _| step.assigned.contains(key));
+                    let assigned: BTreeSet<_> = step.assigned.iter().collect();
+                    latest.retain(|key, _| assigned.contains(key));
                 }
                 for (key, messages) in runs(if is_poll { &step.polls } else { &step.sends }) {
                     if let Some((before, first)) = latest.get(&key) {
-                        self.compare(key, [*first, messages.first().copied()], &[before, step], anomalies);
+                        self.compare(key, [*first, messages.first().copied()], &[before.op, step.op], anomalies);
                     }
                     if !is_poll || step.is(OpKind::Ok) {
                         latest.insert(key, (step, messages.last().copied()));
