@@ -131,7 +131,7 @@ fn cycle(part: &Graph, class: CycleClass, budget: &SearchBudget) -> Option<Vec<u
         );
     }
     if class.anti_dependencies == AntiDependencies::One {
-        candidates = paths::with_path_back(part, &candidates, plain, MAX_CANDIDATES, budget);
+        candidates = paths::with_path_back(part, &candidates, &components, plain, MAX_CANDIDATES, budget);
     }
     let mut paths = paths::PathSearch::new(graph.len());
     let mut shortest: Option<Vec<u32>> = None;

@@ -1,47 +1,73 @@
 //! Reachability and shortest-path queries for the cycle search.
 
-use std::collections::VecDeque;
+use std::collections::{BinaryHeap, VecDeque};
 
 use crate::check::SearchBudget;
 use crate::check::txn::graph::{Components, Edge, Graph};
 
 /// Returns the `edges` whose source is reachable from their target via `allowed` edges. Stops early once `wanted` edges
 /// are found or the deadline passes.
+///
+/// `regions` are the strongly connected components of a graph that has both `edges` and the allowed edges. A path back
+/// never leaves its region, so the search for 64 edges visits only their regions instead of the whole graph.
 pub(super) fn with_path_back(
     graph: &Graph,
     edges: &[(u32, u32)],
+    regions: &Components,
     allowed: impl Fn(&Edge) -> bool,
     wanted: usize,
     budget: &SearchBudget,
 ) -> Vec<(u32, u32)> {
+    if edges.is_empty() {
+        return Vec::new();
+    }
     let components = Components::new(graph, &allowed);
-    // Edges between components lead to lower component IDs, so descending ID order is a topological order.
-    let mut order: Vec<u32> = (0..graph.count()).collect();
-    order.sort_by_key(|vertex| std::cmp::Reverse(components.of[*vertex as usize]));
+    let component_of = |vertex: u32| components.of[vertex as usize];
+    let mut successors = vec![Vec::new(); components.sizes.len()];
+    for from in 0..graph.count() {
+        let within = graph.out(from).iter().filter(|edge| allowed(edge) && regions.same_component(from, edge.to));
+        let others = within.filter(|edge| !components.same_component(from, edge.to));
+        successors[component_of(from) as usize].extend(others.map(|edge| component_of(edge.to)));
+    }
     let mut found = Vec::new();
+    // For each component, the edges of the current chunk whose targets reach it, as one bit per edge.
+    let mut reached = vec![0_u64; components.sizes.len()];
     for chunk in edges.chunks(64) {
-        let mut reached = vec![0_u64; components.sizes.len()];
+        // Edges between components lead to lower component IDs, so descending ID order is a topological order.
+        let mut pending: BinaryHeap<u32> = BinaryHeap::new();
+        let mut visited = Vec::new();
         for (bit, (_, to)) in chunk.iter().enumerate() {
-            reached[components.of[*to as usize] as usize] |= 1 << bit;
+            mark(&mut reached, &mut pending, component_of(*to), 1 << bit);
         }
-        for vertex in &order {
-            let here = reached[components.of[*vertex as usize] as usize];
-            if here != 0 {
-                for edge in graph.out(*vertex).iter().filter(|edge| allowed(edge)) {
-                    reached[components.of[edge.to as usize] as usize] |= here;
-                }
+        let lowest = chunk.iter().map(|(from, _)| component_of(*from)).min().expect("chunks are not empty");
+        while let Some(component) = pending.pop() {
+            visited.push(component);
+            let bits = reached[component as usize];
+            for next in successors[component as usize].iter().filter(|next| **next >= lowest) {
+                mark(&mut reached, &mut pending, *next, bits);
             }
         }
         for (bit, edge) in chunk.iter().enumerate() {
-            if reached[components.of[edge.0 as usize] as usize] & (1 << bit) != 0 {
+            if reached[component_of(edge.0) as usize] & (1 << bit) != 0 {
                 found.push(*edge);
             }
+        }
+        for component in visited {
+            reached[component as usize] = 0;
         }
         if found.len() >= wanted || budget.is_exhausted() {
             break;
         }
     }
     found
+}
+
+/// Adds `bits` to a component's entry in `reached`, and queues the component when it is first reached.
+fn mark(reached: &mut [u64], pending: &mut BinaryHeap<u32>, component: u32, bits: u64) {
+    if reached[component as usize] == 0 {
+        pending.push(component);
+    }
+    reached[component as usize] |= bits;
 }
 
 /// A breadth-first search that reuses its buffers across queries.
