@@ -1,6 +1,8 @@
 //! Explains anomalies in the kafka workload: which entries an offset holds, who sent and polled them, and which sends a
 //! poll skipped.
 
+mod index;
+
 use std::collections::{HashMap, HashSet};
 use std::slice::from_ref;
 
@@ -18,6 +20,7 @@ use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, PollExchange, Remark, Topic, calls,
 };
 use crate::history::{Op, OpKind};
+use index::{LogIndex, PolledEntry};
 
 /// The maximum number of operations listed for one log entry.
 const MAX_LISTED: usize = 2;
@@ -44,13 +47,20 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
             LogCase::CycleExists { .. } | LogCase::EmptyGraph => {}
         }
     }
+    if all.is_empty() {
+        return ExplainedAnomalies::default();
+    }
     all.sort_by_key(|(rank, ..)| *rank);
     let (calls, polls_by_log) = (calls::all(evidence), polls_by_log(evidence));
     let findings = calls::findings(evidence, &calls);
     let last_poll = evidence.history.pairs().filter(|(begin, _)| begin.f == "poll").last();
+    let index = &LogIndex::of(evidence);
+    let traced = all.iter().take(MAX_EXPLAINED).map(|(.., case, key, messages)| (*key, traced_message(case, messages)));
+    let mut subjects = subjects(evidence, index, &traced.collect::<Vec<_>>()).into_iter();
     ExplainedAnomalies::first(all, |(_, anomaly, case, key, messages)| {
-        let (title, value, mut steps) = narrate(evidence, case, key, messages)?;
-        let sends: Vec<_> = messages.iter().flat_map(|message| sends(evidence, key, message)).collect();
+        let subject = subjects.next().expect("every case has a narrative, so only the first cases are explained");
+        let (title, value, mut steps) = narrate(evidence, index, case, key, messages, subject)?;
+        let sends: Vec<_> = messages.iter().flat_map(|message| index.sends(key, message)).collect();
         // An entry that no poll returned should have been in the last poll.
         let last = last_poll.filter(|_| matches!(case, LogCase::Unseen(_)));
         let mut findings = calls::about(evidence, &calls, &findings, &[&sends[..], last.as_slice()].concat());
@@ -58,16 +68,14 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
         steps.extend(findings.first().map(|finding| finding.step.clone()));
         let unstored = |message| {
             let item = TracedItem::keyed(key, message);
-            self::sends(evidence, key, message)
-                .into_iter()
-                .find_map(|op| calls::never_stored(evidence, &calls, op, &item))
+            index.sends(key, message).into_iter().find_map(|op| calls::never_stored(evidence, &calls, op, &item))
         };
         let polls = polls_by_log.get(&text(key)).map_or(&[][..], Vec::as_slice);
         let of_polls = || match case {
             LogCase::InconsistentOffsets { .. } => two_owners(evidence, &sends),
             LogCase::Duplicate { .. } => early_offset_hint(polls, true),
             _ => unsorted(polls)
-                .or_else(|| skipped_offset_hint(evidence, polls, key, value?))
+                .or_else(|| skipped_offset_hint(index, polls, key, value?))
                 .or_else(|| early_offset_hint(polls, false)),
         };
         let hints = messages.iter().find_map(unstored).or_else(of_polls).into_iter().chain(calls::hints(&findings));
@@ -116,26 +124,35 @@ pub(super) fn items(op: &Op) -> Vec<TracedItem> {
     sent(op).map(|(key, _, message)| TracedItem::keyed(&key, &message)).collect()
 }
 
-/// Returns the operations that send an entry.
-pub(super) fn sends<'a>(evidence: &Evidence<'a>, key: &Value, message: &Value) -> Vec<OpPair<'a>> {
-    let is_match = |op: &Op| sent(op).any(|(log, _, other)| log == *key && other == *message);
-    evidence.history.pairs().filter(|(begin, _)| is_match(begin)).collect()
+/// Returns the message whose path between the servers helps to explain a case: the first one that a poll missed.
+fn traced_message<'c>(case: &LogCase, messages: &'c [Value]) -> Option<&'c Value> {
+    messages.first().filter(|_| matches!(case, LogCase::LostWrite { .. } | LogCase::Sequence(_) | LogCase::Unseen(_)))
 }
 
-/// Traces a log entry through the messages between servers.
-fn subject<'a>(evidence: &Evidence<'a>, key: &Value, message: &Value) -> Option<TracedValue<'a>> {
-    let adds = sends(evidence, key, message);
-    TracedValue::of(evidence, items, &[TracedItem::keyed(key, message)], from_ref(&adds)).into_iter().next()
+/// Traces log entries through the messages between servers, in a single pass over the journal. The result has one
+/// element for each `(key, message)` pair, which is `None` if the pair has no message.
+fn subjects<'a>(
+    evidence: &Evidence<'a>,
+    index: &LogIndex<'a>,
+    entries: &[(&Value, Option<&Value>)],
+) -> Vec<Option<TracedValue<'a>>> {
+    let present = entries.iter().filter_map(|(key, message)| Some((*key, (*message)?)));
+    let (wanted, adds): (Vec<_>, Vec<_>) =
+        present.map(|(key, message)| (TracedItem::keyed(key, message), index.sends(key, message))).unzip();
+    let traced = if wanted.is_empty() { Vec::new() } else { TracedValue::of(evidence, items, &wanted, &adds) };
+    let mut traced = traced.into_iter();
+    entries.iter().map(|(_, message)| message.and_then(|_| traced.next())).collect()
 }
 
 /// Explains the path of a log entry. Returns `None` if no client sent it.
 pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Option<Explanation> {
     // The workload's keys are numeric strings, but users type them without quotes.
     let key = &key.as_int().map_or_else(|| key.clone(), |number| Value::str(number.to_string()));
-    let subject = subject(evidence, key, message).filter(|subject| !subject.adds.is_empty())?;
+    let index = &LogIndex::of(evidence);
+    let subject = subjects(evidence, index, &[(key, Some(message))]).pop()?.filter(|it| !it.adds.is_empty())?;
     let mut explanation = subject.explain_path(evidence, &text(message));
     explanation.key = Some(text(key));
-    explanation.steps.extend(poll_steps(evidence, key, message, None));
+    explanation.steps.extend(poll_steps(evidence, index, key, message, None));
     Some(explanation)
 }
 
@@ -144,7 +161,7 @@ fn text(value: &Value) -> String {
 }
 
 /// Lists the sends of an entry and the offsets that they were assigned.
-fn send_steps(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Vec<ExplanationStep> {
+fn send_steps(evidence: &Evidence<'_>, index: &LogIndex<'_>, key: &Value, message: &Value) -> Vec<ExplanationStep> {
     let step = |(begin, end): OpPair<'_>| {
         let op = end.unwrap_or(begin);
         let offset = offset(op, key, message).map_or_else(String::new, |offset| format!(" at offset {offset}"));
@@ -157,7 +174,7 @@ fn send_steps(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Vec<Expl
             format!("{node} {verb} value {} for log {}{offset}", text(message), text(key))
         })
     };
-    sends(evidence, key, message).into_iter().take(MAX_LISTED).map(step).collect()
+    index.sends(key, message).into_iter().take(MAX_LISTED).map(step).collect()
 }
 
 /// Returns the offset that an operation's send was assigned.
@@ -168,20 +185,27 @@ fn offset(op: &Op, key: &Value, message: &Value) -> Option<i64> {
 /// Lists, for each node, the first poll that returned an offset and value that satisfy `is_wanted`.
 fn polls(
     evidence: &Evidence<'_>,
+    index: &LogIndex<'_>,
     key: &Value,
     is_wanted: impl Fn(i64, &Value) -> bool,
 ) -> impl Iterator<Item = ExplanationStep> {
     let mut nodes = HashSet::new();
-    evidence.successes().filter_map(move |op| {
-        let (_, offset, message) = polled(op).into_iter().find(|(log, at, it)| log == key && is_wanted(*at, it))?;
-        let words = |node: &str| format!("A poll on {node} returned value {} at offset {offset}", text(&message));
+    let wanted = index.polled(key).filter(move |entry| is_wanted(entry.offset, &entry.message));
+    wanted.filter_map(move |PolledEntry { op, offset, message, .. }| {
+        let words = |node: &str| format!("A poll on {node} returned value {} at offset {offset}", text(message));
         nodes.insert(evidence.node_of(op)).then(|| ExplanationStep::from_op(evidence, op, words))
     })
 }
 
 /// Lists the first polls that returned an entry, or states that none did.
-fn poll_steps(evidence: &Evidence<'_>, key: &Value, message: &Value, offset: Option<i64>) -> Vec<ExplanationStep> {
-    let polls = polls(evidence, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
+fn poll_steps(
+    evidence: &Evidence<'_>,
+    index: &LogIndex<'_>,
+    key: &Value,
+    message: &Value,
+    offset: Option<i64>,
+) -> Vec<ExplanationStep> {
+    let polls = polls(evidence, index, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
     let steps: Vec<_> = polls.take(MAX_LISTED).collect();
     if steps.is_empty() { vec![Remark::NotPolled { value: text(message), offset }.step()] } else { steps }
 }
@@ -189,34 +213,37 @@ fn poll_steps(evidence: &Evidence<'_>, key: &Value, message: &Value, offset: Opt
 /// The title of an explanation, the entry that it is about, and its steps.
 type Narrative<'c> = (String, Option<&'c Value>, Vec<ExplanationStep>);
 
+/// Describes a case. `subject` is the trace of the case's [`traced_message`].
 fn narrate<'c>(
     evidence: &Evidence<'_>,
+    index: &LogIndex<'_>,
     case: &'c LogCase,
     key: &Value,
     messages: &'c [Value],
+    subject: Option<TracedValue<'_>>,
 ) -> Option<Narrative<'c>> {
     let ended = |op: &Op, what: &str| ExplanationStep::from_op(evidence, op, |node| format!("{what} on {node}"));
     Some(match case {
         LogCase::InconsistentOffsets { key, offset, values, .. } => {
             let title = format!("offset {offset} of log {} holds values {}", text(key), list(values.iter().map(text)));
             let each = values.iter().flat_map(|message| {
-                let sends = send_steps(evidence, key, message).into_iter();
-                sends.chain(poll_steps(evidence, key, message, Some(*offset)))
+                let sends = send_steps(evidence, index, key, message).into_iter();
+                sends.chain(poll_steps(evidence, index, key, message, Some(*offset)))
             });
             (title, None, each.collect())
         }
         LogCase::Duplicate { key, value, offsets } => {
             let title = format!("value {} appears in log {} at offsets {}", text(value), text(key), list(offsets));
-            let polls = offsets.iter().flat_map(|offset| poll_steps(evidence, key, value, Some(*offset)));
-            (title, Some(value), send_steps(evidence, key, value).into_iter().chain(polls).collect())
+            let polls = offsets.iter().flat_map(|offset| poll_steps(evidence, index, key, value, Some(*offset)));
+            (title, Some(value), send_steps(evidence, index, key, value).into_iter().chain(polls).collect())
         }
         LogCase::LostWrite { key, value, max_read, .. } => {
             let title = format!("value {} in log {} was lost: polls moved past it", text(value), text(key));
-            (title, Some(value), never_polled(evidence, key, value, max_read.as_ref()))
+            (title, Some(value), never_polled(evidence, index, key, value, subject, max_read.as_deref()))
         }
         LogCase::AbortedRead { key, value, reader, .. } => {
             let title = format!("value {} in log {} was polled although its send failed", text(value), text(key));
-            let mut steps = send_steps(evidence, key, value);
+            let mut steps = send_steps(evidence, index, key, value);
             steps.push(ended(reader, &format!("A poll returned value {}", text(value))));
             (title, Some(value), steps)
         }
@@ -228,18 +255,23 @@ fn narrate<'c>(
             let title = format!("value {} in log {} was polled by the operation that sent it", text(value), text(key));
             (title, Some(value), vec![ended(op, "The operation completed")])
         }
-        LogCase::Sequence(sequence) => narrate_skip(evidence, sequence),
+        LogCase::Sequence(sequence) => narrate_skip(evidence, index, sequence, subject),
         LogCase::Unseen(_) => {
             let message = messages.first()?;
             let title = format!("value {} in log {} was acknowledged but never polled", text(message), text(key));
-            (title, Some(message), never_polled(evidence, key, message, None))
+            (title, Some(message), never_polled(evidence, index, key, message, subject, None))
         }
         LogCase::CycleExists { .. } | LogCase::EmptyGraph => return None,
     })
 }
 
 /// Explains a poll that skipped entries or went backward, and shows the sends of the skipped entries.
-fn narrate_skip<'c>(evidence: &Evidence<'_>, sequence: &'c MessagePair) -> Narrative<'c> {
+fn narrate_skip<'c>(
+    evidence: &Evidence<'_>,
+    index: &LogIndex<'_>,
+    sequence: &'c MessagePair,
+    subject: Option<TracedValue<'_>>,
+) -> Narrative<'c> {
     let MessagePair { key, values: [first, second], skipped, ops, .. } = sequence;
     let log = text(key);
     let title = if skipped.is_empty() {
@@ -254,11 +286,11 @@ fn narrate_skip<'c>(evidence: &Evidence<'_>, sequence: &'c MessagePair) -> Narra
     };
     let mut steps = Vec::new();
     for message in skipped.iter().take(MAX_LISTED) {
-        steps.extend(send_steps(evidence, key, message));
+        steps.extend(send_steps(evidence, index, key, message));
     }
     if let (Some(message), Some(op)) = (skipped.first(), ops.last()) {
         let (node, until) = (evidence.node_of(op), op.time / 1_000);
-        let subject = subject(evidence, key, message).filter(|subject| subject.is_traceable);
+        let subject = subject.filter(|subject| subject.is_traceable);
         let lacks = |subject: &TracedValue<'_>| subject.journey.had(node).is_none_or(|(at, _)| evidence.us(at) > until);
         if let Some(subject) = subject.filter(lacks) {
             steps.extend(subject.journey.explain_missing(evidence, node, &format!("value {}", text(message)), until));
@@ -301,8 +333,8 @@ fn two_owners(evidence: &Evidence<'_>, sends: &[OpPair<'_>]) -> Option<Hint> {
 }
 
 /// Returns a hint if a poll reply skipped an entry's offset but included later offsets.
-fn skipped_offset_hint(evidence: &Evidence<'_>, polls: &[Poll], key: &Value, message: &Value) -> Option<Hint> {
-    let end = sends(evidence, key, message).into_iter().find_map(|(_, end)| end.filter(|it| it.kind == OpKind::Ok))?;
+fn skipped_offset_hint(index: &LogIndex<'_>, polls: &[Poll], key: &Value, message: &Value) -> Option<Hint> {
+    let end = index.sends(key, message).into_iter().find_map(|(_, end)| end.filter(|it| it.kind == OpKind::Ok))?;
     let offset = offset(end, key, message)?;
     let mut passing = polls.iter().filter_map(|poll| {
         let is_left_out = || poll.exchange.from <= offset && !poll.returned.contains(&offset);
@@ -373,16 +405,22 @@ fn polls_by_log(evidence: &Evidence<'_>) -> HashMap<String, Vec<Poll>> {
 }
 
 /// Explains why no poll returned an acknowledged entry.
-fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read: Option<&Op>) -> Vec<ExplanationStep> {
-    let mut steps = send_steps(evidence, key, message);
-    let adds = sends(evidence, key, message);
+fn never_polled(
+    evidence: &Evidence<'_>,
+    index: &LogIndex<'_>,
+    key: &Value,
+    message: &Value,
+    subject: Option<TracedValue<'_>>,
+    max_read: Option<&Op>,
+) -> Vec<ExplanationStep> {
+    let mut steps = send_steps(evidence, index, key, message);
+    let adds = index.sends(key, message);
     let name = text(message);
     let phrase = format!("value {name}");
-    let subject = subject(evidence, key, message);
     let acknowledged = adds.iter().find_map(|(_, end)| end.filter(|end| end.kind == OpKind::Ok));
     if let Some(end) = acknowledged {
         let own = offset(end, key, message);
-        steps.extend(polls(evidence, key, |at, other| Some(at) == own && other != message).next());
+        steps.extend(polls(evidence, index, key, |at, other| Some(at) == own && other != message).next());
         let (node, at) = (evidence.node_of(end), end.time / 1_000);
         steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(ExplanationStep::outage));
     }
@@ -405,7 +443,6 @@ fn never_polled(evidence: &Evidence<'_>, key: &Value, message: &Value, max_read:
             format!("A poll on {node} {beyond} without returning {phrase}")
         }));
     }
-    let polls = evidence.successes().filter(|op| !polled(op).is_empty()).count();
-    steps.push(Remark::InNoPoll { value: name, polls }.step());
+    steps.push(Remark::InNoPoll { value: name, polls: index.nonempty_polls }.step());
     steps
 }
