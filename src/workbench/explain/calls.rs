@@ -1,7 +1,7 @@
 //! Reconstructs the nodes' calls to key-value services, and searches them for stale reads, lost updates, initialization
 //! races and decreasing counters.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::Value as Json;
 
@@ -89,6 +89,15 @@ impl KvCall<'_> {
 
 /// One version of a key: its value and the call that wrote it.
 type KeyVersion<'a> = (&'a Json, &'a KvCall<'a>);
+
+/// The versions of one key.
+#[derive(Default)]
+struct KeyHistory<'a> {
+    /// The versions in the order in which they were written.
+    versions: Vec<KeyVersion<'a>>,
+    /// For each value, the index of the last version with that value.
+    last_index: HashMap<&'a Json, usize>,
+}
 
 /// A problem in the calls to a service that may explain a wrong result.
 #[derive(Debug, Clone)]
@@ -208,7 +217,7 @@ pub(super) fn during<'c, 'a>(evidence: &Evidence<'_>, calls: &'c [KvCall<'a>], o
 
 /// Returns the stale reads and faulty writes in chronological order.
 pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<Finding> {
-    let mut states: HashMap<(&str, String), Vec<KeyVersion<'_>>> = HashMap::new();
+    let mut states: HashMap<(&str, String), KeyHistory<'_>> = HashMap::new();
     let mut last_read: HashMap<(&str, &str, String), &KvCall<'_>> = HashMap::new();
     let only_adds = evidence.setting.workload.descriptor().data == Data::Counter
         && evidence.history.pairs().all(|(add, _)| add.value.as_int().is_none_or(|by| by >= 0));
@@ -228,9 +237,10 @@ pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<Fin
             CallKind::Refused(_) => continue,
             CallKind::Write(value) | CallKind::Swap { to: value, .. } => value,
         };
-        let last = past.last().map(|last| (last, last_read.get(&own).copied()));
+        let last = past.versions.last().map(|last| (last, last_read.get(&own).copied()));
         findings.extend(last.and_then(|(last, read)| overwritten(evidence, (value, call), *last, read, only_adds)));
-        past.push((value, call));
+        past.last_index.insert(value, past.versions.len());
+        past.versions.push((value, call));
     }
     findings
 }
@@ -246,7 +256,8 @@ pub(super) fn about(
     let each: Vec<_> = ops.iter().map(|op| during(evidence, calls, *op)).collect();
     let calls = each.iter().enumerate().flat_map(|(op, own)| own.iter().map(move |call| (op, call)));
     let relied: HashMap<_, _> = calls.map(|(op, call)| ((op, &call.key), call.reply.id)).collect();
-    let is_relied_on = |finding: &Finding| relied.values().any(|id| finding.step.messages.contains(id));
+    let relied: HashSet<u64> = relied.into_values().collect();
+    let is_relied_on = |finding: &Finding| finding.step.messages.iter().any(|id| relied.contains(id));
     let is_own = |it: &&Finding| if it.is_stale() { is_relied_on(it) } else { it.is_part_of(evidence, ops) };
     all.iter().filter(is_own).cloned().collect()
 }
@@ -272,10 +283,10 @@ pub(super) fn never_stored(
     Some(Hint::ValueNeverStored { node, key: item.key.clone()?, value: item.value.clone(), cas, op })
 }
 
-fn stale_read(call: &KvCall<'_>, past: &[KeyVersion<'_>]) -> Option<Finding> {
+fn stale_read(call: &KvCall<'_>, past: &KeyHistory<'_>) -> Option<Finding> {
     let KvCall { node, service, key, at_us, request, reply, value, .. } = call;
-    let next = value.as_ref().map_or(Some(0), |value| Some(past.iter().rposition(|(old, _)| *old == value)? + 1))?;
-    let (_, writer) = past.get(next)?;
+    let next = value.as_ref().map_or(Some(0), |value| Some(past.last_index.get(value)? + 1))?;
+    let (_, writer) = past.versions.get(next)?;
     let fact = Remark::StaleRead {
         node: (*node).to_owned(),
         service: (*service).to_owned(),

@@ -62,6 +62,10 @@ pub struct Evidence<'a> {
     // The indexes below are built lazily, because a valid test does not need them.
     faults: OnceCell<Faults>,
     by_thread: OnceCell<Vec<Vec<usize>>>,
+    /// The journal indices of the messages between servers.
+    between_servers: OnceCell<Vec<usize>>,
+    /// For the index of each invocation and completion, the invocation's position in the history.
+    invocations: OnceCell<HashMap<u64, usize>>,
     paths: OnceCell<ValuePaths>,
     /// For each receiver and message type, the last time that a server sent it a message with any field outside
     /// [`ENVELOPE`].
@@ -87,8 +91,8 @@ impl<'a> Evidence<'a> {
     /// Combines the parts of a run.
     #[must_use]
     pub fn new(setting: &'a RunInfo, history: &'a History, journal: &'a Journal) -> Self {
-        let (faults, by_thread) = (OnceCell::new(), OnceCell::new());
-        Self { setting, history, journal, faults, by_thread, paths: OnceCell::new(), latest: OnceCell::new() }
+        let (faults, by_thread, between_servers, invocations, paths, latest) = Default::default();
+        Self { setting, history, journal, faults, by_thread, between_servers, invocations, paths, latest }
     }
 
     pub(super) fn faults(&self) -> &Faults {
@@ -163,7 +167,18 @@ impl<'a> Evidence<'a> {
 
     /// Returns the operation whose invocation or completion has this index.
     pub(super) fn pair(&self, index: u64) -> Option<OpPair<'a>> {
-        self.history.pairs().find(|(begin, end)| begin.index == index || end.is_some_and(|end| end.index == index))
+        let completion = |position| self.history.partner(position).map(|end| &self.history.ops()[end]);
+        let invocations = self.invocations.get_or_init(|| {
+            let mut invocations = HashMap::new();
+            for (position, begin) in self.history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke) {
+                for op in std::iter::once(begin).chain(completion(position)) {
+                    invocations.entry(op.index).or_insert(position);
+                }
+            }
+            invocations
+        });
+        let position = *invocations.get(&index)?;
+        Some((&self.history.ops()[position], completion(position)))
     }
 
     /// Returns the completions of the successful operations, in history order.
@@ -212,8 +227,12 @@ impl<'a> Evidence<'a> {
 
     /// Returns the messages between servers in send order, followed by the ignored messages of muted nodes.
     pub(super) fn server_messages(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
-        let all = self.journal.records().iter().chain(self.journal.ignored_messages());
-        all.filter(|record| self.is_between_servers(record))
+        let records = self.journal.records();
+        let indices = self
+            .between_servers
+            .get_or_init(|| (0..records.len()).filter(|index| self.is_between_servers(&records[*index])).collect());
+        let ignored = self.journal.ignored_messages().iter().filter(|record| self.is_between_servers(record));
+        indices.iter().map(|index| &records[*index]).chain(ignored)
     }
 
     /// Returns the JSON paths that hold values in messages between servers. `items` extracts the values that a client

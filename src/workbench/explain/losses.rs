@@ -1,7 +1,7 @@
 //! Recognizes the common ways in which a set loses a value. Each hint is given only when there is evidence for it.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
 use serde_json::Map;
@@ -55,8 +55,9 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     let later = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > given).filter_map(|(_, end)| end);
     let reads: Vec<_> =
         later.filter(|op| op.f == "read" && op.kind == OpKind::Ok && evidence.node_of(op) == node).collect();
-    let read = reads.iter().filter(|read| has(read, value)).map(|it| (it.time / 1_000, Witness::Op(it.index)));
     let lacking = reads.iter().find(|read| !has(read, value))?;
+    let earlier = reads.iter().filter(|read| read.time < lacking.time && has(read, value));
+    let read = earlier.map(|it| (it.time / 1_000, Witness::Op(it.index)));
     // Forwarding a value immediately, or on its own, does not prove that the node stored it.
     let sent = journey.carriers.iter().map(|it| (evidence.us(it.sent), *it));
     let sent = sent
@@ -66,7 +67,8 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     let until = lacking.time / 1_000;
     let is_between =
         |it: &&MessageRecord| &*it.dest == node && it.arrivals().any(|at| (shown..=until).contains(&evidence.us(at)));
-    let is_without = |it: &&MessageRecord| journey.carriers.iter().all(|carrier| carrier.id != it.id);
+    let carriers: HashSet<u64> = journey.carriers.iter().map(|carrier| carrier.id).collect();
+    let is_without = |it: &&MessageRecord| !carriers.contains(&it.id);
     let holds_values = |it: &&MessageRecord| it.kind().is_some_and(|kind| evidence.paths(items).are_in(&kind));
     let without = evidence.server_messages().filter(is_between).filter(is_without).find(holds_values)?;
     let hint = Hint::ValueReplaced {

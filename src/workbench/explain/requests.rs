@@ -1,7 +1,7 @@
 //! Explains individual operations: whether the request reached the node, what the node did next, and what happened to
 //! its reply. Also picks one example of each kind of failed operation.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::check::stats;
 use crate::explain::evidence::{Evidence, OpPair, span};
@@ -27,9 +27,11 @@ const MAX_ERROR: usize = 300;
 pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
     let is_total = evidence.setting.is_total;
     let mut kinds: Vec<(&Op, String, usize)> = Vec::new();
+    let mut indices = HashMap::new();
     for end in evidence.history.pairs().filter_map(|(_, end)| end).filter(|end| end.kind != OpKind::Ok) {
         let Some(error) = error_of(end).filter(|error| is_total || !is_ordinary(error)) else { continue };
-        match kinds.iter_mut().find(|(first, other, _)| first.f == end.f && *other == error) {
+        let index = *indices.entry((&*end.f, error.clone())).or_insert(kinds.len());
+        match kinds.get_mut(index) {
             Some((.., count)) => *count += 1,
             None => kinds.push((end, error, 1)),
         }

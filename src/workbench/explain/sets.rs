@@ -59,7 +59,7 @@ pub(super) fn items(op: &Op) -> Vec<TracedItem> {
 pub(super) fn subjects<'e>(evidence: &'e Evidence<'_>, values: &[Value]) -> Vec<TracedValue<'e>> {
     let wanted: Vec<_> = values.iter().map(TracedItem::of).collect();
     let adds = |value: &Value| {
-        evidence.history.pairs().filter(|(add, _)| !items(add).is_empty() && add.value == *value).collect()
+        evidence.history.pairs().filter(|(add, _)| add.value == *value && !items(add).is_empty()).collect()
     };
     let adds: Vec<Vec<_>> = values.iter().map(adds).collect();
     TracedValue::of(evidence, items, &wanted, &adds)
