@@ -101,15 +101,11 @@ fn element(text: &[u8], mut at: usize, separator: Separator, is_first: bool) -> 
 
 /// Returns the length of the common prefix of two texts.
 fn common(ours: &[u8], theirs: &[u8]) -> usize {
-    const STEP: usize = 4096;
-    let length = ours.len().min(theirs.len());
-    let mut alike = 0;
-    while alike < length {
-        let end = (alike + STEP).min(length);
-        if ours[alike..end] != theirs[alike..end] {
-            return alike + ours[alike..end].iter().zip(&theirs[alike..end]).take_while(|(a, b)| a == b).count();
-        }
-        alike = end;
+    let mut length = 0;
+    // Slices are compared with `memcmp`, so narrow the first difference down in ever smaller chunks.
+    for size in [4096, 64, 1] {
+        let chunks = ours[length..].chunks_exact(size).zip(theirs[length..].chunks_exact(size));
+        length += size * chunks.take_while(|(ours, theirs)| ours == theirs).count();
     }
     length
 }

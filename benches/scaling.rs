@@ -16,7 +16,6 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 #[expect(dead_code, reason = "this benchmark builds no node")]
-#[path = "../programs.rs"]
 mod programs;
 
 /// The ratio between the lengths of a case's two tests.
