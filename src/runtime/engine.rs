@@ -398,7 +398,9 @@ fn on_init<N: Node>(
     out: &mut Outbox<N>,
     message: &Message<'_>,
 ) -> Option<N> {
-    if escaped(message.dest).len() > MAX_NODE_ID {
+    // Escaping allocates, and turns a byte into at most six (`\u001f`), so short IDs are accepted without it.
+    let is_too_long = |id: &str| id.len() > MAX_NODE_ID / 6 && escaped(id).len() > MAX_NODE_ID;
+    if is_too_long(message.dest) {
         out.counters_mut().rejected += 1;
         log::error!("dropped an init message: the node ID exceeds {MAX_NODE_ID} bytes: {}", Quote::of(message.dest));
         return None;
@@ -412,7 +414,7 @@ fn on_init<N: Node>(
         reject(out, from, message, why);
         return None;
     };
-    if ids.len() > MAX_NODES || ids.iter().any(|id| escaped(id).len() > MAX_NODE_ID) {
+    if ids.len() > MAX_NODES || ids.iter().any(|id| is_too_long(id)) {
         let why = format!("at most {MAX_NODES} nodes, and {MAX_NODE_ID} bytes in the id of each, can be kept");
         reject(out, from, message, DecodeError::Malformed(why));
         return None;

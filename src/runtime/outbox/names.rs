@@ -7,7 +7,7 @@ use crate::wire::write_str;
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     ids: StringList,
-    /// Indices into `ids`, sorted by ID for binary search.
+    /// Indices into `ids`, sorted by [`sort_key`] for binary search.
     sorted: Vec<u32>,
     /// Whether any node ID starts with `c`, as client IDs do. If not, clients are recognized without a lookup.
     client_like: bool,
@@ -34,7 +34,8 @@ impl StringList {
 
 impl<T: AsRef<[u8]>> FromIterator<T> for StringList {
     fn from_iter<I: IntoIterator<Item = T>>(texts: I) -> Self {
-        let mut all = Self::default();
+        let texts = texts.into_iter();
+        let mut all = Self { bytes: Vec::new(), ends: Vec::with_capacity(texts.size_hint().0) };
         for text in texts {
             all.bytes.extend_from_slice(text.as_ref());
             all.ends.push(u32::try_from(all.bytes.len()).expect("`init` limits the number and length of IDs"));
@@ -46,10 +47,12 @@ impl<T: AsRef<[u8]>> FromIterator<T> for StringList {
 impl Names {
     pub(crate) fn new(me: &str, ids: &[Box<str>]) -> Self {
         let mut sorted: Vec<u32> = (0..).take(ids.len()).collect();
-        sorted.sort_by_key(|index| &ids[*index as usize]);
-        let is_plain = ids.iter().all(|id| escaped(id) == id.as_bytes());
+        sorted.sort_by_key(|index| sort_key(ids[*index as usize].as_bytes()));
+        let list: StringList = ids.iter().map(|id| id.as_bytes()).collect();
+        let joined = str::from_utf8(&list.bytes).expect("the list was built from strings");
+        let is_plain = escaped(joined) == list.bytes;
         Self {
-            ids: ids.iter().map(|id| id.as_bytes()).collect(),
+            ids: list,
             sorted,
             client_like: ids.iter().any(|id| id.starts_with('c')),
             source: Self::source(me),
@@ -81,7 +84,8 @@ impl Names {
     }
 
     fn find(&self, id: &str) -> Option<Peer> {
-        let found = self.sorted.binary_search_by(|index| self.ids.get(*index as usize).cmp(id.as_bytes())).ok()?;
+        let key_of = |index: &u32| sort_key(self.ids.get(*index as usize));
+        let found = self.sorted.binary_search_by_key(&sort_key(id.as_bytes()), key_of).ok()?;
         Some(Peer::at(self.sorted[found] as usize))
     }
 
@@ -102,6 +106,11 @@ impl Names {
         };
         Some(Addressee::Client { len: u8::try_from(len).expect("the ID is at most MAX_CLIENT_ID bytes"), id: inline })
     }
+}
+
+/// Orders IDs by length first. The usual list `n0`, `n1`, ... is already in that order, so it is sorted in linear time.
+const fn sort_key(id: &[u8]) -> (usize, &[u8]) {
+    (id.len(), id)
 }
 
 /// Escapes an ID for use in a JSON string, without adding quotes.

@@ -3,6 +3,7 @@
 //! The command line, the test kit, the swarm and the challenges all build a [`TestConfig`]. This module is the only
 //! place where a configuration is validated.
 
+use std::collections::HashSet;
 use std::ops::Range;
 
 use super::NodeSource;
@@ -256,10 +257,11 @@ impl TestConfig {
     /// Returns a message for each invalid node name and each conflict between options.
     fn conflicts(&self) -> Vec<String> {
         let mut conflicts = Vec::new();
-        for (index, id) in self.nodes.iter().enumerate() {
+        let mut seen = HashSet::new();
+        for id in &self.nodes {
             if let Some(problem) = name_problem(id) {
                 conflicts.push(problem);
-            } else if self.nodes[..index].contains(id) {
+            } else if !seen.insert(id) {
                 conflicts.push(format!("There are two nodes named \"{id}\""));
             }
         }
