@@ -3,6 +3,7 @@
 #[cfg(feature = "command")]
 mod compressed;
 mod entry;
+mod limits;
 #[cfg(feature = "command")]
 mod open;
 mod processes;

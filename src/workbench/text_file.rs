@@ -104,9 +104,14 @@ pub fn append(path: &Path, header: &str, lines: &str) -> io::Result<()> {
     file.write_all(&encoding.encode(&format!("{before}{lines}").replace('\n', line_end)))
 }
 
-fn read_at_most(from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
+/// Reads a stream to its end.
+///
+/// # Errors
+/// Fails if the stream cannot be read or is longer than `limit` bytes.
+pub fn read_at_most(mut from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    if from.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
+    from.by_ref().take(limit).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 == limit && from.read(&mut [0])? > 0 {
         return Err(io::Error::new(
             io::ErrorKind::FileTooLarge,
             format!("the file is larger than {} MiB", limit >> 20),

@@ -6,7 +6,8 @@ use std::path::Path;
 
 use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
-use crate::text_file::Encoding;
+use super::limits::MAX_TEXT_BYTES;
+use crate::text_file::{Encoding, read_at_most};
 
 /// The size of the read buffer, which is large enough for the lines of a long history.
 const BUFFER: usize = 1 << 20;
@@ -103,8 +104,14 @@ fn text(mut from: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
         from.consume(mark);
         return Ok(Box::new(from));
     }
-    let mut bytes = Vec::new();
-    from.read_to_end(&mut bytes)?;
+    let bytes = read_at_most(from, MAX_TEXT_BYTES as u64).map_err(|error| {
+        let is_too_large = error.kind() == io::ErrorKind::FileTooLarge;
+        if is_too_large {
+            io::Error::other(format!("{error}, the limit for UTF-16; convert it to UTF-8"))
+        } else {
+            error
+        }
+    })?;
     let text = encoding.decode(&bytes)?;
     Ok(Box::new(Cursor::new(text.trim_start_matches('\u{feff}').to_owned())))
 }

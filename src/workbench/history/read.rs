@@ -1,21 +1,25 @@
 //! Reads histories written by `gloomers`, Jepsen and other tools. The entries are either lines of `history.txt`, or EDN
 //! maps or JSON objects, which may be enclosed in one list.
 //!
-//! The text is read line by line, so that a long file is not held in memory. Only if a value spans several lines is the
-//! rest of the file read at once.
+//! The text is read line by line, so that a long file is not held in memory. If a value spans several lines, the text
+//! is read in larger chunks.
 
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Read as _};
 use std::str::FromStr;
 
 use thiserror::Error;
 
 use super::History;
 use super::entry::{self, ParsedEntry};
+use super::limits::{Excess, Limits, Usage};
 use super::processes::ProcessIds;
 use crate::edn::{ListCache, ReadError, Reader, Value};
 
 /// The error for a file that ends inside the list of operations.
 const UNFINISHED: &str = "the file ends before the list of operations is closed";
+
+/// The minimum number of bytes to read for an entry that spans several lines. One such chunk holds many entries.
+const MIN_CHUNK: usize = 64 << 10;
 
 /// The reason why a text is not a history.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -30,6 +34,14 @@ pub enum HistoryError {
         line: usize,
         /// The reason.
         problem: String,
+    },
+    /// The history exceeds a limit.
+    #[error("reading stopped at line {line} of the history: {excess}")]
+    TooLarge {
+        /// The line at which the limit was exceeded, counted from 1.
+        line: usize,
+        /// The limit.
+        excess: Excess,
     },
     /// A value in the file is not a valid operation.
     #[error("the operation on line {line} of the history {problem}")]
@@ -54,7 +66,7 @@ pub enum HistoryError {
 impl HistoryError {
     /// Shifts the error's line number by the number of preceding lines.
     const fn below(mut self, lines: usize) -> Self {
-        if let Self::Op { line, .. } | Self::Edn(ReadError { line, .. }) = &mut self {
+        if let Self::Op { line, .. } | Self::TooLarge { line, .. } | Self::Edn(ReadError { line, .. }) = &mut self {
             *line += lines;
         }
         self
@@ -71,30 +83,53 @@ impl FromStr for History {
 
 impl History {
     /// Reads a history in any of the supported formats.
-    pub(crate) fn read(mut from: impl BufRead) -> Result<Self, HistoryError> {
-        let (mut taken, mut text, mut lines) = (HistoryParser::default(), String::new(), 0);
+    pub(crate) fn read(from: impl BufRead) -> Result<Self, HistoryError> {
+        Self::read_within(from, Limits::default())
+    }
+
+    fn read_within(mut from: impl BufRead, limits: Limits) -> Result<Self, HistoryError> {
+        let mut parser = HistoryParser { usage: Usage::new(limits), ..HistoryParser::default() };
+        // `text` follows `lines` lines, and is parsed up to byte `at`. If it ends in the middle of an entry, `unparsed`
+        // is the resulting error.
+        let (mut text, mut at, mut lines, mut unparsed) = (String::new(), 0, 0, None::<HistoryError>);
         loop {
-            text.clear();
-            let unreadable = |problem| HistoryError::Unreadable { line: lines + 1, problem };
-            let broken = |error: io::Error| {
+            let too_large = |excess| HistoryError::TooLarge { line: lines + 1, excess };
+            // Doubling the text keeps the total time for parsing a long entry linear.
+            let (before, wanted) = (text.len(), if unparsed.is_some() { MIN_CHUNK.max(2 * text.len()) } else { 1 });
+            let fits = read_lines(&mut from, &mut text, wanted, limits.text_bytes).map_err(|error| {
                 let is_cut = error.kind() == io::ErrorKind::UnexpectedEof;
-                unreadable(if is_cut { "the compressed file is truncated".to_owned() } else { error.to_string() })
-            };
-            if from.read_line(&mut text).map_err(broken)? == 0 {
-                let is_whole = taken.list.is_none();
-                return if is_whole { taken.history.check_functions() } else { Err(unreadable(UNFINISHED.to_owned())) };
+                let problem = if is_cut { "the compressed file is truncated".to_owned() } else { error.to_string() };
+                HistoryError::Unreadable { line: lines + text.matches('\n').count() + 1, problem }
+            })?;
+            match unparsed.take() {
+                Some(error) if !fits => return Err(too_large(Excess::Entry(limits.text_bytes, error.to_string()))),
+                None if !fits => return Err(too_large(Excess::Line(limits.text_bytes))),
+                Some(error) if text.len() == before => return Err(error),
+                None if text.is_empty() => break,
+                Some(_) | None => {}
             }
-            let mut at = 0;
             unify_line_ends(&mut text);
-            let mut line = taken.take_all(&text, &mut at);
-            if let Err(HistoryError::Edn(_)) = line {
-                from.read_to_string(&mut text).map_err(broken)?;
-                unify_line_ends(&mut text);
-                line = taken.take_all(&text, &mut at);
+            let entries = parser.history.ops.len();
+            let done = match parser.take_all(&text, &mut at).map_err(|error| error.below(lines)) {
+                Ok(()) => text.len(),
+                Err(error @ HistoryError::Edn(_)) => {
+                    unparsed = Some(error);
+                    // Keep the entry's whole first line, so that an error has the right column.
+                    text[..at].rfind('\n').map_or(0, |end| end + 1)
+                }
+                Err(error) => return Err(error),
+            };
+            let done_lines = text[..done].lines().count();
+            if parser.history.ops.len() == entries {
+                parser.usage.add_gap(done_lines, done).map_err(too_large)?;
             }
-            line.map_err(|error| error.below(lines))?;
-            lines += text.lines().count();
+            text.drain(..done);
+            (at, lines) = (at - done, lines + done_lines);
         }
+        if parser.list.is_some() {
+            return Err(HistoryError::Unreadable { line: lines + 1, problem: UNFINISHED.to_owned() });
+        }
+        parser.history.check_functions()
     }
 
     /// Checks that each completion has the same `:f` as its invocation.
@@ -107,6 +142,32 @@ impl History {
         }
         Ok(self)
     }
+}
+
+/// Appends whole lines to `text` until it has at least `wanted` bytes or the input ends. Returns false if a line does
+/// not fit within `limit` bytes. After an error, `text` ends where the unreadable part begins.
+fn read_lines(from: &mut impl BufRead, text: &mut String, wanted: usize, limit: usize) -> io::Result<bool> {
+    // Beyond half of the limit the text grows in smaller steps, so that an entry that fits is not refused.
+    let wanted = wanted.min((limit / 2).max(text.len() + text.len() / 8 + 1));
+    let mut bytes = std::mem::take(text).into_bytes();
+    let mut read = || {
+        while bytes.len() < wanted {
+            let count = from.take(limit.saturating_sub(bytes.len()) as u64).read_until(b'\n', &mut bytes)?;
+            if count == 0 || !bytes.ends_with(b"\n") {
+                return Ok(from.fill_buf()?.is_empty());
+            }
+        }
+        Ok(true)
+    };
+    let mut fits = read();
+    *text = String::from_utf8(bytes).unwrap_or_else(|error| {
+        // A line that was cut off may end in the middle of a character.
+        if matches!(fits, Ok(true)) {
+            fits = Err(io::Error::new(io::ErrorKind::InvalidData, "stream did not contain valid UTF-8"));
+        }
+        String::from_utf8_lossy(&error.as_bytes()[..error.utf8_error().valid_up_to()]).into_owned()
+    });
+    fits
 }
 
 /// Replaces CRLF and CR with LF. Comments and `history.txt` lines end only at LF, so they would otherwise swallow the
@@ -123,6 +184,7 @@ struct HistoryParser {
     history: History,
     processes: ProcessIds,
     lists: ListCache,
+    usage: Usage,
     /// The bracket that closes the list around the operations, while that list is open.
     list: Option<u8>,
 }
@@ -137,6 +199,7 @@ impl HistoryParser {
             if is_end || self.list.is_none() && matches!(next, b'[' | b'(') {
                 self.list = (!is_end).then_some(if next == b'[' { b']' } else { b')' });
                 reader.skip_bracket();
+                *at = reader.at();
                 continue;
             }
             let is_edn = matches!(next, b'{' | b'}' | b'[' | b']' | b'(' | b')' | b'#');
@@ -147,6 +210,9 @@ impl HistoryParser {
             };
             let taken = op.and_then(|op| self.take(op));
             taken.map_err(|problem| HistoryError::Op { line: reader.line_of(*at), problem })?;
+            let counted = self.usage.add_entry(reader.at() - *at);
+            counted.map_err(|excess| HistoryError::TooLarge { line: reader.line_of(*at), excess })?;
+            *at = reader.at();
         }
         *at = text.len();
         self.lists = reader.into_lists();
@@ -264,6 +330,58 @@ mod tests {
         ] {
             assert!(problem(text).starts_with(expected), "{text}: {}", problem(text));
         }
+    }
+
+    /// A stream that repeats a text forever.
+    struct Endless(Vec<u8>, usize);
+
+    impl io::Read for Endless {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            let count = (&self.0[self.1..]).read(buffer)?;
+            self.1 = (self.1 + count) % self.0.len();
+            Ok(count)
+        }
+    }
+
+    const SMALL: Limits = Limits { text_bytes: 1 << 18, entries: 20_000, empty_lines: 1_000, memory_percent: 100 };
+
+    fn excess_of_endless(text: &str, limits: Limits) -> Excess {
+        match History::read_within(io::BufReader::new(Endless(text.into(), 0)), limits) {
+            Err(HistoryError::TooLarge { excess, .. }) => excess,
+            other => panic!("{text}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn every_kind_of_endless_input_is_refused() {
+        let excess = |text: &str| excess_of_endless(text, SMALL);
+        for text in ["\0", " ", "\r", "é", "{:type :invoke, :f :read} "] {
+            assert_eq!(excess(text), Excess::Line(SMALL.text_bytes), "{text:?}");
+        }
+        for text in ["\n", "[]\n", "#_\n1\n", &format!(";{}\n", "x".repeat(10_000))] {
+            assert_eq!(excess(text), Excess::Gap(SMALL.empty_lines, SMALL.text_bytes), "{text:?}");
+        }
+        for text in ["0 :invoke :read nil\n", "{:type :invoke,\n:process 0, :f :read}\n"] {
+            assert_eq!(excess(text), Excess::Entries(SMALL.entries), "{text:?}");
+        }
+        assert!(matches!(excess("{:value\n"), Excess::Entry(..)));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn entries_may_not_fill_the_memory() {
+        let entry = op(&format!(":f :read, :value \"{}\"", "x".repeat(100_000)));
+        assert_eq!(excess_of_endless(&entry, Limits { memory_percent: 0, ..SMALL }), Excess::Memory(0));
+    }
+
+    #[test]
+    fn a_history_may_be_longer_than_the_text_that_is_held_in_memory() {
+        let entries = " {\"type\": \"invoke\",\r\n  \"process\": 0,\n  \"f\": \"read\"},\n".repeat(SMALL.entries);
+        let history = History::read_within(format!("[\n{entries}]").as_bytes(), SMALL).expect("within the limits");
+        assert_eq!(history.ops().len(), SMALL.entries);
+        let line = 3 * SMALL.entries + 2;
+        let expected = format!("line {line}, column 2: unterminated collection");
+        assert!(problem(&format!("[\n{entries} {{\n")).ends_with(&expected));
     }
 
     fn op(rest: &str) -> String {
