@@ -167,3 +167,18 @@ fn explain_shows_the_error_of_a_test_that_could_not_start() {
         assert!(explain().starts_with(expected), "{}", explain());
     }
 }
+
+#[test]
+fn every_command_refuses_an_endless_file() {
+    for (line, limit) in [
+        ("check /dev/zero -w echo", "512 MiB"),
+        ("test -w echo --scenario /dev/zero", "256 MiB"),
+        ("test -w echo --nodes-file /dev/zero", "256 MiB"),
+        ("swarm -w echo --corpus /dev/zero", "256 MiB"),
+        ("swarm merge /dev/zero", "256 MiB"),
+        ("challenges --manifest /dev/zero", "256 MiB"),
+    ] {
+        let (status, text) = without_files(line);
+        assert!(status == Some(254) && mentions(&text, limit), "{line}: {status:?}, {text}");
+    }
+}

@@ -57,7 +57,7 @@ pub enum Excess {
     #[error("the history has more than the limit of {0} entries")]
     Entries(usize),
     /// The entries fill more than this percentage of the available memory.
-    #[error("the history fills more than {0} % of the available memory; check it on a machine with more memory")]
+    #[error("the history fills more than {0}% of the available memory; check it on a machine with more memory")]
     Memory(u64),
 }
 
