@@ -52,7 +52,7 @@ fn a_run_that_passes_only_maelstroms_checks_gets_a_warning_and_fails_with_strict
         let finding = findings.iter().find(|finding| finding["check"] == check).expect(&out);
         assert_eq!((status, &results["valid"]), (0, &json!(true)), "{out}");
         let reason = finding["why"].as_str().expect("a string");
-        assert!(mentions(&out, &format!("but --strict would fail the test {reason}")), "{out}");
+        assert!(mentions(&out, &format!("but --strict would fail the test) {reason}")), "{out}");
         let closing = out.lines().last().expect("the output is not empty");
         assert!(closing.starts_with("Maelstrom's rules pass this run, but ") && !out.contains("looks good"), "{out}");
         assert!(

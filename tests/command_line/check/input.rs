@@ -97,7 +97,7 @@ fn each_key_has_its_own_register_set_or_counter() {
         &[&counters[..], &["0 ok read 3 :key 8 :final? true"]].concat(),
         "g-counter",
         1,
-        "key 8: the final reads",
+        "key 8: the counter should be 2",
     );
 }
 
