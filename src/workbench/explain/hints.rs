@@ -23,7 +23,7 @@ facts! {
 
         // Sets.
 
-        /// Of `count` acknowledged values, only the value 0 is affected.
+        /// The value 0 is the only one affected among `count` acknowledged values.
         OnlyZeroLost { count: usize } =>
             format!("of {count} values, only the value 0 is affected. Many languages treat 0 as false."),
         /// A node had the value, received other values from `sender`, and then omitted the value from the read `op`.

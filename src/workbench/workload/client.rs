@@ -294,7 +294,7 @@ pub struct Client {
 struct Waiting {
     deadline: Time,
     timeout: Duration,
-    /// Of the messages that arrived while the client waited, the one that best explains a missing reply.
+    /// The message that best explains a missing reply, among those that arrived while the client waited.
     stray: Option<Box<StrayMessage>>,
 }
 
