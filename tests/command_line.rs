@@ -16,18 +16,14 @@ use std::process::Command;
 
 use gossip_gloomers::simulation::Workload;
 
+use crate::prose::mentions;
+
 /// Runs `gloomers` in `folder` and returns its exit code and its stdout followed by its stderr.
 fn gloomers(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
     let output = command.args(arguments).current_dir(folder).output().expect("gloomers starts");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
-}
-
-/// Returns whether `output` contains `phrase`, regardless of how the output is wrapped and indented.
-fn mentions(output: &str, phrase: &str) -> bool {
-    let unwrap = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    unwrap(output).contains(&unwrap(phrase))
 }
 
 /// Counts the messages in `output`. An indented line continues the previous message.

@@ -9,8 +9,6 @@ mod disks;
 mod kernel;
 mod overlap;
 mod pages;
-#[path = "processes/prose.rs"]
-mod prose;
 mod races;
 mod scenario;
 mod sockets;
@@ -25,7 +23,7 @@ use std::time::Duration;
 
 use gossip_gloomers::simulation::{Fault, Simulation, Workload};
 
-use self::prose::mentions;
+use crate::prose::mentions;
 use crate::skip::skip;
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/programs");

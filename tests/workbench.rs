@@ -6,6 +6,7 @@ mod explain;
 mod golden;
 mod main_phase;
 mod programs;
+mod prose;
 mod protocol;
 mod recordings;
 mod report;

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::explain::expected::assert_expected;
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, assert_fits, has_part, hints, is_possible};
+use crate::prose::collapse_whitespace;
 
 const SET: &str = "-w g-set --node-count 2 --rate 40 --time-limit 2 --latency 30 --strict";
 const COUNTER: &str = "-w g-counter --node-count 1 --rate 40 --time-limit 2 --latency 20";
@@ -313,12 +314,11 @@ fn every_report_shows_the_cause_and_the_diagram_once() {
     let files = files.map(|name| std::fs::read_to_string(run.file(name)).expect(name));
     let all = run.explanations(&[]);
     let texts = [&all[0]["hints"][0]["sentence"], &all[all.len() - 1]["title"]].map(|it| it.as_str().expect("text"));
-    let unwrapped = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let [hint, cause] = texts.map(|text| unwrapped(&run.printed).find(text));
+    let [hint, cause] = texts.map(|text| collapse_whitespace(&run.printed).find(text));
     assert_fits(&all[all.len() - 1], &json!({"anomaly": "cause", "needs_no_fault": true}));
     assert!(hint.is_some() && hint < cause, "the hint must precede the minimal test: {}", run.printed);
     let diagram = run.printed.lines().find(|line| line.ends_with('✗')).expect(&run.printed).trim();
     for report in [&run.printed, &run.explained(&[])].into_iter().chain(&files) {
-        assert!(unwrapped(report).contains(texts[1]) && report.matches(diagram).count() == 1, "{report}");
+        assert!(collapse_whitespace(report).contains(texts[1]) && report.matches(diagram).count() == 1, "{report}");
     }
 }

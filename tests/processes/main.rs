@@ -15,6 +15,7 @@ mod interruption;
 mod limit;
 #[path = "../main_phase.rs"]
 mod main_phase;
+#[path = "../prose.rs"]
 mod prose;
 mod run;
 mod scenario;

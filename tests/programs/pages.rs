@@ -11,6 +11,8 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::thread;
 
+use crate::prose::collapse_whitespace;
+
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The pages to check, each with the folder of the programs that it runs and quotes.
@@ -34,11 +36,6 @@ const INEFFECTIVE_PARTITIONS: &str = "the partitions did not drop any messages";
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     let fence = format!("\n```{language}\n");
     page.split(&*fence).skip(1).filter_map(|rest| rest.split("\n```").next()).collect()
-}
-
-/// Collapses whitespace, because a page may wrap and indent text differently from its source.
-fn collapse_whitespace(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Splits a `console` block into commands, each paired with the output shown after it.
