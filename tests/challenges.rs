@@ -1,14 +1,12 @@
 //! Runs every challenge in virtual time, and checks that the results table in docs/results.md is current.
 
-use std::process::Command;
-
 use gossip_gloomers::simulation::{Fault, Shape, Simulation, Value, Workload};
 use gossip_gloomers::time::Duration;
 
 #[test]
 #[ignore = "slow: run by .ci/thorough"]
 fn every_challenge_is_met_and_the_results_table_is_current() {
-    let output = Command::new(env!("CARGO_BIN_EXE_gloomers")).args(["challenges", "--markdown"]).output();
+    let output = crate::binary::command().args(["challenges", "--markdown"]).output();
     let output = output.expect("gloomers starts");
     let table = String::from_utf8(output.stdout).expect("UTF-8");
     assert!(output.status.success() && table.lines().count() > 2, "{table}");

@@ -7,6 +7,7 @@ mod earlier;
 mod layout;
 mod scenario;
 mod schema;
+mod stopping;
 mod swarm;
 mod test;
 mod text;
@@ -20,7 +21,7 @@ use crate::prose::mentions;
 
 /// Runs `gloomers` in `folder` and returns its exit code and its stdout followed by its stderr.
 fn gloomers(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+    let mut command = crate::binary::command();
     let output = command.args(arguments).current_dir(folder).output().expect("gloomers starts");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())

@@ -6,7 +6,6 @@
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use crate::recordings;
 use gossip_gloomers::simulation::Workload;
@@ -43,7 +42,7 @@ fn masked(output: &[u8]) -> String {
 fn snapshot(line: &str, prepare: impl FnOnce(&Path)) -> String {
     let folder = tempfile::tempdir().expect("a temporary folder");
     prepare(folder.path());
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+    let mut command = crate::binary::command();
     let output = command.args(line.split_whitespace()).current_dir(folder.path()).output().expect("gloomers starts");
     let mut text =
         format!("$ gloomers {line}\nexit {}\n", output.status.code().expect("gloomers is not killed by a signal"));

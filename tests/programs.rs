@@ -57,7 +57,7 @@ const TRACING_FORBIDDEN: &str = "this system does not allow tracing processes";
 /// Runs `gloomers test` with `options` in a temporary folder. `arguments` are passed to `program`.
 fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
     let folder = tempfile::tempdir().expect("create a temporary folder");
-    let output = Command::new(env!("CARGO_BIN_EXE_gloomers"))
+    let output = crate::binary::command()
         .current_dir(folder.path())
         .args(["test", "--quiet", "--virtual-time", "--bin"])
         .arg(program)

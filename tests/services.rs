@@ -3,8 +3,6 @@
 
 mod stores;
 
-use std::process::Command;
-
 use serde_json::Value;
 
 /// Returns the number of seeds per test: the environment variable `SEEDS`, or 1 by default.
@@ -16,7 +14,7 @@ fn seeds() -> u64 {
 fn result(options: &str, seed: u64) -> impl Fn(&str) -> Value {
     let store = tempfile::tempdir().expect("create a temporary folder");
     let line = format!("test --virtual-time --seed {seed} {options}");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+    let mut command = crate::binary::command();
     let output = command.args(line.split_whitespace()).current_dir(store.path()).output().expect("run gloomers");
     let text = std::fs::read_to_string(store.path().join("store/latest/results.json"));
     let text = text.unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stdout)));

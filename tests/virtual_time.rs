@@ -1,7 +1,5 @@
 //! Checks that a seed determines every stored file of a run in virtual time, byte for byte, even under faults.
 
-use std::process::Command;
-
 use crate::main_phase::{WORKLOADS, invocation_times_s};
 
 /// The files to compare.
@@ -12,7 +10,7 @@ const FILES: [&str; 7] =
 fn run(options: &str, seed: u64) -> (Option<i32>, Vec<Vec<u8>>) {
     let store = tempfile::tempdir().expect("create a temporary folder");
     let line = format!("test --virtual-time --seed {seed} {options}");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+    let mut command = crate::binary::command();
     let output = command.args(line.split_whitespace()).current_dir(store.path()).output().expect("run gloomers");
     let file = |name: &str| {
         std::fs::read(store.path().join("store/latest").join(name))

@@ -1,5 +1,6 @@
 //! Integration tests of the workbench: the `gloomers` command, its verdicts and reports, and programs in virtual time.
 
+mod binary;
 mod challenges;
 mod command_line;
 mod explain;

@@ -11,6 +11,7 @@ pub mod options;
 mod output;
 mod progress;
 mod prompt;
+mod supervisor;
 mod swarm;
 
 use std::ffi::OsString;
@@ -30,12 +31,13 @@ use crate::cli::output::{HANGING_INDENT, ReportWriter, warn, wrap_message};
 use crate::cli::progress::TestProgress;
 use crate::cluster::Halt;
 use crate::cluster::crash_output::excerpt;
-use crate::cluster::processes::SignalHandlers;
+use crate::cluster::processes::{SignalHandlers, interrupts};
 use crate::judge::Judgement;
 use crate::quote::one_line;
 use crate::report::finish::{BROKEN, FailedTest, INTERRUPTED, VALID, finish, report_broken};
 use crate::report::screen::{Color, Screen};
 use crate::report::store::{ERROR, ROOT, RunFolder};
+use crate::runner::activity::Activity;
 use crate::runner::{HostResources, NodeSource, Outcome, TestConfig, TestError, execute};
 use crate::terminal::{self, write_line};
 use crate::workload::WorkloadKind;
@@ -140,7 +142,7 @@ pub fn main() -> ExitCode {
             // `explain` can be rerun at any time, so its remaining output may be discarded if the reader closes the
             // pipe, as `head` does.
             let survives_closed_pipe = !matches!(command, ReportingCommand::Explain(_));
-            with_report_output(survives_closed_pipe, |output| run(command, output))
+            with_report_output(survives_closed_pipe, |output| run_supervised(command, output))
         }
         Err(rejection) => with_report_output(false, |output| reject(&rejection, output)),
     }
@@ -193,6 +195,15 @@ fn node(NodeArguments { workload, arguments }: NodeArguments) -> ExitCode {
     ExitCode::from(BAD_ARGUMENTS)
 }
 
+/// Runs a command that Ctrl-C ends in any phase, and returns its exit status.
+fn run_supervised(command: ReportingCommand, output: &mut Output<'_>) -> io::Result<u8> {
+    if let Err(error) = supervisor::start() {
+        return reject(&Rejection::error(error), output);
+    }
+    let status = run(command, output)?;
+    Ok(if interrupts::is_raised() { INTERRUPTED } else { status })
+}
+
 /// Runs a command and returns its exit status.
 fn run(command: ReportingCommand, output: &mut Output<'_>) -> io::Result<u8> {
     match command {
@@ -239,6 +250,9 @@ fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
     for note in options.notes.iter().filter(|_| !options.report.json) {
         output.print(note)?;
     }
+    if options.quiet {
+        supervisor::be_quiet();
+    }
     let interrupts = SignalHandlers::new()?;
     let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
     for number in 0..options.test_count {
@@ -268,7 +282,9 @@ fn check_determinism(
     let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
     let (status_again, second) = run_test(options, interrupts, &mut again)?;
     let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
+    let activity = Activity::begin("comparing the two runs");
     let difference = determinism::compare([first.folder(), second.folder()])?;
+    drop(activity);
     let message = match &difference {
         None => "a second run was identical, byte for byte".to_owned(),
         Some(difference) => format!("a second run ({}) differs in {difference}", second.folder().display()),
@@ -305,8 +321,8 @@ fn run_test(
         Ok(outcome) => {
             let find = |failed: &FailedTest<'_>| experiments::cause(options, interrupts, failed);
             let status = finish(outcome, config, report, &mut store, (output.writer, output.screen), &find)?.status;
-            // Ctrl-C skips the remaining experiments, so a second run would differ for that reason alone.
-            if options.check_determinism && interrupts.catch().is_raised() { INTERRUPTED } else { status }
+            // Ctrl-C may have skipped experiments without changing the verdict. No further run may follow.
+            if interrupts::is_raised() { INTERRUPTED } else { status }
         }
         Err(TestError::Halt(Halt::Interrupted)) => {
             report_aborted(options, "Interrupted. All nodes have been stopped.", output)?;
@@ -378,10 +394,9 @@ fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
 fn run_in_folder(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
     let (logs, data) = (Some(store.node_logs()), Some(store.path("data")));
     let host = HostResources { logs, data, log_stderr: options.log_stderr, interrupts: Some(interrupts) };
-    let mut progress = TestProgress::new(options);
+    let mut progress = TestProgress::new(options).until(interrupts.catch());
     if options.config.virtual_time {
-        // A cluster that runs in real time handles Ctrl-C itself.
-        progress = progress.in_virtual_time().until(interrupts.catch());
+        progress = progress.in_virtual_time();
     }
     let ran = execute(&options.config, &host, &mut progress);
     save_scenario(&progress, store);

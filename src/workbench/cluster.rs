@@ -13,6 +13,7 @@ pub mod processes;
     expect(dead_code, reason = "parts of this module are used only for traced programs")
 )]
 pub mod program;
+pub mod shutdown;
 pub mod simulated;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub mod traced;

@@ -4,6 +4,7 @@
 //! behavior of the nodes. This file sequences the phases of a test; the submodules extend [`Test`] with one concern
 //! each.
 
+pub mod activity;
 mod breakpoint;
 mod command;
 mod config;
@@ -11,6 +12,7 @@ mod convergence;
 mod fault_free_period;
 mod fault_timeline;
 mod faults;
+mod flood;
 mod lateness;
 mod observer;
 mod operation_errors;
@@ -109,6 +111,7 @@ fn run_until_aborted(
     let delays = delays(6);
     let mut test = Test {
         config,
+        node_ids: serde_json::to_string(&config.nodes).expect("strings can be serialized"),
         workload,
         router,
         recorder,
@@ -136,6 +139,8 @@ fn run_until_aborted(
 /// The state of a running test.
 struct Test<'a> {
     config: &'a TestConfig,
+    /// The IDs of all nodes as a JSON array, which every `init` contains.
+    node_ids: String,
     workload: Box<dyn Workload>,
     router: Router<'a>,
     recorder: Recorder,

@@ -10,6 +10,7 @@ use super::{mentions, script};
 fn action(folder: &Path, programs: &Path, inputs: &[(&str, &str)]) -> (Option<i32>, String) {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
     let mut bash = Command::new("bash");
+    bash.envs(crate::binary::PATIENT);
     bash.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/action.sh")).current_dir(folder).env("PATH", path);
     bash.env("GITHUB_STEP_SUMMARY", "summary.md").env("GLOOMERS_BIN", "./node");
     let output = bash.envs(inputs.iter().map(|(name, value)| (format!("GLOOMERS_{name}"), value))).output();

@@ -17,7 +17,7 @@ struct Outcome {
 
 /// Runs [`TEST`] in `folder` with additional options, and writes `typed` to its stdin.
 fn run(folder: &Path, options: &str, typed: impl AsRef<[u8]>) -> Outcome {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+    let mut command = crate::binary::command();
     command.args(TEST.split(' ')).args(options.split_whitespace()).current_dir(folder);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("gloomers starts");
@@ -119,7 +119,7 @@ fn the_end_of_input_and_quit_end_the_test() {
 #[test]
 fn ctrl_c_at_the_prompt_ends_the_test() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+    let mut command = crate::binary::command();
     command.args(TEST.split(' ')).args(["--virtual-time", "--interactive"]).current_dir(folder.path());
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("gloomers starts");
@@ -250,7 +250,7 @@ fn a_value_sent_by_a_scenario_is_not_reported_as_unexpected() {
     assert!(strict.status == 0 && !strict.stdout.contains("1000"), "{}", strict.stdout);
     assert!(file(folder.path(), "history.edn").contains("1000"), "a read should return the value");
     for command in ["explain", "check store/latest -w broadcast --strict"] {
-        let mut later = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+        let mut later = crate::binary::command();
         let output = later.args(command.split(' ')).current_dir(folder.path()).output().expect("gloomers starts");
         let stdout = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && !mentions(&stdout, "no client had"), "{command}: {stdout}");

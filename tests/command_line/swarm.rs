@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use super::{gloomers, mentions};
 
@@ -89,7 +89,7 @@ fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
 #[test]
 fn a_failure_is_printed_as_soon_as_it_is_found() {
     let line = format!("swarm {FAILING} --time-budget 60s -- --max-staleness 3600s").replace(" --quiet", "");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+    let mut command = crate::binary::command();
     let command = command.args(line.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut swarm = command.spawn().expect("gloomers starts");
     let mut lines = BufReader::new(swarm.stderr.take().expect("a pipe")).lines().map_while(Result::ok);

@@ -46,7 +46,7 @@ impl Fixture {
     /// Runs `gloomers` with the words of `line` followed by `more`, and asserts that nothing was injected into its
     /// output. Returns the exit code and stdout.
     fn run(&self, line: &str, more: &[&str]) -> (i32, String) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+        let mut command = crate::binary::command();
         command.args(line.split_whitespace()).args(more).env("HOSTILE", HOSTILE).current_dir(&self.folder);
         let output = command.output().expect("gloomers starts");
         let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));

@@ -52,7 +52,7 @@ impl Run {
         let folder = tempfile::tempdir().expect("a folder");
         // The expected texts have exact times, which must not depend on the default jitter.
         let jitter = (!options.contains("--jitter")).then_some(["--jitter", "none"]);
-        let output = Command::new(env!("CARGO_BIN_EXE_gloomers"))
+        let output = crate::binary::command()
             .current_dir(folder.path())
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .args(["test", "--quiet", "--experiments", &experiments.to_string(), "--seed", &seed.to_string(), "--bin"])
@@ -67,7 +67,7 @@ impl Run {
 
     /// Returns the output of `gloomers explain` for this run.
     pub(crate) fn explained(&self, arguments: &[&str]) -> String {
-        let output = Command::new(env!("CARGO_BIN_EXE_gloomers"))
+        let output = crate::binary::command()
             .current_dir(self.folder.path())
             .arg("explain")
             .args(arguments)

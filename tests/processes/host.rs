@@ -99,6 +99,7 @@ pub(crate) fn a_file_that_is_too_large_for_the_disk_does_not_affect_the_verdict(
     // The limit, in 512-byte blocks, is large enough for every file except the report.
     let script = format!("ulimit -f 32; exec '{}' test {VIRTUAL}", env!("CARGO_BIN_EXE_gloomers"));
     let mut command = Command::new("/bin/sh");
+    command.envs(crate::binary::PATIENT);
     command.args(["-c", &script]).current_dir(folder.path()).stdout(Stdio::piped());
     let run = Run::finish(command, folder);
     run.assert_verdict(true, 0);

@@ -6,6 +6,8 @@
 //!
 //! As with the standard harness, arguments select the tests whose names contain them.
 
+#[path = "../binary.rs"]
+mod binary;
 mod broken;
 mod disks;
 mod faults;

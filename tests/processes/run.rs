@@ -19,7 +19,7 @@ pub(crate) struct Run {
 
 /// Builds a `gloomers test` command that runs in `folder`.
 pub(crate) fn gloomers(folder: &TempDir, arguments: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+    let mut command = crate::binary::command();
     command.arg("test").args(arguments.split_whitespace()).current_dir(folder.path());
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     command

@@ -1,13 +1,12 @@
 //! Tests `gloomers challenges` with user-supplied programs.
 
 use std::path::Path;
-use std::process::Command;
 
 use super::{mentions, program};
 
 /// Runs `gloomers challenges` in `folder`, and returns its exit status and stdout.
 fn challenges(folder: &Path, options: &[&str]) -> (i32, String) {
-    let mut gloomers = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+    let mut gloomers = crate::binary::command();
     let output = gloomers.arg("challenges").args(options).current_dir(folder).output().expect("run gloomers");
     (
         output.status.code().expect("gloomers is not killed by a signal"),

@@ -49,7 +49,7 @@ fn a_crash_after_requesting_io_uring_says_that_it_is_unsupported() {
 #[test]
 fn an_endless_message_flood_aborts_the_test() {
     let Some(run) = run_trouble("floods", &[]) else { return };
-    let expected = "the nodes sent more than 100000 messages in one second of virtual time";
+    let expected = "the nodes flooded the network";
     assert!(run.status == 255 && run.reports(expected), "{}", run.stdout);
 }
 

@@ -78,7 +78,7 @@ impl Programs {
             "go" => self.go.clone()?,
             file => program(&format!("racy/{file}"))?.1,
         };
-        let mut test = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+        let mut test = crate::binary::command();
         test.args(["test", "--quiet"]).args(race.options.split(' ')).args(options.split(' ')).arg("--bin").arg(path);
         test.arg("--").args(words).args(arguments).current_dir(self.folder.path());
         test.output().expect("run gloomers").status.code()

@@ -99,6 +99,7 @@ fn run(block: &str, programs: &Path) -> Option<String> {
     let search_path = format!("{}:{}", path.path().display(), std::env::var("PATH").expect("PATH is set"));
     commands(block).into_iter().find_map(|(command, shown)| {
         let mut shell = Command::new("sh");
+        shell.envs(crate::binary::PATIENT);
         shell.args(["-c", command]).current_dir(&here);
         shell.env("PATH", &search_path).env("PYTHONDONTWRITEBYTECODE", "1");
         // Cargo's library path adds system calls to every program start, which would cut the search for a cause short.

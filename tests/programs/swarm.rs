@@ -12,6 +12,7 @@ pub(super) fn shell(folder: &Path, line: &str) -> Output {
     let others = std::env::var("PATH").unwrap_or_default();
     let path = format!("{}:{others}", gloomers.display());
     let mut shell = Command::new("/bin/sh");
+    shell.envs(crate::binary::PATIENT);
     shell.args(["-c", line]).env("PATH", path).current_dir(folder).output().expect("run the shell")
 }
 

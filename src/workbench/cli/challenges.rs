@@ -19,6 +19,8 @@ use crate::network::jitter::Jitter;
 use crate::report::challenges::{ALL, Challenge, ClassTable, Table, TableFormat};
 use crate::report::finish::{BROKEN, INTERRUPTED, VALID};
 use crate::report::junit::{self, Case, Suite};
+use crate::report::screen::Screen;
+use crate::runner::activity::Activity;
 use names::UnknownChallenge;
 use programs::{NAMING_HINT, Programs, ProgramsError};
 use run::{ChallengeRun, ChallengeRunner, NotRun};
@@ -157,7 +159,9 @@ fn print_challenge_table(
     write!(output.writer, "{}", table.header())?;
     let (mut met, mut missing, mut status, mut cases, mut failures) = (0, 0, VALID, Vec::new(), Vec::new());
     for challenge in challenges {
+        let activity = Activity::begin(format!("running challenge {}", challenge.name));
         let attempt = runner.run(challenge, submission.programs.as_ref(), output)?;
+        drop(activity);
         let ChallengeRun { challenge, command, result, .. } = &attempt;
         write!(output.writer, "{}", table.row(challenge, command, result.as_ref().map_err(NotRun::grade)))?;
         output.writer.flush()?;
@@ -201,7 +205,13 @@ fn print_class_table(
         let (mut met, mut cases) = (0, Vec::new());
         for challenge in challenges {
             output.writer.flush()?;
+            let mut activity = Activity::begin(format!("running challenge {} of {}", challenge.name, submission.name));
+            if output.screen != Screen::Redirected {
+                // A line of progress would break the unfinished row, whose cells already show the progress.
+                activity = activity.shown_by(|_| {});
+            }
             let attempt = runner.run(challenge, submission.programs.as_ref(), output)?;
+            drop(activity);
             let ChallengeRun { challenge, result, .. } = &attempt;
             if let Err(NotRun::Interrupted) = result {
                 writeln!(output.writer)?;

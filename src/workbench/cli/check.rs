@@ -1,6 +1,5 @@
 //! `gloomers check`: checks stored histories from gloomers, Maelstrom or other programs.
 
-use std::fs;
 use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
@@ -22,6 +21,8 @@ use crate::report::findings::Findings;
 use crate::report::finish::{ReportOptions, print_json_error, print_report, status_of, time_limit};
 use crate::report::screen::Screen;
 use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
+use crate::runner::activity::Activity;
+use crate::text_file;
 use crate::workload::{Data, WorkloadKind, shape};
 
 /// The history file names to look for in a folder, in order of preference. `history.txt` comes last because it has no
@@ -150,6 +151,7 @@ impl CheckPlan {
                 return Ok(None);
             }
         };
+        let activity = Activity::begin("reading the messages");
         let counts = file.as_ref().and_then(|file| counts(&file.with_file_name("results.edn")));
         // A Maelstrom run has neither a message journal nor a scenario.
         let messages = file.as_ref().and_then(|file| messages(file).ok());
@@ -157,10 +159,12 @@ impl CheckPlan {
         let sent = evidence.as_ref().map_or_else(Vec::new, Evidence::scenario_values);
         let options =
             check::CheckerOptions { budget: time_limit(self.report.check_timeout), sent, ..self.options.clone() };
+        let activity = activity.then("checking the history");
         let mut judged = judge_stored(self.workload, &history, &options, counts.as_ref(), self.rules);
         judged.notes.extend_from_slice(&self.unused);
 
         let (assessment, edn) = (&judged.assessment, judged.to_edn(&name));
+        drop(activity);
         if self.report.json {
             writeln!(output.writer, "{}", edn.to_json())?;
             return Ok(Some(assessment.verdict));
@@ -169,6 +173,7 @@ impl CheckPlan {
             print_tested(&one_line(&setting.tested), output.writer)?;
         }
         let report = &*assessment.results.workload;
+        let activity = Activity::begin("explaining the result");
         let explained = match evidence.zip(file.as_deref()) {
             _ if assessment.verdict == Verdict::True => Vec::new(),
             Some((evidence, file)) => {
@@ -178,6 +183,7 @@ impl CheckPlan {
             }
             None => Findings::of_history(report).full_report(),
         };
+        drop(activity);
         let facts = SummaryContext {
             notes: judged.notes.iter().map(ToString::to_string).collect(),
             ..SummaryContext::default()
@@ -196,6 +202,7 @@ impl CheckPlan {
 
     /// Reads the history from `file`, or from stdin if there is no file.
     fn read(&self, file: Option<&Path>) -> Result<History, HistoryError> {
+        let _activity = Activity::begin("reading the history");
         let history = parsed(file.map_or_else(|| decoded(io::stdin()), open), self.workload)?;
         let initial = &self.options.initial_value;
         if self.workload.descriptor().data != Data::Versions || initial.is_nil() {
@@ -248,7 +255,7 @@ fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &
 
 /// Reads the message counts from a results file, because a history does not contain them.
 fn counts(results: &Path) -> Option<Counts> {
-    let results = edn::read(&fs::read_to_string(results).ok()?).ok()?;
+    let results = edn::read(&text_file::read(results).ok()?).ok()?;
     let net = results.get("net")?;
     let traffic = |group: &str| {
         let count = |key: &str| usize::try_from(net.get(group)?.get(key)?.as_int()?).ok();

@@ -6,25 +6,27 @@ use std::thread;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::TestOptions;
-use crate::cluster::processes::SignalHandlers;
+use crate::cluster::processes::{SignalHandlers, interrupts};
 use crate::cluster::traced::block_sigchld;
 use crate::experiments::{Cause, MAX_WORK, Trace, find};
 use crate::report::finish::FailedTest;
 use crate::runner::TestConfig;
+use crate::runner::activity::Activity;
 use crate::trials::{Limits, OriginalFailure};
 
 /// Finds the cause of a failure, if the test is reproducible and experiments are enabled.
-pub(super) fn cause(options: &TestOptions, interrupts: &SignalHandlers, failed: &FailedTest<'_>) -> Option<Cause> {
+pub(super) fn cause(options: &TestOptions, handlers: &SignalHandlers, failed: &FailedTest<'_>) -> Option<Cause> {
     if options.experiments == 0 || !failed.outcome.extended.is_reproducible {
         return None;
     }
-    let caught = interrupts.catch();
+    let _caught = handlers.catch();
     block_sigchld();
     let bar = bar(options);
+    let _activity = bar.is_hidden().then(|| Activity::begin("searching for the cause"));
     let original = OriginalFailure { config: &options.config, signature: failed.signature };
     let try_variant = |variant: &TestConfig, max_work| {
         let keep = |outcome: &_, _| Trace::of(outcome, variant);
-        let (trial, work) = original.try_variant(variant, max_work, &|| caught.is_raised(), keep)?;
+        let (trial, work) = original.try_variant(variant, max_work, &interrupts::is_raised, keep)?;
         // The search is limited in both work and runs, so advance the bar by the larger fraction that this run used.
         bar.inc(work.max(MAX_WORK / options.experiments as u64));
         Ok((trial, work))

@@ -1,6 +1,6 @@
 //! `gloomers explain`: explains why a stored run failed, or traces one value, operation or node through the run.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -22,6 +22,8 @@ use crate::report::cause;
 use crate::report::findings::Findings;
 use crate::report::finish::{VALID, print_lines, time_limit};
 use crate::report::store::ERROR;
+use crate::runner::activity::Activity;
+use crate::text_file;
 use gossip_gloomers_runtime::time::Duration;
 
 /// The time limit for the checker's search for violations. It matches the default of `--check-timeout`.
@@ -77,7 +79,7 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
     let [current, latest] = ["current", "latest"].map(|link| linked(output.store, link));
     let unfinished = current.filter(|current| arguments.run.is_none() && Some(current) != latest.as_ref());
     let last = unfinished.as_ref().unwrap_or(&folder);
-    if let Ok(error) = fs::read_to_string(last.join(ERROR)) {
+    if let Ok(error) = text_file::read(last.join(ERROR)) {
         output.print(format_args!("{} could not be run: {}", last.display(), error.trim_end()))?;
         return Ok(VALID);
     }
@@ -121,8 +123,10 @@ fn linked(store: &Path, link: &str) -> Option<PathBuf> {
 
 /// Returns the name of the program under test and the explanations for the run in `folder`.
 fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<(String, Findings), ExplainError> {
+    let activity = Activity::begin("reading the run");
     let (setting, journal) = messages(folder)?;
     let history: History = history(&file(folder.to_owned()), setting.workload)?;
+    let _activity = activity.then("explaining the run");
     let evidence = Evidence::new(&setting, &history, &journal);
     let tested = setting.tested.clone();
     let Some(question) = question(arguments)? else {

@@ -11,14 +11,17 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use crate::cli::options::TestOptions;
 use crate::cli::output::warn;
 use crate::cli::prompt::Prompt;
+use crate::cli::supervisor::progress_delay;
 use crate::cluster::OutputTail;
 use crate::cluster::crash_output::{cause, cause_signature};
-use crate::cluster::processes::SignalGuard;
+use crate::cluster::processes::{SignalGuard, interrupts};
+use crate::cluster::shutdown::{self, HistoryState};
 use crate::edn::Value;
 use crate::history::{Op, OpKind, Process};
 use crate::nemesis::FaultTransition;
 use crate::network::Muted;
 use crate::quote::one_line;
+use crate::runner::activity::Activity;
 use crate::runner::{Phase, Resume, TestSnapshot, Watch};
 use crate::scenario::{Scenario, format_duration};
 use crate::terminal;
@@ -40,6 +43,8 @@ pub struct TestProgress<'a> {
     /// Whether to log sent messages and received messages, respectively.
     messages: (bool, bool),
     phase: Phase,
+    /// Shows the phase of a test in virtual time if it takes long and operations show no progress.
+    activity: Option<Activity>,
     invoked: u64,
     faults: u64,
     /// The names of the currently active faults.
@@ -96,6 +101,7 @@ impl<'a> TestProgress<'a> {
             quiet,
             messages: (log_net_send, log_net_recv),
             phase,
+            activity: None,
             invoked: 0,
             faults: 0,
             active: Vec::new(),
@@ -106,7 +112,7 @@ impl<'a> TestProgress<'a> {
         }
     }
 
-    /// Interrupts the test when a signal is caught, for clusters that do not handle signals themselves.
+    /// Interrupts the test when a signal is caught.
     pub fn until(mut self, caught: SignalGuard<'a>) -> Self {
         self.input = BufReader::new(InterruptibleStdin(Some(caught)));
         self
@@ -114,7 +120,7 @@ impl<'a> TestProgress<'a> {
 
     /// Adapts the display to a test in virtual time, which shows no progress for the first few seconds.
     pub fn in_virtual_time(self) -> Self {
-        Self { next_update: NextUpdate::AtInstant(Instant::now() + LINE_INTERVAL), ..self }
+        Self { next_update: NextUpdate::AtInstant(Instant::now() + progress_delay()), ..self }
     }
 
     /// Returns the test's scenario plus the actions entered at the prompt, or `None` if there is no prompt or the
@@ -147,7 +153,11 @@ impl<'a> TestProgress<'a> {
     /// Returns whether problems are printed as they happen. In virtual time they are not, because the test ends before
     /// anyone could read them.
     const fn reports_immediately(&self) -> bool {
-        !self.quiet && matches!(self.next_update, NextUpdate::AtTestTime(_))
+        !self.quiet && self.is_in_real_time()
+    }
+
+    const fn is_in_real_time(&self) -> bool {
+        matches!(self.next_update, NextUpdate::AtTestTime(_))
     }
 
     /// Prints prose, wrapped.
@@ -165,6 +175,19 @@ impl<'a> TestProgress<'a> {
             Some(bar) => bar.suspend(print),
             None => print(),
         }
+    }
+
+    fn begin_activity(&mut self) {
+        self.activity = None;
+        // A test in real time announces each phase, and a prompt must not be overwritten.
+        if self.quiet || self.stop.is_some() || self.is_in_real_time() {
+            return;
+        }
+        let activity = Activity::begin(name(self.phase));
+        self.activity = Some(match self.bar.clone().filter(|_| self.phase != Phase::Ending) {
+            Some(bar) => activity.shown_by(move |line| bar.set_message(line.to_owned())),
+            None => activity,
+        });
     }
 
     fn on_fault(&mut self, op: &Op) {
@@ -197,7 +220,7 @@ fn name(phase: Phase) -> &'static str {
         Phase::Starting => "starting the nodes",
         Phase::SettingUp => "setting up",
         Phase::Main => "running operations",
-        Phase::Recovering => "waiting for recovery (10 s)",
+        Phase::Recovering => "waiting for 10 s of recovery",
         Phase::Final => "running final operations",
         Phase::Ending => "stopping the nodes",
     }
@@ -206,6 +229,9 @@ fn name(phase: Phase) -> &'static str {
 impl Watch for TestProgress<'_> {
     fn on_phase(&mut self, phase: Phase) {
         self.phase = phase;
+        let is_irreplaceable = self.is_in_real_time() && !matches!(phase, Phase::Starting | Phase::SettingUp);
+        shutdown::set_history(if is_irreplaceable { HistoryState::Unsaved } else { HistoryState::Absent });
+        self.begin_activity();
         if let Some((at, _)) = self.stop.as_ref().filter(|(_, prompt)| phase == Phase::Ending && !prompt.has_stopped())
         {
             self.print(&format!("the test ended before it reached --until {}", format_duration(*at)));
@@ -213,7 +239,7 @@ impl Watch for TestProgress<'_> {
         match &self.bar {
             Some(bar) if phase == Phase::Ending => bar.finish_and_clear(),
             // A test in virtual time may finish almost immediately, so its phases are not announced.
-            Some(_) | None if matches!(self.next_update, NextUpdate::AtInstant(_)) => {}
+            Some(_) | None if !self.is_in_real_time() => {}
             Some(bar) => {
                 bar.set_message(name(phase));
                 bar.tick();
@@ -232,6 +258,7 @@ impl Watch for TestProgress<'_> {
         if self.quiet || self.phase != Phase::Main || !self.is_due(op.time) {
             return;
         }
+        self.activity.iter().for_each(Activity::postpone);
         let seconds = u64::try_from(op.time / 1_000_000_000).expect("operation times are not negative");
         match &self.bar {
             Some(bar) => {
@@ -276,7 +303,7 @@ impl Watch for TestProgress<'_> {
     }
 
     fn is_interrupted(&self) -> bool {
-        self.input.get_ref().0.as_ref().is_some_and(SignalGuard::is_raised)
+        interrupts::is_raised()
     }
 
     fn follows_messages(&self) -> (bool, bool) {

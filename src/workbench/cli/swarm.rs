@@ -18,7 +18,7 @@ use super::options::{
 use super::output::warn;
 use super::{Output, reject};
 use crate::cluster::can_trace;
-use crate::cluster::processes::SignalHandlers;
+use crate::cluster::processes::{SignalHandlers, interrupts};
 use crate::cluster::traced::block_sigchld;
 use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
@@ -270,15 +270,15 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let SwarmPlan { swarm, ends, .. } = plan;
     let seeds = swarm.seeds.len();
     let progress = SwarmProgress::new(seeds, plan.quiet);
-    let interrupts = SignalHandlers::new()?;
-    let caught = interrupts.catch();
+    let handlers = SignalHandlers::new()?;
+    let _caught = handlers.catch();
     let is_late = |budget: Option<Duration>| budget.is_some_and(|budget| progress.elapsed() >= budget);
     let ends = |phase| match phase {
         SwarmPhase::Tests => ends.at_failure && progress.has_failures() || is_late(ends.budget),
         SwarmPhase::Shrinking => is_late(ends.budget.map(|budget| budget * 3 / 2)),
     };
     let on_outcome = |failed: Option<&FailedCase>| progress.on_outcome(failed);
-    let report = progress.during(|| swarm.run(&on_outcome, &ends, &|| caught.is_raised()));
+    let report = progress.during(|| swarm.run(&on_outcome, &ends, &interrupts::is_raised));
     if let Some(path) = &plan.corpus
         && let Err(error) = corpus::add(path, &swarm.seeds.corpus, &report)
     {
@@ -286,7 +286,7 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     }
     let status = finish(&report, &plan.report, output)?;
     writeln!(output.writer, "{:<16}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
-    if caught.is_raised() {
+    if interrupts::is_raised() {
         let of = seeds.map(|seeds| format!(" of {seeds}")).unwrap_or_default();
         let unit = if seeds.unwrap_or(report.tests as u64) == 1 { "seed" } else { "seeds" };
         writeln!(output.writer, "Interrupted after {}{of} {unit}.", report.tests)?;

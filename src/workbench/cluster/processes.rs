@@ -6,7 +6,7 @@
 #![expect(clippy::disallowed_methods, reason = "this module provides the real clock to the test")]
 
 mod child;
-mod interrupts;
+pub mod interrupts;
 mod reaper;
 
 use std::collections::VecDeque;

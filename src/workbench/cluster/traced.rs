@@ -30,7 +30,7 @@ const PIPE_CAPACITY: usize = 1 << 20;
 const MAX_UNREAD: usize = 64 << 10;
 /// The maximum number of lines that the nodes may write per second of virtual time. This is ten times the rate of an
 /// inefficient broadcast implementation, and simulating that many lines takes about ten seconds of real time. A higher
-/// rate is treated as an endless flood in which virtual time barely advances.
+/// rate is treated as an endless flood. The runner recognizes most floods sooner, by other signs.
 const MAX_LINES: u64 = 100_000;
 /// The number of message bytes that can be written, routed and parsed in one unit of [`Cluster::work`].
 const BYTES_PER_WORK: u64 = 10;
@@ -179,8 +179,8 @@ impl TracedCluster {
             return Ok(());
         }
         let what = format!(
-            "the nodes sent more than {MAX_LINES} messages in one second of virtual time, so the test is barely \
-             advancing; check for messages that are forwarded in an endless loop"
+            "the nodes flooded the network, so the test was barely advancing: they sent more than {MAX_LINES} messages \
+             within one second of virtual time. Check for messages that are forwarded or retried in an endless loop"
         );
         Err(Halt::Io(io::Error::other(what)))
     }

@@ -25,6 +25,7 @@ use crate::report::markdown::RunSummary;
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
 use crate::report::summary::{Summary, SummaryContext, abridged, closing, crash_summary, summary, warnings};
+use crate::runner::activity::Activity;
 use crate::runner::{Outcome, Remark, TestConfig, TestError};
 use crate::terminal::{self, Filter};
 use gossip_gloomers_runtime::time::Duration;
@@ -149,6 +150,7 @@ pub fn finish(
     (out, screen): (&mut dyn Write, Screen),
     find: &FindCause<'_>,
 ) -> io::Result<Finished> {
+    let activity = Activity::begin("writing the history");
     outcome.extended.remarks.extend(store.write_history(&outcome.history).map(Remark::Reported));
     let setting = setting(config);
     store.write_journal(explain::file::serialize(&setting, &outcome.journal));
@@ -156,16 +158,20 @@ pub fn finish(
     if outcome.crashes.is_empty() {
         outcome.extended.remarks.extend(silent_nodes(&evidence).into_iter().map(Remark::Reported));
     }
+    let activity = activity.then("checking the history");
     let mut judgement = judge(&outcome, config, time_limit(options.check_timeout));
     let has_passed = judgement.assessment().is_some_and(|it| it.verdict == Verdict::True && it.caveat().is_none());
+    let activity = activity.then("explaining the result");
     let mut findings = if has_passed {
         Findings::default()
     } else {
         Findings::of(&evidence, judgement.assessment().map(|it| &*it.results.workload), config.rules.is_strict)
     };
+    drop(activity);
     let found = judgement.failure().filter(|_| outcome.aborted_by.is_none()).and_then(|failure| {
         find(&FailedTest { outcome: &outcome, signature: &failure.signature, suspects: findings.suspects() })
     });
+    let activity = Activity::begin("writing the report");
     let (mut cause, mut reproduction) = (None, None);
     if let Some(found) = found {
         let explanation = cause::explain(&found, store);
@@ -206,6 +212,7 @@ pub fn finish(
     let report =
         RunReport { outcome: &outcome, config, judgement: &judgement, broken, findings, explained, has_command, edn };
     report.write_files(options, store);
+    drop(activity);
     if options.json {
         writeln!(out, "{}", report.edn.to_json())?;
         for why in store.write_errors() {

@@ -18,6 +18,7 @@ use tz::{DateTime, TimeZone};
 
 use super::{Run, page};
 use crate::cluster::program::file_name;
+use crate::cluster::shutdown::{self, HistoryState};
 use crate::edn::{self, Value};
 use crate::explain;
 use crate::history::{Format, History};
@@ -154,6 +155,8 @@ impl RunFolder {
         }
         self.update_link("latest");
         self.update_link(&format!("{}/latest", self.workload));
+        let is_saved = self.write_errors().is_empty();
+        shutdown::set_history(if is_saved { HistoryState::Saved(self.folder.clone()) } else { HistoryState::Absent });
         is_long.then(|| {
             format!(
                 "the history is compressed because its reads contain {listed} elements. Use zstdcat to view \
@@ -262,7 +265,10 @@ fn write_or_remove(
         contents(&mut file)?;
         file.flush()
     };
-    write().map_err(|error| {
+    shutdown::mark(path);
+    let written = write();
+    shutdown::unmark(path);
+    written.map_err(|error| {
         fs::remove_file(path).ok();
         error_for("write", path)(error)
     })

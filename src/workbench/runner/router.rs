@@ -1,7 +1,9 @@
 //! Moves messages between the network, the clients, the services and the nodes.
 
 use std::collections::VecDeque;
+use std::io;
 
+use super::flood::FloodDetector;
 use super::{Lateness, Watch};
 use crate::cluster::{Cluster, Halt, Status};
 use crate::json;
@@ -44,6 +46,7 @@ pub(super) struct Router<'a> {
     last_line: Vec<Option<Time>>,
     /// The estimated cost of routing so far, in nanoseconds.
     work_ns: u64,
+    flood: FloodDetector,
 }
 
 impl<'a> Router<'a> {
@@ -71,6 +74,7 @@ impl<'a> Router<'a> {
             line: Vec::new(),
             last_line: vec![None; nodes.len()],
             work_ns: 0,
+            flood: FloodDetector::new(nodes.len()),
         }
     }
 
@@ -105,6 +109,7 @@ impl<'a> Router<'a> {
         let node = std::rc::Rc::clone(self.network.name(client.node));
         let sent = self.network.send(&client_name(id), &node, &body, now);
         assert!(sent.is_ok(), "an open client and a node are both registered with the network");
+        self.flood.on_request();
         self.waiting.push(id);
         self.read_mail(id, now);
     }
@@ -131,12 +136,16 @@ impl<'a> Router<'a> {
         Some((self.clients[id].owner, id, reply))
     }
 
+    /// Fails if the user has interrupted the test.
+    pub(super) fn check_interrupt(&self) -> Result<(), Halt> {
+        if self.watch.is_interrupted() { Err(Halt::Interrupted) } else { Ok(()) }
+    }
+
     /// Delivers the messages that are due. Then, unless a completed request is waiting, waits until `until` or the next
     /// event. The nodes' output is read even if `until` has already passed.
     pub(super) fn turn(&mut self, until: Option<Time>) -> Result<(), Halt> {
-        if self.watch.is_interrupted() {
-            return Err(Halt::Interrupted);
-        }
+        self.check_interrupt()?;
+        self.flood.check(self.cluster.now(), self.work()).map_err(io::Error::other)?;
         if self.watch.work_limit().is_some_and(|limit| self.work() > limit) {
             return Err(Halt::Stopped);
         }
@@ -152,12 +161,13 @@ impl<'a> Router<'a> {
             .chain(until)
             .min();
         if self.replies.is_empty() {
-            let Self { network, cluster, watch, clients, waiting, replies, last_line, work_ns, .. } = self;
+            let Self { network, cluster, watch, clients, waiting, replies, last_line, work_ns, flood, .. } = self;
             cluster.wait(due, &mut |node, now, line| {
                 *work_ns += WORK_PER_LINE + WORK_PER_BYTE * line.len() as u64;
                 last_line[node] = Some(now);
                 match network.accept(node, line, now) {
                     Ok(Some(sent)) => {
+                        flood.on_message(&sent, now);
                         note_misdirected(node, &sent, clients, waiting);
                         if let Some(client) = sent.client {
                             read_mail(network, clients, waiting, replies, client, now);

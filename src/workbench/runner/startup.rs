@@ -63,6 +63,7 @@ impl Test<'_> {
         let mut round = RequestRound::new(self.config.nodes.len(), start, || self.delays.starting());
         while !round.is_over() {
             while let Some(node) = round.next(self.router.cluster.now()) {
+                self.router.check_interrupt()?;
                 self.launch(node)?;
                 self.router.deliver_due();
             }
@@ -83,11 +84,10 @@ impl Test<'_> {
 
     /// Starts a node and sends it `init` from a new client. Returns the ID of the client.
     pub(super) fn launch(&mut self, node: usize) -> Result<usize, TestError> {
-        let quote = |name: &String| serde_json::Value::from(name.as_str()).to_string();
         let name = &self.config.nodes[node];
         self.router.cluster.start(node).map_err(|source| TestError::Start { node: name.clone(), source })?;
-        let (id, ids) = (quote(name), self.config.nodes.iter().map(quote).collect::<Vec<_>>().join(","));
-        let body = format!("{{\"type\":\"init\",\"node_id\":{id},\"node_ids\":[{ids}]}}");
+        let (id, ids) = (serde_json::Value::from(name.as_str()), &self.node_ids);
+        let body = format!("{{\"type\":\"init\",\"node_id\":{id},\"node_ids\":{ids}}}");
         let client = self.router.open_client(node, node);
         self.router.send_request(client, &Request { body, reply: INIT_OK, timeout: self.config.init_timeout });
         Ok(client)
@@ -104,6 +104,7 @@ impl Test<'_> {
         let mut round = RequestRound::new(clients.len(), start, || self.delays.setting_up());
         while !round.is_over() {
             while let Some(node) = round.next(self.router.cluster.now()) {
+                self.router.check_interrupt()?;
                 self.router.send_request(clients[node], &request);
             }
             self.router.turn(round.next_due())?;

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use super::{BAD_ARGUMENTS, gloomers, mentions, run};
 
@@ -258,7 +258,7 @@ fn each_history_gets_a_verdict_and_the_worst_determines_the_exit_code() {
         fs::write(folder.path().join(name), text).expect("a file");
     }
     let run = |arguments: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
+        let mut command = crate::binary::command();
         command.args(["check", "-w", "lin-kv"]).args(arguments.split(' ')).current_dir(folder.path());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("gloomers starts");
         // The pipe may be closed already if the command does not read it.

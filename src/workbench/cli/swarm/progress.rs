@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
+use crate::cli::supervisor::progress_delay;
 use crate::swarm::FailedCase;
 use crate::terminal;
 use gossip_gloomers_runtime::time::Duration;
@@ -72,11 +73,16 @@ impl SwarmProgress {
     pub(super) fn during<T>(&self, work: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
             let (is_working, is_over) = mpsc::channel::<()>();
-            if let ProgressMode::Lines = self.display {
+            if !matches!(self.display, ProgressMode::Hidden) {
                 scope.spawn(move || {
-                    let step = || (self.elapsed() / 10).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL);
-                    while is_over.recv_timeout(step()) == Err(RecvTimeoutError::Timeout) {
-                        print(&format!("{:>4} s  {}\n", self.elapsed().as_secs(), self.state()));
+                    let mut interval = progress_delay();
+                    while is_over.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                        if let ProgressMode::Bar(bar) = &self.display {
+                            bar.set_message(self.state());
+                        } else {
+                            print(&format!("{:>4} s  {}\n", self.elapsed().as_secs(), self.state()));
+                        }
+                        interval = (self.elapsed() / 10).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL);
                     }
                 });
             }

@@ -3,21 +3,55 @@
 use std::io::{self, Read as _};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 
+/// Whether a termination signal has ever arrived.
+static RAISED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+/// Whether a termination signal has arrived since the last call to [`take_new_signal`].
+static UNSEEN: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+/// Whether [`supervise`] was called.
+static IS_SUPERVISED: AtomicBool = AtomicBool::new(false);
+/// The number of [`SignalGuard`]s that exist or that were dropped after a termination signal.
+static GUARDS: AtomicUsize = AtomicUsize::new(0);
+
+fn record(signal: i32) -> io::Result<()> {
+    [&RAISED, &UNSEEN].into_iter().try_for_each(|flag| signal_hook::flag::register(signal, Arc::clone(flag)).map(drop))
+}
+
+/// Keeps termination signals from killing the process. The caller must watch [`is_raised`] and end the process itself.
+pub fn supervise() -> io::Result<()> {
+    [SIGINT, SIGTERM].into_iter().try_for_each(record)?;
+    IS_SUPERVISED.store(true, Ordering::SeqCst);
+    Ok(())
+}
+
+/// Returns whether a termination signal has ever arrived.
+pub fn is_raised() -> bool {
+    RAISED.load(Ordering::SeqCst)
+}
+
+/// Returns whether a termination signal has arrived since the last call.
+pub fn take_new_signal() -> bool {
+    UNSEEN.swap(false, Ordering::SeqCst)
+}
+
+/// Returns whether the termination signal arrived in a phase that stops by itself and reports its partial results.
+pub fn is_caught() -> bool {
+    GUARDS.load(Ordering::SeqCst) > 0
+}
+
 /// Handlers for the signals that terminate this process. While a [`SignalGuard`] exists, these signals make a pipe
-/// readable. At other times they terminate the process as usual.
+/// readable. At other times they terminate the process, either as usual or through the caller of [`supervise`].
 #[derive(Debug)]
 pub struct SignalHandlers {
     pipe: UnixStream,
     children: UnixStream,
     uncaught: Arc<AtomicBool>,
-    raised: Arc<AtomicBool>,
 }
 
 /// A guard that keeps termination signals caught until it is dropped.
@@ -31,19 +65,22 @@ impl SignalHandlers {
         let (children, ended) = UnixStream::pair()?;
         pipe.set_nonblocking(true)?;
         children.set_nonblocking(true)?;
-        let (uncaught, raised) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
+        let uncaught = Arc::new(AtomicBool::new(true));
         for signal in [SIGINT, SIGTERM, SIGHUP] {
-            signal_hook::flag::register_conditional_default(signal, Arc::clone(&uncaught))?;
-            signal_hook::flag::register(signal, Arc::clone(&raised))?;
+            if !IS_SUPERVISED.load(Ordering::SeqCst) {
+                signal_hook::flag::register_conditional_default(signal, Arc::clone(&uncaught))?;
+            }
+            record(signal)?;
             signal_hook::low_level::pipe::register(signal, signalled.try_clone()?)?;
         }
         signal_hook::low_level::pipe::register(SIGCHLD, ended)?;
-        Ok(Self { pipe, children, uncaught, raised })
+        Ok(Self { pipe, children, uncaught })
     }
 
     /// Catches termination signals until the returned guard is dropped.
     pub fn catch(&self) -> SignalGuard<'_> {
         self.uncaught.store(false, Ordering::SeqCst);
+        GUARDS.fetch_add(1, Ordering::SeqCst);
         SignalGuard(self)
     }
 
@@ -71,14 +108,9 @@ impl SignalHandlers {
 }
 
 impl SignalGuard<'_> {
-    /// Returns whether a termination signal has ever arrived.
-    pub fn is_raised(&self) -> bool {
-        self.0.raised.load(Ordering::Relaxed)
-    }
-
     /// Waits until `input` is readable or closed. Returns false if a termination signal arrives first.
     pub fn wait_for(&self, input: &impl AsFd) -> bool {
-        while !self.is_raised() {
+        while !is_raised() {
             let mut both = [PollFd::new(input, PollFlags::IN), PollFd::new(&self.0.pipe, PollFlags::IN)];
             if poll(&mut both, None) != Err(Errno::INTR) && both[1].revents().is_empty() {
                 return true;
@@ -91,5 +123,8 @@ impl SignalGuard<'_> {
 impl Drop for SignalGuard<'_> {
     fn drop(&mut self) {
         self.0.uncaught.store(true, Ordering::SeqCst);
+        if !is_raised() {
+            GUARDS.fetch_sub(1, Ordering::SeqCst);
+        }
     }
 }

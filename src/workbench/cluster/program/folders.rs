@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::cluster::shutdown;
+
 /// The environment variable that holds the path of a node's data folder.
 pub(super) const DATA_DIR_VARIABLE: &str = "GLOOMERS_NODE_DIR";
 
@@ -19,7 +21,9 @@ impl Folders {
     /// its length affects the program's memory layout.
     pub fn temporary() -> Self {
         let name = format!("gloomers-{:016x}", rand::random::<u64>());
-        Self::Temporary(std::env::temp_dir().join(name))
+        let root = std::env::temp_dir().join(name);
+        shutdown::mark(&root);
+        Self::Temporary(root)
     }
 
     pub(in crate::cluster) fn of(&self, node: &str) -> PathBuf {
@@ -31,7 +35,8 @@ impl Folders {
 impl Drop for Folders {
     fn drop(&mut self) {
         if let Self::Temporary(root) = self {
-            std::fs::remove_dir_all(root).ok();
+            std::fs::remove_dir_all(&*root).ok();
+            shutdown::unmark(root);
         }
     }
 }

@@ -1,0 +1,143 @@
+//! Ends the process promptly after Ctrl-C or SIGTERM, and shows the progress of long phases.
+//!
+//! A phase that holds a [`SignalGuard`](crate::cluster::processes::SignalGuard), such as a run or a swarm, stops by
+//! itself and gets a short grace period to report its partial results. In any other phase, and after the grace period,
+//! the supervisor's thread removes half-written files and exits. The kernel then kills the traced nodes, and the reaper
+//! kills the others.
+//!
+//! Only the history of a test in real time is worth a longer wait, because no seed reproduces it.
+
+#![expect(clippy::disallowed_methods, reason = "the user waits in real time")]
+
+use std::io::{self, IsTerminal as _};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use super::output::warn;
+use crate::cluster::processes::interrupts;
+use crate::cluster::shutdown::{self, HistoryState};
+use crate::cluster::traced::block_sigchld;
+use crate::quote::one_line;
+use crate::report::finish::INTERRUPTED;
+use crate::runner::activity;
+use crate::terminal::Filter;
+
+/// How often the supervisor checks for a signal and for progress that is due.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long an interrupted command may take to report its partial results. The default leaves the rest of a second for
+/// noticing the signal and for exiting.
+const GRACE_PERIOD: Setting = Setting { variable: "GLOOMERS_GRACE_PERIOD", default: Duration::from_millis(700) };
+/// How long a phase may run before its progress is shown.
+const PROGRESS_DELAY: Setting = Setting { variable: "GLOOMERS_PROGRESS_DELAY", default: Duration::from_secs(2) };
+
+static IS_QUIET: AtomicBool = AtomicBool::new(false);
+
+/// A duration that an environment variable may override, in seconds.
+struct Setting {
+    variable: &'static str,
+    default: Duration,
+}
+
+/// An environment variable that does not hold a duration.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} must be a number of seconds from 0 to {MAX_SECONDS}")]
+pub(super) struct InvalidSetting(&'static str);
+
+/// The maximum value of a [`Setting`], which is more than a year.
+const MAX_SECONDS: f64 = 1e8;
+
+impl Setting {
+    fn read(&self) -> Result<Duration, InvalidSetting> {
+        let Some(text) = std::env::var_os(self.variable) else { return Ok(self.default) };
+        let seconds = text.to_str().and_then(|text| text.parse().ok());
+        let seconds = seconds.filter(|seconds| (0.0..=MAX_SECONDS).contains(seconds));
+        seconds.map(Duration::from_secs_f64).ok_or(InvalidSetting(self.variable))
+    }
+}
+
+/// Returns how long a phase may run before its progress is shown.
+pub(super) fn progress_delay() -> Duration {
+    PROGRESS_DELAY.read().expect("`start` has validated the setting")
+}
+
+/// Starts the supervisor. If the system refuses to create a thread, signals keep their usual effect.
+pub(super) fn start() -> Result<(), InvalidSetting> {
+    let (grace, delay) = (GRACE_PERIOD.read()?, PROGRESS_DELAY.read()?);
+    let (ready, is_ready) = mpsc::channel();
+    let supervise = move || {
+        // The tracer relies on every thread blocking this signal.
+        block_sigchld();
+        ready.send(()).ok();
+        // Progress has its own thread, because a write to stderr can block.
+        thread::Builder::new().spawn(move || show_progress(delay)).ok();
+        wait_until(interrupts::is_raised);
+        if interrupts::is_caught() {
+            wait_for_report(grace);
+        }
+        exit();
+    };
+    if thread::Builder::new().spawn(supervise).is_ok() && is_ready.recv().is_ok() {
+        interrupts::supervise().ok();
+    }
+    Ok(())
+}
+
+/// Turns off the display of progress.
+pub(super) fn be_quiet() {
+    IS_QUIET.store(true, Ordering::Relaxed);
+}
+
+fn show_progress(delay: Duration) {
+    wait_until(|| {
+        let is_over = IS_QUIET.load(Ordering::Relaxed) || interrupts::is_raised();
+        if !is_over {
+            activity::show_if_due(delay, &|line| warn(line));
+        }
+        is_over
+    });
+}
+
+fn wait_until(is_over: impl Fn() -> bool) {
+    while !is_over() {
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Waits for the grace period, and then until the history is saved or another signal arrives.
+fn wait_for_report(grace: Duration) {
+    let raised = Instant::now();
+    wait_until(|| raised.elapsed() >= grace);
+    if shutdown::history() == HistoryState::Unsaved {
+        // Earlier signals do not count, because some senders, such as `timeout`, deliver each signal twice.
+        interrupts::take_new_signal();
+        print_without_blocking("Saving the history so far. Press Ctrl-C again to discard it.");
+        wait_until(|| shutdown::history() != HistoryState::Unsaved || interrupts::take_new_signal());
+    }
+}
+
+fn exit() -> ! {
+    shutdown::remove_marked();
+    match shutdown::history() {
+        HistoryState::Absent | HistoryState::Unsaved => print_without_blocking("Interrupted."),
+        HistoryState::Saved(folder) => print_without_blocking(&format!(
+            "Interrupted. The history is in {}, and `gloomers check` can check it.",
+            one_line(&folder.display().to_string())
+        )),
+    }
+    signal_hook::low_level::exit(INTERRUPTED.into())
+}
+
+/// Prints a line to stderr, unless its reader has stalled. Another thread may be holding the lock on stderr.
+fn print_without_blocking(line: &str) {
+    let stderr = io::stderr();
+    // On a terminal, the cursor is behind `^C` or a progress bar.
+    let text = Filter::default().apply(&format!("{}{line}\n", if stderr.is_terminal() { "\n" } else { "" }));
+    if poll(&mut [PollFd::new(&stderr, PollFlags::OUT)], Some(&Timespec::default())) == Ok(1) {
+        rustix::io::write(&stderr, text.as_bytes()).ok();
+    }
+}

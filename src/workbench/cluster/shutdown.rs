@@ -1,0 +1,55 @@
+//! Tracks the files that matter if the process has to exit in the middle of its work.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The state of the current test's history.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HistoryState {
+    /// There is no history yet, or its seed can reproduce it.
+    Absent,
+    /// The history of a test in real time exists only in memory.
+    Unsaved,
+    /// The history is in this folder.
+    Saved(PathBuf),
+}
+
+static HISTORY: Mutex<HistoryState> = Mutex::new(HistoryState::Absent);
+
+/// The files that are being written, and the temporary folders that are in use.
+static LEFTOVERS: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the state of the current test's history.
+pub fn history() -> HistoryState {
+    lock(&HISTORY).clone()
+}
+
+/// Records the state of the current test's history.
+pub fn set_history(state: HistoryState) {
+    *lock(&HISTORY) = state;
+}
+
+/// Marks a file or folder for removal if the process exits before [`unmark`] is called.
+pub fn mark(path: &Path) {
+    lock(&LEFTOVERS).push(path.to_owned());
+}
+
+/// Reverts [`mark`].
+pub fn unmark(path: &Path) {
+    lock(&LEFTOVERS).retain(|marked| marked != path);
+}
+
+/// Removes the marked files and folders. The caller must then exit, because [`mark`] and [`unmark`] block from now on,
+/// which keeps other threads from starting on the next file.
+pub fn remove_marked() {
+    let leftovers = lock(&LEFTOVERS);
+    for path in leftovers.iter() {
+        fs::remove_file(path).or_else(|_| fs::remove_dir_all(path)).ok();
+    }
+    std::mem::forget(leftovers);
+}

@@ -1,0 +1,143 @@
+//! Tests that every command can be stopped and shows progress in the meantime.
+
+#![expect(clippy::disallowed_methods, reason = "the tests wait for other processes")]
+
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{gloomers, mentions, script};
+
+/// The number of 10 ms polls after which a test is considered to hang.
+const MAX_POLLS: u32 = 12_000;
+
+/// A running `gloomers`, which is killed if the test fails.
+struct Running(Child);
+
+impl Running {
+    /// Starts `gloomers` with a grace period of `grace` seconds. Its stdin stays open and silent.
+    fn start(folder: &Path, grace: &str, line: &str) -> Self {
+        let mut command = crate::binary::command();
+        command.args(line.split(' ')).current_dir(folder).env("GLOOMERS_GRACE_PERIOD", grace).env("TMPDIR", folder);
+        command.env("GLOOMERS_PROGRESS_DELAY", "0.1");
+        Self(
+            command
+                .stdin(Stdio::piped())
+                .stdout(Stdio::null())
+                .stderr(Stdio::piped())
+                .spawn()
+                .expect("gloomers starts"),
+        )
+    }
+
+    /// Waits for a line on stderr that contains `text`.
+    fn await_line(&mut self, text: &str) {
+        let mut lines = BufReader::new(self.0.stderr.as_mut().expect("stderr is piped")).lines();
+        assert!(lines.any(|line| line.expect("text").contains(text)), "gloomers exited without printing {text:?}");
+    }
+
+    /// Sends a signal and returns the exit status.
+    fn stop(self, signal: Signal) -> Option<i32> {
+        kill_process(Pid::from_child(&self.0), signal).expect("gloomers is running");
+        self.status()
+    }
+
+    fn status(mut self) -> Option<i32> {
+        poll_until("gloomers to exit", || self.0.try_wait().expect("a child")).code()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+fn poll_until<T>(event: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let mut polls = (0..MAX_POLLS).inspect(|_| thread::sleep(Duration::from_millis(10)));
+    polls.find_map(|_| poll()).unwrap_or_else(|| panic!("timed out waiting for {event}"))
+}
+
+fn folder() -> tempfile::TempDir {
+    tempfile::tempdir().expect("a temporary folder")
+}
+
+#[test]
+fn a_phase_that_never_looks_for_signals_shows_progress_and_exits_with_130() {
+    thread::scope(|scope| {
+        for signal in [Signal::INT, Signal::TERM] {
+            scope.spawn(move || {
+                let folder = folder();
+                // The grace period does not apply, because there are no partial results to report.
+                let mut check = Running::start(folder.path(), "1000", "check - -w echo");
+                check.await_line("reading the history (");
+                assert_eq!(check.stop(signal), Some(130));
+            });
+        }
+    });
+}
+
+#[test]
+fn starting_many_nodes_can_be_interrupted() {
+    let folder = folder();
+    let test = Running::start(folder.path(), "1000", "test -w echo --node-count 10000 --time-limit 1 --virtual-time");
+    poll_until("the test to start", || folder.path().join("store/current").exists().then_some(()));
+    assert_eq!(test.stop(Signal::INT), Some(130));
+    assert!(!folder.path().join("store/latest").exists(), "the test ran to its end");
+}
+
+#[test]
+fn a_report_that_outlasts_the_grace_period_is_abandoned_but_the_history_is_kept() {
+    let folder = folder();
+    // Nobody reads this FIFO, so writing the report blocks forever.
+    assert!(Command::new("mkfifo").arg(folder.path().join("junit")).status().expect("mkfifo is installed").success());
+    let line = "test -w echo --node-count 1 --time-limit 1 --rate 100 --virtual-time --seed 1 --junit junit";
+    let mut test = Running::start(folder.path(), "0", line);
+    test.await_line("writing the report (");
+    assert_eq!(test.stop(Signal::TERM), Some(130));
+    assert_eq!(gloomers(folder.path(), &["check", "store/latest", "-w", "echo"]).0, Some(0));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn no_node_or_temporary_folder_outlives_a_forced_exit() {
+    for line in ["test -w echo --node-count 1 --init-timeout 1000", "swarm -w echo --node-count 1 --seeds 1"] {
+        let folder = folder();
+        let pid_file = folder.path().join("pid");
+        // In virtual time `$$` is not the real process ID, and the loop keeps the tracer busy.
+        let lines = format!("read pid rest </proc/self/stat; echo $pid >{}; while :; do :; done", pid_file.display());
+        script(&folder.path().join("node"), &lines);
+        let running = Running::start(folder.path(), "0", &format!("{line} --bin ./node"));
+        let pid = poll_until("the node", || std::fs::read_to_string(&pid_file).ok().filter(|pid| pid.ends_with('\n')));
+        assert_eq!(running.stop(Signal::INT), Some(130), "{line}");
+        let is_gone = |stat: std::io::Result<String>| !stat.is_ok_and(|stat| !stat.contains(") Z "));
+        poll_until("the node to exit", || {
+            is_gone(std::fs::read_to_string(format!("/proc/{}/stat", pid.trim()))).then_some(())
+        });
+        let mut names =
+            std::fs::read_dir(folder.path()).expect("a folder").map(|file| file.expect("a file").file_name());
+        assert!(!names.any(|name| name.to_string_lossy().starts_with("gloomers-")), "{line}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_flood_of_expensive_messages_is_recognized_by_its_work() {
+    let folder = folder();
+    // Opening a file counts as much work, although it is quick.
+    script(&folder.path().join("node"), r#"while :; do : </dev/null; echo '{"src":"n0","dest":"n0","body":{}}'; done"#);
+    let line = "test -w echo --node-count 1 --virtual-time --jitter none --seed 1 --quiet --bin ./node";
+    let (status, text) = gloomers(folder.path(), &line.split(' ').collect::<Vec<_>>());
+    assert!(status == Some(255) && mentions(&text, "the nodes flooded the network"), "{text}");
+}
+
+#[test]
+fn an_invalid_grace_period_is_refused() {
+    let folder = folder();
+    assert_eq!(Running::start(folder.path(), "-1", "test -w echo --virtual-time").status(), Some(254));
+}
