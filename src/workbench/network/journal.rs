@@ -22,6 +22,10 @@ const MAX_RECORDS: usize = 200_000;
 /// and server messages. Recording stops at the first message that does not fit.
 const MAX_BYTES: usize = 32 << 20;
 
+/// The maximum length of an `init` body that is recorded in full, which is enough for about 500 nodes. Every `init` lists
+/// all nodes, so in larger clusters these messages alone would fill the journal.
+const MAX_INIT_BYTES: usize = 4 << 10;
+
 /// The maximum number of messages recorded from muted nodes: enough to show what was ignored.
 const MAX_IGNORED: usize = 1_000;
 
@@ -274,7 +278,12 @@ impl Journal {
         if quota.full {
             return None;
         }
-        let record = record();
+        let mut record = record();
+        if ends[0] == Endpoint::Clients
+            && let Some(body) = abridged_init(&record.body)
+        {
+            record.body = body.into();
+        }
         if !quota.admits(record.body.len()) {
             self.truncated_at[usize::from(!client)] = Some(record.sent);
             return None;
@@ -461,9 +470,28 @@ impl Journal {
     }
 }
 
+/// Returns the body of an `init` without its list of nodes, if the body exceeds [`MAX_INIT_BYTES`].
+fn abridged_init(body: &str) -> Option<String> {
+    if body.len() <= MAX_INIT_BYTES || !body.starts_with(r#"{"type":"init","#) {
+        return None;
+    }
+    let (start, rest) = body.split_once(r#""node_ids":["#)?;
+    let (_, end) = rest.rsplit_once(']')?;
+    Some(format!(r#"{start}"node_ids":"(not recorded)"{end}"#))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_long_init_is_recorded_without_its_nodes() {
+        let init = |id: &str| format!(r#"{{"type":"init","node_ids":["{id}"],"msg_id":1}}"#);
+        let longest = "]".repeat(MAX_INIT_BYTES - init("").len());
+        assert_eq!(abridged_init(&init(&longest)), None);
+        let abridged = abridged_init(&init(&(longest + "n")));
+        assert_eq!(abridged.as_deref(), Some(r#"{"type":"init","node_ids":"(not recorded)","msg_id":1}"#));
+    }
 
     fn record(id: u64, body: &Rc<str>) -> MessageRecord {
         let (src, dest) = ("n0".into(), "n1".into());
