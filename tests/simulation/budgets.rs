@@ -37,22 +37,26 @@ fn a_staleness_of_1700_ms_meets_3e_with_a_third_of_a_message_per_operation() {
 fn assert_limits_with_jitter(seeds: &[u64]) {
     for jitter in [Jitter::Quiet, Jitter::Busy] {
         // Nodes start one after another. A hub that ignores this needs 0.4 messages per operation in challenge 3e.
-        for (fixture, max_ms, cost) in
-            [(Fixture::new(25), 600, 1.05), (Fixture::new(25).max_staleness(1700), 2000, 0.35)]
-        {
+        let worst_of_3e = if matches!(jitter, Jitter::Busy) { 0.37 } else { 0.35 };
+        let challenges =
+            [(Fixture::new(25), 600, 1.05, 1.05), (Fixture::new(25).max_staleness(1700), 2000, 0.34, worst_of_3e)];
+        for (fixture, max_ms, mean_cost, worst_cost) in challenges {
             let fixture = fixture.with(|simulation| simulation.jitter(jitter));
-            for outcome in seeds.iter().map(|seed| fixture.run(*seed)) {
+            let outcomes: Vec<Outcome> = seeds.iter().map(|seed| fixture.run(*seed)).collect();
+            for outcome in &outcomes {
                 outcome.assert_nothing_lost();
-                assert!(outcome.stable(1.0) < max_ms && outcome.per_op <= cost, "{}", outcome.replay());
+                assert!(outcome.stable(1.0) < max_ms && outcome.per_op <= worst_cost, "{}", outcome.replay());
             }
+            let cost = mean(outcomes.iter().map(|outcome| outcome.per_op));
+            assert!(cost <= mean_cost, "{cost} messages per operation on average: {}", outcomes[0].replay());
         }
     }
 }
 
 #[test]
 fn the_limits_of_3d_and_3e_hold_under_jitter() {
-    // Seed 34 generates the fewest operations, and seed 63 delays messages from the very start.
-    assert_limits_with_jitter(&[34, 63]);
+    // Seed 34 generates the fewest operations, and seed 63 delays messages from the very start. Seeds 1 and 2 are typical.
+    assert_limits_with_jitter(&[1, 2, 34, 63]);
 }
 
 #[test]
