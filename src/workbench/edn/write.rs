@@ -21,12 +21,14 @@ impl Value {
         match self {
             Self::Nil => out.write_str("nil"),
             Self::Bool(truth) => out.write_str(if *truth { "true" } else { "false" }),
-            // Long reads make this the inner loop of writing a history.
             Self::Int(number) => out.write_str(itoa::Buffer::new().format(*number)),
             Self::Big(digits) => write!(out, "{digits}N"),
             Self::Float(number) => write_float(*number, out),
             Self::Str(text) => write_string(text, out),
-            Self::Keyword(name) => write!(out, ":{name}"),
+            Self::Keyword(name) => {
+                out.write_char(':')?;
+                out.write_str(name)
+            }
             Self::Symbol(name) => out.write_str(name),
             Self::List(_) | Self::Vector(_) | Self::Set(_) | Self::Ints(_) => {
                 let (open, close) = self.brackets().unwrap_or_default();

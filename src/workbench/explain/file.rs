@@ -7,13 +7,14 @@
 //! A long list in a body is replaced by `[]` and stored as a delta against the sender's previous list, because
 //! successive lists from one sender often just grow.
 
+mod compress;
+
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io::{self, BufRead as _, Read};
 use std::rc::Rc;
 
 use ruzstd::decoding::StreamingDecoder;
-use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -22,6 +23,8 @@ use crate::explain::evidence::RunInfo;
 use crate::format::{self, Version};
 use crate::network::{CrashRecord, EmbeddedList, Fate, Journal, MessageRecord, MuteRecord, Stderr};
 use gossip_gloomers_runtime::time::Time;
+
+pub use compress::compress;
 
 /// The journal's file name in a run's folder.
 pub const FILE_NAME: &str = "messages.jsonl.zst";
@@ -166,12 +169,6 @@ pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
         text.push(b'\n');
     }
     Ok(text)
-}
-
-/// Compresses the serialized journal into the file's contents.
-#[must_use]
-pub fn compress(text: &[u8]) -> Vec<u8> {
-    compress_to_vec(text, CompressionLevel::Fastest)
 }
 
 impl<'a> StoredMessage<'a> {

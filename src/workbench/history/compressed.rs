@@ -8,6 +8,7 @@
 
 use std::io::{self, Write};
 
+use super::write::{MAX_LISTS, write_elements};
 use super::{Format, History};
 use crate::edn::{Ints, Value};
 
@@ -21,9 +22,6 @@ const BLOCK: u64 = 128 << 10;
 
 /// The minimum length of a copy. Shorter copies need a different encoding and save little.
 const MIN_COPY: u64 = 256;
-
-/// The maximum number of cached lists, enough for one per replica in a large cluster.
-const MAX_LISTS: usize = 128;
 
 impl History {
     /// Writes the same text as [`History::write`], compressed.
@@ -67,12 +65,7 @@ impl WrittenLists {
             written = known.len();
         }
         let mut text = String::new();
-        for (place, element) in (written..).zip(list.iter_from(written)) {
-            if place > 0 {
-                text.push(' ');
-            }
-            Value::Int(element).write(&mut text);
-        }
+        write_elements(list, written, &mut text);
         frame.text(&text)?;
         self.0.truncate(MAX_LISTS - 1);
         self.0.insert(0, (list.clone(), at, frame.length - at));

@@ -3,7 +3,13 @@
 use std::io::{self, Write};
 
 use super::{History, Op, OpKind, Process};
-use crate::edn::Value;
+use crate::edn::{Ints, Value};
+
+/// The maximum number of cached lists, enough for one per replica in a large cluster.
+pub(super) const MAX_LISTS: usize = 128;
+
+/// The minimum number of elements in a cached list. Formatting a shorter list costs less than searching the cache.
+const MIN_CACHED_ELEMENTS: usize = 32;
 
 /// The format of a history file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,16 +122,54 @@ impl History {
 
     /// Writes one line per entry.
     pub(crate) fn write(&self, format: Format, mut to: impl Write) -> io::Result<()> {
-        let (mut line, mut after) = (String::new(), String::new());
+        let (mut line, mut after, mut lists) = (String::new(), String::new(), FormattedLists::default());
         for op in self.ops() {
             line.clear();
             after.clear();
             op.write_around_value(format, &mut line, &mut after);
-            op.value.write(&mut line);
+            if let Value::Ints(list) = &op.value
+                && list.len() >= MIN_CACHED_ELEMENTS
+            {
+                line.push('[');
+                line.push_str(lists.elements_of(list));
+                line.push(']');
+            } else {
+                op.value.write(&mut line);
+            }
             line.push_str(&after);
             to.write_all(line.as_bytes())?;
         }
         to.flush()
+    }
+}
+
+/// A cache of recently written lists and the text of their elements, newest last. A read of a growing set usually starts
+/// with an earlier read, so only its new elements have to be formatted.
+#[derive(Default)]
+struct FormattedLists(Vec<(Ints, String)>);
+
+impl FormattedLists {
+    /// Returns the elements of a list, separated by spaces.
+    fn elements_of(&mut self, list: &Ints) -> &str {
+        let prefix = self.0.iter().rposition(|(known, _)| list.starts_with(known));
+        let (known, mut text) = prefix.map(|index| self.0.remove(index)).unwrap_or_default();
+        write_elements(list, known.len(), &mut text);
+        if self.0.len() == MAX_LISTS {
+            self.0.remove(0);
+        }
+        self.0.push((list.clone(), text));
+        &self.0[self.0.len() - 1].1
+    }
+}
+
+/// Appends the elements of a list from index `start` on. A space precedes each element except the list's first.
+pub(super) fn write_elements(list: &Ints, start: usize, out: &mut String) {
+    let mut digits = itoa::Buffer::new();
+    for (index, element) in (start..).zip(list.iter_from(start)) {
+        if index > 0 {
+            out.push(' ');
+        }
+        out.push_str(digits.format(element));
     }
 }
 
@@ -158,6 +202,18 @@ mod tests {
 4\t:fail\t:read\tnil\t[:crash \"why\"]
 ";
         assert_eq!(written(Format::Txt), expected);
+    }
+
+    #[test]
+    fn the_text_of_a_long_list_does_not_depend_on_earlier_lists() {
+        let replicas = i64::try_from(MAX_LISTS).expect("small") + 2;
+        let of_replicas = |length| (0..replicas).map(move |first| (first..first + length).collect::<Ints>());
+        let growing = [31, 32, 32, 300, 40, 600, 599].map(|length| (-5..length - 5).collect());
+        let mut lists = FormattedLists::default();
+        for list in growing.into_iter().chain(of_replicas(40)).chain(of_replicas(50).rev()) {
+            assert_eq!(format!("[{}]", lists.elements_of(&list)), Value::Ints(list).to_string());
+            assert!(lists.0.len() <= MAX_LISTS);
+        }
     }
 
     #[test]
