@@ -32,6 +32,35 @@ pub const FILE_NAME: &str = "messages.jsonl.zst";
 /// The maximum total number of list elements in the file. Once it is reached, further lists are omitted.
 const MAX_ELEMENTS: usize = 4_000_000;
 
+/// The maximum length of a journal that is read, in bytes after decompression. The messages of a full journal take
+/// about 250 MiB at most, and each node's stderr output adds about 1 MiB.
+const MAX_TEXT_BYTES: u64 = 1 << 30;
+
+/// The maximum number of messages in a journal that is read. A run records at most 601,000, including socket transfers.
+const MAX_MESSAGES: usize = 1_000_000;
+
+/// The limits on reading a journal, which keep a huge file or a decompression bomb from exhausting memory.
+#[derive(Debug, Clone, Copy)]
+struct Limits {
+    text_bytes: u64,
+    messages: usize,
+}
+
+/// The limit that a journal exceeds.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Excess {
+    #[error("the journal is longer than the limit of {} MiB after decompression", .0 >> 20)]
+    Text(u64),
+    #[error("the journal has more than the limit of {0} messages")]
+    Messages(usize),
+}
+
+impl From<Excess> for io::Error {
+    fn from(excess: Excess) -> Self {
+        Self::new(io::ErrorKind::FileTooLarge, excess)
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct Header {
     #[serde(default)]
@@ -205,20 +234,31 @@ pub struct StoredJournal {
 /// Reads a journal file written by this or an earlier release.
 ///
 /// # Errors
-/// Fails if the file cannot be read or is not a journal.
+/// Fails if the file cannot be read, is not a journal, or exceeds [`MAX_TEXT_BYTES`] or [`MAX_MESSAGES`].
 pub fn read(from: impl Read) -> io::Result<StoredJournal> {
-    let mut lines = io::BufReader::new(StreamingDecoder::new(from).map_err(io::Error::other)?);
+    let text = StreamingDecoder::new(from).map_err(io::Error::other)?;
+    read_within(text, Limits { text_bytes: MAX_TEXT_BYTES, messages: MAX_MESSAGES })
+}
+
+/// Reads the decompressed text of a journal.
+fn read_within(text: impl Read, limits: Limits) -> io::Result<StoredJournal> {
+    let mut lines = io::BufReader::new(text).take(limits.text_bytes + 1);
+    // Replaces `line` with the next line, and returns whether there was one.
+    let mut next_line = |line: &mut String| -> io::Result<bool> {
+        line.clear();
+        let length = lines.read_line(line);
+        if lines.limit() == 0 { Err(Excess::Text(limits.text_bytes).into()) } else { Ok(length? > 0) }
+    };
     let mut line = String::new();
-    lines.read_line(&mut line)?;
+    next_line(&mut line)?;
     let header: Header = serde_json::from_str(&line)?;
     let ignored_keys = format::unknown_keys_note(&serde_json::from_str(&line)?, &header);
     let (mut records, mut ignored, mut transfers) = (Vec::new(), Vec::new(), Vec::new());
     let mut lists: HashMap<Rc<str>, Ints> = HashMap::new();
     let mut names: HashMap<String, Rc<str>> = HashMap::new();
-    loop {
-        line.clear();
-        if lines.read_line(&mut line)? == 0 {
-            break;
+    while next_line(&mut line)? {
+        if records.len() + ignored.len() + transfers.len() == limits.messages {
+            return Err(Excess::Messages(limits.messages).into());
         }
         let StoredMessage { id, src, dest, sent, fates, twice, is_transfer, body, list } = serde_json::from_str(&line)?;
         let [src, dest] = [src, dest]
@@ -264,6 +304,35 @@ pub fn read(from: impl Read) -> io::Result<StoredJournal> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const HEADER: &str = concat!(
+        r#"{"workload":"echo","nodes":["n0"],"concurrency":1,"models":[],"zero_ns":0,"threads":[],"#,
+        r#""missing_from_ns":[null,null],"muted":[]}"#,
+        "\n"
+    );
+    const MESSAGE: &str = concat!(r#"{"id":0,"src":"c1","dest":"n0","sent":0,"fates":[],"body":{}}"#, "\n");
+
+    fn excess(text: impl Read, limits: Limits) -> Option<Excess> {
+        read_within(text, limits).err().map(|error| error.downcast().expect("only a limit is exceeded"))
+    }
+
+    #[test]
+    fn a_journal_is_read_up_to_its_limits_and_refused_beyond_them() {
+        let text = format!("{HEADER}{}", MESSAGE.repeat(3));
+        let exact = Limits { text_bytes: text.len() as u64, messages: 3 };
+        let text_bytes = exact.text_bytes - 1;
+        assert_eq!(excess(text.as_bytes(), exact), None);
+        assert_eq!(excess(text.as_bytes(), Limits { text_bytes, ..exact }), Some(Excess::Text(text_bytes)));
+        assert_eq!(excess(text.as_bytes(), Limits { messages: 2, ..exact }), Some(Excess::Messages(2)));
+    }
+
+    #[test]
+    fn an_endless_line_is_refused() {
+        let limits = Limits { text_bytes: 1 << 16, messages: MAX_MESSAGES };
+        for start in ["", HEADER] {
+            assert_eq!(excess(start.as_bytes().chain(io::repeat(b' ')), limits), Some(Excess::Text(1 << 16)));
+        }
+    }
 
     #[test]
     fn a_journal_survives_a_round_trip() {
