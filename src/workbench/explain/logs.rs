@@ -56,10 +56,10 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
     let last_poll = evidence.history.pairs().filter(|(begin, _)| begin.f == "poll").last();
     let index = &LogIndex::of(evidence);
     let traced = all.iter().take(MAX_EXPLAINED).map(|(.., case, key, messages)| (*key, traced_message(case, messages)));
-    let mut subjects = subjects(evidence, index, &traced.collect::<Vec<_>>()).into_iter();
+    let mut subjects = subjects(index, &traced.collect::<Vec<_>>()).into_iter();
     ExplainedAnomalies::first(all, |(_, anomaly, case, key, messages)| {
         let subject = subjects.next().expect("every case has a narrative, so only the first cases are explained");
-        let (title, value, mut steps) = narrate(evidence, index, case, key, messages, subject)?;
+        let (title, value, mut steps) = narrate(index, case, key, messages, subject)?;
         let sends: Vec<_> = messages.iter().flat_map(|message| index.sends(key, message)).collect();
         // An entry that no poll returned should have been in the last poll.
         let last = last_poll.filter(|_| matches!(case, LogCase::Unseen(_)));
@@ -131,15 +131,11 @@ fn traced_message<'c>(case: &LogCase, messages: &'c [Value]) -> Option<&'c Value
 
 /// Traces log entries through the messages between servers, in a single pass over the journal. The result has one
 /// element for each `(key, message)` pair, which is `None` if the pair has no message.
-fn subjects<'a>(
-    evidence: &Evidence<'a>,
-    index: &LogIndex<'a>,
-    entries: &[(&Value, Option<&Value>)],
-) -> Vec<Option<TracedValue<'a>>> {
+fn subjects<'a>(index: &LogIndex<'a>, entries: &[(&Value, Option<&Value>)]) -> Vec<Option<TracedValue<'a>>> {
     let present = entries.iter().filter_map(|(key, message)| Some((*key, (*message)?)));
     let (wanted, adds): (Vec<_>, Vec<_>) =
         present.map(|(key, message)| (TracedItem::keyed(key, message), index.sends(key, message))).unzip();
-    let traced = if wanted.is_empty() { Vec::new() } else { TracedValue::of(evidence, items, &wanted, &adds) };
+    let traced = if wanted.is_empty() { Vec::new() } else { TracedValue::of(index.evidence, items, &wanted, &adds) };
     let mut traced = traced.into_iter();
     entries.iter().map(|(_, message)| message.and_then(|_| traced.next())).collect()
 }
@@ -149,10 +145,10 @@ pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, message: &Value) -> 
     // The workload's keys are numeric strings, but users type them without quotes.
     let key = &key.as_int().map_or_else(|| key.clone(), |number| Value::str(number.to_string()));
     let index = &LogIndex::of(evidence);
-    let subject = subjects(evidence, index, &[(key, Some(message))]).pop()?.filter(|it| !it.adds.is_empty())?;
+    let subject = subjects(index, &[(key, Some(message))]).pop()?.filter(|it| !it.adds.is_empty())?;
     let mut explanation = subject.explain_path(evidence, &text(message));
     explanation.key = Some(text(key));
-    explanation.steps.extend(poll_steps(evidence, index, key, message, None));
+    explanation.steps.extend(poll_steps(index, key, message, None));
     Some(explanation)
 }
 
@@ -161,7 +157,7 @@ fn text(value: &Value) -> String {
 }
 
 /// Lists the sends of an entry and the offsets that they were assigned.
-fn send_steps(evidence: &Evidence<'_>, index: &LogIndex<'_>, key: &Value, message: &Value) -> Vec<ExplanationStep> {
+fn send_steps(index: &LogIndex<'_>, key: &Value, message: &Value) -> Vec<ExplanationStep> {
     let step = |(begin, end): OpPair<'_>| {
         let op = end.unwrap_or(begin);
         let offset = offset(op, key, message).map_or_else(String::new, |offset| format!(" at offset {offset}"));
@@ -170,7 +166,7 @@ fn send_steps(evidence: &Evidence<'_>, index: &LogIndex<'_>, key: &Value, messag
             OpKind::Fail => "rejected",
             OpKind::Info | OpKind::Invoke => "gave no definite reply to",
         };
-        ExplanationStep::from_op(evidence, op, |node| {
+        ExplanationStep::from_op(index.evidence, op, |node| {
             format!("{node} {verb} value {} for log {}{offset}", text(message), text(key))
         })
     };
@@ -184,12 +180,11 @@ fn offset(op: &Op, key: &Value, message: &Value) -> Option<i64> {
 
 /// Lists, for each node, the first poll that returned an offset and value that satisfy `is_wanted`.
 fn polls(
-    evidence: &Evidence<'_>,
     index: &LogIndex<'_>,
     key: &Value,
     is_wanted: impl Fn(i64, &Value) -> bool,
 ) -> impl Iterator<Item = ExplanationStep> {
-    let mut nodes = HashSet::new();
+    let (evidence, mut nodes) = (index.evidence, HashSet::new());
     let wanted = index.polled(key).filter(move |entry| is_wanted(entry.offset, &entry.message));
     wanted.filter_map(move |PolledEntry { op, offset, message, .. }| {
         let words = |node: &str| format!("A poll on {node} returned value {} at offset {offset}", text(message));
@@ -198,14 +193,8 @@ fn polls(
 }
 
 /// Lists the first polls that returned an entry, or states that none did.
-fn poll_steps(
-    evidence: &Evidence<'_>,
-    index: &LogIndex<'_>,
-    key: &Value,
-    message: &Value,
-    offset: Option<i64>,
-) -> Vec<ExplanationStep> {
-    let polls = polls(evidence, index, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
+fn poll_steps(index: &LogIndex<'_>, key: &Value, message: &Value, offset: Option<i64>) -> Vec<ExplanationStep> {
+    let polls = polls(index, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
     let steps: Vec<_> = polls.take(MAX_LISTED).collect();
     if steps.is_empty() { vec![Remark::NotPolled { value: text(message), offset }.step()] } else { steps }
 }
@@ -215,35 +204,34 @@ type Narrative<'c> = (String, Option<&'c Value>, Vec<ExplanationStep>);
 
 /// Describes a case. `subject` is the trace of the case's [`traced_message`].
 fn narrate<'c>(
-    evidence: &Evidence<'_>,
     index: &LogIndex<'_>,
     case: &'c LogCase,
     key: &Value,
     messages: &'c [Value],
     subject: Option<TracedValue<'_>>,
 ) -> Option<Narrative<'c>> {
-    let ended = |op: &Op, what: &str| ExplanationStep::from_op(evidence, op, |node| format!("{what} on {node}"));
+    let ended = |op: &Op, what: &str| ExplanationStep::from_op(index.evidence, op, |node| format!("{what} on {node}"));
     Some(match case {
         LogCase::InconsistentOffsets { key, offset, values, .. } => {
             let title = format!("offset {offset} of log {} holds values {}", text(key), list(values.iter().map(text)));
             let each = values.iter().flat_map(|message| {
-                let sends = send_steps(evidence, index, key, message).into_iter();
-                sends.chain(poll_steps(evidence, index, key, message, Some(*offset)))
+                let sends = send_steps(index, key, message).into_iter();
+                sends.chain(poll_steps(index, key, message, Some(*offset)))
             });
             (title, None, each.collect())
         }
         LogCase::Duplicate { key, value, offsets } => {
             let title = format!("value {} appears in log {} at offsets {}", text(value), text(key), list(offsets));
-            let polls = offsets.iter().flat_map(|offset| poll_steps(evidence, index, key, value, Some(*offset)));
-            (title, Some(value), send_steps(evidence, index, key, value).into_iter().chain(polls).collect())
+            let polls = offsets.iter().flat_map(|offset| poll_steps(index, key, value, Some(*offset)));
+            (title, Some(value), send_steps(index, key, value).into_iter().chain(polls).collect())
         }
         LogCase::LostWrite { key, value, max_read, .. } => {
             let title = format!("value {} in log {} was lost: polls moved past it", text(value), text(key));
-            (title, Some(value), never_polled(evidence, index, key, value, subject, max_read.as_deref()))
+            (title, Some(value), never_polled(index, key, value, subject, max_read.as_deref()))
         }
         LogCase::AbortedRead { key, value, reader, .. } => {
             let title = format!("value {} in log {} was polled although its send failed", text(value), text(key));
-            let mut steps = send_steps(evidence, index, key, value);
+            let mut steps = send_steps(index, key, value);
             steps.push(ended(reader, &format!("A poll returned value {}", text(value))));
             (title, Some(value), steps)
         }
@@ -255,11 +243,11 @@ fn narrate<'c>(
             let title = format!("value {} in log {} was polled by the operation that sent it", text(value), text(key));
             (title, Some(value), vec![ended(op, "The operation completed")])
         }
-        LogCase::Sequence(sequence) => narrate_skip(evidence, index, sequence, subject),
+        LogCase::Sequence(sequence) => narrate_skip(index, sequence, subject),
         LogCase::Unseen(_) => {
             let message = messages.first()?;
             let title = format!("value {} in log {} was acknowledged but never polled", text(message), text(key));
-            (title, Some(message), never_polled(evidence, index, key, message, subject, None))
+            (title, Some(message), never_polled(index, key, message, subject, None))
         }
         LogCase::CycleExists { .. } | LogCase::EmptyGraph => return None,
     })
@@ -267,13 +255,12 @@ fn narrate<'c>(
 
 /// Explains a poll that skipped entries or went backward, and shows the sends of the skipped entries.
 fn narrate_skip<'c>(
-    evidence: &Evidence<'_>,
     index: &LogIndex<'_>,
     sequence: &'c MessagePair,
     subject: Option<TracedValue<'_>>,
 ) -> Narrative<'c> {
     let MessagePair { key, values: [first, second], skipped, ops, .. } = sequence;
-    let log = text(key);
+    let (evidence, log) = (index.evidence, text(key));
     let title = if skipped.is_empty() {
         format!("in log {log}, value {} followed {}, although its offset is not higher", text(second), text(first))
     } else {
@@ -286,7 +273,7 @@ fn narrate_skip<'c>(
     };
     let mut steps = Vec::new();
     for message in skipped.iter().take(MAX_LISTED) {
-        steps.extend(send_steps(evidence, index, key, message));
+        steps.extend(send_steps(index, key, message));
     }
     if let (Some(message), Some(op)) = (skipped.first(), ops.last()) {
         let (node, until) = (evidence.node_of(op), op.time / 1_000);
@@ -406,21 +393,21 @@ fn polls_by_log(evidence: &Evidence<'_>) -> HashMap<String, Vec<Poll>> {
 
 /// Explains why no poll returned an acknowledged entry.
 fn never_polled(
-    evidence: &Evidence<'_>,
     index: &LogIndex<'_>,
     key: &Value,
     message: &Value,
     subject: Option<TracedValue<'_>>,
     max_read: Option<&Op>,
 ) -> Vec<ExplanationStep> {
-    let mut steps = send_steps(evidence, index, key, message);
+    let evidence = index.evidence;
+    let mut steps = send_steps(index, key, message);
     let adds = index.sends(key, message);
     let name = text(message);
     let phrase = format!("value {name}");
     let acknowledged = adds.iter().find_map(|(_, end)| end.filter(|end| end.kind == OpKind::Ok));
     if let Some(end) = acknowledged {
         let own = offset(end, key, message);
-        steps.extend(polls(evidence, index, key, |at, other| Some(at) == own && other != message).next());
+        steps.extend(polls(index, key, |at, other| Some(at) == own && other != message).next());
         let (node, at) = (evidence.node_of(end), end.time / 1_000);
         steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(ExplanationStep::outage));
     }

@@ -16,11 +16,12 @@ pub(super) struct PolledEntry<'a> {
     pub(super) message: Value,
 }
 
-/// The sends and polls of a history, in history order.
+/// A run, with its sends and polls in history order.
 ///
 /// Values that differ may have the same [`Identity`], such as a list and a vector, so lookups also compare the values.
-#[derive(Default)]
 pub(super) struct LogIndex<'a> {
+    /// The run that is indexed.
+    pub(super) evidence: &'a Evidence<'a>,
     /// The operations that send each key and message.
     sends: HashMap<[Identity; 2], Vec<OpPair<'a>>>,
     /// The polled entries of each log.
@@ -30,8 +31,8 @@ pub(super) struct LogIndex<'a> {
 }
 
 impl<'a> LogIndex<'a> {
-    pub(super) fn of(evidence: &Evidence<'a>) -> Self {
-        let mut index = Self::default();
+    pub(super) fn of(evidence: &'a Evidence<'a>) -> Self {
+        let mut index = Self { evidence, sends: HashMap::new(), polled: HashMap::new(), nonempty_polls: 0 };
         for pair in evidence.history.pairs() {
             for (key, _, message) in sent(pair.0) {
                 let sends = index.sends.entry([key.identity(), message.identity()]).or_default();
