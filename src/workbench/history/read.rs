@@ -87,47 +87,14 @@ impl History {
         Self::read_within(from, Limits::default())
     }
 
-    fn read_within(mut from: impl BufRead, limits: Limits) -> Result<Self, HistoryError> {
+    fn read_within(from: impl BufRead, limits: Limits) -> Result<Self, HistoryError> {
         let mut parser = HistoryParser { usage: Usage::new(limits), ..HistoryParser::default() };
-        // `text` follows `lines` lines, and is parsed up to byte `at`. If it ends in the middle of an entry, `unparsed`
-        // is the resulting error.
-        let (mut text, mut at, mut lines, mut unparsed) = (String::new(), 0, 0, None::<HistoryError>);
-        loop {
-            let too_large = |excess| HistoryError::TooLarge { line: lines + 1, excess };
-            // Doubling the text keeps the total time for parsing a long entry linear.
-            let (before, wanted) = (text.len(), if unparsed.is_some() { MIN_CHUNK.max(2 * text.len()) } else { 1 });
-            let fits = read_lines(&mut from, &mut text, wanted, limits.text_bytes).map_err(|error| {
-                let is_cut = error.kind() == io::ErrorKind::UnexpectedEof;
-                let problem = if is_cut { "the compressed file is truncated".to_owned() } else { error.to_string() };
-                HistoryError::Unreadable { line: lines + text.matches('\n').count() + 1, problem }
-            })?;
-            match unparsed.take() {
-                Some(error) if !fits => return Err(too_large(Excess::Entry(limits.text_bytes, error.to_string()))),
-                None if !fits => return Err(too_large(Excess::Line(limits.text_bytes))),
-                Some(error) if text.len() == before => return Err(error),
-                None if text.is_empty() => break,
-                Some(_) | None => {}
-            }
-            unify_line_ends(&mut text);
-            let entries = parser.history.ops.len();
-            let done = match parser.take_all(&text, &mut at).map_err(|error| error.below(lines)) {
-                Ok(()) => text.len(),
-                Err(error @ HistoryError::Edn(_)) => {
-                    unparsed = Some(error);
-                    // Keep the entry's whole first line, so that an error has the right column.
-                    text[..at].rfind('\n').map_or(0, |end| end + 1)
-                }
-                Err(error) => return Err(error),
-            };
-            let done_lines = text[..done].lines().count();
-            if parser.history.ops.len() == entries {
-                parser.usage.add_gap(done_lines, done).map_err(too_large)?;
-            }
-            text.drain(..done);
-            (at, lines) = (at - done, lines + done_lines);
+        let mut reader = ChunkReader::new(from, limits.text_bytes);
+        while reader.fill()? {
+            reader.parse(&mut parser)?;
         }
         if parser.list.is_some() {
-            return Err(HistoryError::Unreadable { line: lines + 1, problem: UNFINISHED.to_owned() });
+            return Err(HistoryError::Unreadable { line: reader.lines + 1, problem: UNFINISHED.to_owned() });
         }
         parser.history.check_functions()
     }
@@ -142,6 +109,80 @@ impl History {
         }
         Ok(self)
     }
+}
+
+/// Reads the input in chunks of whole lines, and keeps the text of an entry until that entry is complete.
+struct ChunkReader<R> {
+    from: R,
+    /// The maximum length of `text`, in bytes.
+    limit: usize,
+    /// The lines that have been read but not completely parsed.
+    text: String,
+    /// The number of bytes at the start of `text` that have been parsed.
+    parsed: usize,
+    /// The number of lines before `text`.
+    lines: usize,
+    /// The syntax error in `text`. It may only mean that `text` ends in the middle of an entry, so it is reported once
+    /// no more text can be added.
+    error: Option<HistoryError>,
+}
+
+impl<R: BufRead> ChunkReader<R> {
+    const fn new(from: R, limit: usize) -> Self {
+        Self { from, limit, text: String::new(), parsed: 0, lines: 0, error: None }
+    }
+
+    /// Reads the next line, or a larger chunk if an entry is incomplete. Returns false at the end of the input.
+    fn fill(&mut self) -> Result<bool, HistoryError> {
+        let before = self.text.len();
+        // Doubling the text keeps the total time for parsing a long entry linear.
+        let wanted = if self.error.is_some() { MIN_CHUNK.max(2 * before) } else { 1 };
+        let fits = read_lines(&mut self.from, &mut self.text, wanted, self.limit).map_err(|error| {
+            let is_cut = error.kind() == io::ErrorKind::UnexpectedEof;
+            let problem = if is_cut { "the compressed file is truncated".to_owned() } else { error.to_string() };
+            HistoryError::Unreadable { line: self.lines + self.text.matches('\n').count() + 1, problem }
+        })?;
+        match self.error.take() {
+            Some(error) if !fits => Err(self.too_large(Excess::Entry(self.limit, error.to_string()))),
+            None if !fits => Err(self.too_large(Excess::Line(self.limit))),
+            Some(error) if self.text.len() == before => Err(error),
+            Some(_) | None => {
+                unify_line_ends(&mut self.text);
+                Ok(!self.text.is_empty())
+            }
+        }
+    }
+
+    /// Passes the complete entries to `parser`, and discards their lines.
+    fn parse(&mut self, parser: &mut HistoryParser) -> Result<(), HistoryError> {
+        let entries = parser.history.ops.len();
+        let done = match parser.take_all(&self.text, &mut self.parsed).map_err(|error| error.below(self.lines)) {
+            Ok(()) => self.text.len(),
+            Err(error @ HistoryError::Edn(_)) => {
+                self.error = Some(error);
+                // Keep the entry's whole first line, so that an error has the right column.
+                self.text[..self.parsed].rfind('\n').map_or(0, |end| end + 1)
+            }
+            Err(error) => return Err(error),
+        };
+        let done_lines = count_lines(&self.text[..done]);
+        if parser.history.ops.len() == entries {
+            parser.usage.add_gap(done_lines, done).map_err(|excess| self.too_large(excess))?;
+        }
+        self.text.drain(..done);
+        self.parsed -= done;
+        self.lines += done_lines;
+        Ok(())
+    }
+
+    const fn too_large(&self, excess: Excess) -> HistoryError {
+        HistoryError::TooLarge { line: self.lines + 1, excess }
+    }
+}
+
+/// Returns the number of lines in `text`, including a last line without a newline.
+fn count_lines(text: &str) -> usize {
+    memchr::memchr_iter(b'\n', text.as_bytes()).count() + usize::from(!text.is_empty() && !text.ends_with('\n'))
 }
 
 /// Appends whole lines to `text` until it has at least `wanted` bytes or the input ends. Returns false if a line does
@@ -173,7 +214,7 @@ fn read_lines(from: &mut impl BufRead, text: &mut String, wanted: usize, limit: 
 /// Replaces CRLF and CR with LF. Comments and `history.txt` lines end only at LF, so they would otherwise swallow the
 /// following lines.
 fn unify_line_ends(text: &mut String) {
-    if text.contains('\r') {
+    if memchr::memchr(b'\r', text.as_bytes()).is_some() {
         *text = text.replace("\r\n", "\n").replace('\r', "\n");
     }
 }
