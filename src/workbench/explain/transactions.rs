@@ -40,12 +40,15 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAno
     cases.sort_by_key(|(place, _)| *place);
     let calls = calls::all(evidence);
     let findings = calls::findings(evidence, &calls);
+    let traced = TracedWrites::of(evidence, cases.iter().flat_map(|(_, (_, case, _))| traced_writes(case)));
     ExplainedAnomalies::first(cases, |(_, (anomaly, case, lines))| {
         let mut explanation = explain(evidence, anomaly.name(), anomaly.description(), case, &lines);
+        let received = |(reader, key, value): &(&Op, Value, Value)| given(evidence, &traced, reader, key, value);
+        explanation.steps.extend(reads(case).iter().find_map(received));
         let named: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.pair(step.op?)).collect();
         let overwritten = calls::about(evidence, &calls, &findings, &named);
         explanation.hints = commits::hints(evidence, &calls, &named);
-        explanation.hints.extend(partial_transaction_hint(evidence, case));
+        explanation.hints.extend(partial_transaction_hint(evidence, &traced, case));
         if explanation.hints.is_empty() {
             explanation.steps.extend(overwritten.first().map(|finding| finding.step.clone()));
             explanation.hints = calls::hints(&overwritten);
@@ -149,7 +152,6 @@ fn explain(
         steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op)));
         meaning
     };
-    steps.extend(reads(case).iter().find_map(|(reader, key, value)| given(evidence, reader, key, value)));
     Explanation::new(Topic::Anomaly(anomaly), title, steps)
 }
 
@@ -166,12 +168,26 @@ fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
     }
 }
 
-/// Returns a hint if another node sent one of a transaction's intermediate writes to the reader's node.
-fn partial_transaction_hint(evidence: &Evidence<'_>, case: &TxnCase) -> Option<Hint> {
+/// For a read that saw a write of a committed transaction too early, returns the reader, the key, the value that was
+/// read, and the last value that the same transaction wrote to the key.
+fn intermediate_read(case: &TxnCase) -> Option<(&Op, Value, Value, Value)> {
     let TxnCase::Read { fault: ReadAnomaly::Dirty { writer, .. }, .. } = case else { return None };
     let (reader, key, seen) = reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
-    let (node, (_, last)) = (evidence.node_of(reader), writes(writer).filter(|(at, _)| *at == key).last()?);
-    let given = |value| subject(evidence, &key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src));
+    let last = writes(writer).filter(|(at, _)| **at == key).last()?.1.clone();
+    Some((reader, key, seen, last))
+}
+
+/// Returns the key and value of each write whose path between the nodes helps to explain a case.
+fn traced_writes(case: &TxnCase) -> impl Iterator<Item = (Value, Value)> {
+    let last = intermediate_read(case).map(|(_, key, _, last)| (key, last));
+    reads(case).into_iter().map(|(_, key, value)| (key, value)).chain(last)
+}
+
+/// Returns a hint if another node sent one of a transaction's intermediate writes to the reader's node.
+fn partial_transaction_hint(evidence: &Evidence<'_>, traced: &TracedWrites<'_>, case: &TxnCase) -> Option<Hint> {
+    let (reader, key, seen, last) = intermediate_read(case)?;
+    let node = evidence.node_of(reader);
+    let given = |value| traced.get(&key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src));
     let ((early, first), (late, next)) = (given(&seen)?, given(&last)?);
     let (first, next) = (first.id, next.id);
     let [seen, key, last] = [&seen, &key, &last].map(Value::to_json);
@@ -181,9 +197,15 @@ fn partial_transaction_hint(evidence: &Evidence<'_>, case: &TxnCase) -> Option<H
 }
 
 /// Returns a step that says when the reader's node received the value that the reader missed or should not have seen.
-fn given(evidence: &Evidence<'_>, reader: &Op, key: &Value, value: &Value) -> Option<ExplanationStep> {
+fn given(
+    evidence: &Evidence<'_>,
+    traced: &TracedWrites<'_>,
+    reader: &Op,
+    key: &Value,
+    value: &Value,
+) -> Option<ExplanationStep> {
     let node = evidence.node_of(reader);
-    let (at, record) = subject(evidence, key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;
+    let (at, record) = traced.get(key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;
     let (us, MessageRecord { id, src, .. }) = (evidence.us(at), record);
     let sentence = format!(
         "{node} first received {} for key {} from {src} (`{}`, message {id}), {} it replied to operation {}.",
@@ -220,16 +242,26 @@ pub(super) fn parts(op: &Op) -> impl Iterator<Item = [Value; 3]> + use<> {
     steps.into_iter()
 }
 
+/// Returns whether each step of a transaction is a read, with the step's key and value. Unlike [`parts`], this copies
+/// nothing, so it is cheap enough for searching the whole history.
+fn steps(op: &Op) -> impl Iterator<Item = (bool, &Value, &Value)> {
+    fn elements(value: &Value) -> &[Value] {
+        if let Value::Vector(all) | Value::List(all) | Value::Set(all) = value { all } else { &[] }
+    }
+    elements(&op.value).iter().filter_map(|step| {
+        let [f, key, value] = elements(step) else { return None };
+        Some((f.as_keyword() == Some("r"), key, value))
+    })
+}
+
 /// Returns the first transaction that read `value` from `key`.
 fn reader<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
-    evidence
-        .successes()
-        .find(|op| parts(op).any(|[f, at, read]| f.as_keyword() == Some("r") && at == *key && read == *value))
+    evidence.successes().find(|op| steps(op).any(|step| step == (true, key, value)))
 }
 
 /// Returns the transaction that wrote `value` to `key`.
 fn writer<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
-    evidence.successes().find(|op| writes(op).any(|(at, written)| at == *key && written == *value))
+    evidence.successes().find(|op| writes(op).any(|write| write == (key, value)))
 }
 
 /// Returns a title if the edge is due to an acknowledged append that no later read contains.
@@ -238,10 +270,10 @@ fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -
     let reason = edge.evidence.as_ref().filter(|_| is_list && edge.label == RW && op.kind == OpKind::Ok)?;
     let (key, element) = (&reason.key, reason.next.as_ref()?);
     let later = evidence.history.pairs().filter(|(begin, _)| begin.index > op.index).filter_map(|(_, end)| end);
-    let later = later.filter(|end| end.kind == OpKind::Ok).flat_map(parts);
-    let reads = later.filter(|[f, at, _]| f.as_keyword() == Some("r") && at == key);
+    let later = later.filter(|end| end.kind == OpKind::Ok).flat_map(steps);
+    let reads = later.filter(|(is_read, at, _)| *is_read && *at == key);
     let has = |list: &Value| list.items().is_some_and(|mut items| items.any(|other| *other == *element));
-    let mut lists = reads.map(|[_, _, list]| has(&list)).peekable();
+    let mut lists = reads.map(|(.., list)| has(list)).peekable();
     lists.peek()?;
     let (element, key) = (element.to_json(), key.to_json());
     let at = seconds(op.time / 1_000);
@@ -254,24 +286,47 @@ fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -
 }
 
 /// Returns the key and value of each write in a transaction.
-fn writes(op: &Op) -> impl Iterator<Item = (Value, Value)> {
-    parts(op).filter(|[f, ..]| f.as_keyword() != Some("r")).map(|[_, key, value]| (key, value))
+fn writes(op: &Op) -> impl Iterator<Item = (&Value, &Value)> {
+    steps(op).filter(|(is_read, ..)| !is_read).map(|(_, key, value)| (key, value))
 }
 
 pub(super) fn items(op: &Op) -> Vec<TracedItem> {
-    writes(op).map(|(key, value)| TracedItem::keyed(&key, &value)).collect()
+    writes(op).map(|(key, value)| TracedItem::keyed(key, value)).collect()
 }
 
-fn subject<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<TracedValue<'a>> {
-    let is_match = |op: &Op| writes(op).any(|(other, written)| other == *key && written == *value);
-    let adds: Vec<_> = evidence.history.pairs().filter(|(begin, _)| is_match(begin)).collect();
-    TracedValue::of(evidence, items, &[TracedItem::keyed(key, value)], &[adds])
-        .pop()
-        .filter(|subject| !subject.adds.is_empty())
+/// The paths of some writes through the cluster, each with its key and value.
+struct TracedWrites<'a>(Vec<((Value, Value), TracedValue<'a>)>);
+
+impl<'a> TracedWrites<'a> {
+    /// Traces all writes in a single pass over the journal, so that further explanations add little time.
+    fn of(evidence: &Evidence<'a>, wanted: impl IntoIterator<Item = (Value, Value)>) -> Self {
+        let wanted: Vec<_> = wanted.into_iter().collect();
+        if wanted.is_empty() {
+            return Self(Vec::new());
+        }
+        let mut adds = vec![Vec::new(); wanted.len()];
+        for pair in evidence.history.pairs() {
+            let own: Vec<_> = writes(pair.0).collect();
+            for ((key, value), adds) in wanted.iter().zip(&mut adds) {
+                if own.contains(&(key, value)) {
+                    adds.push(pair);
+                }
+            }
+        }
+        let keyed: Vec<_> = wanted.iter().map(|(key, value)| TracedItem::keyed(key, value)).collect();
+        Self(wanted.into_iter().zip(TracedValue::of(evidence, items, &keyed, &adds)).collect())
+    }
+
+    /// Returns the path of a wanted write, or `None` if no transaction requested that write.
+    fn get(&self, key: &Value, value: &Value) -> Option<&TracedValue<'a>> {
+        let (_, traced) = self.0.iter().find(|((at, written), _)| (at, written) == (key, value))?;
+        Some(traced).filter(|traced| !traced.adds.is_empty())
+    }
 }
 
 /// Traces a value that a transaction wrote. Returns `None` if no transaction wrote it.
 pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Option<Explanation> {
-    let path = subject(evidence, key, value)?.explain_path(evidence, &value.to_json());
+    let traced = TracedWrites::of(evidence, [(key.clone(), value.clone())]);
+    let path = traced.get(key, value)?.explain_path(evidence, &value.to_json());
     Some(Explanation { key: Some(key.to_json()), ..path })
 }
