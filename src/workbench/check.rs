@@ -40,6 +40,7 @@ pub mod counter;
 mod differential;
 pub mod echo;
 pub mod exceptions;
+mod id_map;
 mod interner;
 pub mod kafka;
 pub mod keyed;
@@ -144,6 +145,7 @@ fn fraction_f32(part: usize, whole: usize) -> f32 {
 }
 
 /// Narrows an index or count of values or transactions. The searches use 32-bit IDs to save memory.
+#[inline]
 fn to_u32(index: usize) -> u32 {
     u32::try_from(index).expect("a history that fits in memory has fewer than 2^32 values and transactions")
 }

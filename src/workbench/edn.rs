@@ -7,6 +7,7 @@
 mod delta;
 mod ints;
 mod json;
+mod keywords;
 mod lists;
 mod order;
 mod read;
@@ -16,6 +17,7 @@ use std::borrow::Cow;
 
 pub use delta::DeltaEncoder;
 pub use ints::Ints;
+pub use keywords::keyword_name;
 pub use lists::{ListCache, Separator};
 pub use order::{Identity, Incomparable};
 pub use read::{ReadError, Reader, read};
@@ -119,6 +121,7 @@ impl Value {
 
     /// Iterates over the elements of a list, a vector or a set.
     #[must_use]
+    #[inline]
     pub fn items(&self) -> Option<Items<'_>> {
         if let Self::Ints(ints) = self {
             return Some(Items::Ints(ints.iter()));
@@ -129,6 +132,7 @@ impl Value {
 
     /// Returns the name if the value is a keyword.
     #[must_use]
+    #[inline]
     pub fn as_keyword(&self) -> Option<&str> {
         if let Self::Keyword(name) = self { Some(name) } else { None }
     }
@@ -141,6 +145,7 @@ impl Value {
 
     /// Returns the number if the value is an integer that fits in an `i64`.
     #[must_use]
+    #[inline]
     pub const fn as_int(&self) -> Option<i64> {
         if let Self::Int(number) = self { Some(*number) } else { None }
     }
@@ -157,6 +162,7 @@ impl Value {
 
     /// Returns whether the value is `nil`.
     #[must_use]
+    #[inline]
     pub const fn is_nil(&self) -> bool {
         matches!(self, Self::Nil)
     }
@@ -209,6 +215,7 @@ pub enum Items<'a> {
 impl<'a> Iterator for Items<'a> {
     type Item = Cow<'a, Value>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match self {
             Self::Ints(ints) => ints.next().map(|int| Cow::Owned(Value::Int(int))),
@@ -216,6 +223,7 @@ impl<'a> Iterator for Items<'a> {
         }
     }
 
+    #[inline]
     fn size_hint(&self) -> (usize, Option<usize>) {
         match self {
             Self::Ints(ints) => ints.size_hint(),

@@ -69,6 +69,7 @@ pub struct Op {
 impl Op {
     /// Returns whether the operation belongs to a client rather than the nemesis.
     #[must_use]
+    #[inline]
     pub const fn is_client(&self) -> bool {
         matches!(self.process, Process::Client(_))
     }
@@ -137,10 +138,17 @@ impl History {
         &self.ops[position]
     }
 
-    /// Appends an operation that already has an index. A process has at most one pending invocation, which is paired
-    /// with the process's next completion.
+    /// Appends an operation that already has an index.
     fn append(&mut self, op: Op) {
-        let position = self.ops.len();
+        self.ops.push(op);
+        self.pair_next();
+    }
+
+    /// Finds the partner of the first operation that has no entry in `partners` yet. A process has at most one pending
+    /// invocation, which is paired with the process's next completion.
+    fn pair_next(&mut self) {
+        let position = self.partners.len();
+        let op = &self.ops[position];
         let mut partner = None;
         if let Process::Client(process) = op.process {
             let index = op.index;
@@ -161,7 +169,6 @@ impl History {
             self.partners[invocation] = Some(position);
         }
         self.partners.push(partner);
-        self.ops.push(op);
     }
 
     /// Returns all entries.
@@ -220,9 +227,10 @@ impl History {
 
 impl FromIterator<Op> for History {
     fn from_iter<I: IntoIterator<Item = Op>>(ops: I) -> Self {
-        let mut history = Self::default();
-        for op in ops {
-            history.append(op);
+        // Collecting the operations of a vector reuses that vector's memory.
+        let mut history = Self { ops: ops.into_iter().collect(), ..Self::default() };
+        while history.partners.len() < history.ops.len() {
+            history.pair_next();
         }
         history
     }

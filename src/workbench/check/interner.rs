@@ -48,6 +48,7 @@ impl Interner {
         if let Value::Int(int) = value { self.of_int(*int) } else { self.others.get(&value.identity()).copied() }
     }
 
+    #[inline]
     pub(super) fn of_int(&self, int: i64) -> Option<usize> {
         if let Some(index) = small(int) {
             return self.small.get(index).filter(|id| **id != NONE).map(|id| *id as usize);
@@ -67,6 +68,7 @@ impl Index<usize> for Interner {
     }
 }
 
+#[inline]
 fn small(int: i64) -> Option<usize> {
     usize::try_from(int).ok().filter(|index| *index < TABLE_SIZE)
 }

@@ -20,7 +20,7 @@ mod steps;
 mod transactions;
 mod visibility;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use anomaly::AnomalySet;
@@ -115,6 +115,7 @@ fn judge_append(input: TxnHistory<'_>, prohibited: &AnomalySet) -> Result<TxnRep
     let mut collector = Collector::new(input);
     let graph = append.graph(extra_edges(transactions, prohibited))?;
     collector.add_cycles(&graph, |from, to, label| append.explain_edge(from, to, label));
+    drop(graph);
     append::find(&append, input, &mut collector);
     let mut report = TxnReport::of(collector, TxnWorkload::Append, prohibited);
     if let Some((key, element)) = append.unwritten() {
@@ -226,27 +227,30 @@ fn extra_edges(transactions: &Transactions, prohibited: &AnomalySet) -> Edges {
 }
 
 /// Adds real-time edges from each acknowledged transaction to the transactions invoked after it completed. Transitive
-/// edges are omitted, so a transaction has at most one incoming edge per client.
+/// edges are omitted, so a transaction has at most one incoming edge per client. The transactions must be in completion
+/// order.
 fn realtime<'a>(transactions: impl Iterator<Item = (u32, &'a Txn)>, edges: &mut Edges) {
-    let mut timeline: Vec<(usize, u32, bool)> = Vec::with_capacity(2 * transactions.size_hint().0);
+    let mut begins: Vec<(usize, u32)> = Vec::new();
+    let mut completed: Vec<(u32, &Txn)> = Vec::new();
     for (txn_id, transaction) in transactions {
-        timeline.push((transaction.begin, txn_id, true));
+        begins.push((transaction.begin, txn_id));
         if transaction.kind == OpKind::Ok {
-            timeline.push((transaction.end, txn_id, false));
+            assert!(completed.last().is_none_or(|(_, last)| last.end < transaction.end), "not in completion order");
+            completed.push((txn_id, transaction));
         }
     }
-    timeline.sort_unstable();
-    let mut last = BTreeSet::new();
-    let mut before: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-    for (_, txn_id, begins) in timeline {
-        if begins {
-            edges.extend(last.iter().map(|earlier| (*earlier, txn_id, REALTIME)));
-            before.insert(txn_id, last.iter().copied().collect());
-        } else {
-            for earlier in before.remove(&txn_id).unwrap_or_default() {
-                last.remove(&earlier);
+    begins.sort_unstable();
+    // `completed[first..next]` are the transactions that have completed, and that no completed transaction follows.
+    let (mut first, mut next) = (0, 0);
+    for (begin, txn_id) in begins {
+        while let Some((_, latest)) = completed.get(next).filter(|(_, transaction)| transaction.end < begin) {
+            while completed[first].1.end < latest.begin {
+                first += 1;
             }
-            last.insert(txn_id);
+            next += 1;
+        }
+        for (earlier, _) in &completed[first..next] {
+            edges.push((*earlier, txn_id, REALTIME));
         }
     }
 }

@@ -22,11 +22,20 @@ pub struct Ints {
 }
 
 impl Ints {
+    pub(super) fn from_slice(elements: &[i64]) -> Self {
+        if elements.len() < BLOCK {
+            return Self { full: None, rest: elements.into() };
+        }
+        Self::default().with(0, elements)
+    }
+
+    #[inline]
     fn full(&self) -> &[Block] {
         self.full.as_ref().map_or(&[], |blocks| blocks.as_slice())
     }
 
     /// Returns the number of elements.
+    #[inline]
     pub fn len(&self) -> usize {
         self.full().len() * BLOCK + self.rest.len()
     }
@@ -130,10 +139,7 @@ impl fmt::Debug for Ints {
 
 impl From<Vec<i64>> for Ints {
     fn from(elements: Vec<i64>) -> Self {
-        if elements.len() < BLOCK {
-            return Self { full: None, rest: elements.into() };
-        }
-        Self::default().with(0, &elements)
+        Self::from_slice(&elements)
     }
 }
 
@@ -164,6 +170,7 @@ pub struct Iter<'a> {
 impl Iterator for Iter<'_> {
     type Item = i64;
 
+    #[inline]
     fn next(&mut self) -> Option<i64> {
         loop {
             if let Some(element) = self.current.next() {

@@ -3,13 +3,20 @@
 //! The parser makes one pass without backtracking. It stores a vector as [`Value::Ints`] until it meets an element that
 //! is not an integer, so the long reads of the broadcast workload never need one `Value` per element.
 
+use smallvec::SmallVec;
 use thiserror::Error;
 
-use super::{ListCache, Separator, Value};
+use super::{Ints, ListCache, Separator, Value, keyword_name};
 
 /// The maximum nesting depth of collections, tags and discarded forms. Jepsen's exceptions reach a depth of about ten,
 /// and this limit is far too low to exhaust the stack.
 pub const MAX_DEPTH: usize = 128;
+
+/// The initial capacity for the elements of open collections, which is enough for a typical history entry.
+const STACK_CAPACITY: usize = 16;
+
+/// The initial capacity of an outermost map, which is enough for the fields of a typical history entry.
+const OUTER_MAP_CAPACITY: usize = 8;
 
 /// A syntax error and its position.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -40,6 +47,9 @@ pub struct Reader<'a> {
     text: &'a str,
     at: usize,
     lists: ListCache,
+    /// The elements of the open vectors, lists and sets, innermost last. A collection is moved from here into an
+    /// allocation of its exact size, because a history keeps millions of short vectors.
+    stack: Vec<Value>,
 }
 
 impl<'a> Reader<'a> {
@@ -50,7 +60,7 @@ impl<'a> Reader<'a> {
 
     /// Creates a reader at byte `at` of `text`. Integer lists share their prefixes with the cached `lists`.
     pub const fn from(text: &'a str, at: usize, lists: ListCache) -> Self {
-        Self { text, at, lists }
+        Self { text, at, lists, stack: Vec::new() }
     }
 
     /// Returns the cache of integer lists, for use by another reader.
@@ -93,6 +103,7 @@ impl<'a> Reader<'a> {
         self.error(at, "").line
     }
 
+    #[cold]
     fn error(&self, at: usize, problem: impl Into<Box<str>>) -> ReadError {
         let mut end = at.min(self.text.len());
         while !self.text.is_char_boundary(end) {
@@ -104,6 +115,7 @@ impl<'a> Reader<'a> {
         ReadError { line, column: before[line_start..].chars().count() + 1, problem: problem.into() }
     }
 
+    #[inline]
     fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
@@ -115,7 +127,26 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips whitespace, commas, comments and discarded forms.
+    #[inline]
     fn skip_blank(&mut self, depth: usize) -> Result<(), ReadError> {
+        if self.skip_spaces().is_some_and(|next| !may_be_blank(next)) { Ok(()) } else { self.skip_any_blank(depth) }
+    }
+
+    /// Skips spaces and commas, and returns the next byte.
+    #[expect(clippy::inline_always, reason = "runs for every element, and optimizing for size would not inline it")]
+    #[inline(always)]
+    fn skip_spaces(&mut self) -> Option<u8> {
+        loop {
+            match self.peek() {
+                Some(b' ' | b',') => self.at += 1,
+                next => return next,
+            }
+        }
+    }
+
+    /// The general case of [`Self::skip_blank`].
+    #[inline(never)]
+    fn skip_any_blank(&mut self, depth: usize) -> Result<(), ReadError> {
         loop {
             match self.peek() {
                 Some(b' ' | b'\t' | b'\n' | b'\r' | 0x0c | b',') => self.at += 1,
@@ -141,13 +172,46 @@ impl<'a> Reader<'a> {
         self.value(depth + 1)
     }
 
+    /// Parses the next element of the collection that began at `start`. If the collection ends instead, consumes its
+    /// closing bracket and returns `None`.
+    fn element(&mut self, depth: usize, start: usize, close: u8) -> Result<Option<Value>, ReadError> {
+        match self.skip_spaces() {
+            Some(next) if next == close => {
+                self.at += 1;
+                Ok(None)
+            }
+            Some(next) if depth < MAX_DEPTH && !may_be_blank(next) => self.value(depth + 1).map(Some),
+            _ if self.closed(depth, start, close)? => Ok(None),
+            _ => self.nested(depth).map(Some),
+        }
+    }
+
+    /// Parses the value that starts at the next byte. Integers and keywords are handled here because they make up most
+    /// of a history.
     fn value(&mut self, depth: usize) -> Result<Value, ReadError> {
+        match self.peek() {
+            Some(b'[') => return self.vector(depth),
+            Some(b'0'..=b'9') => {
+                if let Some(int) = self.plain_int() {
+                    return Ok(Value::Int(int));
+                }
+            }
+            Some(b':') if self.text.as_bytes().get(self.at + 1).is_some_and(u8::is_ascii_alphabetic) => {
+                self.at += 1;
+                return Ok(Value::Keyword(keyword_name(self.token())));
+            }
+            _ => {}
+        }
+        self.other_value(depth)
+    }
+
+    #[inline(never)]
+    fn other_value(&mut self, depth: usize) -> Result<Value, ReadError> {
         let start = self.at;
         match self.peek() {
             None => Err(self.error(start, "expected a value, found the end of the input")),
             Some(b'"') => self.string().map(Value::Str),
             Some(b'(') => self.sequence(depth, b')').map(Value::List),
-            Some(b'[') => self.vector(depth),
             Some(b'{') => self.map(depth),
             Some(b'#') => self.dispatch(depth),
             Some(b'\\') => self.character(),
@@ -165,26 +229,31 @@ impl<'a> Reader<'a> {
 
     /// Consumes the characters up to the next delimiter.
     fn token(&mut self) -> &'a str {
-        let rest = &self.text[self.at..];
-        let end = rest.find(is_delimiter).unwrap_or(rest.len());
-        self.at += end;
-        &rest[..end]
+        let (bytes, start, mut end) = (self.text.as_bytes(), self.at, self.at);
+        while end < bytes.len() && !IS_DELIMITER[usize::from(bytes[end])] {
+            end += 1;
+        }
+        self.at = end;
+        &self.text[start..end]
     }
 
     fn atom(&self, start: usize, token: &str) -> Result<Value, ReadError> {
+        if token == "nil" {
+            return Ok(Value::Nil);
+        }
         if let Some(name) = token.strip_prefix(':') {
             let name = name.trim_start_matches(':');
             if name.is_empty() {
                 return Err(self.error(start, "a keyword without a name"));
             }
-            return Ok(Value::Keyword(name.to_owned().into()));
+            return Ok(Value::Keyword(keyword_name(name)));
         }
         let digits = token.strip_prefix(['+', '-']).unwrap_or(token);
         if digits.starts_with(|first: char| first.is_ascii_digit()) {
             return Ok(number(token, digits));
         }
         Ok(match token {
-            "nil" | "null" => Value::Nil,
+            "null" => Value::Nil,
             "true" => Value::Bool(true),
             "false" => Value::Bool(false),
             _ => Value::Symbol(token.into()),
@@ -303,80 +372,128 @@ impl<'a> Reader<'a> {
     fn sequence(&mut self, depth: usize, close: u8) -> Result<Vec<Value>, ReadError> {
         let start = self.at;
         self.at += 1;
-        let mut values = Vec::new();
-        while !self.closed(depth, start, close)? {
-            values.push(self.nested(depth)?);
+        self.finish_sequence(depth, start, close, self.stack.len())
+    }
+
+    /// Parses the remaining elements of a collection whose earlier elements are on the stack from index `first` on.
+    fn finish_sequence(
+        &mut self,
+        depth: usize,
+        start: usize,
+        close: u8,
+        first: usize,
+    ) -> Result<Vec<Value>, ReadError> {
+        while let Some(value) = self.element(depth, start, close)? {
+            self.stack.push(value);
         }
-        Ok(values)
+        // A long outermost collection takes the stack's memory instead of being copied.
+        Ok(if first == 0 && self.stack.len() > STACK_CAPACITY {
+            std::mem::take(&mut self.stack).into_boxed_slice().into_vec()
+        } else {
+            self.stack.split_off(first)
+        })
     }
 
     fn vector(&mut self, depth: usize) -> Result<Value, ReadError> {
         let start = self.at;
+        self.at += 1;
+        if self.stack.capacity() == 0 {
+            self.stack.reserve(STACK_CAPACITY);
+        }
+        let first = self.stack.len();
+        // A vector that starts like a transaction or one of its steps cannot consist of integers.
+        if !matches!(self.peek(), Some(b'[' | b':'))
+            && let Some(ints) = self.ints(depth, start)?
+        {
+            return Ok(Value::Ints(ints));
+        }
+        self.finish_sequence(depth, start, b']', first).map(Value::Vector)
+    }
+
+    /// Parses the vector that began at `start` if it contains only integers. Otherwise, pushes its elements up to the
+    /// first other value onto the stack and returns `None`.
+    #[inline(never)]
+    fn ints(&mut self, depth: usize, start: usize) -> Result<Option<Ints>, ReadError> {
         let long = [Separator::Space, Separator::Comma].iter().find_map(|by| self.lists.read(&self.text[start..], *by));
         if let Some((list, length)) = long {
-            self.at += length;
-            return Ok(Value::Ints(list));
+            self.at = start + length;
+            return Ok(Some(list));
         }
-        self.at += 1;
-        let mut ints = Vec::new();
-        let first_other = loop {
+        let mut ints = SmallVec::<[i64; 32]>::new();
+        loop {
             while let Some(int) = self.plain_int() {
                 ints.push(int);
             }
-            if self.closed(depth, start, b']')? {
-                return Ok(Value::ints(ints));
-            }
-            let value = self.nested(depth)?;
-            let Value::Int(int) = value else { break value };
+            let Some(value) = self.element(depth, start, b']')? else { return Ok(Some(Ints::from_slice(&ints))) };
+            let Value::Int(int) = value else {
+                self.stack.extend(ints.iter().copied().map(Value::Int).chain([value]));
+                return Ok(None);
+            };
             ints.push(int);
-        };
-        let mut values: Vec<_> = ints.into_iter().map(Value::Int).collect();
-        values.push(first_other);
-        while !self.closed(depth, start, b']')? {
-            values.push(self.nested(depth)?);
         }
-        Ok(Value::Vector(values))
     }
 
-    /// Parses a short integer inside a vector without creating a token. A broadcast history consists almost entirely of
-    /// such integers.
+    /// Parses a short integer, which may follow a space, without creating a token. A broadcast history consists almost
+    /// entirely of such integers.
     fn plain_int(&mut self) -> Option<i64> {
         const MAX_DIGITS: usize = 18; // always fits in an i64
-        let rest = self.text.as_bytes().get(self.at..)?;
-        let rest = rest.strip_prefix(b" ").unwrap_or(rest);
-        let digits = rest.iter().take(MAX_DIGITS).take_while(|byte| byte.is_ascii_digit()).count();
-        if digits == 0 || !matches!(rest.get(digits), Some(b' ' | b']')) {
+        let bytes = self.text.as_bytes();
+        let start = self.at + usize::from(self.peek() == Some(b' '));
+        let (mut end, mut number) = (start, 0);
+        while end - start < MAX_DIGITS
+            && let Some(digit @ b'0'..=b'9') = bytes.get(end)
+        {
+            (end, number) = (end + 1, number * 10 + i64::from(digit - b'0'));
+        }
+        if end == start || !IS_DELIMITER[usize::from(*bytes.get(end)?)] {
             return None;
         }
-        self.at = self.text.len() - rest.len() + digits;
-        Some(rest[..digits].iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))
+        self.at = end;
+        Some(number)
     }
 
     fn map(&mut self, depth: usize) -> Result<Value, ReadError> {
         let start = self.at;
         self.at += 1;
-        let mut entries = Vec::new();
-        while !self.closed(depth, start, b'}')? {
-            let key = self.nested(depth)?;
-            self.skip_colon(&key);
+        let mut entries = Vec::with_capacity(if depth == 0 { OUTER_MAP_CAPACITY } else { 1 });
+        while let Some(key) = self.element(depth, start, b'}')? {
+            if matches!(key, Value::Str(_)) {
+                self.skip_colon();
+            }
             self.skip_blank(depth + 1)?;
             if self.peek() == Some(b'}') {
                 return Err(self.error(self.at, "a key without a value"));
             }
-            entries.push((key, self.nested(depth)?));
+            entries.push((key, self.value(depth + 1)?));
         }
         Ok(Value::Map(entries))
     }
 
     /// Skips JSON's colon in `"key":value` or `"key" : value`. In `"key" :value`, the colon starts a keyword instead.
-    fn skip_colon(&mut self, key: &Value) {
+    fn skip_colon(&mut self) {
         let rest = &self.text[self.at..];
-        let after = rest.trim_start().strip_prefix(':').filter(|_| matches!(key, Value::Str(_)));
+        let after = rest.trim_start().strip_prefix(':');
         if let Some(after) = after.filter(|after| rest.starts_with(':') || after.starts_with(char::is_whitespace)) {
             self.at = self.text.len() - after.len();
         }
     }
 }
+
+/// Returns whether a byte may start whitespace, a comment or a discarded form. Spaces and commas do not count.
+#[inline]
+const fn may_be_blank(byte: u8) -> bool {
+    matches!(byte, ..b' ' | b';' | b'#')
+}
+
+/// [`is_delimiter`] for each byte. All delimiters are ASCII, so no byte of a longer character is a delimiter.
+static IS_DELIMITER: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0_u8);
+    while byte.is_ascii() {
+        table[byte as usize] = is_delimiter(byte as char);
+        byte += 1;
+    }
+    table
+};
 
 /// Returns whether a character ends a symbol, a keyword or a number.
 const fn is_delimiter(c: char) -> bool {

@@ -62,7 +62,7 @@ impl ParsedEntry {
             None if value.items().is_some_and(|mut steps| steps.all(|step| step.items().is_some())) => "txn",
             None => return Err("has no :f"),
         };
-        let (f, value) = (f.to_owned().into(), with_verbs(f, value));
+        let (f, value) = (edn::keyword_name(f), with_verbs(f, value));
         let time = time.unwrap_or(NO_TIME);
         let op = Op { index: 0, time, kind, process: Process::Nemesis, f, value, error, extra };
         Ok(Self { index, process, has_value, op })
@@ -128,7 +128,7 @@ fn kind_of(value: &Value) -> Option<OpKind> {
 
 /// Converts a string to a keyword. JSON has no keywords, so they are written as strings.
 fn with_keyword(value: Value) -> Value {
-    if let Value::Str(text) = value { Value::Keyword(text.into_string().into()) } else { value }
+    if let Value::Str(text) = value { Value::Keyword(edn::keyword_name(&text)) } else { value }
 }
 
 /// Restores the keywords that Jepsen uses within values: the names of micro-operations, and the field names in an echo
@@ -138,15 +138,18 @@ fn with_verbs(f: &str, value: Value) -> Value {
         ("echo", Value::Map(body)) => {
             Value::Map(body.into_iter().map(|(key, value)| (with_keyword(key), value)).collect())
         }
-        ("txn" | "send" | "poll", Value::Vector(steps)) => steps.into_iter().map(with_verb).collect(),
+        ("txn" | "send" | "poll", Value::Vector(mut steps)) => {
+            steps.iter_mut().for_each(restore_verb);
+            Value::Vector(steps)
+        }
         (_, value) => value,
     }
 }
 
-fn with_verb(step: Value) -> Value {
-    let Value::Vector(mut parts) = step else { return step };
-    if let Some(verb) = parts.first_mut() {
+fn restore_verb(step: &mut Value) {
+    if let Value::Vector(parts) = step
+        && let Some(verb @ Value::Str(_)) = parts.first_mut()
+    {
         *verb = with_keyword(std::mem::take(verb));
     }
-    Value::Vector(parts)
 }

@@ -44,7 +44,8 @@ impl<'a> Collector<'a> {
         }
         let ops = |numbers: &[u32]| numbers.iter().map(|txn_id| self.input.op(*txn_id)).collect::<Vec<_>>();
         let component = |(rule, numbers): (&'static CycleRule, Vec<u32>)| {
-            let mut indices: Vec<u64> = ops(&numbers).iter().map(|op| op.index).collect();
+            let mut indices: Vec<u64> =
+                numbers.iter().map(|id| history.ops()[transactions.of(*id).end].index).collect();
             indices.sort_unstable();
             let first = ops(&numbers[..numbers.len().min(MAX_EXPLAINED)]);
             (rule.anomaly, TxnCase::Component(Component { rule, indices, first }))

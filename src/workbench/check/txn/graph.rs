@@ -40,27 +40,49 @@ impl Graph {
     pub(super) fn new(vertices: usize, mut edges: Edges, preference: &[u8]) -> Self {
         let is_empty = edges.is_empty();
         edges.retain(|(from, to, label)| from != to || *label == WR);
-        edges.sort_unstable();
-        let (starts, merged) = (Vec::with_capacity(vertices + 1), Vec::with_capacity(edges.len()));
-        let mut graph = Self { starts, edges: merged, is_empty };
-        let mut edges = edges.into_iter().peekable();
-        for vertex in 0..to_u32(vertices) {
-            let begin = graph.edges.len();
-            graph.starts.push(begin);
-            while let Some((_, to, label)) = edges.next_if(|(from, ..)| *from == vertex) {
-                if graph.edges.len() > begin && graph.edges.last().is_some_and(|last| last.to == to) {
-                    graph.edges.last_mut().expect("not empty").labels |= label;
+        let mut graph = Self { is_empty, ..Self::grouped(vertices, edges) };
+        let (mut start, mut kept) = (0, 0);
+        for vertex in 0..vertices {
+            let end = graph.starts[vertex + 1];
+            graph.edges[start..end].sort_unstable_by_key(|edge| (edge.to, edge.label));
+            let first = kept;
+            for index in start..end {
+                let edge = graph.edges[index];
+                if kept > first && graph.edges[kept - 1].to == edge.to {
+                    graph.edges[kept - 1].labels |= edge.label;
                 } else {
-                    graph.edges.push(Edge { to, labels: label, label });
+                    graph.edges[kept] = edge;
+                    kept += 1;
                 }
             }
+            (start, graph.starts[vertex + 1]) = (end, kept);
         }
-        graph.starts.push(graph.edges.len());
-        for edge in &mut graph.edges {
+        graph.edges.truncate(kept);
+        for edge in graph.edges.iter_mut().filter(|edge| edge.labels != edge.label) {
             let preferred = preference.iter().copied().find(|label| edge.labels & label != 0);
             edge.label = preferred.unwrap_or(edge.label);
         }
         graph
+    }
+
+    /// Groups edges by their source with a counting sort. The edges of one vertex are neither sorted nor merged.
+    fn grouped(vertices: usize, edges: Edges) -> Self {
+        // `starts[v + 1]` begins as the start of vertex v, and has advanced to its end once all edges are placed.
+        let mut starts = vec![0; vertices + 2];
+        for (from, ..) in &edges {
+            starts[*from as usize + 2] += 1;
+        }
+        for vertex in 1..starts.len() {
+            starts[vertex] += starts[vertex - 1];
+        }
+        let mut grouped = vec![Edge { to: NO_VERTEX, labels: 0, label: 0 }; edges.len()];
+        for (from, to, label) in edges {
+            let next = &mut starts[from as usize + 1];
+            grouped[*next] = Edge { to, labels: label, label };
+            *next += 1;
+        }
+        starts.pop();
+        Self { starts, edges: grouped, is_empty: false }
     }
 
     pub(super) fn len(&self) -> usize {

@@ -1,12 +1,13 @@
 //! Finds the non-cycle anomalies that apply to both lists and registers.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 
 use super::TxnHistory;
 use super::anomaly::Anomaly;
 use super::case::{ReadAnomaly, TxnCase};
 use super::collector::Collector;
-use super::transactions::{MicroOp, MicroOpKind, Transactions, Txn, writes};
+use super::transactions::{MicroOpKind, Transactions, may_repeat_key, writes};
+use crate::check::id_map::{IdMap, IdSet};
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
 
@@ -35,9 +36,11 @@ pub(super) fn dirty_reads(input: TxnHistory<'_>, collector: &mut Collector<'_>) 
                 let element = input.workload.is_list().then(|| transactions.value(value).clone());
                 collector.add(anomaly, input.read(txn_id, mop_index, ReadAnomaly::Dirty { writer, element, own }));
             };
-            for value in seen {
-                if let Some(writer) = aborted.get(&(step.key, *value)) {
-                    add(Anomaly::G1a, *value, *writer);
+            if !aborted.is_empty() {
+                for value in seen {
+                    if let Some(writer) = aborted.get(&(step.key, *value)) {
+                        add(Anomaly::G1a, *value, *writer);
+                    }
                 }
             }
             let Some(last) = seen.last() else { continue };
@@ -51,12 +54,18 @@ pub(super) fn dirty_reads(input: TxnHistory<'_>, collector: &mut Collector<'_>) 
 /// Reports acknowledged reads of values that no request or reply ever wrote.
 pub(super) fn invented(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
-    let written: HashSet<(u32, u32)> = transactions.attempts().iter().flat_map(|(_, steps)| writes(steps)).collect();
-    let mut reported = HashSet::new();
+    // An earlier read of each key. Most reads share a prefix with it, and that prefix has been checked.
+    let mut checked: Vec<&[u32]> = vec![&[]; transactions.keys.values().len()];
+    let mut reported = IdSet::default();
     for (txn_id, transaction) in transactions.acknowledged() {
         for (mop_index, step) in transaction.steps.iter().enumerate() {
             let MicroOpKind::Read(Some(seen)) = &step.action else { continue };
-            for value in seen.iter().filter(|value| !written.contains(&(step.key, **value))) {
+            let checked = &mut checked[step.key as usize];
+            if checked.starts_with(seen) {
+                continue;
+            }
+            let unchecked = seen.strip_prefix(std::mem::replace(checked, seen.as_slice())).unwrap_or(seen);
+            for value in unchecked.iter().filter(|value| !transactions.attempted.contains(&(step.key, **value))) {
                 if reported.insert((step.key, *value)) {
                     let (key, value) = (transactions.key(step.key).clone(), transactions.value(*value).clone());
                     let fault = ReadAnomaly::Invented { key, value };
@@ -70,8 +79,8 @@ pub(super) fn invented(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
 /// Reports transactions that read nil from a key and later read a value from it, without writing the key in between.
 /// Maelstrom's version of Elle misses these transactions, because it treats nil as an unknown state.
 pub(super) fn reads_after_nil(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
-    for (txn_id, transaction) in input.transactions.acknowledged() {
-        let mut was_nil = HashSet::new();
+    for (txn_id, transaction) in input.transactions.acknowledged().filter(|(_, it)| may_repeat_key(&it.steps)) {
+        let mut was_nil = IdSet::default();
         let mop_index = transaction.steps.iter().position(|step| match &step.action {
             MicroOpKind::Read(None) => {
                 was_nil.insert(step.key);
@@ -92,45 +101,32 @@ pub(super) fn reads_after_nil(input: TxnHistory<'_>, collector: &mut Collector<'
 /// Reports acknowledged transactions whose reply does not match the request. Maelstrom ignores the request, so it does
 /// not notice a node that drops or alters writes.
 pub(super) fn mismatched_replies(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
-    let begun = |transaction: &Txn| transaction.begin != transaction.end;
-    for (txn_id, transaction) in input.transactions.acknowledged().filter(|(_, transaction)| begun(transaction)) {
-        let pairs = transaction.requested.iter().zip(&transaction.steps).enumerate();
-        let wrong = pairs.filter_map(|(mop_index, (requested, replied))| {
-            (!matches_request(requested, replied)).then_some(mop_index)
-        });
-        let wrong: Vec<usize> = wrong.collect();
-        if !wrong.is_empty() || transaction.requested.len() != transaction.steps.len() {
-            let requested = input.history.ops()[transaction.begin].value.clone();
-            collector
-                .add(Anomaly::MismatchedReply, TxnCase::MismatchedReply { op: input.op(txn_id), requested, wrong });
-        }
+    for (txn_id, transaction) in input.transactions.acknowledged().filter(|(_, it)| it.begin != it.end) {
+        let Some(requested) = &transaction.other_request else { continue };
+        let pairs = requested.iter().zip(&transaction.steps).enumerate();
+        let wrong = pairs.filter(|(_, (requested, replied))| !requested.is_matched_by(replied));
+        let wrong = wrong.map(|(mop_index, _)| mop_index).collect();
+        let requested = input.history.ops()[transaction.begin].value.clone();
+        collector.add(Anomaly::MismatchedReply, TxnCase::MismatchedReply { op: input.op(txn_id), requested, wrong });
     }
 }
 
-/// Returns whether a step in a reply matches the requested step. A read may return any value.
-fn matches_request(requested: &MicroOp, replied: &MicroOp) -> bool {
-    let same = |requested: &MicroOpKind, replied: &MicroOpKind| match (requested, replied) {
-        (MicroOpKind::Read(_), MicroOpKind::Read(_)) => true,
-        _ => requested == replied,
-    };
-    requested.key == replied.key && same(&requested.action, &replied.action)
-}
-
 /// Maps each aborted `(key, value)` write to the history position at which its transaction failed.
-fn aborted(transactions: &Transactions) -> HashMap<(u32, u32), usize> {
+fn aborted(transactions: &Transactions) -> IdMap<(u32, u32), usize> {
     let failed = transactions.all.iter().filter(|transaction| transaction.kind == OpKind::Fail);
     failed.flat_map(|failed| writes(&failed.steps).map(|write| (write, failed.end))).collect()
 }
 
 /// Maps each intermediate `(key, value)` write, which the same transaction later overwrote, to that transaction's
 /// history position. Both requests and replies count, and the latest occurrence wins.
-fn intermediate(transactions: &Transactions) -> HashMap<(u32, u32), usize> {
-    let mut found = HashMap::new();
-    for (position, steps) in transactions.attempts() {
-        let mut last: HashMap<u32, u32> = HashMap::new();
+fn intermediate(transactions: &Transactions) -> IdMap<(u32, u32), usize> {
+    let mut found = IdMap::default();
+    for (position, steps) in transactions.attempts().filter(|(_, steps)| may_repeat_key(steps)) {
+        let mut last: IdMap<u32, u32> = IdMap::default();
         for (key, value) in writes(steps) {
             if let Some(earlier) = last.insert(key, value).filter(|earlier| !transactions.is_falsy(*earlier)) {
-                found.insert((key, earlier), position);
+                let latest = found.entry((key, earlier)).or_insert(position);
+                *latest = position.max(*latest);
             }
         }
     }
@@ -141,9 +137,9 @@ fn intermediate(transactions: &Transactions) -> HashMap<(u32, u32), usize> {
 pub(super) fn lost_updates(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
     let mut groups: BTreeMap<(u32, Option<&[u32]>), Vec<u32>> = BTreeMap::new();
-    for (txn_id, transaction) in transactions.acknowledged() {
-        let mut reads: HashMap<u32, Option<&[u32]>> = HashMap::new();
-        let mut written = HashSet::new();
+    for (txn_id, transaction) in transactions.acknowledged().filter(|(_, it)| may_repeat_key(&it.steps)) {
+        let mut reads: IdMap<u32, Option<&[u32]>> = IdMap::default();
+        let mut written = IdSet::default();
         for step in &transaction.steps {
             match &step.action {
                 MicroOpKind::Read(seen) => {

@@ -14,6 +14,7 @@ use super::collector::Collector;
 use super::guarantees::{Guarantee, HistoryLimits};
 use super::register::cycles_of;
 use super::transactions::{MicroOpKind, Transactions, writes};
+use crate::check::id_map::{IdMap, IdSet};
 use crate::history::{OpKind, Process};
 
 /// The maximum total number of vector clock entries, which take about 400 MB. Each write needs one entry per process.
@@ -24,9 +25,9 @@ pub(super) fn limits(transactions: &Transactions) -> HistoryLimits {
     let processes: HashSet<Process> = transactions.all.iter().map(|transaction| transaction.process).collect();
     let is_too_large = transactions.writes().count().saturating_mul(processes.len()) > MAX_CLOCK_ENTRIES;
     let failed = transactions.all.iter().filter(|transaction| transaction.kind == OpKind::Fail);
-    let aborted: HashSet<KeyVersion> = failed.flat_map(|transaction| writes(&transaction.steps)).collect();
-    let has_retried_write =
-        transactions.possible().flat_map(|(_, it)| writes(&it.steps)).any(|write| aborted.contains(&write));
+    let aborted: IdSet<KeyVersion> = failed.flat_map(|transaction| writes(&transaction.steps)).collect();
+    let has_retried_write = !aborted.is_empty()
+        && transactions.possible().flat_map(|(_, it)| writes(&it.steps)).any(|write| aborted.contains(&write));
     HistoryLimits { is_too_large, has_retried_write }
 }
 
@@ -61,19 +62,19 @@ struct WriteInfo {
 #[derive(Default)]
 struct Versions {
     processes: HashMap<Process, usize>,
-    writes: HashMap<KeyVersion, WriteInfo>,
+    writes: IdMap<KeyVersion, WriteInfo>,
     /// The acknowledged writes with their step numbers, in order, indexed by key and then by process.
-    by_key: HashMap<u32, BTreeMap<usize, Vec<(usize, RequiredValue)>>>,
+    by_key: IdMap<u32, BTreeMap<usize, Vec<(usize, RequiredValue)>>>,
     /// For registers, the step at which a process first read or wrote a version.
-    first_seen: HashMap<(usize, KeyVersion), usize>,
+    first_seen: IdMap<(usize, KeyVersion), usize>,
     /// Registers whose reads do not identify a writer, because nil or a repeated value was written to them.
-    ambiguous: HashSet<u32>,
+    ambiguous: IdSet<u32>,
 }
 
 impl Versions {
     fn of(input: TxnHistory<'_>) -> Self {
         let (mut versions, mut step) = (Self::default(), 0);
-        let mut last_reads: HashMap<(usize, u32), RequiredValue> = HashMap::new();
+        let mut last_reads: IdMap<(usize, u32), RequiredValue> = IdMap::default();
         for (txn_id, transaction) in input.transactions.possible() {
             let next = versions.processes.len();
             let process = *versions.processes.entry(transaction.process).or_insert(next);
@@ -112,7 +113,7 @@ struct Read<'a> {
     key: u32,
     seen: &'a [u32],
     /// The index of each element in `seen`.
-    indices: HashMap<u32, usize>,
+    indices: IdMap<u32, usize>,
 }
 
 impl<'a> Read<'a> {
@@ -129,11 +130,11 @@ type Clock = Rc<Vec<usize>>;
 #[derive(Clone)]
 struct Session<'a> {
     /// The process's acknowledged writes to each key.
-    written: HashMap<u32, Vec<RequiredValue>>,
+    written: IdMap<u32, Vec<RequiredValue>>,
     /// The process's last read of each key, and the transaction that contained it.
-    last_read: HashMap<u32, (&'a [u32], u32)>,
+    last_read: IdMap<u32, (&'a [u32], u32)>,
     /// The register versions that the process has read.
-    read: HashSet<KeyVersion>,
+    read: IdSet<KeyVersion>,
     /// The writes that the process has observed.
     clock: Clock,
 }
@@ -145,10 +146,10 @@ struct VisibilityPass<'a> {
     versions: &'a Versions,
     sessions: Vec<Session<'a>>,
     /// For each version, its writer's clock at the time of the write.
-    clocks: HashMap<KeyVersion, Clock>,
+    clocks: IdMap<KeyVersion, Clock>,
     /// The values of each key that were acknowledged or read, each with the position of the first such completion.
-    completed: HashMap<u32, Vec<(usize, RequiredValue)>>,
-    is_completed: HashSet<KeyVersion>,
+    completed: IdMap<u32, Vec<(usize, RequiredValue)>>,
+    is_completed: IdSet<KeyVersion>,
 }
 
 /// Adds an anomaly for each read that violates one of the guarantees.

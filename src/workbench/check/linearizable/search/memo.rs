@@ -1,48 +1,9 @@
 //! Remembers the configurations from which the search failed, and the shortages of timed-out calls that it met there.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hash, Hasher};
+use std::hash::Hash;
 
+use crate::check::id_map::{IdMap, halves};
 use crate::check::to_u32;
-
-/// A hash map for keys that consist of a few IDs. It is several times faster than the default for such keys.
-pub(super) type FastMap<K, V> = HashMap<K, V, BuildHasherDefault<FoldHasher>>;
-
-/// Hashes each word by a wide multiplication whose halves are folded together.
-#[derive(Default)]
-pub(super) struct FoldHasher(u64);
-
-impl Hasher for FoldHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.write_u64(u64::from(*byte));
-        }
-    }
-
-    fn write_u32(&mut self, word: u32) {
-        self.write_u64(u64::from(word));
-    }
-
-    fn write_usize(&mut self, word: usize) {
-        self.write_u64(word as u64);
-    }
-
-    fn write_u64(&mut self, word: u64) {
-        /// 2^64 divided by the golden ratio.
-        const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
-        let (high, low) = halves(u128::from(self.0 ^ word ^ MULTIPLIER) * u128::from(MULTIPLIER));
-        self.0 = high ^ low;
-    }
-}
-
-#[expect(clippy::cast_possible_truncation, reason = "each cast keeps one half")]
-const fn halves(number: u128) -> (u64, u64) {
-    ((number >> 64) as u64, number as u64)
-}
 
 /// A point in the search, apart from the timed-out calls that were used to reach it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +41,7 @@ struct Failure {
 /// The failures at each point.
 pub(super) struct Memo<S> {
     /// The index of the latest failure at each point.
-    latest: FastMap<Key<S>, u32>,
+    latest: IdMap<Key<S>, u32>,
     /// All failures. The first has no shortages, and is shared by all points that fail unconditionally.
     failures: Vec<Failure>,
     shortages: usize,
@@ -89,7 +50,7 @@ pub(super) struct Memo<S> {
 impl<S: Copy + Eq + Hash> Memo<S> {
     pub(super) fn new() -> Self {
         let failures = vec![Failure { shortages: Box::default(), previous: None }];
-        Self { latest: FastMap::default(), failures, shortages: 0 }
+        Self { latest: IdMap::default(), failures, shortages: 0 }
     }
 
     /// Returns the number of points, failures and shortages. For a register, each takes at most 40 bytes.

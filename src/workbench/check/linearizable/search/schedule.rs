@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::super::model::{Access, Call, Model};
 use super::MAX_OPEN;
-use super::memo::FastMap;
+use crate::check::id_map::IdMap;
 
 /// An acknowledged call.
 pub(super) struct Acknowledged<Op> {
@@ -65,14 +65,14 @@ impl<'a, M: Model> Schedule<'a, M> {
     /// Indexes `calls`, which must be in invocation order.
     pub(super) fn new(model: &'a M, calls: &'a [Call<M::Op>]) -> Self {
         assert!(calls.is_sorted_by_key(|call| call.invocation), "calls are in invocation order");
-        let (mut states, mut state_ids) = (Vec::new(), FastMap::default());
+        let (mut states, mut state_ids) = (Vec::new(), IdMap::default());
         let mut id = |state| {
             *state_ids.entry(state).or_insert_with(|| {
                 states.push(state);
                 states.len() - 1
             })
         };
-        let (mut acknowledged, mut pools, mut pool_ids) = (Vec::new(), Vec::new(), FastMap::default());
+        let (mut acknowledged, mut pools, mut pool_ids) = (Vec::new(), Vec::new(), IdMap::default());
         for (call, &Call { effect: op, invocation, completion }) in calls.iter().enumerate() {
             let access = match model.access(op) {
                 Access::Overwrite(to) => Access::Overwrite(id(to)),

@@ -1,25 +1,29 @@
 //! Finds the non-cycle anomalies of list-append histories, such as aborted reads and incompatible orders.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use super::AppendAnalysis;
+use crate::check::id_map::IdMap;
 use crate::check::txn::TxnHistory;
 use crate::check::txn::anomaly::Anomaly;
 use crate::check::txn::case::{ReadAnomaly, TxnCase};
 use crate::check::txn::collector::Collector;
 use crate::check::txn::steps::{dirty_reads, lost_updates};
-use crate::check::txn::transactions::{MicroOpKind, Txn};
+use crate::check::txn::transactions::{MicroOpKind, Txn, may_repeat_key};
 use crate::history::OpKind;
 
 /// Adds every non-cycle anomaly to `collector`.
 pub(in super::super) fn find(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     for (txn_id, transaction) in input.transactions.possible() {
         for (index, step) in transaction.steps.iter().enumerate() {
-            if let MicroOpKind::Read(Some(list)) = &step.action {
+            // A key's order has no duplicates, and most reads are a prefix of it.
+            if let MicroOpKind::Read(Some(list)) = &step.action
+                && !append.order[step.key as usize].starts_with(list)
+            {
                 duplicates(input, txn_id, index, list, collector);
             }
         }
-        if transaction.kind == OpKind::Ok {
+        if transaction.kind == OpKind::Ok && may_repeat_key(&transaction.steps) {
             internal(input, txn_id, transaction, collector);
             future_read(input, txn_id, transaction, collector);
         }
@@ -52,7 +56,7 @@ struct ExpectedList {
 }
 
 fn internal(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector: &mut Collector<'_>) {
-    let mut state: HashMap<u32, Option<ExpectedList>> = HashMap::new();
+    let mut state: IdMap<u32, Option<ExpectedList>> = IdMap::default();
     for (index, step) in transaction.steps.iter().enumerate() {
         match &step.action {
             MicroOpKind::Write(element) => {
@@ -93,9 +97,9 @@ fn future_read(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector:
 }
 
 fn incompatible_orders(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
-    for (key, lists) in &append.lists {
+    for (key, lists) in (0..).zip(&append.lists) {
         let Some(pair) = lists.windows(2).find(|pair| !pair[1].starts_with(pair[0])) else { continue };
-        let (transactions, key) = (input.transactions, input.transactions.key(*key));
+        let (transactions, key) = (input.transactions, input.transactions.key(key));
         let (one, other) = (transactions.list(pair[0]), transactions.list(pair[1]));
         let case = TxnCase::IncompatibleOrder { key: key.clone(), values: [one, other] };
         collector.add(Anomaly::IncompatibleOrder, case);
@@ -105,18 +109,21 @@ fn incompatible_orders(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, colle
 /// Reports committed appends that follow an aborted append in the same list.
 fn dirty_updates(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
-    let writers: HashMap<(u32, u32), u32> =
+    if transactions.all.iter().all(|transaction| transaction.kind != OpKind::Fail) {
+        return;
+    }
+    let writers: IdMap<(u32, u32), u32> =
         transactions.writes().map(|(key, value, writer)| ((key, value), writer)).collect();
-    for (key, order) in &append.order {
+    for (key, order) in (0..).zip(&append.order) {
         let (mut last, mut values): (Option<u32>, Vec<u32>) = (None, Vec::new());
         for value in order {
-            let Some(writer) = writers.get(&(*key, *value)).copied() else { continue };
+            let Some(writer) = writers.get(&(key, *value)).copied() else { continue };
             let was_aborted = last.is_some_and(|last| transactions.of(last).kind == OpKind::Fail);
             values.push(*value);
             match transactions.of(writer).kind {
                 OpKind::Ok => {
                     if let Some(last) = last.filter(|_| was_aborted) {
-                        let (key, values) = (transactions.key(*key).clone(), transactions.list(&values));
+                        let (key, values) = (transactions.key(key).clone(), transactions.list(&values));
                         let (aborted, writer) = (input.op(last), input.op(writer));
                         collector.add(Anomaly::DirtyUpdate, TxnCase::DirtyUpdate { key, values, aborted, writer });
                     }
