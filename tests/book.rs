@@ -79,8 +79,8 @@ fn rust_nodes_in_the_docs_match_the_tested_examples() {
 
 #[test]
 fn every_cargo_target_named_in_the_docs_exists() {
-    let manifests = ["Cargo.toml", "benches/Cargo.toml", "benches/figures/Cargo.toml"]
-        .map(|file| fs::read_to_string(Path::new(ROOT).join(file)));
+    let packages = [".", "benches", "benches/contenders/storage", "benches/figures", "benches/race", "benches/suite"];
+    let manifests = packages.map(|folder| fs::read_to_string(Path::new(ROOT).join(folder).join("Cargo.toml")));
     let manifests = manifests.map(|text| text.expect("a manifest")).concat();
     let exists = |name: &str| {
         let is_listed = manifests.contains(&format!("\nname = \"{name}\"\n"));

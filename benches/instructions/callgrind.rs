@@ -1,8 +1,20 @@
-//! Counts a program's instructions with callgrind, with stdin and stdout redirected to files.
+//! Counts a program's instructions with callgrind.
 
 use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::thread;
+
+/// How a program receives its input.
+#[derive(Clone, Copy)]
+pub(crate) enum Feed {
+    /// stdin and stdout are files, so every run reads and writes the same chunks.
+    Files,
+    /// stdin and stdout are pipes. After the first two lines, the benchmark answers the node's `cas` request to lin-kv.
+    /// A file cannot hold that answer, because the node derives its message IDs from the clock.
+    AfterCas,
+}
 
 /// Returns whether valgrind is installed.
 pub(crate) fn is_installed() -> bool {
@@ -10,21 +22,51 @@ pub(crate) fn is_installed() -> bool {
 }
 
 /// Runs the program to completion, and returns its instruction count and its output.
-pub(crate) fn instructions(program: &Path, input: &str) -> (u64, Vec<u8>) {
+pub(crate) fn instructions(program: &Path, input: &str, feed: Feed) -> (u64, String) {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let (lines, output, report) = (folder.join("lines"), folder.join("output"), folder.join("callgrind"));
-    fs::write(&lines, input).expect("the target folder is writable");
-    let run = Command::new("valgrind")
-        .args(["--quiet", "--tool=callgrind"])
-        .arg(format!("--callgrind-out-file={}", report.display()))
-        .arg(program)
-        .stdin(File::open(&lines).expect("the file was just written"))
-        .stdout(File::create(&output).expect("the target folder is writable"))
-        .stderr(Stdio::inherit())
-        .status()
-        .expect("valgrind runs");
-    assert!(run.success(), "{}: {run}", program.display());
+    let report = folder.join("callgrind");
+    let mut command = Command::new("valgrind");
+    command.args(["--quiet", "--tool=callgrind"]).arg(format!("--callgrind-out-file={}", report.display()));
+    command.arg(program);
+    let output = match feed {
+        Feed::Files => run_on_files(&mut command, input, folder),
+        Feed::AfterCas => run_after_cas(&mut command, input),
+    };
     let report = fs::read_to_string(&report).expect("callgrind writes a report");
     let total = report.lines().find_map(|line| line.strip_prefix("totals: ")).expect("the report has a totals line");
-    (total.trim().parse().expect("a number of instructions"), fs::read(&output).expect("the file was just written"))
+    (total.trim().parse().expect("a number of instructions"), output)
+}
+
+fn run_on_files(command: &mut Command, input: &str, folder: &Path) -> String {
+    let (lines, output) = (folder.join("lines"), folder.join("output"));
+    fs::write(&lines, input).expect("the target folder is writable");
+    command.stdin(File::open(&lines).expect("the file was just written"));
+    command.stdout(File::create(&output).expect("the target folder is writable"));
+    let status = command.status().expect("valgrind runs");
+    assert!(status.success(), "{command:?}: {status}");
+    fs::read_to_string(&output).expect("the node writes text")
+}
+
+fn run_after_cas(command: &mut Command, input: &str) -> String {
+    let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("valgrind runs");
+    let mut stdin = process.stdin.take().expect("stdin is piped");
+    let mut stdout = BufReader::new(process.stdout.take().expect("stdout is piped"));
+    let (start, rest) = input.split_at(input.split_inclusive('\n').take(2).map(str::len).sum());
+    stdin.write_all(start.as_bytes()).expect("the node reads");
+    let mut output = String::new();
+    let id = loop {
+        let at = output.len();
+        assert!(stdout.read_line(&mut output).expect("the node writes text") > 0, "the node must call lin-kv");
+        if let Some((_, id)) = output[at..].split_once(r#""type":"cas","msg_id":"#) {
+            break id.chars().take_while(char::is_ascii_digit).collect::<String>();
+        }
+    };
+    let answer = format!(r#"{{"src":"lin-kv","dest":"n0","body":{{"type":"cas_ok","in_reply_to":{id}}}}}"#) + "\n";
+    thread::scope(|scope| {
+        scope.spawn(move || stdin.write_all((answer + rest).as_bytes()).expect("the node reads"));
+        stdout.read_to_string(&mut output).expect("the node writes text");
+    });
+    let status = process.wait().expect("valgrind exits");
+    assert!(status.success(), "{command:?}: {status}");
+    output
 }

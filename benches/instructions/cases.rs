@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::ops::Range;
 
+use crate::callgrind::Feed;
+
 /// One row of the table.
 pub(crate) struct Case {
     pub(crate) name: &'static str,
@@ -12,8 +14,9 @@ pub(crate) struct Case {
     pub(crate) short: String,
     pub(crate) long: String,
     pub(crate) messages: u64,
-    /// The expected number of output lines for `long`, or `None` if it depends on timing.
-    pub(crate) replies: Option<usize>,
+    pub(crate) feed: Feed,
+    /// The expected number of replies to the client for `long`.
+    pub(crate) replies: usize,
     /// The maximum number of instructions per message.
     pub(crate) limit: Option<u64>,
 }
@@ -22,6 +25,7 @@ const ECHO: &str = "echo";
 const UNIQUE_IDS: &str = "unique-ids";
 const BROADCAST: &str = "broadcast";
 const TXN: &str = "txn";
+const KAFKA: &str = "kafka";
 const LIN_KV: &str = "lin-kv";
 
 /// The first message ID. All IDs have four digits, so that every echo message is 92 bytes plus a newline.
@@ -42,8 +46,8 @@ impl Case {
         let lines = |range: Range<usize>| range.map(&line).collect::<String>();
         let short = setup.concat() + &lines(FIRST_ID..FIRST_ID + count);
         let long = short.clone() + &lines(FIRST_ID + count..FIRST_ID + 2 * count);
-        let replies = Some(setup.len() + 2 * count);
-        Self { name, program, short, long, messages: count as u64, replies, limit: None }
+        let replies = setup.len() + 2 * count;
+        Self { name, program, short, long, messages: count as u64, feed: Feed::Files, replies, limit: None }
     }
 
     fn with_limit(self, limit: u64) -> Self {
@@ -95,14 +99,12 @@ pub(crate) fn all() -> Vec<Case> {
         short: String::new(),
         long: init(25),
         messages: 1,
-        replies: Some(1),
+        feed: Feed::Files,
+        replies: 1,
         limit: None,
     };
-    let receiving = Case {
-        // Replies to gossip depend on timers.
-        replies: None,
-        ..Case::steady("gossip of 50 new integers", BROADCAST, &[init(2)], MESSAGES, gossip)
-    };
+    let receiving =
+        Case { replies: 1, ..Case::steady("gossip of 50 new integers", BROADCAST, &[init(2)], MESSAGES, gossip) };
     let (setup, measured) = (FIRST_ID..FIRST_ID + MESSAGES, FIRST_ID + MESSAGES..FIRST_ID + 2 * MESSAGES);
     let lines = |numbers: Range<usize>| numbers.map(gossip).collect::<String>();
     let warm_up = init(2) + &lines(setup);
@@ -114,9 +116,14 @@ pub(crate) fn all() -> Vec<Case> {
         short: warm_up.clone() + &dropped,
         long: warm_up + &lines(measured),
         messages: MESSAGES as u64,
-        replies: None,
+        feed: Feed::Files,
+        replies: 1,
         limit: Some(8_000),
     };
+    // The node's only peer is silent, so no message becomes visible. Otherwise the count would depend on timers.
+    let send = Case::steady("kafka send", KAFKA, &[init(2)], MESSAGES, |number| {
+        from_client(number, format_args!(r#""type":"send","key":"{}","msg":{number}"#, number % 10))
+    });
     vec![
         Case::steady("echo", ECHO, &[init(1)], MESSAGES, |number| {
             from_client(number, format_args!(r#""type":"echo","echo":"Please {number}""#))
@@ -142,11 +149,12 @@ pub(crate) fn all() -> Vec<Case> {
             let txn = format!(r#"[["r",{a},null],["w",{a},{number}],["r",{b},null],["w",{b},{number}]]"#);
             from_client(number, format_args!(r#""type":"txn","txn":{txn}"#))
         })
-        .with_limit(14_000),
+        .with_limit(8_400),
+        Case { feed: Feed::AfterCas, ..send }.with_limit(4_900),
         Case::steady("lin-kv write", LIN_KV, &[init(1)], MESSAGES, |number| {
             from_client(number, format_args!(r#""type":"write","key":{},"value":{number}"#, number % 10))
         })
-        .with_limit(5_400),
+        .with_limit(4_200),
         receiving,
         merging,
         start,

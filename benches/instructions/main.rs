@@ -1,24 +1,31 @@
-//! Counts instructions per message with callgrind: `cargo bench --bench instructions [-- WORD]`.
+//! Counts instructions per message with callgrind: `cargo bench --bench instructions [-- [--nodes=FOLDER] WORD...]`.
 //!
 //! Each program is built with the `dist` profile, which releases also use, and is run on two inputs that differ by a
 //! known number of similar messages. The difference per message is the cost from `read` to `write`, including the
-//! runtime. Input and output are files, so every run reads and writes the same chunks.
+//! runtime.
 //!
 //! Only user-space instructions are counted. Counts vary by a few instructions between runs because hash keys and clock
 //! values vary. The benchmark fails if a case exceeds its limit, and is skipped if valgrind is missing.
+//!
+//! `--nodes=FOLDER` measures the programs in that folder, such as those of another commit, and builds nothing. The
+//! limits describe the `dist` profile, so they are not applied to these programs.
 
 mod callgrind;
 mod cases;
 #[path = "../programs.rs"]
 mod programs;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use cases::Case;
 
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
+    let (options, words): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|word| word.starts_with('-'));
+    // Cargo runs a benchmark in the folder of its package, but users name paths from the root of the repository.
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("");
+    let folder = options.iter().find_map(|option| option.strip_prefix("--nodes=")).map(|folder| root.join(folder));
     if !callgrind::is_installed() {
         println!("skipped: instructions per message: valgrind is not installed");
         return ExitCode::SUCCESS;
@@ -29,9 +36,13 @@ fn main() -> ExitCode {
         if !words.is_empty() && !words.iter().any(|word| case.name.contains(word.as_str())) {
             continue;
         }
-        let cost = cost(&case);
-        let exceeded = case.limit.is_some_and(|limit| cost > limit);
-        let limit = case.limit.map_or_else(|| "-".to_owned(), |limit| limit.to_string());
+        let (program, limit) = match &folder {
+            Some(folder) => (folder.join(case.program), None),
+            None => (programs::node(case.program), case.limit),
+        };
+        let cost = cost(&case, &program);
+        let exceeded = limit.is_some_and(|limit| cost > limit);
+        let limit = limit.map_or_else(|| "-".to_owned(), |limit| limit.to_string());
         let bytes = case.long.len().saturating_sub(case.short.len()) as u64 / case.messages;
         println!("{:<28}{cost:>14}{limit:>9}{bytes:>9}{}", case.name, if exceeded { "  EXCEEDED" } else { "" });
         within &= !exceeded;
@@ -40,13 +51,12 @@ fn main() -> ExitCode {
 }
 
 /// Returns the number of instructions per message.
-fn cost(case: &Case) -> u64 {
-    let program = programs::node(case.program);
-    let (short_cost, _) = callgrind::instructions(&program, &case.short);
-    let (long_cost, output) = callgrind::instructions(&program, &case.long);
-    let replies = memchr::memchr_iter(b'\n', &output).count();
-    assert!(case.replies.is_none_or(|expected| expected == replies), "{}: {replies} replies", case.name);
-    assert!(!output.windows(14).any(|bytes| bytes == br#""type":"error""#), "{}: a request was rejected", case.name);
+fn cost(case: &Case, program: &Path) -> u64 {
+    let (short_cost, _) = callgrind::instructions(program, &case.short, case.feed);
+    let (long_cost, output) = callgrind::instructions(program, &case.long, case.feed);
+    let replies = output.matches(r#""dest":"c2""#).count();
+    assert!(case.replies == replies, "{}: {replies} replies", case.name);
+    assert!(!output.contains(r#""type":"error""#), "{}: a request was rejected", case.name);
     assert!(long_cost > short_cost, "{}: the messages cost nothing, so they were not handled", case.name);
     (long_cost - short_cost) / case.messages
 }

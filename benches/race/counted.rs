@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::contender::{BATCH, Contender, MESSAGE_IDS, Running, batch, check_one, echo};
+use crate::contender::{BATCH, Contender, MESSAGE_IDS, Running, batch, check_one, echo, wait_for_start_up};
 
 /// The number of round trips over which system calls are averaged.
 const ROUND_TRIPS: u64 = 1_000;
@@ -39,6 +39,7 @@ impl Tool {
             command.arg(last).arg(&report);
         }
         let mut node = contender.start_under(command);
+        wait_for_start_up();
         work(&mut node);
         node.end();
         let report = fs::read_to_string(&report).expect("the tool writes a report");

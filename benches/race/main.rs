@@ -1,21 +1,25 @@
-//! Compares all contenders and prints one table: `cargo bench --bench race [-- ROUNDS]`.
+//! Compares all contenders and prints two tables: `cargo bench --bench race [-- ROUNDS]`.
 //!
 //! The contenders take turns, so that other load on the machine affects them equally. In each round, a contender
 //! handles messages at full speed for 100 ms, handles 2,000 round trips, and is restarted. Every reply is checked.
 //! valgrind counts instructions and allocations, and strace counts system calls; the table shows dashes if these tools
 //! are missing. Finally, our node handles ten million messages in one process to measure its peak memory.
+//!
+//! The second table compares our nodes with the floor, the cheapest possible node, on one core.
 
 #[path = "../suite/contender.rs"]
 mod contender;
 mod counted;
 #[path = "../programs.rs"]
 mod programs;
+mod same_core;
 
 use std::fs;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use contender::{BATCH, Contender, MESSAGE_IDS, Running, batch, check_one, contenders, echo};
+use contender::{BATCH, Contender, MESSAGE_IDS, NAMES, Running, batch, check_one, echo};
+use same_core::Load;
 
 const ROUNDS: usize = 30;
 const THROUGHPUT_DURATION: Duration = Duration::from_millis(100);
@@ -28,8 +32,8 @@ struct Racer {
     node: Running,
     /// Throughput in each round, in messages per second.
     rates: Vec<f64>,
-    /// The duration of each round trip, in nanoseconds.
-    round_trips: Vec<u64>,
+    /// The duration of each round trip.
+    round_trips: Vec<Duration>,
     /// The time from process start to `init_ok` in each round.
     starts: Vec<Duration>,
 }
@@ -55,15 +59,11 @@ impl Racer {
     }
 
     /// Measures the latency of round trips.
-    #[expect(clippy::disallowed_methods, reason = "benches measure time")]
     fn measure_round_trips(&mut self) {
         for number in MESSAGE_IDS.take(ROUND_TRIPS) {
-            let message = echo(number);
-            let before = Instant::now();
-            let reply = self.node.request(message.as_bytes());
-            let trip = before.elapsed();
+            let (duration, reply) = self.node.round_trip(echo(number).as_bytes());
             check_one(reply, number);
-            self.round_trips.push(u64::try_from(trip.as_nanos()).unwrap_or(u64::MAX));
+            self.round_trips.push(duration);
         }
     }
 
@@ -80,7 +80,7 @@ fn main() -> ExitCode {
     let default = if arguments.iter().any(|argument| argument == "--test") { 1 } else { ROUNDS };
     let rounds = arguments.iter().find_map(|argument| argument.parse().ok()).unwrap_or(default);
     let batch = batch();
-    let mut racers: Vec<_> = contenders().into_iter().map(Racer::new).collect();
+    let mut racers: Vec<_> = NAMES.map(Contender::named).into_iter().map(Racer::new).collect();
     for _ in 0..rounds {
         for racer in &mut racers {
             racer.measure_throughput(batch.as_bytes());
@@ -88,19 +88,22 @@ fn main() -> ExitCode {
             racer.measure_start();
         }
     }
+    let contenders: Vec<_> = racers.iter().map(|racer| &racer.contender).collect();
+    let same_core = same_core::medians(Load::Echo, &contenders, rounds);
     println!(
-        "| node | messages/s | ping-pong p50 / p99 µs | instructions | allocations | syscalls, full speed | \
-         syscalls, round trip | start ms |"
+        "| node | messages/s | ping-pong p50 / p99 µs | same core p50 µs | instructions | allocations | \
+         syscalls, full speed | syscalls, round trip | start ms |"
     );
-    println!("|---|--:|--:|--:|--:|--:|--:|--:|");
-    for racer in &mut racers {
+    println!("|---|--:|--:|--:|--:|--:|--:|--:|--:|");
+    for (index, racer) in racers.iter_mut().enumerate() {
         let (contender, name) = (&racer.contender, racer.contender.name);
         let (rate, start) = (quantile(&mut racer.rates, 0.5), quantile(&mut racer.starts, 0.5));
         let (p50, p99) = (quantile(&mut racer.round_trips, 0.5), quantile(&mut racer.round_trips, 0.99));
         println!(
-            "| {name} | {rate:.0} | {} / {} | {} | {} | {} | {} | {:.1} |",
+            "| {name} | {rate:.0} | {:.1} / {:.1} | {} | {} | {} | {} | {} | {:.1} |",
             micros(p50),
             micros(p99),
+            or_dash(same_core.as_ref().map(|medians| micros(medians[index])), 2),
             or_dash(counted::instructions(contender), 0),
             or_dash(counted::allocations(contender), 1),
             or_dash(counted::syscalls(contender), 3),
@@ -114,7 +117,27 @@ fn main() -> ExitCode {
         "\nours: {size} KB binary, {} KiB of memory after {LONG_RUN_MESSAGES} messages",
         peak_memory(ours, &batch)
     );
+    compare_with_floor(&racers[1].contender, rounds);
     ExitCode::SUCCESS
+}
+
+/// Prints the median times of our nodes and of the floor on one core, and their ratios.
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+fn compare_with_floor(floor: &Contender, rounds: usize) {
+    let rows = [
+        ("echo", "echo", Load::Echo, Some(1.10)),
+        ("unique-ids", "unique-ids", Load::Generate, Some(1.10)),
+        ("broadcast, a node with timers", "broadcast", Load::Broadcast, None),
+        ("pipelined read of 10,000 values", "broadcast", Load::PipelinedReads, Some(2.0)),
+    ];
+    println!("\n| on one core | ours µs | floor µs | ratio | target |\n|---|--:|--:|--:|--:|");
+    for (label, workload, load, target) in rows {
+        let Some(medians) = same_core::medians(load, &[&Contender::ours(workload), floor], rounds) else {
+            return println!("skipped: the comparison with the floor: this system cannot pin a process to a core");
+        };
+        let (ours, floor) = (micros(medians[0]), micros(medians[1]));
+        println!("| {label} | {ours:.2} | {floor:.2} | {:.3} | {} |", ours / floor, or_dash(target, 2));
+    }
 }
 
 fn quantile<T: PartialOrd + Copy>(values: &mut [T], at: f64) -> T {
@@ -129,8 +152,8 @@ fn quantile<T: PartialOrd + Copy>(values: &mut [T], at: f64) -> T {
     values[index.min(values.len() - 1)]
 }
 
-fn micros(ns: u64) -> String {
-    format!("{}.{}", ns / 1000, ns % 1000 / 100)
+fn micros(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1e6
 }
 
 fn or_dash(count: Option<f64>, digits: usize) -> String {

@@ -4,6 +4,7 @@
 
 #![allow(dead_code, reason = "the suite and the race each use only some of these items")]
 
+use std::fmt::Display;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -27,7 +28,10 @@ pub(crate) const INIT: &str = concat!(
     "\n"
 );
 
-/// An echo node to benchmark.
+/// The names of all contenders. Ours is the first and the floor is the second.
+pub(crate) const NAMES: [&str; 6] = ["ours", "floor", "copier", "tape", "threads", "maelstrom-node"];
+
+/// A node to benchmark.
 pub(crate) struct Contender {
     pub(crate) name: &'static str,
     pub(crate) program: PathBuf,
@@ -35,18 +39,14 @@ pub(crate) struct Contender {
     copies: bool,
 }
 
-/// Returns all contenders, with ours first, building them if necessary.
-pub(crate) fn contenders() -> Vec<Contender> {
-    let folder = programs::build("contenders/Cargo.toml", "contenders", "release", &["--examples"]).join("examples");
-    let other = |name: &'static str| Contender { name, program: folder.join(name), copies: name == "copier" };
-    let ours = Contender { name: "ours", program: programs::node("echo"), copies: false };
-    vec![ours, other("copier"), other("tape"), other("threads"), other("maelstrom-node")]
+/// Returns a request from a client with ID `number` and the given fields in its body.
+pub(crate) fn from_client(number: u64, fields: impl Display) -> String {
+    format!(r#"{{"id":{number},"src":"c2","dest":"n0","body":{{{fields},"msg_id":{number}}}}}"#) + "\n"
 }
 
 /// Returns the echo request with ID `number`.
 pub(crate) fn echo(number: u64) -> String {
-    let body = format!(r#""type":"echo","echo":"Please {number}","msg_id":{number}"#);
-    format!(r#"{{"id":{number},"src":"c2","dest":"n0","body":{{{body}}}}}"#) + "\n"
+    from_client(number, format_args!(r#""type":"echo","echo":"Please {number}""#))
 }
 
 /// Returns one batch of echo requests.
@@ -55,6 +55,21 @@ pub(crate) fn batch() -> String {
 }
 
 impl Contender {
+    /// Builds the echo node with one of the [`NAMES`].
+    pub(crate) fn named(name: &'static str) -> Self {
+        if name == "ours" {
+            return Self::ours("echo");
+        }
+        let arguments = ["--package", "contenders", "--example", name];
+        let folder = programs::build("../contenders/Cargo.toml", "contenders", "release", &arguments);
+        Self { name, program: folder.join("examples").join(name), copies: name == "copier" }
+    }
+
+    /// Builds our node for a workload.
+    pub(crate) fn ours(workload: &str) -> Self {
+        Self { name: "ours", program: programs::node(workload), copies: false }
+    }
+
     /// Asserts that `replies` contains the replies to one batch. Multithreaded nodes may reply in any order.
     pub(crate) fn check(&self, replies: &[u8]) {
         let name = self.name;
@@ -74,6 +89,12 @@ impl Contender {
         let mut numbers: Vec<_> = replies.split_inclusive(|byte| *byte == b'\n').map(number).collect();
         numbers.sort_unstable();
         assert!(numbers.iter().copied().eq(MESSAGE_IDS), "{name} must reply to every message exactly once");
+    }
+
+    /// Asserts that `reply` is a message of the type `kind`, unless the program only copies its input.
+    pub(crate) fn check_type(&self, reply: &[u8], kind: &str) {
+        let is_expected = self.copies || memmem::find(reply, kind.as_bytes()).is_some();
+        assert!(is_expected, "{}: {}", self.name, String::from_utf8_lossy(reply));
     }
 
     /// Starts the node.
@@ -129,6 +150,24 @@ impl Running {
         &self.reply
     }
 
+    /// Sends a message, and returns the time until the reply arrived, and the reply.
+    #[expect(clippy::disallowed_methods, reason = "benches measure time")]
+    pub(crate) fn round_trip(&mut self, message: &[u8]) -> (Duration, &[u8]) {
+        let before = Instant::now();
+        let reply = self.request(message);
+        (before.elapsed(), reply)
+    }
+
+    /// Sends `count` requests that together fit in a pipe, and discards the replies. Returns the elapsed time and the
+    /// size of the replies in bytes.
+    #[expect(clippy::disallowed_methods, reason = "benches measure time")]
+    pub(crate) fn pipeline(&mut self, requests: &[u8], count: u64) -> (Duration, u64) {
+        let before = Instant::now();
+        self.input.as_mut().expect("stdin is still open").write_all(requests).expect("the node reads");
+        let bytes = (0..count).map(|_| self.output.skip_until(b'\n').expect("the node replies") as u64).sum();
+        (before.elapsed(), bytes)
+    }
+
     /// Sends `batches` batches at full speed, appends the replies to `replies`, and returns the elapsed time.
     #[expect(clippy::disallowed_methods, reason = "benches measure time")]
     pub(crate) fn exchange(&mut self, batch: &[u8], batches: u64, replies: &mut Vec<u8>) -> Duration {
@@ -163,6 +202,12 @@ impl Drop for Running {
         self.process.kill().ok();
         self.process.wait().ok();
     }
+}
+
+/// Waits until the start-up of our nodes is over. They poll for 600 ms after `init`, and only then use blocking reads.
+#[expect(clippy::disallowed_methods, reason = "the nodes are real processes")]
+pub(crate) fn wait_for_start_up() {
+    thread::sleep(Duration::from_millis(700));
 }
 
 /// Asserts that `reply` is the reply to message `number`.

@@ -1,21 +1,24 @@
 //! Benchmarks the throughput and round-trip time of nodes that run as child processes. `cargo bench --bench race` takes
 //! the same measurements in interleaved rounds and prints one table.
+//!
+//! A node is built and started inside its benchmark, so that a filter which skips the benchmark also skips the build.
 
+use std::cell::LazyCell;
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput};
 
-use crate::contender::{BATCH, MESSAGE_IDS, batch, check_one, contenders, echo};
+use crate::contender::{BATCH, Contender, MESSAGE_IDS, NAMES, batch, check_one, echo};
 
 pub(crate) fn bench(criterion: &mut Criterion) {
-    let contenders = contenders();
+    let contenders = NAMES.map(|name| (name, LazyCell::new(move || Contender::named(name))));
     let batch = batch();
     let mut group = criterion.benchmark_group("pipe/throughput");
     group.throughput(Throughput::Elements(BATCH)).sample_size(10);
-    for contender in &contenders {
-        let mut node = contender.start();
-        let mut replies = Vec::new();
-        group.bench_function(contender.name, |bencher| {
+    for (name, contender) in &contenders {
+        let (mut node, mut replies) = (None, Vec::new());
+        group.bench_function(*name, |bencher| {
+            let node = node.get_or_insert_with(|| contender.start());
             bencher.iter_custom(|iterations| {
                 let run = |_| {
                     replies.clear();
@@ -31,9 +34,10 @@ pub(crate) fn bench(criterion: &mut Criterion) {
 
     let message = echo(MESSAGE_IDS.start);
     let mut group = criterion.benchmark_group("pipe/pingpong");
-    for contender in &contenders {
-        let mut node = contender.start();
-        group.bench_function(contender.name, |bencher| {
+    for (name, contender) in &contenders {
+        let mut node = None;
+        group.bench_function(*name, |bencher| {
+            let node = node.get_or_insert_with(|| contender.start());
             bencher.iter(|| check_one(node.request(message.as_bytes()), MESSAGE_IDS.start));
         });
     }

@@ -1,0 +1,114 @@
+//! The cheapest possible node: it reads, scans and writes, and validates nothing.
+//!
+//! The node handles `init`, `echo`, `generate`, `broadcast` and `read`. It relies on the exact format of the benchmarks'
+//! requests: `id`, `src`, `dest` and `body` come in that order, and the body has its `type`, at most one other field,
+//! and then `msg_id`. No string contains an escape, and every broadcast value is a small integer.
+
+use std::io;
+
+use memchr::memchr;
+
+const BUFFER: usize = 128 << 10;
+
+/// Output is written as soon as it would fill a pipe, so that it stays in the cache.
+const PIPE_CAPACITY: usize = 64 << 10;
+
+#[derive(Default)]
+struct Node {
+    out: Vec<u8>,
+    /// Whether each integer has been broadcast.
+    is_known: Vec<bool>,
+    /// The known integers as text, each preceded by a comma.
+    known: Vec<u8>,
+}
+
+/// Removes the text up to and including the next `end` byte, and returns the part before that byte.
+fn take<'a>(text: &mut &'a [u8], end: u8) -> &'a [u8] {
+    let at = text.iter().position(|byte| *byte == end).expect("a request in the expected format");
+    let taken = &text[..at];
+    *text = &text[at + 1..];
+    taken
+}
+
+/// Removes a key and its string value, and returns the value without its quotes.
+fn take_string<'a>(text: &mut &'a [u8], key: &str) -> &'a [u8] {
+    *text = &text[key.len()..];
+    take(text, b'"')
+}
+
+impl Node {
+    fn reply(&mut self, mut line: &[u8]) {
+        take(&mut line, b',');
+        let src = take_string(&mut line, r#""src":""#);
+        let dest = take_string(&mut line, r#","dest":""#);
+        let kind = take_string(&mut line, r#","body":{"type":""#);
+        let colon = line.iter().rposition(|byte| *byte == b':').expect("a msg_id");
+        let (field, id) = (&line[..colon - r#","msg_id""#.len()], &line[colon + 1..line.len() - "}}".len()]);
+        let out = &mut self.out;
+        out.extend_from_slice(br#"{"src":""#);
+        out.extend_from_slice(dest);
+        out.extend_from_slice(br#"","dest":""#);
+        out.extend_from_slice(src);
+        out.extend_from_slice(br#"","body":{"type":""#);
+        out.extend_from_slice(kind);
+        out.extend_from_slice(br#"_ok","in_reply_to":"#);
+        out.extend_from_slice(id);
+        match kind[0] {
+            b'e' => out.extend_from_slice(field),
+            b'g' => {
+                out.extend_from_slice(br#","id":"#);
+                out.extend_from_slice(id);
+            }
+            b'r' => {
+                out.extend_from_slice(br#","messages":["#);
+                out.extend_from_slice(self.known.get(1..).unwrap_or_default());
+                out.push(b']');
+            }
+            b'b' => self.insert(&field[r#","message":"#.len()..]),
+            _ => {}
+        }
+        self.out.extend_from_slice(b"}}\n");
+    }
+
+    fn insert(&mut self, digits: &[u8]) {
+        let value = digits.iter().fold(0, |value, digit| value * 10 + usize::from(digit - b'0'));
+        if value >= self.is_known.len() {
+            self.is_known.resize(value + 1, false);
+        }
+        if !std::mem::replace(&mut self.is_known[value], true) {
+            self.known.push(b',');
+            self.known.extend_from_slice(digits);
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let mut written = 0;
+        while written < self.out.len() {
+            written += rustix::io::write(rustix::stdio::stdout(), &self.out[written..])?;
+        }
+        self.out.clear();
+        Ok(())
+    }
+}
+
+fn main() -> io::Result<()> {
+    let (mut node, mut buffer, mut end) = (Node::default(), vec![0; BUFFER], 0);
+    loop {
+        let length = rustix::io::read(rustix::stdio::stdin(), &mut buffer[end..])?;
+        if length == 0 {
+            return Ok(());
+        }
+        end += length;
+        let mut start = 0;
+        while let Some(length) = memchr(b'\n', &buffer[start..end]) {
+            node.reply(&buffer[start..start + length]);
+            start += length + 1;
+            if node.out.len() > PIPE_CAPACITY {
+                node.flush()?;
+            }
+        }
+        node.flush()?;
+        buffer.copy_within(start..end, 0);
+        end -= start;
+    }
+}

@@ -1,0 +1,110 @@
+//! Times requests with the driver and the node pinned to one core. Between two cores, most of a round trip is spent
+//! waking the other core, which hides the cost of the node.
+
+use std::thread;
+use std::time::Duration;
+
+use crate::contender::{Contender, MESSAGE_IDS, Running, echo, from_client, wait_for_start_up};
+use crate::quantile;
+
+/// The number of values that a node holds when its reads are timed.
+const VALUES: u64 = 10_000;
+
+/// The number of reads that are sent at once. Their requests fit in a pipe, so the driver needs no second thread.
+const PIPELINED_READS: u64 = 200;
+
+/// The number of round trips in a turn. Turns are short, so that a change of load affects all nodes equally.
+const ROUND_TRIPS: usize = 200;
+
+/// The number of turns that each node gets in a round.
+const TURNS: usize = 10;
+
+/// The number of processes of each node, which take its turns in rotation. A process's speed varies with its random
+/// address layout.
+const PROCESSES: usize = 5;
+
+/// The requests to time.
+#[derive(Clone, Copy)]
+pub(crate) enum Load {
+    /// Round trips of `echo`.
+    Echo,
+    /// Round trips of `generate`.
+    Generate,
+    /// Round trips of `broadcast`, with values that the node already has.
+    Broadcast,
+    /// Reads of [`VALUES`] values, [`PIPELINED_READS`] at a time.
+    PipelinedReads,
+}
+
+fn broadcast(number: u64) -> String {
+    from_client(number, format_args!(r#""type":"broadcast","message":{number}"#))
+}
+
+impl Load {
+    /// Starts a node, and gives it the state that the requests need.
+    fn start(self, contender: &Contender) -> Running {
+        let mut node = contender.start();
+        if matches!(self, Self::Broadcast | Self::PipelinedReads) {
+            for value in 0..VALUES {
+                node.request(broadcast(value).as_bytes());
+            }
+        }
+        node
+    }
+
+    /// Runs one turn, and appends the time per request to `samples`.
+    fn turn(self, contender: &Contender, node: &mut Running, samples: &mut Vec<Duration>) {
+        let (request, reply): (fn(u64) -> String, _) = match self {
+            Self::Echo => (echo, "echo_ok"),
+            Self::Generate => (|number| from_client(number, r#""type":"generate""#), "generate_ok"),
+            Self::Broadcast => (broadcast, "broadcast_ok"),
+            Self::PipelinedReads => return samples.push(time_reads(node)),
+        };
+        for number in MESSAGE_IDS.take(ROUND_TRIPS) {
+            let (duration, line) = node.round_trip(request(number).as_bytes());
+            contender.check_type(line, reply);
+            samples.push(duration);
+        }
+    }
+}
+
+/// Returns the time per read in one batch of pipelined reads.
+fn time_reads(node: &mut Running) -> Duration {
+    let reads: String = (0..PIPELINED_READS).map(|number| from_client(number, r#""type":"read""#)).collect();
+    let (duration, bytes) = node.pipeline(reads.as_bytes(), PIPELINED_READS);
+    let list: u64 = (0..VALUES).map(|value| u64::from(value.checked_ilog10().unwrap_or(0)) + 2).sum();
+    assert!(bytes > PIPELINED_READS * list, "every read must return all values");
+    duration / u32::try_from(PIPELINED_READS).expect("the number is small")
+}
+
+/// Returns each contender's median time per request, or `None` if this system cannot pin processes to a core.
+pub(crate) fn medians(load: Load, contenders: &[&Contender], rounds: usize) -> Option<Vec<Duration>> {
+    // Only this thread is pinned. The processes that it starts inherit its core.
+    let measure = || {
+        pin()?;
+        let mut nodes: Vec<_> =
+            contenders.iter().map(|contender| [(); PROCESSES].map(|()| load.start(contender))).collect();
+        wait_for_start_up();
+        let mut samples = vec![Vec::new(); nodes.len()];
+        for turn in 0..rounds * TURNS {
+            for index in (0..nodes.len()).map(|index| (index + turn) % contenders.len()) {
+                load.turn(contenders[index], &mut nodes[index][turn % PROCESSES], &mut samples[index]);
+            }
+        }
+        Some(samples.iter_mut().map(|samples| quantile(samples, 0.5)).collect())
+    };
+    thread::scope(|scope| scope.spawn(measure).join().expect("every reply is correct"))
+}
+
+/// Pins the calling thread to the core that it is running on.
+#[cfg(target_os = "linux")]
+fn pin() -> Option<()> {
+    let mut cores = rustix::thread::CpuSet::new();
+    cores.set(rustix::thread::sched_getcpu());
+    rustix::thread::sched_setaffinity(None, &cores).ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn pin() -> Option<()> {
+    None
+}
