@@ -359,7 +359,8 @@ fn response<'a>(message: &Message<'a>) -> Response<'a> {
     }
 }
 
-#[inline]
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "the caller can then build the reply address in place")]
 fn sender<N: Node>(out: &mut Outbox<N>, message: &Message<'_>) -> Option<ReplyTo> {
     let from = out.reply_to(message.src, message.msg_id);
     if from.is_none() {

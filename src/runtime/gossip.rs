@@ -48,7 +48,7 @@ use crate::operation::seal;
 use crate::outbox::Outbox;
 use crate::storage::Stored;
 use crate::time::{Duration, Time};
-use crate::wire::{REQUEST, TooLarge, write_int};
+use crate::wire::{REQUEST, TooLarge, is_value, write_int};
 
 /// The trade-off between staleness and the number of messages.
 #[doc(hidden)]
@@ -201,6 +201,24 @@ impl<V: View> Replicated<V> {
         let changed = if self.encode(op)? { apply(&mut self.view, out) } else { self.apply_text() };
         self.replicate(changed, out);
         Ok(changed)
+    }
+
+    /// Like [`append_with`](Self::append_with), but for an operation that this crate has already encoded. `text` must
+    /// be one JSON value on one line. `apply` also receives the operation's sequence number.
+    pub(crate) fn append_encoded<N: Node<Timer: From<Tick>>>(
+        &mut self,
+        text: &[u8],
+        out: &mut Outbox<N>,
+        apply: impl FnOnce(&mut V, u32, &mut Outbox<N>) -> bool,
+    ) -> Result<(), TooLarge> {
+        REQUEST.admit(text)?;
+        debug_assert!(is_value(text), "the operation is valid JSON");
+        if apply(&mut self.view, self.replica.next_number(), out) {
+            self.start(out);
+            self.replica.append(text, out);
+            self.store(out);
+        }
+        Ok(())
     }
 
     /// Decodes and applies the operation in the buffer, as the other nodes will.

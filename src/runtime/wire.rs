@@ -27,7 +27,7 @@ pub use reader::{MAX_DEPTH, Message, Reader, Unreadable};
 pub(crate) use text::{Array, elements};
 pub(crate) use value::is_value;
 pub use writer::{Encode, Line, Raw};
-pub(crate) use writer::{write_int, write_signed, write_str};
+pub(crate) use writer::{needs_escape, write_int, write_signed, write_str};
 
 /// Number of bytes that must follow the lines in a buffer that is parsed in place. The parser ignores their contents
 /// and leaves them unchanged.

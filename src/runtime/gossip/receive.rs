@@ -259,6 +259,11 @@ impl Replica {
     /// locally or restored from storage.
     pub(super) fn on_new(&mut self, start: Position, from: Option<Peer>, now: Time) {
         self.on_joins(start..self.log.end());
+        self.schedule_forwarding(from, now);
+    }
+
+    /// Schedules the message that passes on new operations, which are local or came from the peer `from`.
+    pub(super) fn schedule_forwarding(&mut self, from: Option<Peer>, now: Time) {
         match self.parent.filter(|parent| Some(*parent) != from) {
             Some(parent) => self.on_lacking(parent, now),
             None => self.deadlines.by(Event::Round, self.next_round(now)),

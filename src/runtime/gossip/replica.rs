@@ -116,7 +116,10 @@ impl Replica {
             self.fresh.get_or_insert(position);
             self.deadlines.by(Event::Flood, now);
         }
-        self.on_new(position, None, now);
+        if operation == JOIN {
+            self.on_joins(position..self.log.end());
+        }
+        self.schedule_forwarding(None, now);
         self.wake(out);
         number
     }

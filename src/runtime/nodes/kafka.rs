@@ -17,6 +17,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 
+use foldhash::fast::RandomState;
 use smallvec::SmallVec;
 
 use super::request_queue::RequestQueue;
@@ -116,7 +117,7 @@ impl Topic {
 struct Topics {
     nodes: u64,
     all: Vec<Topic>,
-    by_key: HashMap<Box<[u8]>, usize>,
+    by_key: HashMap<Box<[u8]>, usize, RandomState>,
     /// Indices of the logs that have messages that are not visible yet.
     with_unstable: Vec<usize>,
 }
@@ -144,20 +145,14 @@ impl Topics {
         self.all.len() - 1
     }
 
-    /// Returns the Lamport clock for a key's next message.
-    fn clock(&self, key: &[u8]) -> u64 {
-        self.find(key).map_or(0, |topic| topic.clock)
-    }
-
     /// Computes a message's offset from its clock and the index of the node that accepted it.
     const fn offset(&self, clock: u64, node: u32) -> u64 {
         clock.saturating_mul(self.nodes).saturating_add(node as u64)
     }
 
-    /// Adds a message, which stays invisible until it is stable.
-    fn append(&mut self, key: &[u8], clock: u64, origin: Origin, number: u32, message: &[u8]) {
+    /// Adds a message to the log with this index. The message stays invisible until it is stable.
+    fn append(&mut self, index: usize, clock: u64, origin: Origin, number: u32, message: &[u8]) {
         let offset = self.offset(clock, origin.node);
-        let index = self.index_or_insert(key);
         let topic = &mut self.all[index];
         topic.clock = topic.clock.max(clock.saturating_add(1));
         if topic.unstable.is_empty() {
@@ -184,7 +179,10 @@ impl View for Topics {
 
     fn apply(&mut self, origin: Origin, number: u32, op: Op<'_>) -> bool {
         match op {
-            Op::Send(Raw(key), clock, Raw(message)) => self.append(key, clock, origin, number, message),
+            Op::Send(Raw(key), clock, Raw(message)) => {
+                let index = self.index_or_insert(key);
+                self.append(index, clock, origin, number, message);
+            }
             Op::Commit(Raw(key), offset) => return self.commit(key, offset),
         }
         true
@@ -218,7 +216,7 @@ enum Op<'a> {
 impl<'a> Operation<'a> for Op<'a> {
     fn encode(&self, out: &mut Vec<u8>) {
         match *self {
-            Self::Send(key, clock, message) => (key, clock, message).encode(out),
+            Self::Send(Raw(key), clock, Raw(message)) => write_send(out, key, clock, message),
             Self::Commit(key, offset) => (key, offset).encode(out),
         }
     }
@@ -229,6 +227,17 @@ impl<'a> Operation<'a> for Op<'a> {
         }
         Operation::decode(text).map(|(key, offset)| Self::Commit(key, offset))
     }
+}
+
+/// Appends the encoding of an [`Op::Send`]. The key and the message must be valid JSON text.
+fn write_send(out: &mut Vec<u8>, key: &[u8], clock: u64, message: &[u8]) {
+    out.push(b'[');
+    out.extend_from_slice(key);
+    out.push(b',');
+    write_int(out, clock);
+    out.push(b',');
+    out.extend_from_slice(message);
+    out.push(b']');
 }
 
 /// A kafka node.
@@ -242,17 +251,27 @@ pub struct Kafka {
     waiting: RequestQueue,
     /// Scratch buffer for the JSON text of a key.
     key: Vec<u8>,
+    /// Scratch buffer for the JSON text of an operation.
+    operation: Vec<u8>,
     scratch: Vec<u8>,
 }
 
 impl Kafka {
     /// Appends a message to the log of a key. Both are JSON text.
-    fn append(&mut self, from: ReplyTo, (Raw(key), message): (Raw<'_>, Raw<'_>), out: &mut Outbox<Self>) {
-        let topics = self.log.view();
-        let clock = topics.clock(key);
-        let offset = topics.offset(clock, self.log.me().node);
-        self.log.append(Op::Send(Raw(key), clock, message), out).expect("`on_send` checked the size");
-        out.reply(from, "send_ok").field("offset", offset).end();
+    fn append(&mut self, from: ReplyTo, (Raw(key), Raw(message)): (Raw<'_>, Raw<'_>), out: &mut Outbox<Self>) {
+        let (topics, me) = (self.log.view(), self.log.me());
+        let index = topics.by_key.get(key).copied();
+        let clock = index.map_or(0, |index| topics.all[index].clock);
+        let offset = topics.offset(clock, me.node);
+        self.operation.clear();
+        write_send(&mut self.operation, key, clock, message);
+        let appended = self.log.append_encoded(&self.operation, out, |topics, number, _| {
+            let index = index.unwrap_or_else(|| topics.index_or_insert(key));
+            topics.append(index, clock, me, number, message);
+            true
+        });
+        appended.expect("`on_send` checked the size");
+        out.reply(from, "send_ok").field_unchecked("offset", |text| write_int(text, offset)).end();
     }
 
     fn on_send(&mut self, from: ReplyTo, key: &str, message: Json<'_>, out: &mut Outbox<Self>) {
@@ -404,7 +423,7 @@ impl Node for Kafka {
         let topics = Topics {
             nodes: context.nodes.len() as u64,
             all: Vec::new(),
-            by_key: HashMap::new(),
+            by_key: HashMap::default(),
             with_unstable: Vec::new(),
         };
         let log = Replicated::new(context, context.options, topics);
@@ -414,6 +433,7 @@ impl Node for Kafka {
             name: context.nodes[context.me.index()].clone(),
             waiting: RequestQueue::default(),
             key: Vec::new(),
+            operation: Vec::new(),
             scratch: Vec::new(),
         };
         if node.may_assign {

@@ -38,25 +38,25 @@ impl State for Registers {
     fn execute<N: Node>(&mut self, command: &[u8], answer: Answer<'_, N>) {
         let mut parts = elements(command);
         let (key, first, second) = (parts.next().unwrap_or_default(), parts.next(), parts.next());
-        match (first, second, self.0.get(key)) {
-            (None, _, Some(value)) => {
+        if let (Some(value), None) = (first, second) {
+            self.0.set(key, value);
+            return drop(answer.reply("write_ok"));
+        }
+        match (first.zip(second), self.0.get(key)) {
+            (None, Some(value)) => {
                 if let Some(line) = answer.reply("read_ok") {
                     line.field_unchecked("value", |out| out.extend_from_slice(value)).end();
                 }
             }
-            (Some(value), None, _) => {
-                self.0.set(key, value);
-                drop(answer.reply("write_ok"));
-            }
-            (Some(from), Some(to), Some(value)) if value == from => {
+            (Some((from, to)), Some(value)) if value == from => {
                 self.0.set(key, to);
                 drop(answer.reply("cas_ok"));
             }
-            (Some(from), Some(_), Some(value)) => {
+            (Some((from, _)), Some(value)) => {
                 let (from, value) = (String::from_utf8_lossy(from), String::from_utf8_lossy(value));
                 answer.error(ErrorCode::PRECONDITION_FAILED, format_args!("expected {from}, but had {value}"));
             }
-            (_, _, None) => answer.error(ErrorCode::KEY_DOES_NOT_EXIST, "key does not exist"),
+            (_, None) => answer.error(ErrorCode::KEY_DOES_NOT_EXIST, "key does not exist"),
         }
     }
 
@@ -111,11 +111,7 @@ impl Node for LinKv {
             array.push(|out| part.write(out));
         }
         array.end();
-        if reads {
-            self.registers.read(from, &self.command, out);
-        } else {
-            self.registers.execute(from, &self.command, out);
-        }
+        self.registers.request_encoded(from, &self.command, reads, out);
     }
 
     fn on_timer(&mut self, _: Tick, out: &mut Outbox<Self>) {

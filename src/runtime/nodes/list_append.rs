@@ -153,11 +153,8 @@ impl Node for ListAppend {
             let text = "txn: not a list of [\"r\", key, null], [\"w\", key, value] and [\"append\", key, value]";
             return out.reply_error(from, ErrorCode::MALFORMED_REQUEST, text);
         }
-        if elements(&self.command).filter_map(micro_op).all(|[f, ..]| f == READ) {
-            self.values.read(from, &self.command, out);
-        } else {
-            self.values.execute(from, &self.command, out);
-        }
+        let reads = elements(&self.command).filter_map(micro_op).all(|[f, ..]| f == READ);
+        self.values.request_encoded(from, &self.command, reads, out);
     }
 
     fn on_timer(&mut self, _: Tick, out: &mut Outbox<Self>) {

@@ -18,6 +18,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 
+use foldhash::fast::RandomState;
 use smallvec::SmallVec;
 
 use super::request_queue::RequestQueue;
@@ -27,7 +28,7 @@ use crate::node::{Node, NodeContext, ReplyTo};
 use crate::outbox::Outbox;
 use crate::requests;
 use crate::storage::Stored;
-use crate::wire::{Array, ErrorCode, Json, MAX_REPLY, REPLY_TOO_LARGE, Raw, elements};
+use crate::wire::{Array, ErrorCode, Json, MAX_REPLY, REPLY_TOO_LARGE, Raw, elements, write_int};
 
 requests! {
     /// Requests to a transaction node.
@@ -50,7 +51,7 @@ struct Registers {
     time: u64,
     /// The length of the longest value ever stored, in bytes.
     longest: usize,
-    table: HashMap<Box<[u8]>, (Timestamp, Vec<u8>)>,
+    table: HashMap<Box<[u8]>, (Timestamp, Vec<u8>), RandomState>,
 }
 
 impl Registers {
@@ -62,7 +63,7 @@ impl Registers {
     /// Returns whether the reply to a transaction fits in [`MAX_REPLY`].
     fn fits_reply(&self, txn: &Transaction<'_>) -> bool {
         // Try a cheap upper bound first: no result is longer than the transaction or the longest value ever written.
-        let upper_bound = txn.ops.len().saturating_mul(self.longest.max(txn.bytes)).saturating_add(txn.bytes);
+        let upper_bound = txn.ops.len().saturating_mul(self.longest.max(txn.text.len())).saturating_add(txn.text.len());
         upper_bound <= MAX_REPLY || self.reply_bytes(&txn.ops) <= MAX_REPLY
     }
 
@@ -94,8 +95,8 @@ impl Registers {
                     self.time = stamp.0;
                     self.write(stamp, op.key, op.value);
                 }
-                let (verb, value) = if op.writes { (WRITE, op.value) } else { (READ, self.read(op.key)) };
-                done.push(|out| (Raw(verb), Raw(op.key), Raw(value)).encode(out));
+                let value = if op.writes { op.value } else { self.read(op.key) };
+                done.push(|out| MicroOp { value, ..*op }.write(out));
             }
             done.end();
         });
@@ -139,12 +140,7 @@ struct Writes<'a> {
 
 impl<'a> Operation<'a> for Writes<'a> {
     fn encode(&self, out: &mut Vec<u8>) {
-        let mut array = Array::begin(out);
-        array.push(|out| self.time.encode(out));
-        for text in self.pairs.iter().flat_map(|(key, value)| [key, value]) {
-            array.push(|out| Raw(text).encode(out));
-        }
-        array.end();
+        write_writes(out, self.time, self.pairs.iter().copied());
     }
 
     fn decode(text: &'a [u8]) -> Option<Self> {
@@ -155,6 +151,19 @@ impl<'a> Operation<'a> for Writes<'a> {
     }
 }
 
+/// Appends the encoding of [`Writes`]. The keys and values must be valid JSON text.
+fn write_writes<'a>(out: &mut Vec<u8>, time: u64, pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
+    out.push(b'[');
+    write_int(out, time);
+    for (key, value) in pairs {
+        out.push(b',');
+        out.extend_from_slice(key);
+        out.push(b',');
+        out.extend_from_slice(value);
+    }
+    out.push(b']');
+}
+
 /// The micro-operation types, as JSON text.
 const READ: &[u8] = b"\"r\"";
 const WRITE: &[u8] = b"\"w\"";
@@ -162,18 +171,49 @@ const WRITE: &[u8] = b"\"w\"";
 /// A parsed transaction, which borrows from its JSON text.
 struct Transaction<'a> {
     ops: SmallVec<[MicroOp<'a>; 16]>,
-    /// The length of the JSON text.
-    bytes: usize,
+    /// The whole transaction as JSON text.
+    text: &'a [u8],
 }
 
 impl<'a> Transaction<'a> {
+    /// Writes a request's transaction to the empty buffer `text` as JSON. Returns `None` unless the transaction is a
+    /// list of micro-operations.
+    fn from_request(txn: Json<'_>, text: &'a mut Vec<u8>) -> Option<Self> {
+        let mut spans = SmallVec::<[_; 16]>::new();
+        text.push(b'[');
+        for op in txn.items()? {
+            let mut parts = op.items()?;
+            let (verb, key, value) = (parts.next()?.as_str()?, parts.next()?, parts.next()?);
+            if !matches!(verb, "r" | "w") || parts.next().is_some() {
+                return None;
+            }
+            if !spans.is_empty() {
+                text.push(b',');
+            }
+            let writes = verb == "w";
+            text.extend_from_slice(MicroOp::opening(writes));
+            let start = text.len();
+            key.write(text);
+            let comma = text.len();
+            text.push(b',');
+            value.write(text);
+            spans.push((writes, start..comma, comma + 1..text.len()));
+            text.push(b']');
+        }
+        text.push(b']');
+        let text = text.as_slice();
+        let ops =
+            spans.into_iter().map(|(writes, key, value)| MicroOp { writes, key: &text[key], value: &text[value] });
+        Some(Self { ops: ops.collect(), text })
+    }
+
     /// Parses a JSON array. Returns `None` if an element is not a micro-operation.
     fn parse(text: &'a [u8]) -> Option<Self> {
         let mut ops = SmallVec::new();
         for op in elements(text) {
             ops.push(MicroOp::read(op)?);
         }
-        Some(Self { ops, bytes: text.len() })
+        Some(Self { ops, text })
     }
 }
 
@@ -194,6 +234,19 @@ impl<'a> MicroOp<'a> {
         };
         Some(Self { writes, key, value })
     }
+
+    /// Returns the JSON text that precedes the key of a write or a read.
+    const fn opening(writes: bool) -> &'static [u8; 5] {
+        if writes { br#"["w","# } else { br#"["r","# }
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(Self::opening(self.writes));
+        out.extend_from_slice(self.key);
+        out.push(b',');
+        out.extend_from_slice(self.value);
+        out.push(b']');
+    }
 }
 
 /// A transaction node.
@@ -201,7 +254,9 @@ impl<'a> MicroOp<'a> {
 pub struct Txn {
     log: Replicated<Registers>,
     waiting: RequestQueue,
+    /// Scratch buffers for the JSON text of a transaction and of its writes.
     scratch: Vec<u8>,
+    writes: Vec<u8>,
 }
 
 impl Txn {
@@ -210,10 +265,11 @@ impl Txn {
         let Origin { node, incarnation } = self.log.me();
         let time = self.log.view().time.saturating_add(1);
         let writes = txn.ops.iter().filter(|op| op.writes);
-        let op = Writes { time, pairs: writes.map(|op| (op.key, op.value)).collect() };
-        let done = self.log.append_with(&op, out, |registers, out| {
+        self.writes.clear();
+        write_writes(&mut self.writes, time, writes.map(|op| (op.key, op.value)));
+        let done = self.log.append_encoded(&self.writes, out, |registers, _, out| {
             let is_executed = registers.execute(from, txn, (time, node, incarnation), out);
-            is_executed && !op.pairs.is_empty()
+            is_executed && txn.ops.iter().any(|op| op.writes)
         });
         if let Err(limit) = done {
             out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message());
@@ -223,14 +279,13 @@ impl Txn {
     fn on_txn(&mut self, from: ReplyTo, txn: Json<'_>, out: &mut Outbox<Self>) {
         let mut text = std::mem::take(&mut self.scratch);
         text.clear();
-        txn.write(&mut text);
-        match txn.items().and_then(|_| Transaction::parse(&text)) {
+        match Transaction::from_request(txn, &mut text) {
             None => {
                 let why = "txn: a list of [\"r\", key, null] and [\"w\", key, value] is wanted";
                 out.reply_error(from, ErrorCode::MALFORMED_REQUEST, why);
             }
             Some(txn) if self.log.is_bootstrapped(out.now()) => self.execute(from, &txn, out),
-            Some(_) if self.waiting.push(from, &text) => {}
+            Some(txn) if self.waiting.push(from, txn.text) => {}
             Some(_) => {
                 let why = "too many transactions wait for the first peer";
                 out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, why);
@@ -266,6 +321,7 @@ impl Node for Txn {
             log: Replicated::new(context, context.options, Registers::default()),
             waiting: RequestQueue::default(),
             scratch: Vec::new(),
+            writes: Vec::new(),
         }
     }
 
@@ -287,5 +343,32 @@ impl Node for Txn {
     fn on_timer(&mut self, _: Tick, out: &mut Outbox<Self>) {
         self.log.on_tick(out);
         self.on_progress(out);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::wire::{PADDING, Reader};
+
+    proptest! {
+        #[test]
+        fn a_queued_transaction_is_parsed_like_a_request(
+            ops in proptest::collection::vec(r#"\["[rwrwx]"(,(null|7|-1\.5|"a,\\"\]"|\[1,\{"k":2\}\])){1,3}\]"#, 0..3),
+        ) {
+            let json = format!("[{}]", ops.join(","));
+            let line = format!(r#"{{"src":"c1","dest":"n0","body":{{"txn":{json}}}}}"#);
+            let summary = |txn: Transaction<'_>| {
+                let ops = txn.ops.iter().map(|op| (op.writes, op.key.to_vec(), op.value.to_vec()));
+                (ops.collect::<Vec<_>>(), txn.text.to_vec())
+            };
+            let request = Reader::default().read(&mut [line.as_bytes(), &[0; PADDING]].concat(), line.len(), |message| {
+                let txn = message.expect("the line is a message").body.get("txn").expect("the body has a txn");
+                Transaction::from_request(txn, &mut Vec::new()).map(summary)
+            });
+            prop_assert_eq!(request, Transaction::parse(json.as_bytes()).map(summary));
+        }
     }
 }

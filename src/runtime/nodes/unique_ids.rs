@@ -6,12 +6,12 @@
 //! regardless of the clock.
 
 use std::convert::Infallible;
-use std::fmt::Write as _;
 
 use crate::node::{Node, NodeContext, ReplyTo};
 use crate::outbox::Outbox;
 use crate::requests;
 use crate::storage::Stored;
+use crate::wire::{write_int, write_str};
 
 requests! {
     /// Requests to a unique-ids node.
@@ -25,9 +25,8 @@ requests! {
 /// Generates IDs such as `n1-63f8a1b2c3d4e5f6-42`, or `n1-s1763838000123456-42` with durable storage.
 #[derive(Debug)]
 pub struct UniqueIds {
-    /// The most recent ID. Its counter is overwritten in place to avoid allocating.
-    id: String,
-    prefix: usize,
+    /// The JSON text of an ID up to its counter, including the opening quote.
+    prefix: Vec<u8>,
     count: u64,
 }
 
@@ -54,15 +53,20 @@ impl Node for UniqueIds {
         } else {
             format!("{:x}{:04x}", context.incarnation, context.seed & 0xffff)
         };
-        let id = format!("{}-{tag}-", context.nodes[context.me.index()]);
-        Self { prefix: id.len(), id, count: 0 }
+        let mut prefix = Vec::new();
+        write_str(&mut prefix, &format!("{}-{tag}-", context.nodes[context.me.index()]));
+        prefix.pop();
+        Self { prefix, count: 0 }
     }
 
     fn on_request(&mut self, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Self>) {
         let Request::Generate {} = request;
-        self.id.truncate(self.prefix);
-        write!(self.id, "{}", self.count).expect("writing to a String cannot fail");
+        let write_id = |text: &mut Vec<u8>| {
+            text.extend_from_slice(&self.prefix);
+            write_int(text, self.count);
+            text.push(b'"');
+        };
+        out.reply(from, "generate_ok").field_unchecked("id", write_id).end();
         self.count += 1;
-        out.reply(from, "generate_ok").field("id", self.id.as_str()).end();
     }
 }

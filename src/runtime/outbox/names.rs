@@ -1,7 +1,7 @@
 //! The node IDs of the cluster.
 
 use crate::node::{Addressee, MAX_CLIENT_ID, Peer};
-use crate::wire::write_str;
+use crate::wire::{needs_escape, write_str};
 
 /// The cluster's node IDs, prepared for fast lookup and serialization.
 #[derive(Debug, Default)]
@@ -95,17 +95,21 @@ impl Names {
         if let Some(peer) = self.peer(id) {
             return Some(Addressee::Peer(peer));
         }
-        let mut inline = [0; MAX_CLIENT_ID];
-        let len = if id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-            inline.get_mut(..id.len())?.copy_from_slice(id.as_bytes());
-            id.len()
-        } else {
-            let text = escaped(id);
-            inline.get_mut(..text.len())?.copy_from_slice(&text);
-            text.len()
-        };
-        Some(Addressee::Client { len: u8::try_from(len).expect("the ID is at most MAX_CLIENT_ID bytes"), id: inline })
+        if id.bytes().any(needs_escape) { escaped_client(id) } else { client(id.as_bytes()) }
     }
+}
+
+/// Returns the address of the client with this JSON-escaped ID, or `None` if the ID is longer than [`MAX_CLIENT_ID`].
+#[inline]
+fn client(escaped: &[u8]) -> Option<Addressee> {
+    let mut id = [0; MAX_CLIENT_ID];
+    id.get_mut(..escaped.len())?.copy_from_slice(escaped);
+    Some(Addressee::Client { len: u8::try_from(escaped.len()).expect("the ID is at most MAX_CLIENT_ID bytes"), id })
+}
+
+#[cold]
+fn escaped_client(id: &str) -> Option<Addressee> {
+    client(&escaped(id))
 }
 
 /// Orders IDs by length first. The usual list `n0`, `n1`, ... is already in that order, so it is sorted in linear time.

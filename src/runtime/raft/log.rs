@@ -64,6 +64,7 @@ pub enum Command<'a> {
 }
 
 impl Command<'_> {
+    #[inline]
     pub(super) fn write(self, out: &mut Vec<u8>) {
         match self {
             Self::Text(text) => out.extend_from_slice(text),

@@ -48,6 +48,8 @@ pub struct Answer<'o, N: Node>(Option<(ReplyTo, &'o mut Outbox<N>)>);
 impl<'o, N: Node> Answer<'o, N> {
     /// Starts a reply. Returns `None` if the client is not waiting at this node.
     #[must_use]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a constant `kind` saves 100 instructions per reply")]
     pub fn reply(self, kind: &str) -> Option<Line<'o>> {
         let (client, out) = self.0?;
         Some(out.reply(client, kind))
@@ -179,17 +181,37 @@ impl<S: State> Replicated<S> {
         // invalid inside a string.
         let line = memchr(b'\n', text).map(|_| text.split(|byte| *byte == b'\n').collect::<Vec<_>>().join(&b'\t'));
         let text = line.as_deref().unwrap_or(text);
+        if REQUEST.admit(text).is_ok() && !is_value(text) {
+            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, "the command that the node made of it is no JSON");
+        } else {
+            self.request_encoded(from, text, reads, out);
+        }
+    }
+
+    /// Like [`execute`](Self::execute), or like [`read`](Self::read) if `reads` is set, but for a command that this
+    /// crate has encoded. `text` must be one JSON value on one line, unless it exceeds [`REQUEST`].
+    pub(crate) fn request_encoded<N: Node<Timer: From<Tick>>>(
+        &mut self,
+        from: ReplyTo,
+        text: &[u8],
+        reads: bool,
+        out: &mut Outbox<N>,
+    ) {
+        self.start(out);
         let requests = &self.raft.requests;
         if let Err(what) = REQUEST.admit(text) {
             out.reply_error(from, ErrorCode::MALFORMED_REQUEST, what.message());
-        } else if !is_value(text) {
-            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, "the command that the node made of it is no JSON");
         } else if requests.len() >= MAX_WAITING || requests.bytes() + text.len() > MAX_WAITING_BYTES {
             let why = "too many requests wait for a majority of the nodes";
             out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, why);
         } else {
+            debug_assert!(is_value(text), "the command is valid JSON");
+            // A request that joins a batch changes no deadline.
+            let starts_batch = !self.raft.timers.is_set(Timer::Send);
             self.raft.request(from, text, reads, out.now());
-            self.wake(out);
+            if starts_batch {
+                self.wake(out);
+            }
         }
     }
 

@@ -31,12 +31,19 @@ pub struct Json<'a>(
 );
 
 /// Splits a tape into its first value and the remaining nodes.
+#[inline]
 fn split<'a>(nodes: &'a [Node<'a>]) -> Option<(Json<'a>, &'a [Node<'a>])> {
-    let extent = match nodes.first()? {
-        Node::Object { count, .. } | Node::Array { count, .. } => count + 1,
-        Node::String(_) | Node::Static(_) => 1,
-    };
-    Some((Json(nodes), nodes.get(extent..)?))
+    let (head, rest) = nodes.split_first()?;
+    Some((Json(nodes), skip_children(head, rest)?))
+}
+
+/// Skips the children of `head` in the nodes that follow it. A scalar has none, and so needs no bounds check.
+#[inline]
+fn skip_children<'a>(head: &Node<'a>, rest: &'a [Node<'a>]) -> Option<&'a [Node<'a>]> {
+    match head {
+        Node::Object { count, .. } | Node::Array { count, .. } => rest.get(*count..),
+        Node::String(_) | Node::Static(_) => Some(rest),
+    }
 }
 
 impl<'a> Json<'a> {
@@ -49,7 +56,7 @@ impl<'a> Json<'a> {
     }
 
     pub(super) fn children(self, count: usize) -> &'a [Node<'a>] {
-        self.0.get(1..=count).unwrap_or_default()
+        &self.0[1..][..count]
     }
 
     /// Returns the value if it is a string.
@@ -219,9 +226,9 @@ impl<'a> Iterator for Entries<'a> {
     type Item = (&'a str, Json<'a>);
 
     fn next(&mut self) -> Option<(&'a str, Json<'a>)> {
-        let (Node::String(key), values) = self.0.split_first()? else { return None };
-        let (value, rest) = split(values)?;
-        self.0 = rest;
+        let [Node::String(key), head, rest @ ..] = self.0 else { return None };
+        let value = Json(&self.0[1..]);
+        self.0 = skip_children(head, rest)?;
         Some((key, value))
     }
 }

@@ -112,9 +112,13 @@ impl<'o> Line<'o> {
         line
     }
 
-    /// Like [`field_with`](Self::field_with), but does not validate the text that `write` appends.
-    pub(crate) fn field_unchecked(mut self, key: &str, write: impl FnOnce(&mut Vec<u8>)) -> Self {
-        self.key(key);
+    /// Like [`field_with`](Self::field_with), but neither escapes the key nor validates the text that `write` appends.
+    #[inline]
+    pub(crate) fn field_unchecked(self, key: &'static str, write: impl FnOnce(&mut Vec<u8>)) -> Self {
+        debug_assert!(first_escaped(key.as_bytes()).is_none(), "the key needs no escaping");
+        self.out.extend_from_slice(b",\"");
+        self.out.extend_from_slice(key.as_bytes());
+        self.out.extend_from_slice(b"\":");
         write(self.out);
         self
     }
@@ -275,6 +279,11 @@ const ESCAPES: [u8; 256] = {
     table
 };
 
+/// Returns whether a byte must be escaped in a JSON string.
+pub(crate) const fn needs_escape(byte: u8) -> bool {
+    ESCAPES[byte as usize] != 0
+}
+
 /// Appends `text` as a JSON string.
 pub(crate) fn write_str(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
@@ -313,7 +322,7 @@ fn write_escaped(out: &mut Vec<u8>, mut rest: &[u8], mut at: usize) {
 fn first_escaped(bytes: &[u8]) -> Option<usize> {
     let (words, _) = bytes.as_chunks();
     let plain = 8 * words.iter().position(|word| !is_plain(*word)).unwrap_or(words.len());
-    bytes[plain..].iter().position(|byte| ESCAPES[usize::from(*byte)] != 0).map(|at| plain + at)
+    bytes[plain..].iter().position(|byte| needs_escape(*byte)).map(|at| plain + at)
 }
 
 /// Returns whether none of the eight bytes needs an escape. Subtracting a limit from all bytes at once sets the high
