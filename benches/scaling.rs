@@ -12,20 +12,14 @@
 #![expect(clippy::print_stdout, reason = "the benchmark prints its results")]
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::{env, fs};
 
+mod commands;
 #[expect(dead_code, reason = "this benchmark builds no node")]
 mod programs;
 
-/// The ratio between the lengths of a case's two tests.
-const FACTOR: u32 = 10;
-
-/// A command is repeated until it has used this much CPU time, because the kernel reports that time in ticks.
-const MIN_TICKS: u32 = 30;
-
-/// The length of a tick in `/proc`, which Linux fixes for all programs.
-const MS_PER_TICK: f64 = 10.0;
+use commands::{FACTOR, cpu_ms, run};
 
 /// The options that all tests share.
 const COMMON_OPTIONS: &str = "--virtual-time --seed 1 --node-count 3 --concurrency 4n --experiments 0 --quiet";
@@ -56,12 +50,19 @@ impl Case {
 
     fn name(&self) -> String {
         let program = self.program.and_then(|path| path.rsplit('/').next());
-        format!("{} {}", self.workload, program.unwrap_or("built-in"))
+        let words = [self.workload, program.unwrap_or("built-in")].into_iter().chain(self.model);
+        words.collect::<Vec<_>>().join(" ")
+    }
+
+    /// Returns the exit code of `gloomers test` and `gloomers check`.
+    fn verdict_code(&self) -> i32 {
+        i32::from(self.program.is_some())
     }
 
     /// Returns the options that `gloomers test` and `gloomers check` share.
     fn checker_options(&self) -> Vec<&str> {
-        let model = self.model.into_iter().flat_map(|model| ["--consistency-models", model]);
+        // Without `--strict`, a test passes if only checks that Maelstrom lacks find an anomaly.
+        let model = self.model.into_iter().flat_map(|model| ["--consistency-models", model, "--strict"]);
         ["-w", self.workload].into_iter().chain(model).collect()
     }
 }
@@ -87,99 +88,65 @@ const CASES: &[Case] = &[
     Case::invalid("lin-kv", 500, "tests/explain/programs/kv_cache.py"),
     Case::valid("txn-list-append", 2_000),
     Case::invalid("txn-list-append", 500, "tests/explain/programs/txn_local.py"),
+    // Models of single operations, such as this one, have a separate checker.
+    Case::valid("txn-list-append", 2_000).with_model("linearizable"),
+    Case::invalid("txn-list-append", 500, "tests/explain/programs/txn_local.py").with_model("linearizable"),
     Case::valid("txn-rw-register", 2_000).with_model("read-committed"),
     Case::invalid("txn-rw-register", 500, "tests/explain/programs/rw_local.py"),
 ];
 
-/// The size of one stored run, and the CPU time that the commands take on it.
-struct Measurement {
-    history_bytes: f64,
-    check_ms: f64,
-    explain_ms: f64,
+/// Returns a command that runs in `folder`.
+fn command(gloomers: &Path, folder: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(gloomers);
+    command.current_dir(folder).args(arguments);
+    command
 }
 
-/// Returns the CPU time, in ticks, of all child processes that have exited.
-fn child_ticks() -> u32 {
-    let stat = fs::read_to_string("/proc/self/stat").expect("Linux provides /proc/self/stat");
-    let (_, fields) = stat.rsplit_once(')').expect("the program's name is in parentheses");
-    // `cutime` and `cstime` are fields 16 and 17 in proc(5), and field 3 follows the name.
-    fields.split_whitespace().skip(13).take(2).map(|ticks| ticks.parse::<u32>().expect("ticks are integers")).sum()
-}
-
-/// Runs a command without showing its stdout, and asserts its exit code.
-fn run(command: &mut Command, expected_code: i32) {
-    let output = command.stdout(Stdio::null()).output().expect("gloomers starts");
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(expected_code), "{command:?} had an unexpected result: {stderr}");
-}
-
-/// Returns a command's mean CPU time in milliseconds.
-fn cpu_ms(command: &mut Command, expected_code: i32) -> f64 {
-    let (start, mut runs) = (child_ticks(), 0);
-    while child_ticks() - start < MIN_TICKS {
-        run(command, expected_code);
-        runs += 1;
-    }
-    f64::from(child_ticks() - start) * MS_PER_TICK / f64::from(runs)
-}
-
-/// Tests a case for `seconds` of virtual time, unless its stored run can be reused, and measures the commands.
+/// Tests a case for `seconds` of virtual time, unless its stored run can be reused. Returns the folder that holds the
+/// store and a copy of the history, and the size of that history in bytes.
 #[expect(clippy::cast_precision_loss, reason = "file sizes are far below 2^53")]
-fn measure(gloomers: &Path, case: &Case, seconds: u32, may_reuse: bool) -> Measurement {
+fn stored_run(gloomers: &Path, case: &Case, seconds: u32, may_reuse: bool) -> (PathBuf, f64) {
     let name = format!("{}-{}", case.name().replace(' ', "-"), case.rate * seconds);
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("scaling").join(name);
-    let command = |subcommand: &str| {
-        let mut command = Command::new(gloomers);
-        command.current_dir(&folder).arg(subcommand);
-        command
-    };
-    let (history, verdict_code) = (folder.join("store/latest/history.edn"), i32::from(case.program.is_some()));
+    let history = folder.join("store/latest/history.edn");
     if !(may_reuse && history.exists()) {
         if folder.exists() {
             fs::remove_dir_all(&folder).expect("the previous run can be removed");
         }
         fs::create_dir_all(&folder).expect("the target folder is writable");
-        let mut test = command("test");
+        let mut test = command(gloomers, &folder, &["test"]);
         test.args(COMMON_OPTIONS.split(' ')).args(case.checker_options());
         test.args(["--rate", &case.rate.to_string(), "--time-limit", &seconds.to_string()]);
         if let Some(program) = case.program {
             test.arg("--bin").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(program));
         }
-        run(&mut test, verdict_code);
+        run(&mut test, case.verdict_code());
     }
     // Next to a journal, `gloomers check` would also explain the anomalies. A copy of the history measures the checker.
-    Measurement {
-        history_bytes: fs::copy(&history, folder.join("history.edn")).expect("the test stored its history") as f64,
-        check_ms: cpu_ms(command("check").args(case.checker_options()).arg("history.edn"), verdict_code),
-        explain_ms: cpu_ms(&mut command("explain"), 0),
-    }
-}
-
-/// Returns the absolute path of the binary to measure, and builds the binary if necessary.
-fn gloomers() -> PathBuf {
-    if let Some(path) = env::var_os("GLOOMERS") {
-        return fs::canonicalize(path).expect("GLOOMERS is the path of a file");
-    }
-    let arguments = ["--package", "gossip-gloomers", "--bin", "gloomers"];
-    programs::build("../Cargo.toml", "workbench", "release", &arguments).join("gloomers")
+    let bytes = fs::copy(&history, folder.join("history.edn")).expect("the test stored its history");
+    (folder, bytes as f64)
 }
 
 fn main() {
-    let (flags, filters): (Vec<_>, Vec<_>) = env::args().skip(1).partition(|argument| argument.starts_with("--"));
-    let (gloomers, may_reuse) = (gloomers(), flags.iter().any(|flag| flag == "--reuse"));
+    let (gloomers, may_reuse) = (commands::gloomers(), env::args().any(|argument| argument == "--reuse"));
     println!("| workload and node | verdict | n | history ratio | check, ms | ratio | explain, ms | ratio |");
     println!("|---|---|--:|--:|--:|--:|--:|--:|");
-    for case in CASES.iter().filter(|case| filters.is_empty() || filters.iter().any(|it| case.name().contains(it))) {
-        let [short, long] = [1, FACTOR].map(|seconds| measure(&gloomers, case, seconds, may_reuse));
-        let columns = |short: f64, long: f64| format!("{short:.0} to {long:.0} | {:.1}", long / short);
+    for case in CASES.iter().filter(|case| commands::is_selected(&case.name())) {
+        let [(short, short_bytes), (long, long_bytes)] =
+            [1, FACTOR].map(|seconds| stored_run(&gloomers, case, seconds, may_reuse));
+        let columns = |arguments: &[&str], expected_code| {
+            let commands = [&short, &long].map(|folder| command(&gloomers, folder, arguments));
+            let [short_ms, long_ms] = cpu_ms(commands, expected_code);
+            format!("{short_ms:.0} to {long_ms:.0} | {:.1}", long_ms / short_ms)
+        };
         println!(
             "| {} | {} | {} | {:.1} | {} | {} |",
             case.name(),
             if case.program.is_some() { "invalid" } else { "valid" },
             case.rate,
-            long.history_bytes / short.history_bytes,
-            columns(short.check_ms, long.check_ms),
-            columns(short.explain_ms, long.explain_ms),
+            long_bytes / short_bytes,
+            columns(&[vec!["check", "history.edn"], case.checker_options()].concat(), case.verdict_code()),
+            columns(&["explain"], 0),
         );
     }
 }

@@ -1,0 +1,175 @@
+//! Measures `gloomers check` on generated histories: the linearizability search on a register with many clients or many
+//! timeouts, the throughput and memory of the list-append checker, and the checker for sets with keys.
+//!
+//! Each history is also generated with ten times the operations. All times are the CPU time of the whole process, which
+//! includes reading the file. The benchmark asserts every verdict, and that an invalid history gets a counterexample.
+//!
+//! `cargo bench --bench checkers -- stale` measures only the cases whose names contain `stale`. The environment
+//! variable `GLOOMERS` selects another binary. The histories remain in `target/tmp/checkers`. The benchmark needs Linux.
+
+#![expect(clippy::print_stdout, reason = "the benchmark prints its results")]
+
+mod clients;
+#[path = "../commands.rs"]
+mod commands;
+mod lists;
+#[expect(dead_code, reason = "this benchmark builds no node")]
+#[path = "../programs.rs"]
+mod programs;
+mod random;
+mod register;
+mod sets;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{fs, thread};
+
+use commands::FACTOR;
+use lists::Lists;
+use register::{Register, STALE};
+use sets::Sets;
+
+/// The interval at which a process's peak memory is read. A process takes longer than this to free a long history, so
+/// the last reading includes the peak.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The kind of database that a history comes from.
+#[derive(Clone, Copy)]
+enum Data {
+    Register { timeout_percent: usize },
+    Lists,
+    Sets,
+}
+
+/// A history that is generated at two lengths.
+struct Case {
+    data: Data,
+    /// The number of operations in the shorter history.
+    operations: u32,
+    clients: usize,
+    /// Whether the history is invalid because of stale reads.
+    is_stale: bool,
+}
+
+const CASES: [Case; 10] = [
+    Case::register(1_000, 20, 0),
+    Case::register(1_000, 10, 10),
+    Case::register(5_000, 5, 5),
+    Case::register(20_000, 5, 1),
+    Case::register(1_000, 20, 0).stale(),
+    Case::register(5_000, 5, 5).stale(),
+    Case::lists(10_000, 10),
+    Case::lists(10_000, 10).stale(),
+    Case::sets(5_000, 2),
+    Case::sets(5_000, 2).stale(),
+];
+
+impl Case {
+    const fn register(operations: u32, clients: usize, timeout_percent: usize) -> Self {
+        Self { data: Data::Register { timeout_percent }, operations, clients, is_stale: false }
+    }
+
+    const fn lists(operations: u32, clients: usize) -> Self {
+        Self { data: Data::Lists, operations, clients, is_stale: false }
+    }
+
+    const fn sets(operations: u32, clients: usize) -> Self {
+        Self { data: Data::Sets, operations, clients, is_stale: false }
+    }
+
+    const fn stale(self) -> Self {
+        Self { is_stale: true, ..self }
+    }
+
+    const fn workload(&self) -> &'static str {
+        match self.data {
+            Data::Register { .. } => "lin-kv",
+            Data::Lists => "txn-list-append",
+            Data::Sets => "g-set",
+        }
+    }
+
+    fn name(&self) -> String {
+        let timeouts = match self.data {
+            Data::Register { timeout_percent: 0 } | Data::Lists | Data::Sets => String::new(),
+            Data::Register { timeout_percent } => format!(", {timeout_percent}% timeouts"),
+        };
+        let stale = if self.is_stale { ", stale" } else { "" };
+        format!("{}, {} clients{timeouts}{stale}", self.workload(), self.clients)
+    }
+
+    /// Generates the history with this many operations, and returns the path of its file.
+    fn write_history(&self, operations: u32) -> PathBuf {
+        let text = match self.data {
+            Data::Register { timeout_percent } => {
+                let register = Register::new(timeout_percent);
+                let register = if self.is_stale { register.with_stale_read(operations) } else { register };
+                clients::history(register, operations, self.clients)
+            }
+            Data::Lists => clients::history(Lists::new(self.is_stale), operations, self.clients),
+            Data::Sets => clients::history(Sets::new(self.is_stale), operations, self.clients),
+        };
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("checkers");
+        let name = self.name().replace([',', '%'], "").replace(' ', "-");
+        let path = folder.join(format!("{name}-{operations}.edn"));
+        fs::create_dir_all(&folder).and_then(|()| fs::write(&path, text)).expect("the target folder is writable");
+        path
+    }
+
+    /// Asserts that the report on an invalid history shows the stale read.
+    fn assert_counterexample(&self, mut check: Command) {
+        let report = check.output().expect("gloomers starts").stdout;
+        let report = String::from_utf8_lossy(&report);
+        let expected = match self.data {
+            Data::Register { .. } => format!("read → {STALE}"),
+            Data::Lists => "G-single".to_owned(),
+            Data::Sets => "lost".to_owned(),
+        };
+        assert!(report.contains(&expected), "{check:?} does not show {expected:?}:\n{report}");
+    }
+}
+
+/// Runs a command and returns its peak resident memory in KiB.
+#[expect(clippy::disallowed_methods, reason = "the benchmark waits for another process")]
+fn peak_kib(mut command: Command) -> u32 {
+    let mut child = command.stdout(Stdio::null()).spawn().expect("gloomers starts");
+    let (path, mut peak) = (format!("/proc/{}/status", child.id()), 0);
+    while child.try_wait().expect("the process is our child").is_none() {
+        let status = fs::read_to_string(&path).unwrap_or_default();
+        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
+        peak = kib.unwrap_or(peak);
+        thread::sleep(POLL_INTERVAL);
+    }
+    peak
+}
+
+fn main() {
+    let gloomers = commands::gloomers();
+    println!("| history | verdict | n | n, ms | 10 n, ms | ratio | 10 n, operations/s | 10 n, peak KiB/operation |");
+    println!("|---|---|--:|--:|--:|--:|--:|--:|");
+    for case in CASES.iter().filter(|case| commands::is_selected(&case.name())) {
+        let files = [1, FACTOR].map(|factor| case.write_history(factor * case.operations));
+        let check = |file: &PathBuf| {
+            let mut command = Command::new(&gloomers);
+            command.args(["check", "-w", case.workload()]).arg(file);
+            command
+        };
+        if case.is_stale {
+            for file in &files {
+                case.assert_counterexample(check(file));
+            }
+        }
+        let [short_ms, long_ms] = commands::cpu_ms(files.each_ref().map(check), i32::from(case.is_stale));
+        let operations = f64::from(FACTOR * case.operations);
+        println!(
+            "| {} | {} | {} | {short_ms:.1} | {long_ms:.0} | {:.1} | {:.0} | {:.2} |",
+            case.name(),
+            if case.is_stale { "invalid" } else { "valid" },
+            case.operations,
+            long_ms / short_ms,
+            1000.0 * operations / long_ms,
+            f64::from(peak_kib(check(&files[1]))) / operations,
+        );
+    }
+}
