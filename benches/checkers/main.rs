@@ -5,7 +5,7 @@
 //! includes reading the file. The benchmark asserts every verdict, and that an invalid history gets a counterexample.
 //!
 //! `cargo bench --bench checkers -- stale` measures only the cases whose names contain `stale`. The environment
-//! variable `GLOOMERS` selects another binary. The histories remain in `target/tmp/checkers`. The benchmark needs Linux.
+//! variable `GLOOMERS` selects another binary. The histories are kept in `target/tmp`. The benchmark needs Linux.
 
 #![expect(clippy::print_stdout, reason = "the benchmark prints its results")]
 

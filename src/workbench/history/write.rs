@@ -143,8 +143,8 @@ impl History {
     }
 }
 
-/// A cache of recently written lists and the text of their elements, newest last. A read of a growing set usually starts
-/// with an earlier read, so only its new elements have to be formatted.
+/// A cache of recently written lists and the text of their elements, newest last. A read of a growing set usually
+/// starts with an earlier read, so only its new elements have to be formatted.
 #[derive(Default)]
 struct FormattedLists(Vec<(Ints, String)>);
 

@@ -212,8 +212,8 @@ fn id(interner: &mut Interner, value: &Value) -> u32 {
     to_u32(interner.intern(value))
 }
 
-/// Returns false if all steps certainly have different keys. Most transactions are like that, and cannot have an anomaly
-/// that involves two of their own steps.
+/// Returns false if all steps certainly have different keys. Most transactions are like that, and cannot have an
+/// anomaly that involves two of their own steps.
 pub(super) fn may_repeat_key(steps: &[MicroOp]) -> bool {
     let is_repeated = |index: usize| steps[..index].iter().any(|earlier| earlier.key == steps[index].key);
     steps.len() > MAX_COMPARED_STEPS || (1..steps.len()).any(is_repeated)
