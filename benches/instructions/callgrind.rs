@@ -23,32 +23,36 @@ pub(crate) fn is_installed() -> bool {
 
 /// Runs the program to completion, and returns its instruction count and its output.
 pub(crate) fn instructions(program: &Path, input: &str, feed: Feed) -> (u64, String) {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let report = folder.join("callgrind");
+    let report = Path::new(env!("CARGO_TARGET_TMPDIR")).join("callgrind");
     let mut command = Command::new("valgrind");
     command.args(["--quiet", "--tool=callgrind"]).arg(format!("--callgrind-out-file={}", report.display()));
-    command.arg(program);
-    let output = match feed {
-        Feed::Files => run_on_files(&mut command, input, folder),
-        Feed::AfterCas => run_after_cas(&mut command, input),
-    };
+    let output = run(command.arg(program), input, feed);
     let report = fs::read_to_string(&report).expect("callgrind writes a report");
     let total = report.lines().find_map(|line| line.strip_prefix("totals: ")).expect("the report has a totals line");
     (total.trim().parse().expect("a number of instructions"), output)
 }
 
-fn run_on_files(command: &mut Command, input: &str, folder: &Path) -> String {
+/// Runs the command to completion, and returns its output.
+pub(crate) fn run(command: &mut Command, input: &str, feed: Feed) -> String {
+    match feed {
+        Feed::Files => run_on_files(command, input),
+        Feed::AfterCas => run_after_cas(command, input),
+    }
+}
+
+fn run_on_files(command: &mut Command, input: &str) -> String {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let (lines, output) = (folder.join("lines"), folder.join("output"));
     fs::write(&lines, input).expect("the target folder is writable");
     command.stdin(File::open(&lines).expect("the file was just written"));
     command.stdout(File::create(&output).expect("the target folder is writable"));
-    let status = command.status().expect("valgrind runs");
+    let status = command.status().expect("the program runs");
     assert!(status.success(), "{command:?}: {status}");
     fs::read_to_string(&output).expect("the node writes text")
 }
 
 fn run_after_cas(command: &mut Command, input: &str) -> String {
-    let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("valgrind runs");
+    let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program runs");
     let mut stdin = process.stdin.take().expect("stdin is piped");
     let mut stdout = BufReader::new(process.stdout.take().expect("stdout is piped"));
     let (start, rest) = input.split_at(input.split_inclusive('\n').take(2).map(str::len).sum());
@@ -66,7 +70,7 @@ fn run_after_cas(command: &mut Command, input: &str) -> String {
         scope.spawn(move || stdin.write_all((answer + rest).as_bytes()).expect("the node reads"));
         stdout.read_to_string(&mut output).expect("the node writes text");
     });
-    let status = process.wait().expect("valgrind exits");
+    let status = process.wait().expect("the program exits");
     assert!(status.success(), "{command:?}: {status}");
     output
 }

@@ -150,7 +150,7 @@ pub(crate) fn all() -> Vec<Case> {
             from_client(number, format_args!(r#""type":"txn","txn":{txn}"#))
         })
         .with_limit(8_400),
-        Case { feed: Feed::AfterCas, ..send }.with_limit(4_900),
+        Case { feed: Feed::AfterCas, ..send }.with_limit(4_800),
         Case::steady("lin-kv write", LIN_KV, &[init(1)], MESSAGES, |number| {
             from_client(number, format_args!(r#""type":"write","key":{},"value":{number}"#, number % 10))
         })

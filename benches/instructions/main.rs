@@ -1,4 +1,4 @@
-//! Counts instructions per message with callgrind: `cargo bench --bench instructions [-- [--nodes=FOLDER] WORD...]`.
+//! Counts instructions per message with callgrind: `cargo bench --bench instructions [-- OPTION... WORD...]`.
 //!
 //! Each program is built with the `dist` profile, which releases also use, and is run on two inputs that differ by a
 //! known number of similar messages. The difference per message is the cost from `read` to `write`, including the
@@ -8,7 +8,8 @@
 //! values vary. The benchmark fails if a case exceeds its limit, and is skipped if valgrind is missing.
 //!
 //! `--nodes=FOLDER` measures the programs in that folder, such as those of another commit, and builds nothing. The
-//! limits describe the `dist` profile, so they are not applied to these programs.
+//! limits describe the `dist` profile, so they are not applied to these programs. `--test` runs each case
+//! once without callgrind, and only checks the replies.
 
 mod callgrind;
 mod cases;
@@ -16,7 +17,7 @@ mod cases;
 mod programs;
 
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use cases::Case;
 
@@ -26,11 +27,14 @@ fn main() -> ExitCode {
     // Cargo runs a benchmark in the folder of its package, but users name paths from the root of the repository.
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("");
     let folder = options.iter().find_map(|option| option.strip_prefix("--nodes=")).map(|folder| root.join(folder));
-    if !callgrind::is_installed() {
+    let is_test = options.iter().any(|option| option == "--test");
+    if !is_test && !callgrind::is_installed() {
         println!("skipped: instructions per message: valgrind is not installed");
         return ExitCode::SUCCESS;
     }
-    println!("{:<28}{:>14}{:>9}{:>9}", "request", "instructions", "limit", "bytes");
+    if !is_test {
+        println!("{:<28}{:>14}{:>9}{:>9}", "request", "instructions", "limit", "bytes");
+    }
     let mut within = true;
     for case in cases::all() {
         if !words.is_empty() && !words.iter().any(|word| case.name.contains(word.as_str())) {
@@ -40,6 +44,11 @@ fn main() -> ExitCode {
             Some(folder) => (folder.join(case.program), None),
             None => (programs::node(case.program), case.limit),
         };
+        if is_test {
+            check_replies(&case, &callgrind::run(&mut Command::new(program), &case.long, case.feed));
+            println!("{}: ok", case.name);
+            continue;
+        }
         let cost = cost(&case, &program);
         let exceeded = limit.is_some_and(|limit| cost > limit);
         let limit = limit.map_or_else(|| "-".to_owned(), |limit| limit.to_string());
@@ -54,9 +63,16 @@ fn main() -> ExitCode {
 fn cost(case: &Case, program: &Path) -> u64 {
     let (short_cost, _) = callgrind::instructions(program, &case.short, case.feed);
     let (long_cost, output) = callgrind::instructions(program, &case.long, case.feed);
-    let replies = output.matches(r#""dest":"c2""#).count();
-    assert!(case.replies == replies, "{}: {replies} replies", case.name);
-    assert!(!output.contains(r#""type":"error""#), "{}: a request was rejected", case.name);
+    check_replies(case, &output);
     assert!(long_cost > short_cost, "{}: the messages cost nothing, so they were not handled", case.name);
     (long_cost - short_cost) / case.messages
+}
+
+/// Asserts that the output for a case's long input has a successful reply to every request.
+fn check_replies(case: &Case, output: &str) {
+    // The type and the receiver come first. Searching only there keeps the check fast in an unoptimized build.
+    let starts = || output.lines().map(|line| line.split_once(r#","in_reply_to":"#).map_or(line, |(start, _)| start));
+    let replies = starts().filter(|start| start.contains(r#""dest":"c2""#)).count();
+    assert!(case.replies == replies, "{}: {replies} replies", case.name);
+    assert!(!starts().any(|start| start.ends_with(r#""type":"error""#)), "{}: a request was rejected", case.name);
 }

@@ -1,11 +1,12 @@
-//! Compares all contenders and prints two tables: `cargo bench --bench race [-- ROUNDS]`.
+//! Compares all contenders and prints two tables: `cargo bench --bench race [-- [floor] ROUNDS]`.
 //!
 //! The contenders take turns, so that other load on the machine affects them equally. In each round, a contender
 //! handles messages at full speed for 100 ms, handles 2,000 round trips, and is restarted. Every reply is checked.
 //! valgrind counts instructions and allocations, and strace counts system calls; the table shows dashes if these tools
 //! are missing. Finally, our node handles ten million messages in one process to measure its peak memory.
 //!
-//! The second table compares our nodes with the floor, the cheapest possible node, on one core.
+//! The second table compares our nodes with the floor, the cheapest possible node, on one core. The word `floor`
+//! selects only that table.
 
 #[path = "../suite/contender.rs"]
 mod contender;
@@ -79,6 +80,10 @@ fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     let default = if arguments.iter().any(|argument| argument == "--test") { 1 } else { ROUNDS };
     let rounds = arguments.iter().find_map(|argument| argument.parse().ok()).unwrap_or(default);
+    if arguments.iter().any(|argument| argument == "floor") {
+        compare_with_floor(&Contender::named("floor"), rounds);
+        return ExitCode::SUCCESS;
+    }
     let batch = batch();
     let mut racers: Vec<_> = NAMES.map(Contender::named).into_iter().map(Racer::new).collect();
     for _ in 0..rounds {
@@ -89,7 +94,7 @@ fn main() -> ExitCode {
         }
     }
     let contenders: Vec<_> = racers.iter().map(|racer| &racer.contender).collect();
-    let same_core = same_core::medians(Load::Echo, &contenders, rounds);
+    let mut same_core = same_core::turns(Load::Echo, &contenders, rounds);
     println!(
         "| node | messages/s | ping-pong p50 / p99 µs | same core p50 µs | instructions | allocations | \
          syscalls, full speed | syscalls, round trip | start ms |"
@@ -103,7 +108,7 @@ fn main() -> ExitCode {
             "| {name} | {rate:.0} | {:.1} / {:.1} | {} | {} | {} | {} | {} | {:.1} |",
             micros(p50),
             micros(p99),
-            or_dash(same_core.as_ref().map(|medians| micros(medians[index])), 2),
+            or_dash(same_core.as_mut().map(|turns| micros(quantile(&mut turns[index], 0.5))), 2),
             or_dash(counted::instructions(contender), 0),
             or_dash(counted::allocations(contender), 1),
             or_dash(counted::syscalls(contender), 3),
@@ -132,11 +137,14 @@ fn compare_with_floor(floor: &Contender, rounds: usize) {
     ];
     println!("\n| on one core | ours µs | floor µs | ratio | target |\n|---|--:|--:|--:|--:|");
     for (label, workload, load, target) in rows {
-        let Some(medians) = same_core::medians(load, &[&Contender::ours(workload), floor], rounds) else {
+        let Some(mut turns) = same_core::turns(load, &[&Contender::ours(workload), floor], rounds) else {
             return println!("skipped: the comparison with the floor: this system cannot pin a process to a core");
         };
-        let (ours, floor) = (micros(medians[0]), micros(medians[1]));
-        println!("| {label} | {ours:.2} | {floor:.2} | {:.3} | {} |", ours / floor, or_dash(target, 2));
+        // Adjacent turns see the same load, so the median of their ratios is steadier than the ratio of the medians.
+        let mut ratios: Vec<_> =
+            turns[0].iter().zip(&turns[1]).map(|(ours, floor)| ours.div_duration_f64(*floor)).collect();
+        let [ours, floor] = [0, 1].map(|index| micros(quantile(&mut turns[index], 0.5)));
+        println!("| {label} | {ours:.2} | {floor:.2} | {:.3} | {} |", quantile(&mut ratios, 0.5), or_dash(target, 2));
     }
 }
 

@@ -52,19 +52,21 @@ impl Load {
         node
     }
 
-    /// Runs one turn, and appends the time per request to `samples`.
-    fn turn(self, contender: &Contender, node: &mut Running, samples: &mut Vec<Duration>) {
+    /// Runs one turn, and returns the median time per request.
+    fn turn(self, contender: &Contender, node: &mut Running) -> Duration {
         let (request, reply): (fn(u64) -> String, _) = match self {
             Self::Echo => (echo, "echo_ok"),
             Self::Generate => (|number| from_client(number, r#""type":"generate""#), "generate_ok"),
             Self::Broadcast => (broadcast, "broadcast_ok"),
-            Self::PipelinedReads => return samples.push(time_reads(node)),
+            Self::PipelinedReads => return time_reads(node),
         };
+        let mut samples = Vec::with_capacity(ROUND_TRIPS);
         for number in MESSAGE_IDS.take(ROUND_TRIPS) {
             let (duration, line) = node.round_trip(request(number).as_bytes());
             contender.check_type(line, reply);
             samples.push(duration);
         }
+        quantile(&mut samples, 0.5)
     }
 }
 
@@ -77,21 +79,21 @@ fn time_reads(node: &mut Running) -> Duration {
     duration / u32::try_from(PIPELINED_READS).expect("the number is small")
 }
 
-/// Returns each contender's median time per request, or `None` if this system cannot pin processes to a core.
-pub(crate) fn medians(load: Load, contenders: &[&Contender], rounds: usize) -> Option<Vec<Duration>> {
+/// Returns each contender's median time per request in every turn, or `None` if this system cannot pin processes to a core.
+pub(crate) fn turns(load: Load, contenders: &[&Contender], rounds: usize) -> Option<Vec<Vec<Duration>>> {
     // Only this thread is pinned. The processes that it starts inherit its core.
     let measure = || {
         pin()?;
         let mut nodes: Vec<_> =
             contenders.iter().map(|contender| [(); PROCESSES].map(|()| load.start(contender))).collect();
         wait_for_start_up();
-        let mut samples = vec![Vec::new(); nodes.len()];
+        let mut turns = vec![Vec::new(); nodes.len()];
         for turn in 0..rounds * TURNS {
             for index in (0..nodes.len()).map(|index| (index + turn) % contenders.len()) {
-                load.turn(contenders[index], &mut nodes[index][turn % PROCESSES], &mut samples[index]);
+                turns[index].push(load.turn(contenders[index], &mut nodes[index][turn % PROCESSES]));
             }
         }
-        Some(samples.iter_mut().map(|samples| quantile(samples, 0.5)).collect())
+        Some(turns)
     };
     thread::scope(|scope| scope.spawn(measure).join().expect("every reply is correct"))
 }
