@@ -79,7 +79,8 @@ fn time_reads(node: &mut Running) -> Duration {
     duration / u32::try_from(PIPELINED_READS).expect("the number is small")
 }
 
-/// Returns each contender's median time per request in every turn, or `None` if this system cannot pin processes to a core.
+/// Returns each contender's median time per request in every turn, or `None` if this system cannot pin processes to a
+/// core.
 pub(crate) fn turns(load: Load, contenders: &[&Contender], rounds: usize) -> Option<Vec<Vec<Duration>>> {
     // Only this thread is pinned. The processes that it starts inherit its core.
     let measure = || {

@@ -1,8 +1,8 @@
 //! The cheapest possible node: it reads, scans and writes, and validates nothing.
 //!
-//! The node handles `init`, `echo`, `generate`, `broadcast` and `read`. It relies on the exact format of the benchmarks'
-//! requests: `id`, `src`, `dest` and `body` come in that order, and the body has its `type`, at most one other field,
-//! and then `msg_id`. No string contains an escape, and every broadcast value is a small integer.
+//! The node handles `init`, `echo`, `generate`, `broadcast` and `read`. It relies on the exact format of the
+//! benchmarks' requests: `id`, `src`, `dest` and `body` come in that order, and the body has its `type`, at most one
+//! other field, and then `msg_id`. No string contains an escape, and every broadcast value is a small integer.
 
 use std::io;
 
