@@ -11,6 +11,7 @@ pub mod options;
 mod output;
 mod progress;
 mod prompt;
+mod slow_start;
 mod supervisor;
 mod swarm;
 
@@ -399,6 +400,7 @@ fn run_in_folder(options: &TestOptions, store: &RunFolder, interrupts: &SignalHa
         progress = progress.in_virtual_time();
     }
     let ran = execute(&options.config, &host, &mut progress);
+    progress.note_slow_start(&options.config);
     save_scenario(&progress, store);
     ran
 }

@@ -4,6 +4,7 @@
 #![expect(clippy::disallowed_methods, reason = "progress updates use the real clock, even in virtual time")]
 
 use std::io::{self, BufReader, IsTerminal as _, Read};
+use std::sync::Once;
 use std::time::Instant;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
@@ -11,6 +12,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use crate::cli::options::TestOptions;
 use crate::cli::output::warn;
 use crate::cli::prompt::Prompt;
+use crate::cli::slow_start::{self, Timing};
 use crate::cli::supervisor::progress_delay;
 use crate::cluster::OutputTail;
 use crate::cluster::crash_output::{cause, cause_signature};
@@ -22,7 +24,7 @@ use crate::nemesis::FaultTransition;
 use crate::network::Muted;
 use crate::quote::one_line;
 use crate::runner::activity::Activity;
-use crate::runner::{Phase, Resume, TestSnapshot, Watch};
+use crate::runner::{Phase, Resume, TestConfig, TestSnapshot, Watch};
 use crate::scenario::{Scenario, format_duration};
 use crate::terminal;
 use gossip_gloomers_runtime::time::Duration;
@@ -45,6 +47,9 @@ pub struct TestProgress<'a> {
     phase: Phase,
     /// Shows the phase of a test in virtual time if it takes long and operations show no progress.
     activity: Option<Activity>,
+    began: Instant,
+    /// The real time until all nodes had replied to `init`.
+    start_time: Option<Duration>,
     invoked: u64,
     faults: u64,
     /// The names of the currently active faults.
@@ -102,6 +107,8 @@ impl<'a> TestProgress<'a> {
             messages: (log_net_send, log_net_recv),
             phase,
             activity: None,
+            began: Instant::now(),
+            start_time: None,
             invoked: 0,
             faults: 0,
             active: Vec::new(),
@@ -127,6 +134,16 @@ impl<'a> TestProgress<'a> {
     /// scenario is empty.
     pub fn scenario(&self) -> Option<&Scenario> {
         self.stop.as_ref().map(|(_, prompt)| prompt.scenario()).filter(|scenario| !scenario.steps().is_empty())
+    }
+
+    /// Prints a note if starting the nodes took most of the test's time. Only the first such test gets one.
+    pub fn note_slow_start(&self, config: &TestConfig) {
+        static NOTED: Once = Once::new();
+        let Some((program, start)) = config.subject.program().zip(self.start_time) else { return };
+        let (search_path, total) = (std::env::var_os("PATH").unwrap_or_default(), self.began.elapsed());
+        if let Some(note) = slow_start::note(program, &search_path, Timing { start, total }, progress_delay()) {
+            NOTED.call_once(|| self.print(&note));
+        }
     }
 
     /// Returns whether an update is due at test time `time_ns`, and if so schedules the next one.
@@ -229,6 +246,9 @@ fn name(phase: Phase) -> &'static str {
 impl Watch for TestProgress<'_> {
     fn on_phase(&mut self, phase: Phase) {
         self.phase = phase;
+        if phase == Phase::SettingUp {
+            self.start_time = Some(self.began.elapsed());
+        }
         let is_irreplaceable = self.is_in_real_time() && !matches!(phase, Phase::Starting | Phase::SettingUp);
         shutdown::set_history(if is_irreplaceable { HistoryState::Unsaved } else { HistoryState::Absent });
         self.begin_activity();

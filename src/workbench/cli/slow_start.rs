@@ -29,8 +29,8 @@ pub(super) fn note(program: &Path, search_path: &OsStr, timing: Timing, threshol
     }
     let remedy = match shim(program, search_path) {
         Some(shim) if start > threshold / SHIM_THRESHOLD_DIVISOR => format!(
-            "Their interpreter, {}, is a version manager's shim, which starts slowly. Put the real interpreter's folder \
-             first in PATH; with pyenv, that is PATH=\"$(pyenv prefix)/bin:$PATH\".",
+            "Their interpreter, {}, is a version manager's shim, which starts slowly. Put the real interpreter's \
+             folder first in PATH; with pyenv, that is PATH=\"$(pyenv prefix)/bin:$PATH\".",
             one_line(&shim.to_string_lossy())
         ),
         None if start > threshold => "If they start through a wrapper, such as `go run` or a version manager's shim, \

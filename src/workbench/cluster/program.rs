@@ -1,6 +1,6 @@
 //! Starts a program as a node and captures its output. Used both in real time and in virtual time.
 
-pub(super) mod executable;
+pub(crate) mod executable;
 mod folders;
 pub(super) mod log;
 pub(super) mod output;

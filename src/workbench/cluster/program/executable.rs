@@ -189,7 +189,7 @@ fn add_advice(error: io::Error, program: &Path) -> io::Error {
 }
 
 /// Reads the first bytes of a file.
-fn read_header(file: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn read_header(file: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(file)?.take(MAX_SHEBANG_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)
