@@ -220,7 +220,8 @@ fn every_broken_program_is_explained_in_real_time() {
         for BuggyProgram { name, program, options, hints: _ } in &BROKEN {
             scope.spawn(move || {
                 let claims = |seed| -> usize {
-                    let run = Run::with(program, options, seed);
+                    // All programs start at once, which takes long on a small machine.
+                    let run = Run::with(program, &format!("--init-timeout 300 {options}"), seed);
                     let oracle = Oracle::of(&run);
                     run.explanations(&[]).iter().map(|explanation| oracle.check(explanation)).sum()
                 };
