@@ -52,6 +52,8 @@ pub struct Message {
     pub array: Option<EmbeddedList>,
     /// The ID of the receiving client, if the message is addressed to a client.
     pub client: Option<usize>,
+    /// The index of the receiver, if the message is addressed to a node or a service.
+    pub receiver: Option<usize>,
     /// When the message was sent.
     sent: Time,
     /// When the message's latency has elapsed.
@@ -300,7 +302,8 @@ impl Network {
             }
             return Ok(None);
         }
-        let line = String::from_utf8_lossy(line);
+        // Plain validation is much faster than the lossy conversion.
+        let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Into::into);
         let sent = line::parse_with(&line, &mut self.lists).and_then(|envelope| {
             let sent = self.route(&envelope.src, &envelope.dest, envelope.body, envelope.array, now)?;
             if !envelope.rest.is_empty() {
@@ -365,9 +368,9 @@ impl Network {
             self.latest_body = body.into();
         }
         let (id, body) = (self.next_id, Rc::clone(&self.latest_body));
-        let (to_end, addressee) = match to {
-            Participant::Receiver(index) => (Endpoint::Receiver(index), None),
-            Participant::Client(number) => (Endpoint::Clients, Some(number)),
+        let (to_end, receiver, addressee) = match to {
+            Participant::Receiver(index) => (Endpoint::Receiver(index), Some(index), None),
+            Participant::Client(number) => (Endpoint::Clients, None, Some(number)),
         };
         let ends = [from.map_or(Endpoint::Clients, Endpoint::Receiver), to_end];
         let record = || MessageRecord {
@@ -381,7 +384,8 @@ impl Network {
             is_duplicated: false,
         };
         let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, client, record));
-        let mut message = Message { id, src, dest, body, array, client: addressee, sent: now, deadline, from, slot };
+        let mut message =
+            Message { id, src, dest, body, array, client: addressee, receiver, sent: now, deadline, from, slot };
         let sent = message.clone();
         self.next_id += 1;
         self.counts.sent(client);

@@ -40,6 +40,7 @@ use crate::services::Services;
 use crate::workload::{FinalStep, Workload};
 use breakpoint::Breakpoint;
 use faults::PendingRestart;
+use flood::FloodDetector;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use recorder::Recorder;
 use router::Router;
@@ -99,7 +100,8 @@ fn run_until_aborted(
     let (sent, received) = watch.follows_messages();
     network.log(sent, received);
     let services = Services::new(stream(config.seed, 3));
-    let router = Router::new(network, services, &config.nodes, cluster, watch);
+    let mut router = Router::new(network, services, &config.nodes, cluster, watch);
+    router.flood = config.virtual_time.then(|| FloodDetector::new(config.nodes.len()));
     let workers = Workers::new(config.concurrency);
     let nemesis = Nemesis::new(&config.nemesis);
     let (rng, nemesis_rng) = (stream(config.seed, 1), stream(config.seed, 2));

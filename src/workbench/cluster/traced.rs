@@ -179,8 +179,8 @@ impl TracedCluster {
             return Ok(());
         }
         let what = format!(
-            "the nodes flooded the network, so the test was barely advancing: they sent more than {MAX_LINES} messages \
-             within one second of virtual time. Check for messages that are forwarded or retried in an endless loop"
+            "the nodes flooded the network: within one second, they sent more than {MAX_LINES} messages. \
+             Check for messages that are forwarded or retried in an endless loop"
         );
         Err(Halt::Io(io::Error::other(what)))
     }

@@ -22,8 +22,8 @@ const MAX_RECORDS: usize = 200_000;
 /// and server messages. Recording stops at the first message that does not fit.
 const MAX_BYTES: usize = 32 << 20;
 
-/// The maximum length of an `init` body that is recorded in full, which is enough for about 500 nodes. Every `init` lists
-/// all nodes, so in larger clusters these messages alone would fill the journal.
+/// The maximum length of an `init` body that is recorded in full, which is enough for about 500 nodes. Every `init`
+/// lists all nodes, so in larger clusters these messages alone would fill the journal.
 const MAX_INIT_BYTES: usize = 4 << 10;
 
 /// The maximum number of messages recorded from muted nodes: enough to show what was ignored.

@@ -139,6 +139,7 @@ impl Test<'_> {
             return "not-running";
         }
         self.router.cluster.pause(node);
+        self.router.paused[node] = true;
         "paused"
     }
 
@@ -147,6 +148,7 @@ impl Test<'_> {
             return "not-running";
         }
         self.router.cluster.resume(node);
+        self.router.paused[node] = false;
         "resumed"
     }
 
@@ -165,6 +167,7 @@ impl Test<'_> {
         }
         self.router.network.restart(node, self.router.cluster.now());
         self.router.down[node] = false;
+        self.router.paused[node] = false;
         let client = self.launch(node)?;
         self.restart.awaited.push((client, node));
         Ok("started")

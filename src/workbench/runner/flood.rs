@@ -1,80 +1,65 @@
 //! Recognizes a flood of messages in virtual time, before it has used much CPU time.
 //!
-//! A flood is expensive to simulate, and its messages are out of proportion to the clients' requests. Neither sign is
-//! enough alone: a test at a high rate is expensive, and idle nodes that gossip send many messages per request. The
-//! rules use only counts, so a test is cut short at the same point on every machine.
+//! The rate of messages alone does not reveal a flood, because a flood saturates the nodes at a rate that correct but
+//! wasteful programs reach too. So the detector counts only the *excess*: the messages that a timer on each link does
+//! not explain. An excess is a flood if it is large, grows quickly, and is out of proportion to the clients' requests.
+//! The rules use only counts, so a test is cut short at the same point on every machine.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use crate::json;
-use crate::network::Message;
-use crate::services::Services;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// The work between two assessments, in approximate microseconds of CPU time.
-const WINDOW_WORK: u64 = 1_000_000;
-/// A window is slow if its work is this many times its virtual duration: the nodes would keep two real CPUs busy.
-const SLOW: u64 = 2;
-/// A window is stalled if its work is this many times its virtual duration.
-const STALLED: u64 = 20;
-
-/// A message is a repeat if the same content was sent on the same link within this interval. Timers for retries and
-/// gossip are slower than this, even with jitter.
-const REPEAT_INTERVAL: Duration = Duration::from_micros(500);
-/// The number of repeats that is always allowed. A node that resumes after a pause answers its whole backlog at once.
-const MIN_REPEATS: u64 = 4_000;
-/// The number of repeats allowed per client request and node. Two equal requests that are forwarded to every peer at
-/// the same time cause one repeat per node.
-const REPEATS_PER_NODE: u64 = 4;
-
-/// The number of messages per client request that a cluster of any size may send, which leaves room for retries.
-const MESSAGES_PER_REQUEST: u64 = 500;
+/// Each link may carry one message in this interval without causing an excess.
+const LINK_INTERVAL: Duration = Duration::from_millis(10);
+/// An excess is forgotten after a pause of this length.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// The smallest excess that is a flood.
+const MIN_EXCESS: u64 = 10_000;
+/// After `t` seconds, a flood's excess is above `MIN_GROWTH * t * t`. A program that resends all values on a timer
+/// grows quadratically too. At this pace, it would send 100,000 messages and acknowledgments per second after 20 s.
+const MIN_GROWTH: u64 = 1_250;
+/// A message is a repeat if its link has already carried this many copies. Fewer copies may be retries that began
+/// before the reply could arrive.
+const MAX_RETRIES: u32 = 10;
+/// The maximum number of distinct messages whose copies are counted. The counts start again when it is reached.
+const MAX_TRACKED: usize = 1 << 18;
+/// The number of messages per client request that a cluster of any size may send.
+const MESSAGES_PER_REQUEST: u64 = 100;
 /// The number of further messages per client request for each ordered pair of nodes. This is twice the cost of a
-/// broadcast in which every node forwards each value to every other node and gets an acknowledgment.
-const MESSAGES_PER_PAIR: u64 = 4;
+/// broadcast in which every node forwards each value to every other node.
+const MESSAGES_PER_PAIR: u64 = 2;
 
-/// The error that cuts a flooded test short.
+/// The evidence of a flood: a number of messages, and the virtual time in which they were sent.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the nodes flooded the network, so the test was barely advancing: {}. Check for messages that are forwarded or \
+    "the nodes flooded the network: within {} ms, they sent each other {}. Check for messages that are forwarded or \
      retried in an endless loop",
-    self.evidence()
+    self.duration.as_millis() + 1,
+    self.messages()
 )]
-pub(super) enum Flood {
-    /// The nodes sent this many repeats in consecutive slow windows.
-    Repeats(u64),
-    /// The nodes sent this many messages in consecutive stalled windows, which lasted this long in total.
-    Volume(u64, Duration),
+pub(super) struct Flood {
+    count: u64,
+    are_repeats: bool,
+    duration: Duration,
 }
 
 impl Flood {
-    fn evidence(&self) -> String {
-        match self {
-            Self::Repeats(count) => format!("{count} messages repeated a message that had just been sent"),
-            Self::Volume(count, duration) => {
-                format!("they sent {count} messages within {} ms of virtual time", duration.as_millis() + 1)
-            }
-        }
+    fn messages(&self) -> String {
+        format!("at least {} {}", self.count, if self.are_repeats { "repeats of earlier messages" } else { "messages" })
     }
 }
 
-/// The progress of a test.
-#[derive(Debug, Clone, Copy)]
-struct Mark {
-    now: Time,
-    /// The estimated CPU time, in microseconds.
-    work: u64,
-    /// The number of messages that nodes have sent to nodes and services.
+/// The excess since the last pause.
+#[derive(Debug)]
+struct Excess {
+    first: Time,
+    last: Time,
     messages: u64,
-}
-
-/// The repeats in a series of slow windows.
-#[derive(Debug, Default)]
-struct Repeats {
-    count: u64,
-    /// When each message was last sent in the current window, keyed by its [`fingerprint`].
-    last_sent: HashMap<u64, Time>,
+    repeats: u64,
+    /// The number of copies of each message, keyed by its [`fingerprint`].
+    copies: HashMap<u64, u32>,
 }
 
 /// Watches one test for a flood.
@@ -83,19 +68,14 @@ pub(super) struct FloodDetector {
     nodes: u64,
     /// The number of requests that clients have sent.
     requests: u64,
-    messages: u64,
-    /// The start of the current window.
-    window: Mark,
-    /// The end of the last window that was not stalled.
-    stalled_since: Mark,
-    /// Present only while the windows are slow, so that other tests do not pay for comparing messages.
-    repeats: Option<Repeats>,
+    /// For each sender and receiver, the time from which the next message is within the link's allowance.
+    links: HashMap<[usize; 2], Time>,
+    excess: Option<Excess>,
 }
 
 impl FloodDetector {
-    pub(super) const fn new(nodes: usize) -> Self {
-        let start = Mark { now: Time::ZERO, work: 0, messages: 0 };
-        Self { nodes: nodes as u64, requests: 0, messages: 0, window: start, stalled_since: start, repeats: None }
+    pub(super) fn new(nodes: usize) -> Self {
+        Self { nodes: nodes as u64, requests: 0, links: HashMap::new(), excess: None }
     }
 
     /// Counts a client's request.
@@ -103,63 +83,60 @@ impl FloodDetector {
         self.requests += 1;
     }
 
-    /// Counts a message that a node has sent.
-    pub(super) fn on_message(&mut self, message: &Message, now: Time) {
-        if message.client.is_some() {
+    /// Counts a message between two nodes. The caller leaves out messages that a fault keeps from being answered,
+    /// because correct nodes retry those.
+    pub(super) fn on_message(&mut self, link: [usize; 2], body: &str, now: Time) {
+        if body.contains("\"in_reply_to\"") {
             return;
         }
-        self.messages += 1;
-        if let Some(repeats) = &mut self.repeats
-            && let Some(fingerprint) = fingerprint(message)
-            && let Some(previous) = repeats.last_sent.insert(fingerprint, now)
-        {
-            repeats.count += u64::from(now.since(previous) < REPEAT_INTERVAL);
+        let allowed_from = self.links.entry(link).or_insert(now);
+        if now >= *allowed_from {
+            *allowed_from = now + LINK_INTERVAL;
+            return;
         }
+        self.excess.take_if(|excess| now.since(excess.last) > MAX_PAUSE);
+        let new = || Excess { first: now, last: now, messages: 0, repeats: 0, copies: HashMap::new() };
+        let excess = self.excess.get_or_insert_with(new);
+        if excess.copies.len() == MAX_TRACKED {
+            excess.copies.clear();
+        }
+        let Some(fingerprint) = fingerprint(link, body) else { return };
+        let copies = excess.copies.entry(fingerprint).or_default();
+        *copies += 1;
+        excess.repeats += u64::from(*copies > MAX_RETRIES);
+        excess.messages += 1;
+        excess.last = now;
     }
 
-    /// Fails if a window ends at this point and shows a flood. `work` is the total since the start of the test.
-    pub(super) fn check(&mut self, now: Time, work: u64) -> Result<(), Flood> {
-        if work - self.window.work < WINDOW_WORK {
-            return Ok(());
-        }
-        let end = Mark { now, work, messages: self.messages };
-        let start = std::mem::replace(&mut self.window, end);
-        let is_slower_than = |factor: u64| now.since(start.now) < Duration::from_micros((work - start.work) / factor);
+    /// Fails if the messages so far are a flood.
+    pub(super) fn check(&self) -> Result<(), Flood> {
+        let Some(excess) = self.excess.as_ref().filter(|excess| excess.messages >= MIN_EXCESS) else { return Ok(()) };
+        let duration = excess.last.since(excess.first);
         // The allowance covers all requests so far, because nodes may work off a backlog while the clients are idle.
         // Each node's `init` and setup request are left out.
-        let requests = self.requests.saturating_sub(2 * self.nodes).max(1);
-
-        let count = self.repeats.take().map_or(0, |repeats| repeats.count);
-        if is_slower_than(SLOW) {
-            if count > MIN_REPEATS.max(requests * REPEATS_PER_NODE * self.nodes) {
-                return Err(Flood::Repeats(count));
+        let requests = self.requests.saturating_sub(2 * self.nodes);
+        let pairs = self.nodes * self.nodes.saturating_sub(1);
+        // Equal requests that are forwarded to every peer cause one repeat per node.
+        for (count, are_repeats, per_request) in [
+            (excess.repeats, true, self.nodes),
+            (excess.messages, false, MESSAGES_PER_REQUEST + MESSAGES_PER_PAIR * pairs),
+        ] {
+            let is_fast = u128::from(count) * 1_000_000 > u128::from(MIN_GROWTH) * duration.as_millis().pow(2);
+            if count >= MIN_EXCESS && is_fast && count > requests.saturating_mul(per_request) {
+                return Err(Flood { count, are_repeats, duration });
             }
-            self.repeats = Some(Repeats { count, last_sent: HashMap::new() });
-        }
-
-        if !is_slower_than(STALLED) {
-            self.stalled_since = end;
-        }
-        let sent = self.messages - self.stalled_since.messages;
-        if sent / requests > MESSAGES_PER_REQUEST + MESSAGES_PER_PAIR * self.nodes * (self.nodes - 1) {
-            return Err(Flood::Volume(sent, now.since(self.stalled_since.now)));
         }
         Ok(())
     }
 }
 
-/// Hashes a message's link and its body without the `msg_id`. Returns `None` for messages that correct nodes do repeat:
-/// replies, and requests to services, which contending clients retry at once.
-fn fingerprint(message: &Message) -> Option<u64> {
-    if Services::NAMES.contains(&&*message.dest) {
-        return None;
-    }
+/// Hashes a link and a body without its `msg_id`. Returns `None` for an acknowledgment that has no `in_reply_to`.
+fn fingerprint(link: [usize; 2], body: &str) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
-    (&message.src, &message.dest).hash(&mut hasher);
-    for (key, value) in json::members(&message.body).ok()? {
+    link.hash(&mut hasher);
+    for (key, value) in json::members(body).ok()? {
         match &*key {
             "msg_id" => {}
-            "in_reply_to" => return None,
             "type" if value.get().ends_with("_ok\"") => return None,
             _ => (key, value.get()).hash(&mut hasher),
         }
@@ -171,69 +148,77 @@ fn fingerprint(message: &Message) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// The work of one message between Go or Python nodes, in microseconds.
-    const WORK: u64 = 100;
+    /// The traffic of a test. In each millisecond, `count` messages are spread over `links` links. `body` gets the
+    /// millisecond and a message's number within it.
+    #[derive(Clone, Copy)]
+    struct Traffic {
+        nodes: usize,
+        links: u64,
+        request_interval_ms: u64,
+        count: fn(u64) -> u64,
+        body: fn(u64, u64) -> String,
+    }
 
-    /// Simulates three seconds of a test with a request every `request_interval` milliseconds. `bodies` returns the
-    /// messages to `dest` in each millisecond. Returns the flood, if one is recognized, and the work up to then.
-    fn flood_in(
-        (nodes, request_interval): (usize, u64),
-        dest: &str,
-        bodies: impl Fn(u64) -> Vec<String>,
-    ) -> Option<(Flood, u64)> {
-        let (mut detector, mut work) = (FloodDetector::new(nodes), 0);
+    const GRID: Traffic =
+        Traffic { nodes: 25, links: 80, request_interval_ms: 10, count: |_| 30, body: |ms, _| value(ms % 7) };
+    const SMALL: Traffic = Traffic { nodes: 5, links: 10, request_interval_ms: 100, ..GRID };
+
+    fn value(value: u64) -> String {
+        format!(r#"{{"type":"gossip","value":{value}}}"#)
+    }
+
+    /// Simulates eight seconds. Returns the flood, if one is recognized, and the number of messages up to then.
+    fn flood_in(Traffic { nodes, links, request_interval_ms, count, body }: Traffic) -> Option<(Flood, u64)> {
+        let (mut detector, mut sent) = (FloodDetector::new(nodes), 0);
         (0..2 * nodes).for_each(|_| detector.on_request());
-        (0..3_000).find_map(|ms| {
-            let now = Time::from_millis(ms);
-            if ms % request_interval == 0 {
+        (0..8_000).find_map(|ms| {
+            if ms % request_interval_ms == 0 {
                 detector.on_request();
             }
-            for body in bodies(ms) {
-                let mut message = Message::default();
-                (message.dest, message.body) = (dest.into(), body.into());
-                detector.on_message(&message, now);
-                work += WORK;
+            for number in 0..count(ms) {
+                let link = usize::try_from(sent % links).expect("a few links");
+                detector.on_message([link, 0], &body(ms, number), Time::from_millis(ms));
+                sent += 1;
             }
-            Some((detector.check(now, work).err()?, work))
+            Some((detector.check().err()?, sent))
         })
     }
 
-    fn numbered(count: u64, body: impl Fn(u64) -> String) -> Vec<String> {
-        (0..count).map(body).collect()
-    }
-
     #[test]
-    fn a_message_that_circulates_is_recognized_within_five_seconds_of_work() {
-        let copies = |ms: u64| numbered(ms.min(90), |id| format!(r#"{{"type":"gossip","msg_id":{id},"value":1}}"#));
-        for nodes in [3, 25] {
-            let flood = flood_in((nodes, 10), "n1", copies);
-            assert!(matches!(flood, Some((Flood::Repeats(_), ..5_000_000))), "{flood:?}");
+    fn messages_that_circulate_are_a_flood_even_if_their_ids_differ() {
+        let with_ids = Traffic { body: |ms, number| format!(r#"{{"msg_id":{ms}.{number},"value":1}}"#), ..SMALL };
+        for traffic in [GRID, SMALL, with_ids, Traffic { count: |ms| if ms < 6_000 { 0 } else { 30 }, ..GRID }] {
+            let flood = flood_in(traffic);
+            assert!(matches!(flood, Some((Flood { are_repeats: true, .. }, MIN_EXCESS..30_000))), "{flood:?}");
         }
     }
 
     #[test]
-    fn a_flood_of_distinct_messages_is_recognized_by_its_volume() {
-        let flood = flood_in((5, 100), "n1", |ms| numbered(300, |id| format!(r#"{{"hop":{ms},"value":{id}}}"#)));
-        assert!(matches!(flood, Some((Flood::Volume(..), ..5_000_000))), "{flood:?}");
+    fn distinct_messages_are_a_flood_if_they_far_outnumber_the_requests() {
+        let flood = flood_in(Traffic { body: |ms, number| value(100 * ms + number), ..SMALL });
+        assert!(matches!(flood, Some((Flood { are_repeats: false, .. }, MIN_EXCESS..15_000))), "{flood:?}");
     }
 
     #[test]
     fn heavy_traffic_of_correct_programs_is_no_flood() {
-        let cases: [(&str, _, _, &dyn Fn(u64) -> Vec<String>); 5] = [
-            ("a timer that resends every value each millisecond", (5, 100), "n1", &|_| {
-                numbered(30, |value| format!(r#"{{"value":{value}}}"#))
-            }),
-            ("acknowledgments", (5, 100), "n1", &|_| {
-                numbered(30, |id| [r#"{"in_reply_to":0}"#, r#"{"type":"gossip_ok"}"#][usize::from(id < 15)].to_owned())
-            }),
-            ("contended reads of a service", (5, 100), "lin-kv", &|_| numbered(30, |_| r#"{"key":0}"#.to_owned())),
-            ("equal requests that go to every peer", (25, 1), "n1", &|_| numbered(24, |_| r#"{"add":1}"#.to_owned())),
-            ("a backlog after a partition", (25, 10), "n1", &|ms| {
-                numbered(if ms == 2_000 { 50_000 } else { 0 }, |value| format!(r#"{{"value":{value}}}"#))
-            }),
-        ];
-        for (name, test, dest, bodies) in cases {
-            assert_eq!(flood_in(test, dest, bodies), None, "{name}");
+        let backlog = |ms| if ms == 2_000 { 50_000 } else { 0 };
+        for (name, traffic) in [
+            ("heartbeats between all nodes", Traffic { links: 600, count: |_| 20, ..GRID }),
+            ("resending every value on a timer", Traffic { count: |ms| ms / 700, ..SMALL }),
+            ("early retries", Traffic { body: |ms, _| value(ms / 20), ..GRID }),
+            ("replies", Traffic { body: |_, _| r#"{"in_reply_to":0}"#.to_owned(), ..SMALL }),
+            ("acknowledgments", Traffic { body: |_, _| r#"{"type":"gossip_ok"}"#.to_owned(), ..SMALL }),
+            ("equal requests that go to every peer", Traffic { request_interval_ms: 1, count: |_| 24, ..GRID }),
+            ("a backlog after a partition", Traffic { count: backlog, body: |_, number| value(number), ..GRID }),
+        ] {
+            assert_eq!(flood_in(traffic), None, "{name}");
         }
+    }
+
+    #[test]
+    fn the_table_of_copies_is_bounded() {
+        let mut detector = FloodDetector::new(2);
+        (0..MAX_TRACKED as u64 + 2).for_each(|number| detector.on_message([0, 1], &value(number), Time::ZERO));
+        assert_eq!(detector.excess.map(|excess| excess.copies.len()), Some(1));
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct Router<'a> {
     pub(super) lateness: Lateness,
     /// For each node, whether the nemesis has killed it. Nothing is delivered to a killed node.
     pub(super) down: Vec<bool>,
+    /// For each node, whether the nemesis has paused it.
+    pub(super) paused: Vec<bool>,
     /// For each node, when its crash was detected.
     pub(super) crashed_at: Vec<Option<Time>>,
     /// All clients, including closed ones, indexed by client ID.
@@ -46,7 +48,8 @@ pub(super) struct Router<'a> {
     last_line: Vec<Option<Time>>,
     /// The estimated cost of routing so far, in nanoseconds.
     work_ns: u64,
-    flood: FloodDetector,
+    /// Present only in virtual time. A test in real time ends on time even if its nodes flood the network.
+    pub(super) flood: Option<FloodDetector>,
 }
 
 impl<'a> Router<'a> {
@@ -67,6 +70,7 @@ impl<'a> Router<'a> {
             watch,
             lateness: Lateness::default(),
             down: vec![false; nodes.len()],
+            paused: vec![false; nodes.len()],
             crashed_at: vec![None; nodes.len()],
             clients: Vec::new(),
             waiting: Vec::new(),
@@ -74,7 +78,7 @@ impl<'a> Router<'a> {
             line: Vec::new(),
             last_line: vec![None; nodes.len()],
             work_ns: 0,
-            flood: FloodDetector::new(nodes.len()),
+            flood: None,
         }
     }
 
@@ -109,7 +113,7 @@ impl<'a> Router<'a> {
         let node = std::rc::Rc::clone(self.network.name(client.node));
         let sent = self.network.send(&client_name(id), &node, &body, now);
         assert!(sent.is_ok(), "an open client and a node are both registered with the network");
-        self.flood.on_request();
+        self.flood.iter_mut().for_each(FloodDetector::on_request);
         self.waiting.push(id);
         self.read_mail(id, now);
     }
@@ -145,7 +149,7 @@ impl<'a> Router<'a> {
     /// event. The nodes' output is read even if `until` has already passed.
     pub(super) fn turn(&mut self, until: Option<Time>) -> Result<(), Halt> {
         self.check_interrupt()?;
-        self.flood.check(self.cluster.now(), self.work()).map_err(io::Error::other)?;
+        self.flood.as_ref().map_or(Ok(()), FloodDetector::check).map_err(io::Error::other)?;
         if self.watch.work_limit().is_some_and(|limit| self.work() > limit) {
             return Err(Halt::Stopped);
         }
@@ -161,13 +165,20 @@ impl<'a> Router<'a> {
             .chain(until)
             .min();
         if self.replies.is_empty() {
-            let Self { network, cluster, watch, clients, waiting, replies, last_line, work_ns, flood, .. } = self;
+            let Self { network, cluster, watch, clients, waiting, replies, last_line, work_ns, .. } = self;
+            let (flood, down, paused) = (&mut self.flood, &self.down, &self.paused);
             cluster.wait(due, &mut |node, now, line| {
                 *work_ns += WORK_PER_LINE + WORK_PER_BYTE * line.len() as u64;
                 last_line[node] = Some(now);
                 match network.accept(node, line, now) {
                     Ok(Some(sent)) => {
-                        flood.on_message(&sent, now);
+                        if let Some(flood) = flood
+                            && let Some(to) = sent.receiver.filter(|to| *to < down.len() && !down[*to] && !paused[*to])
+                            && !network.socket_links().is_cut(node, to)
+                            && !network.socket_links().is_cut(to, node)
+                        {
+                            flood.on_message([node, to], &sent.body, now);
+                        }
                         note_misdirected(node, &sent, clients, waiting);
                         if let Some(client) = sent.client {
                             read_mail(network, clients, waiting, replies, client, now);
