@@ -109,12 +109,13 @@ fn a_race_across_each_kind_of_call_fails_and_its_fixed_version_passes() {
 fn each_race_fails_in_nine_of_ten_seeds_and_its_fixed_version_in_none() {
     let Some(programs) = Programs::build() else { return };
     for race in RACES {
-        let statuses = |arguments: &[&str]| -> Option<Vec<_>> {
-            (1..=10).map(|seed| programs.virtual_status(race, race.seconds, seed, arguments)).collect()
-        };
-        let Some(racy) = statuses(&[]) else { continue };
+        let full = |seed, arguments| programs.virtual_status(race, race.seconds, seed, arguments);
+        // A race that shows in a tenth of the time needs no full test.
+        let short = |seed| programs.virtual_status(race, race.seconds.div_ceil(10), seed, &[]);
+        let racy = (1..=10).map(|seed| short(seed).filter(|status| *status == INVALID).or_else(|| full(seed, &[])));
+        let Some(racy) = racy.collect::<Option<Vec<_>>>() else { continue };
         assert!(racy.iter().filter(|status| **status == INVALID).count() >= 9, "{race:?}: {racy:?}");
-        assert_eq!(statuses(&["fixed"]), Some(vec![VALID; 10]), "{race:?}");
+        (1..=10).for_each(|seed| assert_eq!(full(seed, &["fixed"]), Some(VALID), "{race:?}, seed {seed}"));
     }
 }
 
