@@ -127,12 +127,12 @@ fn no_node_or_temporary_folder_outlives_a_forced_exit() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_flood_is_recognized_by_its_repeats() {
+fn a_flood_is_recognized_before_it_reaches_the_limit_on_messages() {
     let folder = folder();
     script(&folder.path().join("node"), r#"while :; do echo '{"src":"n0","dest":"n0","body":{}}'; done"#);
     let line = "test -w echo --node-count 1 --virtual-time --jitter none --seed 1 --quiet --bin ./node";
     let (status, text) = gloomers(folder.path(), &line.split(' ').collect::<Vec<_>>());
-    assert!(status == Some(255) && mentions(&text, "repeats of earlier messages"), "{text}");
+    assert!(status == Some(255) && mentions(&text, "they sent each other at least"), "{text}");
 }
 
 #[test]

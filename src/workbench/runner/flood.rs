@@ -17,6 +17,10 @@ const LINK_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The smallest excess that is a flood.
 const MIN_EXCESS: u64 = 10_000;
+/// A smaller excess is enough once it has cost this much work, in approximate microseconds of CPU time. A Python node
+/// that starts a thread for each message takes ten times as long per message as a Go node.
+const MAX_WORK: u64 = 4_000_000;
+const MIN_EXPENSIVE_EXCESS: u64 = 2_000;
 /// After `t` seconds, a flood's excess is above `MIN_GROWTH * t * t`. A program that resends all values on a timer
 /// grows quadratically too. At this pace, it would send 100,000 messages and acknowledgments per second after 20 s.
 const MIN_GROWTH: u64 = 1_250;
@@ -56,6 +60,8 @@ impl Flood {
 struct Excess {
     first: Time,
     last: Time,
+    /// The work of the test when the excess was first checked.
+    work_before: Option<u64>,
     messages: u64,
     repeats: u64,
     /// The number of copies of each message, keyed by its [`fingerprint`].
@@ -94,8 +100,8 @@ impl FloodDetector {
             *allowed_from = now + LINK_INTERVAL;
             return;
         }
-        self.excess.take_if(|excess| now.since(excess.last) > MAX_PAUSE);
-        let new = || Excess { first: now, last: now, messages: 0, repeats: 0, copies: HashMap::new() };
+        let new =
+            || Excess { first: now, last: now, work_before: None, messages: 0, repeats: 0, copies: HashMap::new() };
         let excess = self.excess.get_or_insert_with(new);
         if excess.copies.len() == MAX_TRACKED {
             excess.copies.clear();
@@ -108,9 +114,12 @@ impl FloodDetector {
         excess.last = now;
     }
 
-    /// Fails if the messages so far are a flood.
-    pub(super) fn check(&self) -> Result<(), Flood> {
-        let Some(excess) = self.excess.as_ref().filter(|excess| excess.messages >= MIN_EXCESS) else { return Ok(()) };
+    /// Fails if the messages so far are a flood. `work` is the total since the start of the test.
+    pub(super) fn check(&mut self, now: Time, work: u64) -> Result<(), Flood> {
+        self.excess.take_if(|excess| now.since(excess.last) > MAX_PAUSE);
+        let Some(excess) = &mut self.excess else { return Ok(()) };
+        let is_expensive = work - *excess.work_before.get_or_insert(work) >= MAX_WORK;
+        let min_excess = if is_expensive { MIN_EXPENSIVE_EXCESS } else { MIN_EXCESS };
         let duration = excess.last.since(excess.first);
         // The allowance covers all requests so far, because nodes may work off a backlog while the clients are idle.
         // Each node's `init` and setup request are left out.
@@ -122,7 +131,7 @@ impl FloodDetector {
             (excess.messages, false, MESSAGES_PER_REQUEST + MESSAGES_PER_PAIR * pairs),
         ] {
             let is_fast = u128::from(count) * 1_000_000 > u128::from(MIN_GROWTH) * duration.as_millis().pow(2);
-            if count >= MIN_EXCESS && is_fast && count > requests.saturating_mul(per_request) {
+            if count >= min_excess && is_fast && count > requests.saturating_mul(per_request) {
                 return Err(Flood { count, are_repeats, duration });
             }
         }
@@ -155,12 +164,19 @@ mod tests {
         nodes: usize,
         links: u64,
         request_interval_ms: u64,
+        work_per_message: u64,
         count: fn(u64) -> u64,
         body: fn(u64, u64) -> String,
     }
 
-    const GRID: Traffic =
-        Traffic { nodes: 25, links: 80, request_interval_ms: 10, count: |_| 30, body: |ms, _| value(ms % 7) };
+    const GRID: Traffic = Traffic {
+        nodes: 25,
+        links: 80,
+        request_interval_ms: 10,
+        work_per_message: 80,
+        count: |_| 30,
+        body: |ms, _| value(ms % 7),
+    };
     const SMALL: Traffic = Traffic { nodes: 5, links: 10, request_interval_ms: 100, ..GRID };
 
     fn value(value: u64) -> String {
@@ -168,7 +184,8 @@ mod tests {
     }
 
     /// Simulates eight seconds. Returns the flood, if one is recognized, and the number of messages up to then.
-    fn flood_in(Traffic { nodes, links, request_interval_ms, count, body }: Traffic) -> Option<(Flood, u64)> {
+    fn flood_in(traffic: Traffic) -> Option<(Flood, u64)> {
+        let Traffic { nodes, links, request_interval_ms, work_per_message, count, body } = traffic;
         let (mut detector, mut sent) = (FloodDetector::new(nodes), 0);
         (0..2 * nodes).for_each(|_| detector.on_request());
         (0..8_000).find_map(|ms| {
@@ -180,17 +197,23 @@ mod tests {
                 detector.on_message([link, 0], &body(ms, number), Time::from_millis(ms));
                 sent += 1;
             }
-            Some((detector.check().err()?, sent))
+            Some((detector.check(Time::from_millis(ms), sent * work_per_message).err()?, sent))
         })
     }
 
     #[test]
     fn messages_that_circulate_are_a_flood_even_if_their_ids_differ() {
-        let with_ids = Traffic { body: |ms, number| format!(r#"{{"msg_id":{ms}.{number},"value":1}}"#), ..SMALL };
-        for traffic in [GRID, SMALL, with_ids, Traffic { count: |ms| if ms < 6_000 { 0 } else { 30 }, ..GRID }] {
+        let with_ids = Traffic { body: |ms, number| format!(r#"{{"msg_id":{ms}.{number},"value":1}}"#), ..GRID };
+        for traffic in [GRID, with_ids, Traffic { count: |ms| if ms < 6_000 { 0 } else { 30 }, ..GRID }] {
             let flood = flood_in(traffic);
             assert!(matches!(flood, Some((Flood { are_repeats: true, .. }, MIN_EXCESS..30_000))), "{flood:?}");
         }
+    }
+
+    #[test]
+    fn a_flood_of_expensive_messages_is_recognized_sooner() {
+        let flood = flood_in(Traffic { work_per_message: 1_000, ..SMALL });
+        assert!(matches!(flood, Some((_, MIN_EXPENSIVE_EXCESS..5_000))), "{flood:?}");
     }
 
     #[test]

@@ -149,8 +149,9 @@ impl<'a> Router<'a> {
     /// event. The nodes' output is read even if `until` has already passed.
     pub(super) fn turn(&mut self, until: Option<Time>) -> Result<(), Halt> {
         self.check_interrupt()?;
-        self.flood.as_ref().map_or(Ok(()), FloodDetector::check).map_err(io::Error::other)?;
-        if self.watch.work_limit().is_some_and(|limit| self.work() > limit) {
+        let (now, work) = (self.cluster.now(), self.work());
+        self.flood.as_mut().map_or(Ok(()), |flood| flood.check(now, work)).map_err(io::Error::other)?;
+        if self.watch.work_limit().is_some_and(|limit| work > limit) {
             return Err(Halt::Stopped);
         }
         self.work_ns += WORK_PER_NODE_TURN * self.nodes() as u64;
