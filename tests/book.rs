@@ -90,7 +90,9 @@ fn every_cargo_target_named_in_the_docs_exists() {
     for page in pages() {
         let text = fs::read_to_string(&page).expect("a page");
         let words: Vec<_> = text.split([' ', '\n', '`']).filter(|word| !word.is_empty()).collect();
-        let named = words.windows(2).filter(|pair| ["--test", "--bench", "--example"].contains(&pair[0]));
+        // An option after `--` belongs to the program, not to cargo.
+        let options = words.windows(3).filter(|triple| triple[0] != "--").map(|triple| &triple[1..]);
+        let named = options.filter(|pair| ["--test", "--bench", "--example"].contains(&pair[0]));
         let unknown = named.map(|pair| pair[1].trim_end_matches([',', '.', ')', ':'])).filter(|name| !exists(name));
         missing.extend(unknown.map(|name| format!("{}: {name}", page.display())));
     }
