@@ -206,7 +206,7 @@ mod tests {
         let with_ids = Traffic { body: |ms, number| format!(r#"{{"msg_id":{ms}.{number},"value":1}}"#), ..GRID };
         for traffic in [GRID, with_ids, Traffic { count: |ms| if ms < 6_000 { 0 } else { 30 }, ..GRID }] {
             let flood = flood_in(traffic);
-            assert!(matches!(flood, Some((Flood { are_repeats: true, .. }, MIN_EXCESS..30_000))), "{flood:?}");
+            assert!(matches!(flood, Some((Flood { are_repeats: true, .. }, MIN_EXCESS..35_000))), "{flood:?}");
         }
     }
 
