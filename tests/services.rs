@@ -94,7 +94,8 @@ fn logs_do_not_lose_duplicate_or_reorder_messages() {
     assert_valid("-w kafka --node-count 2 --concurrency 2n --time-limit 5 --rate 200 --nemesis partition");
     assert_valid("-w kafka --node-count 5 --time-limit 10 --rate 100 --latency 20 --latency-dist exponential");
     let hostile = "--latency 30 --latency-dist exponential --nemesis pause,partition --nemesis-interval 3";
-    assert_valid(&format!("-w kafka --node-count 3 --concurrency 2n --time-limit 10 --rate 50 {hostile}"));
+    // In a test of 10 s, these faults can pause all nodes for so long that no operation succeeds.
+    assert_valid(&format!("-w kafka --node-count 3 --concurrency 2n --time-limit 20 --rate 50 {hostile}"));
     assert_valid("-w kafka --node-count 1 --time-limit 5 --rate 50 --key-count 2 --max-writes-per-key 100");
 }
 
