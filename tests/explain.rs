@@ -11,6 +11,7 @@ mod oracle;
 mod programs;
 pub(crate) mod run;
 mod sets;
+mod source_lines;
 mod workloads;
 
 use oracle::Oracle;

@@ -22,4 +22,13 @@ mod skip;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use network::{DelaySampler, Links, Transfer, TransferOutcome};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use ptrace::{Pace, Status, Tracer, block_sigchld, explain_refusal, prepare, prepare_with_disk, prepare_with_pace};
+pub use ptrace::{Pace, Status, Tracer, block_sigchld, explain_refusal};
+
+/// A thread that the tracer holds stopped.
+#[derive(Debug, Clone)]
+pub struct StoppedThread {
+    /// The real ID of the thread's process.
+    pub pid: i32,
+    /// The general-purpose registers, in the order in which ptrace returns them.
+    pub registers: Vec<u64>,
+}

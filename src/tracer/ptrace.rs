@@ -15,6 +15,7 @@ mod elf;
 mod events;
 mod filter;
 mod futex;
+mod inspection;
 mod memory;
 mod nodes;
 mod pace;
@@ -39,7 +40,7 @@ mod vdso;
 mod waits;
 mod work;
 
-pub use nodes::{Status, explain_refusal, prepare, prepare_with_disk, prepare_with_pace};
+pub use nodes::{Status, explain_refusal};
 pub use pace::Pace;
 pub use system::block_sigchld;
 
@@ -60,6 +61,7 @@ use cores::Core;
 use disks::Disk;
 use elf::FileCache;
 use gossip_gloomers_runtime::time::{Duration, Time};
+use inspection::WriteObserver;
 use pace::CallPace;
 use process::{Deadline, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
 use program::RandomSites;
@@ -184,6 +186,10 @@ pub struct Tracer {
     pace: Option<CallPace>,
     /// See [`Tracer::work`].
     work: u64,
+    /// See [`Tracer::observe_writes`].
+    write_observer: Option<WriteObserver>,
+    /// See [`Tracer::busy_thread`].
+    busy: Option<ThreadId>,
     devices: FileCache<Option<Device>>,
     random_instructions: FileCache<RandomSites>,
     _ticks: Ticks,
@@ -256,6 +262,8 @@ impl Tracer {
             switches: Switches::new(seed),
             pace: None,
             work: 0,
+            write_observer: None,
+            busy: None,
             devices: FileCache::new(),
             random_instructions: FileCache::new(),
             _ticks: Ticks::every_ms(TICK_MS)?,
@@ -343,7 +351,7 @@ impl Tracer {
         self.maybe_set_breakpoint(self.threads[thread].process);
         loop {
             self.resume(thread, resume)?;
-            let Some(status) = self.wait_for(thread)? else { return Ok(()) };
+            let Some(status) = self.wait_and_observe(thread)? else { return Ok(()) };
             match self.on_stop(thread, status)? {
                 Some(next) if self.count_stop(thread)? => {
                     self.make_ready(thread, next);

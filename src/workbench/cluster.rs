@@ -6,6 +6,7 @@
 
 pub mod builtin;
 pub mod crash_output;
+pub mod probe;
 #[cfg(feature = "command")]
 pub mod processes;
 #[cfg_attr(
@@ -51,6 +52,11 @@ pub struct TracingUnsupported;
 pub const fn can_trace() -> Result<(), TracingUnsupported> {
     if traced::IS_POSSIBLE { Ok(()) } else { Err(TracingUnsupported) }
 }
+
+/// The error that cuts a test short because its nodes flood the network. The text gives the evidence.
+#[derive(Debug, thiserror::Error)]
+#[error("the nodes flooded the network: {0}. Check for messages that are forwarded or retried in an endless loop")]
+pub struct Flooded(pub String);
 
 /// The reason why a test must stop early.
 #[derive(Debug, thiserror::Error)]

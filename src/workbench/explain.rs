@@ -20,6 +20,7 @@ mod evidence;
 mod facts;
 mod faults;
 pub mod file;
+mod flood;
 mod hints;
 mod ids;
 mod journey;
@@ -30,8 +31,10 @@ mod registers;
 mod remarks;
 mod requests;
 mod sets;
+mod sites;
 mod stuck;
 mod sums;
+mod suspicions;
 pub mod text;
 mod topic;
 mod transactions;
@@ -52,7 +55,9 @@ pub use facts::{
 pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use hints::Hint;
 pub use remarks::{BadWrite, Remark};
+pub use sites::{Place, Site, SiteEvent};
 pub use stuck::silent_nodes;
+pub use suspicions::Suspicion;
 pub use text::ReportLine;
 pub use topic::Topic;
 
@@ -85,6 +90,12 @@ pub struct Explanation {
     /// Common bugs that match the evidence.
     #[serde(serialize_with = "hints::serialize")]
     pub hints: Vec<Hint>,
+    /// The places in the program at which threads wait or failed.
+    #[serde(serialize_with = "sites::serialize", skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<Site>,
+    /// The reason why no places in the program are known. Only the first explanation of a run has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_sites: Option<String>,
     /// Preformatted lines, such as a diagram.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub listing: Vec<String>,
@@ -115,6 +126,9 @@ pub struct ExplanationStep {
     /// The IDs of the messages involved.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<u64>,
+    /// The places in the program at which the messages were sent.
+    #[serde(serialize_with = "sites::serialize", skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<Site>,
     /// The claim as an English sentence.
     pub sentence: String,
 }
@@ -168,6 +182,8 @@ impl Explanation {
             value: None,
             steps,
             hints: Vec::new(),
+            sites: Vec::new(),
+            missing_sites: None,
             listing: Vec::new(),
             command: None,
             symptom: String::new(),
@@ -187,6 +203,16 @@ impl Explanation {
             && shape(self) == shape(other)
     }
 
+    /// Returns the node whose stderr the explanation quotes, and the quoted lines.
+    #[must_use]
+    pub fn quoted_stderr(&self) -> Option<(&str, Vec<String>)> {
+        let facts = self.steps.iter().filter_map(ExplanationStep::fact);
+        let node =
+            facts.clone().find_map(|fact| if let Remark::Stderr { node, .. } = fact { Some(node) } else { None })?;
+        let line = |fact: &Remark| if let Remark::StderrLine { line } = fact { Some(line.clone()) } else { None };
+        Some((node, facts.filter_map(line).collect()))
+    }
+
     /// Converts a checker's description of an anomaly, which is based on the history alone.
     pub fn from_paragraph(Paragraph { anomaly, title, details, .. }: Paragraph) -> Self {
         Self { listing: details, ..Self::new(Topic::Anomaly(anomaly), title, Vec::new()) }
@@ -195,7 +221,7 @@ impl Explanation {
 
 impl ExplanationStep {
     fn of(claim: Claim, sentence: String) -> Self {
-        Self { claim, time_us: None, node: None, op: None, messages: Vec::new(), sentence }
+        Self { claim, time_us: None, node: None, op: None, messages: Vec::new(), sites: Vec::new(), sentence }
     }
 
     /// Creates a step about an operation in the history.
@@ -403,7 +429,10 @@ impl ExplainedAnomalies {
         cases.explanations.iter_mut().for_each(|it| it.hints.extend(no_communication_hint(evidence, &it.steps)));
         let uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, others] = requests::failures(evidence);
-        let of_nodes = crashes::explain(evidence).chain(muted::explain(evidence)).chain(stuck::explain(evidence));
+        let of_nodes = crashes::explain(evidence)
+            .chain(flood::explain(evidence))
+            .chain(muted::explain(evidence))
+            .chain(stuck::explain(evidence));
         let mut explanations: Vec<_> = of_nodes.chain(cases.explanations).chain(decisive).collect();
         let (decisive, strict) = (explanations.len(), uncounted.len());
         explanations.extend(uncounted.into_iter().chain(others));

@@ -34,6 +34,9 @@ mod judge;
 mod explain;
 
 #[cfg(feature = "command")]
+mod locate;
+
+#[cfg(feature = "command")]
 mod workers;
 
 #[cfg(feature = "command")]

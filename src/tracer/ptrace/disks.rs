@@ -72,8 +72,7 @@ impl Disk {
 
 impl Tracer {
     /// Powers on a stopped node whose files are in `folder`. If the node has run before, this first applies a power
-    /// failure, and returns the files that lost writes. The node's command must be set up with
-    /// [`prepare_with_disk`](super::prepare_with_disk).
+    /// failure, and returns the files that lost writes. Call this before [`Tracer::prepare`].
     ///
     /// # Errors
     ///

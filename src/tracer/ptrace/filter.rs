@@ -1,6 +1,6 @@
 //! Builds the seccomp filters that decide whether each system call is trapped, fails immediately, or runs untraced.
 
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use libc::sock_filter;
 
@@ -16,13 +16,45 @@ const ARGUMENTS: u32 = 16;
 /// The filter action for unsupported system calls.
 const MISSING: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
 
-/// The default filter.
-pub(super) static FILTER: LazyLock<Vec<sock_filter>> = LazyLock::new(|| filter(&[], action));
-/// The filter for a process whose file writes are recorded for power failures.
-pub(super) static WITH_DISK: LazyLock<Vec<sock_filter>> = LazyLock::new(|| filter(&[], action_with_disk));
-/// The filter for a process whose writes take virtual time. Writes to stdout are too frequent to trap.
-pub(super) static WITH_PACE: LazyLock<Vec<sock_filter>> =
-    LazyLock::new(|| filter(&by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 1, 0)]), action_with_disk));
+/// The system calls with which programs write their messages.
+pub(super) const WRITES: [libc::c_long; 2] = [libc::SYS_write, libc::SYS_writev];
+/// The event message of a stop that happens only because writes are observed.
+pub(super) const OBSERVED_ONLY: u32 = 1;
+
+/// The calls that a filter traps in order to simulate them.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Base {
+    /// No writes are trapped.
+    Plain,
+    /// All writes are trapped, so that they can be recorded for power failures.
+    Disk,
+    /// Writes take virtual time, except for `write` to stdout, which is too frequent to trap.
+    Pace,
+}
+
+/// Returns a filter. If `is_observed` is set, it also traps all remaining writes to stdout.
+pub(super) fn of(base: Base, is_observed: bool) -> &'static [sock_filter] {
+    static FILTERS: [[OnceLock<Vec<sock_filter>>; 2]; 3] = [const { [const { OnceLock::new() }; 2] }; 3];
+    FILTERS[base as usize][usize::from(is_observed)].get_or_init(|| {
+        let observed =
+            |calls: &[libc::c_long]| calls.iter().copied().filter(|_| is_observed).flat_map(observed_rule).collect();
+        let (exceptions, action): (Vec<_>, fn(Class) -> u32) = match base {
+            Base::Plain => (observed(&WRITES), action),
+            Base::Disk => (Vec::new(), action_with_disk),
+            Base::Pace => {
+                let other_files = by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 1, 0)]);
+                ([observed(&[libc::SYS_write]), other_files].concat(), action_with_disk)
+            }
+        };
+        filter(&exceptions, action)
+    })
+}
+
+/// Traps a call for the observer if it writes to stdout. Other calls go on to the next rule.
+fn observed_rule(call: libc::c_long) -> [sock_filter; 5] {
+    let call = u32::try_from(call).expect("system call numbers are small");
+    [is(call, 0, 4), load(argument(0)), is(1, 0, 1), end(libc::SECCOMP_RET_TRACE | OBSERVED_ONLY), load(NUMBER)]
+}
 
 /// Builds a filter that checks `exceptions` first and handles all other calls by class.
 fn filter(exceptions: &[sock_filter], action: fn(Class) -> u32) -> Vec<sock_filter> {
@@ -147,7 +179,7 @@ mod tests {
 
     /// Interprets the default filter as the kernel would, and returns its action.
     fn run(architecture: u32, number: u32, arguments: [i64; 6]) -> u32 {
-        run_filter(&FILTER, architecture, number, arguments)
+        run_filter(of(Base::Plain, false), architecture, number, arguments)
     }
 
     #[expect(clippy::cast_sign_loss, reason = "BPF loads arguments as unsigned 32-bit halves")]
@@ -193,9 +225,24 @@ mod tests {
     #[test]
     fn the_disk_filter_traps_all_writes_and_the_pace_filter_all_but_stdout() {
         let write = u32::try_from(libc::SYS_write).expect("the value is small");
-        for (filter, expected) in [(&FILTER, [false; 3]), (&WITH_DISK, [true; 3]), (&WITH_PACE, [false, true, true])] {
+        for (base, expected) in [(Base::Plain, [false; 3]), (Base::Disk, [true; 3]), (Base::Pace, [false, true, true])]
+        {
+            let filter = of(base, false);
             let action = |descriptor| run_filter(filter, registers::ARCHITECTURE, write, [descriptor, 0, 0, 0, 0, 0]);
             assert_eq!([1, 2, 3].map(|descriptor| action(descriptor) == libc::SECCOMP_RET_TRACE), expected);
+        }
+    }
+
+    #[test]
+    fn observing_traps_every_write_to_stdout_and_marks_the_added_stops() {
+        for base in [Base::Plain, Base::Disk, Base::Pace] {
+            for (call, descriptor) in (0..500).flat_map(|call| [(call, 1), (call, 2)]) {
+                let [usual, observed] = [false, true].map(|is_observed| {
+                    run_filter(of(base, is_observed), registers::ARCHITECTURE, call, [descriptor, 0, 0, 0, 0, 0])
+                });
+                let is_added = WRITES.contains(&call.into()) && descriptor == 1 && usual == libc::SECCOMP_RET_ALLOW;
+                assert_eq!(observed, if is_added { libc::SECCOMP_RET_TRACE | OBSERVED_ONLY } else { usual }, "{call}");
+            }
         }
     }
 

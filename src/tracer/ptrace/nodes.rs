@@ -6,6 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, Command, ExitStatus};
 
+use super::filter::Base;
 use super::process::{ProcessState, Resume};
 use super::system::{self, Waited};
 use super::{Tracer, filter, signals};
@@ -30,30 +31,25 @@ pub enum Status {
 const DISABLED_DOTNET_FEATURES: [&str; 3] =
     ["DOTNET_EnableDiagnostics", "DOTNET_TC_CallCounting", "DOTNET_ThreadPool_UnfairSemaphoreSpinLimit"];
 
-/// Sets up a command so that its process stops before its first instruction, ready for [`Tracer::start`].
-pub fn prepare(command: &mut Command) {
-    prepare_with(command, &filter::FILTER);
-}
-
-/// Like [`prepare`], but traps every write so that the node can lose power. See [`Tracer::power_on`].
-pub fn prepare_with_disk(command: &mut Command) {
-    prepare_with(command, &filter::WITH_DISK);
-}
-
-/// Like [`prepare`], but lets the node's writes take virtual time. See [`Tracer::set_pace`].
-pub fn prepare_with_pace(command: &mut Command) {
-    prepare_with(command, &filter::WITH_PACE);
-}
-
-fn prepare_with(command: &mut Command, filter: &'static [libc::sock_filter]) {
-    command.envs(
-        DISABLED_DOTNET_FEATURES.into_iter().filter(|name| std::env::var_os(name).is_none()).map(|name| (name, "0")),
-    );
-    system::trace_on_spawn(command, filter);
-}
-
 impl Tracer {
-    /// Starts tracing a node's program. The current thread must have just spawned it from a [prepared](prepare)
+    /// Returns a function that sets up a node's command so that its process stops before its first instruction, ready
+    /// for [`Tracer::start`]. Call this after [`Tracer::power_on`] and [`Tracer::set_pace`], which need more system
+    /// calls to be trapped.
+    pub fn prepare(&self, node: usize) -> impl Fn(&mut Command) + use<> {
+        let base = match (self.nodes[node].disk.is_some(), self.pace.is_some()) {
+            (true, _) => Base::Disk,
+            (false, true) => Base::Pace,
+            (false, false) => Base::Plain,
+        };
+        let filter = filter::of(base, self.write_observer.is_some());
+        move |command| {
+            let unset = DISABLED_DOTNET_FEATURES.into_iter().filter(|name| std::env::var_os(name).is_none());
+            command.envs(unset.map(|name| (name, "0")));
+            system::trace_on_spawn(command, filter);
+        }
+    }
+
+    /// Starts tracing a node's program. The current thread must have just spawned it from a [prepared](Tracer::prepare)
     /// command.
     ///
     /// # Errors

@@ -67,8 +67,7 @@ fn lets_others_run(call: i64) -> bool {
 
 impl Tracer {
     /// Makes packets and system calls take time from now on. By default they take no time. Writes take time only in
-    /// programs that are started with [`prepare_with_pace`](super::prepare_with_pace) or
-    /// [`prepare_with_disk`](super::prepare_with_disk).
+    /// programs that are [prepared](Tracer::prepare) afterward, or that have a disk.
     pub fn set_pace(&mut self, Pace { packet, sync, call }: Pace) {
         self.network.set_packet_delay(packet);
         self.pace = Some(CallPace { sync, call });
@@ -78,12 +77,6 @@ impl Tracer {
     pub fn clear_pace(&mut self) {
         self.network.set_packet_delay(Box::new(|| Duration::ZERO));
         self.pace = None;
-    }
-
-    /// Returns whether a pace is set.
-    #[must_use]
-    pub fn has_pace(&self) -> bool {
-        self.pace.is_some()
     }
 
     /// Marks the end of a node's startup. [`Pace::call`] applies from now until the node is restarted.

@@ -217,6 +217,7 @@ impl Tracer {
         let state = &mut self.nodes[self.threads[thread].node];
         state.busy_steps += steps;
         if state.busy_steps >= MAX_BUSY_STEPS {
+            self.busy = Some(thread);
             return Err(self.stuck(
                 thread,
                 "has been computing without blocking",

@@ -16,6 +16,7 @@ use crate::edn::{self, Value};
 use crate::explain::Evidence;
 use crate::history::{History, decoded, open};
 use crate::judge::{Note, StoredJudgement, StoredRules, judge_stored};
+use crate::locate::Locations;
 use crate::quote::{one_line, quote};
 use crate::report::findings::Findings;
 use crate::report::finish::{ReportOptions, print_json_error, print_report, status_of, time_limit};
@@ -179,7 +180,9 @@ impl CheckPlan {
             Some((evidence, file)) => {
                 let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
                 let counts_extended = self.rules.is_strict || !report.requested_violations().is_empty();
-                Findings::of(&evidence, Some(report), counts_extended).short_report(folder)
+                let mut findings = Findings::of(&evidence, Some(report), counts_extended);
+                findings.add_locations(&evidence, &Locations::stored(folder));
+                findings.short_report(folder)
             }
             None => Findings::of_history(report).full_report(),
         };

@@ -16,6 +16,7 @@ use crate::explain::{Evidence, Question, RunInfo};
 use crate::history::History;
 use crate::json;
 use crate::judge::{Layout, check_after_kills};
+use crate::locate::Locations;
 use crate::network::Journal;
 use crate::quote::one_line;
 use crate::report::cause;
@@ -137,12 +138,15 @@ fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<(String, Fin
             setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
         let report = check_after_kills(setting.workload, &history, &options, layout).report;
         let mut findings = Findings::all(&evidence, Some(&*report));
+        findings.add_locations(&evidence, &Locations::stored(folder));
         if let Some(cause) = cause::stored(folder) {
             findings.add_cause(cause);
         }
         return Ok((tested, findings));
     };
-    Ok((tested, question.answer(&evidence).map_err(|error| ExplainError::NotFound(error.to_string()))?.into()))
+    let mut answer = question.answer(&evidence).map_err(|error| ExplainError::NotFound(error.to_string()))?;
+    Locations::stored(folder).annotate(&evidence, &mut answer);
+    Ok((tested, answer.into()))
 }
 
 /// Reads the configuration and the message journal of a stored run. `folder` is the run folder or any file in it.

@@ -51,6 +51,13 @@ pub fn cause(lines: &[String]) -> Option<String> {
     Some(location.map_or_else(|| cause.clone(), |location| format!("{cause} ({location})")))
 }
 
+/// Returns the location in the user's own code at which the trace in a program's stderr ends, as in `/src/main.go:33`.
+#[must_use]
+pub fn own_location(lines: &[String]) -> Option<String> {
+    let frame = excerpt(lines).iter().rev().filter_map(|line| StackFrame::of(line)).find(|it| it.location.is_some())?;
+    frame.location.filter(|_| frame.is_user_code)
+}
+
 /// Returns the cause without digits, so that crashes compare equal if they differ only in ports, addresses or thread
 /// IDs.
 #[must_use]

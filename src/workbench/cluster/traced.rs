@@ -7,11 +7,12 @@
 use std::collections::VecDeque;
 use std::io;
 
+use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
 use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
-use crate::cluster::{Cluster, Halt, OutputTail, Skew, Status};
+use crate::cluster::{Cluster, Flooded, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{Fate, LineSplitter, SocketLinks, Stderr, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -52,6 +53,7 @@ pub struct TracedCluster {
     /// The files that have lost writes in a simulated power failure, each labeled with its node. `None` if kills do not
     /// simulate power failures.
     torn: Option<Vec<String>>,
+    probe: Option<SharedProbe>,
 }
 
 /// The I/O state of one node.
@@ -120,6 +122,36 @@ impl TracedCluster {
             piped_bytes: 0,
             chunk: vec![0; PIPE_CAPACITY],
             torn: None,
+            probe: None,
+        })
+    }
+
+    /// Lets a probe look at the programs' threads. Call this before any node is started.
+    #[must_use]
+    pub fn probed_by(mut self, probe: Option<SharedProbe>) -> Self {
+        if let Some(probe) = probe.clone() {
+            self.tracer.observe_writes(move |node, now, unread, thread| {
+                probe.borrow_mut().on_write(node, now, unread, thread)
+            });
+        }
+        self.probe = probe;
+        self
+    }
+
+    /// Advances the clock while all threads are blocked.
+    fn advance_to(&mut self, time: Time) {
+        if let Some(probe) = &self.probe {
+            probe.borrow_mut().on_idle(time, &|node| self.tracer.stopped_threads(node));
+        }
+        self.tracer.advance_to(time);
+    }
+
+    /// Runs threads until all of them are blocked, or until one is preempted.
+    fn run(&mut self) -> io::Result<()> {
+        self.tracer.run().inspect_err(|_| {
+            if let Some((probe, (node, thread))) = self.probe.as_ref().zip(self.tracer.busy_thread()) {
+                probe.borrow_mut().on_busy(node, &thread);
+            }
         })
     }
 
@@ -178,11 +210,8 @@ impl TracedCluster {
         if self.lines.1 <= MAX_LINES {
             return Ok(());
         }
-        let what = format!(
-            "the nodes flooded the network: within one second, they sent more than {MAX_LINES} messages. \
-             Check for messages that are forwarded or retried in an endless loop"
-        );
-        Err(Halt::Io(io::Error::other(what)))
+        let evidence = format!("within one second, they sent more than {MAX_LINES} messages");
+        Err(Halt::Io(io::Error::other(Flooded(evidence))))
     }
 
     /// Reads one node's output. Returns the number of bytes read.
@@ -191,7 +220,13 @@ impl TracedCluster {
         // One read empties a pipe. If the node has exited, a second read detects the end of the stream.
         let reads = if self.tracer.status(node) == tracer::Status::Alive { 1 } else { 2 };
         let mut bytes = 0;
-        pipes.stdout.read(reads, &mut self.chunk, |read| bytes += read.len(), on_line);
+        let on_bytes = |read: &[u8]| {
+            bytes += read.len();
+            if let Some(probe) = &self.probe {
+                probe.borrow_mut().on_output(node, self.tracer.now(), read);
+            }
+        };
+        pipes.stdout.read(reads, &mut self.chunk, on_bytes, on_line);
         bytes + pipes.stderr.read_stderr(reads, &mut self.chunk, log, self.tracer.now())
     }
 
@@ -213,11 +248,7 @@ impl Cluster for TracedCluster {
             let files = self.tracer.power_on(node, &self.launch.folders.of(name))?;
             torn.extend(files.iter().map(|file| format!("{} of {name}", file.to_string_lossy().escape_debug())));
         }
-        let prepare = match (&self.torn, self.tracer.has_pace()) {
-            (Some(_), _) => tracer::prepare_with_disk,
-            (None, true) => tracer::prepare_with_pace,
-            (None, false) => tracer::prepare,
-        };
+        let prepare = self.tracer.prepare(node);
         let (mut process, by) = self.launch.spawn_prepared(name, prepare).map_err(explain_refusal)?;
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];
@@ -266,7 +297,7 @@ impl Cluster for TracedCluster {
     fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt> {
         loop {
             self.feed();
-            self.tracer.run()?;
+            self.run()?;
             let drained = self.drain(on_line);
             if drained.lines > 0 || drained.has_ended {
                 return self.count_lines(drained.lines);
@@ -290,7 +321,7 @@ impl Cluster for TracedCluster {
                     return Ok(());
                 }
                 Some(next) => {
-                    self.tracer.advance_to(next);
+                    self.advance_to(next);
                     if !self.feed() {
                         self.tracer.wake_due()?;
                     }
@@ -299,7 +330,7 @@ impl Cluster for TracedCluster {
                     let Some(until) = until else {
                         return Err(Halt::Io(io::Error::other(super::ALL_IDLE)));
                     };
-                    self.tracer.advance_to(until);
+                    self.advance_to(until);
                     return Ok(());
                 }
             }

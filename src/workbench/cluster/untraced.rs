@@ -2,6 +2,7 @@
 
 use std::io;
 
+use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
 use crate::cluster::{Cluster, Halt, OutputTail, Status, can_trace};
 use gossip_gloomers_runtime::time::Time;
@@ -21,6 +22,12 @@ impl TracedCluster {
     /// Programs cannot be traced on this platform.
     pub fn new(_: Launch, _: Vec<String>, _: u64) -> io::Result<Self> {
         Err(io::Error::other(can_trace().expect_err("this module is compiled only where tracing is unsupported")))
+    }
+
+    /// Cannot be called, because no cluster exists.
+    #[must_use]
+    pub fn probed_by(self, _: Option<SharedProbe>) -> Self {
+        self
     }
 }
 

@@ -37,6 +37,9 @@ pub struct RunInfo {
     /// Whether the checker tolerated the loss of values on killed nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub excuses_kills: bool,
+    /// Whether the test was cut short because the nodes flooded the network.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_flooded: bool,
     /// A description of the program under test, or empty if unknown.
     #[serde(default)]
     pub tested: String,

@@ -368,6 +368,7 @@ mod tests {
         let workload = crate::workload::WorkloadKind::Broadcast;
         let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);
         let setting = RunInfo {
+            is_flooded: false,
             workload,
             nodes,
             concurrency: 4,

@@ -8,7 +8,7 @@ use crate::cluster::crash_output::{DataRace, cause, cause_signature, data_races,
 use crate::explain::crashes::{last_received, wrote};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::message_step;
-use crate::explain::words::{counted, of_nodes, seconds};
+use crate::explain::words::{counted, list, of_nodes, seconds};
 use crate::explain::{Explanation, OutageKind, Remark, Topic};
 use crate::history::{Op, OpKind};
 use crate::network::MessageRecord;
@@ -130,7 +130,7 @@ impl<'a> LoggedException<'a> {
 }
 
 /// Returns the arrival times of the client requests that a node never replied to, and the time of its last reply.
-fn unanswered(evidence: &Evidence<'_>, node: &str) -> (Vec<Time>, Option<Time>) {
+pub(super) fn unanswered(evidence: &Evidence<'_>, node: &str) -> (Vec<Time>, Option<Time>) {
     let records = evidence.journal.records().iter();
     let replies = records.clone().filter(|record| &*record.src == node && evidence.is_client(&record.dest));
     let last = replies.clone().map(|reply| reply.sent).max();
@@ -173,11 +173,14 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     if since + MIN_STUCK_US >= evidence.end_us() {
         return None;
     }
-    let waits = chain.iter().map(|call| format!("waiting for {}", call.dest)).collect::<Vec<_>>().join(", which is ");
-    let title = format!("since {}, {} has been {waits}", seconds(since), chain[0].src);
+    // The messages do not show whether a node still waits for its reply: the call may have timed out.
+    let calls = list(chain.iter().map(|call| format!("from {} to {}", call.src, call.dest)));
+    let requests = if chain.len() == 1 { "a request" } else { "requests" };
     let mut steps: Vec<_> = chain.iter().map(|call| message_step(evidence, call, ". No reply arrived")).collect();
     let names: Vec<&str> = chain.iter().map(|call| &*call.src).collect();
-    steps.push(Remark::AnsweredNobody { nodes: of_nodes(&names, &evidence.setting.nodes) }.step());
+    let nodes = of_nodes(&names, &evidence.setting.nodes);
+    let title = format!("{nodes} stopped replying by {}, after {requests} {calls} went unanswered", seconds(since));
+    steps.push(Remark::AnsweredNobody { nodes }.step());
     Some(Explanation::new(Topic::Waiting, title, steps))
 }
 

@@ -89,6 +89,7 @@ impl Run {
         let history: History = self.history.parse().expect("a history");
         let nodes = NODES.map(str::to_owned).to_vec();
         let setting = RunInfo {
+            is_flooded: false,
             workload: WorkloadKind::Broadcast,
             nodes,
             concurrency: NODES.len(),

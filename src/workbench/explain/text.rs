@@ -1,7 +1,7 @@
 //! Formats explanations for the terminal.
 
 use crate::explain::words::seconds;
-use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Remark};
+use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Remark, Site};
 use crate::quote::{one_line, truncate_chars};
 
 /// The maximum line length in characters. It is generous because explanations are short and long lines wrap.
@@ -46,11 +46,12 @@ impl ReportLine {
 impl Explanation {
     /// Returns the title, the hints (first, because they are the most useful), the steps, the listing and the command.
     ///
-    /// The title, hints and steps take at most `max_lines` lines, which must be at least three.
+    /// The title, hints and steps take at most `max_lines` lines, which must be at least three. The places in
+    /// the source code that follow them do not count.
     #[must_use]
     pub fn lines(&self, max_lines: usize) -> Vec<ReportLine> {
         let mut now = i64::MIN;
-        let line = |step: &ExplanationStep| {
+        let mut line = |step: &ExplanationStep| {
             // A claim such as "no node sent the value" holds from some time onward. If that time precedes the previous
             // step, showing it would only confuse the reader. Other steps always need their time, because their
             // sentences omit it.
@@ -64,17 +65,24 @@ impl Explanation {
         let hint = |hint: &Hint| {
             truncate_chars(&format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()), MAX_CHARS)
         };
-        let mut lines =
-            vec![ReportLine::Title(truncate_chars(&format!("{}: {}", self.topic.label(), self.title), MAX_CHARS))];
-        lines.extend(self.hints.iter().map(hint).chain(self.steps.iter().map(line)).map(ReportLine::Step));
-        if lines.len() > max_lines {
+        let title = ReportLine::Title(truncate_chars(&format!("{}: {}", self.topic.label(), self.title), MAX_CHARS));
+        let with_sites = |first: ReportLine, sites: &[Site]| {
+            let places =
+                sites.iter().flat_map(Site::lines).map(|text| ReportLine::Step(format!("{:INDENT$}{text}", "")));
+            std::iter::once(first).chain(places).collect::<Vec<_>>()
+        };
+        let mut entries = vec![with_sites(title, &self.sites)];
+        entries.extend(self.hints.iter().map(|it| vec![ReportLine::Step(hint(it))]));
+        entries.extend(self.steps.iter().map(|step| with_sites(ReportLine::Step(line(step)), &step.sites)));
+        if entries.len() > max_lines {
             // The conclusion is at the end, so omit the middle.
-            let ending = lines.split_off(lines.len() - max_lines / 2);
-            let left_out = lines.len() - (max_lines - max_lines / 2 - 1);
-            lines.truncate(max_lines - max_lines / 2 - 1);
-            lines.push(ReportLine::Step(format!("{:>WIDTH$}  … {left_out} more steps", "")));
-            lines.extend(ending);
+            let omitted = max_lines - max_lines / 2 - 1..entries.len() - max_lines / 2;
+            let gap = ReportLine::Step(format!("{:>WIDTH$}  … {} more steps", "", omitted.len()));
+            entries.splice(omitted, [vec![gap]]);
         }
+        let mut lines = entries.concat();
+        let missing = |reason: &String| ReportLine::Step(format!("{:INDENT$}No source lines: {reason}.", ""));
+        lines.extend(self.missing_sites.iter().map(missing));
         lines.extend(self.listing.iter().map(|line| ReportLine::Step(format!("{:INDENT$}{line}", ""))));
         if let Some(command) = &self.command {
             lines.extend([

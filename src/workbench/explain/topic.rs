@@ -8,6 +8,8 @@ use serde::ser::{Serialize, SerializeMap as _, Serializer};
 pub enum Topic {
     /// Nodes exited before the end of the test.
     Crashed,
+    /// The test was cut short because the nodes flooded the network.
+    Flood,
     /// A node printed an invalid message, and its later output was ignored.
     Muted,
     /// An exception prevented a running node from replying.
@@ -63,6 +65,7 @@ impl Topic {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Crashed => "crashed",
+            Self::Flood => "flood",
             Self::Muted => "muted",
             Self::Silent => "silent",
             Self::Exception => "exception",
@@ -91,10 +94,11 @@ impl Topic {
         matches!(self, Self::Cause { .. })
     }
 
-    /// Returns whether nodes crashed, threw an exception or deadlocked, which may have caused any other anomaly.
+    /// Returns whether nodes crashed, flooded the network, threw an exception or deadlocked, which may have caused any
+    /// other anomaly.
     #[must_use]
     pub const fn is_node_failure(self) -> bool {
-        matches!(self, Self::Crashed | Self::Silent | Self::Exception | Self::Waiting)
+        matches!(self, Self::Crashed | Self::Flood | Self::Silent | Self::Exception | Self::Waiting)
     }
 }
 

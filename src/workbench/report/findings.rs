@@ -6,6 +6,7 @@ use std::path::Path;
 use crate::check::CheckReport;
 use crate::explain::words::counted;
 use crate::explain::{Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost};
+use crate::locate::Locations;
 use crate::quote::shell_word;
 
 /// The maximum number of explanations in a short report, not counting the cause.
@@ -35,8 +36,8 @@ impl Findings {
         let ExplainedAnomalies { explanations, omitted: left, decisive, strict, .. } =
             ExplainedAnomalies::of(evidence, report);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
-        // After a crash, every other finding may be a consequence of the crash.
-        let crashed = explanations.iter().take_while(|it| it.topic == Topic::Crashed).count();
+        // After a crash or a flood, every other finding may be a consequence.
+        let crashed = explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Flood)).count();
         let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
         Self { explanations, omitted: left, important }
     }
@@ -69,6 +70,15 @@ impl Findings {
         (0..all.len())
             .map(|index| all[..index].iter().position(|it| it.has_same_cause(&all[index])).unwrap_or(index))
             .collect()
+    }
+
+    /// Adds places in the program's source code to the explanations. Call this before [`Findings::add_cause`].
+    pub fn add_locations(&mut self, evidence: &Evidence<'_>, locations: &Locations) {
+        locations.annotate(evidence, &mut self.explanations);
+        if let Some(computation) = locations.endless_computation() {
+            self.explanations.insert(0, computation);
+            self.important += 1;
+        }
     }
 
     /// Inserts the cause that the experiments found.

@@ -14,6 +14,7 @@ use crate::experiments::Cause;
 use crate::explain::words::counted;
 use crate::explain::{self, Evidence, ReportLine, RunInfo, silent_nodes, summarize_crashes};
 use crate::judge::{Assessment, Check, CheckOutcome, Failure, Judgement, Signature, judge};
+use crate::locate::{self, Locations};
 use crate::network::{Muted, TrailingText};
 use crate::quote::one_line;
 use crate::report::Run;
@@ -126,7 +127,7 @@ struct RunReport<'a> {
 }
 
 /// Extracts the part of the configuration that explanations need.
-fn setting(config: &TestConfig) -> RunInfo {
+fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
     RunInfo {
         workload: config.workload,
         nodes: config.nodes.clone(),
@@ -134,6 +135,7 @@ fn setting(config: &TestConfig) -> RunInfo {
         models: config.consistency_models.clone(),
         is_total: config.availability == Some(Availability::Total),
         excuses_kills: config.excuses_kills(),
+        is_flooded: outcome.aborted_by.as_ref().is_some_and(TestError::is_flood),
         tested: config.describe_nodes(),
     }
 }
@@ -152,7 +154,7 @@ pub fn finish(
 ) -> io::Result<Finished> {
     let activity = Activity::begin("writing the history");
     outcome.extended.remarks.extend(store.write_history(&outcome.history).map(Remark::Reported));
-    let setting = setting(config);
+    let setting = setting(config, &outcome);
     store.write_journal(explain::file::serialize(&setting, &outcome.journal));
     let evidence = Evidence::new(&setting, &outcome.history, &outcome.journal);
     if outcome.crashes.is_empty() {
@@ -167,6 +169,15 @@ pub fn finish(
     } else {
         Findings::of(&evidence, judgement.assessment().map(|it| &*it.results.workload), config.rules.is_strict)
     };
+    let was_stopped = outcome.aborted_by.as_ref().is_some_and(TestError::is_requested);
+    let activity = activity.then("replaying the test to find source lines");
+    if !has_passed && !was_stopped {
+        let locations = Locations::find(config, &outcome, &evidence, &findings.explanations);
+        if !locations.is_empty() {
+            store.write(locate::FILE_NAME, |file| Ok(serde_json::to_writer(file, &locations)?));
+        }
+        findings.add_locations(&evidence, &locations);
+    }
     drop(activity);
     let found = judgement.failure().filter(|_| outcome.aborted_by.is_none()).and_then(|failure| {
         find(&FailedTest { outcome: &outcome, signature: &failure.signature, suspects: findings.suspects() })
@@ -184,7 +195,6 @@ pub fn finish(
         findings.add_cause(explanation);
     }
     // A test that the user stopped has not failed, unless its partial history is invalid.
-    let was_stopped = outcome.aborted_by.as_ref().is_some_and(TestError::is_requested);
     let has_failed = judgement.verdict() == Verdict::False || !has_passed && !was_stopped;
     if reproduction.is_none() && has_failed {
         reproduction = Some(original_test(&outcome, judgement.verdict(), config, store));

@@ -26,7 +26,7 @@ function messagesOf({ messages: ids = [], op }) {
 }
 
 /** Shows a journey: `steps` and `hints` as explanations have them, and messages that no step names. */
-function showJourney({ title, steps, hints = [], listing = [], others = [] }) {
+function showJourney({ title, steps, hints = [], sites = [], missing_sites: missing, listing = [], others = [] }) {
   const found = new Set([...steps.flatMap(messagesOf), ...others]);
   diagram.journey = { messages: found, steps };
   diagram.selected = -1;
@@ -36,7 +36,9 @@ function showJourney({ title, steps, hints = [], listing = [], others = [] }) {
   panel.querySelector("h3").textContent = title;
   panel.querySelector("ol").replaceChildren(...steps.map(stepItem));
   const hint = ({ pattern, sentence }) => make("li", {}, make("strong", {}, pattern), `: ${sentence}`);
-  panel.querySelector("ul").replaceChildren(...hints.map(hint));
+  const places = sites.map((site) => make("li", {}, ...siteLines([site])));
+  if (missing) places.push(make("li", {}, `No source lines: ${missing}.`));
+  panel.querySelector("ul").replaceChildren(...places, ...hints.map(hint));
   panel.querySelector("pre").textContent = listing.join("\n");
   diagram.filter();
   showTimes(steps, [...found]);
@@ -49,16 +51,19 @@ function goToJourney(journey) {
   find("journey").querySelector("h3").focus({ preventScroll: true });
 }
 
+/** Returns the lines that describe places in the program's source code. */
+const siteLines = (sites = []) => sites.flatMap((site) => site.lines).map((line) => make("code", { class: "site" }, line));
+
 /** A step: its time, and its sentence, which leads to its messages. */
 function stepItem(step) {
   const { time_us: time, sentence } = step;
-  if (time === undefined) return make("li", {}, sentence);
+  if (time === undefined) return make("li", {}, sentence, ...siteLines(step.sites));
   const go = () => {
     const own = messagesOf(step);
     showTimes([step], own);
     if (own.length > 0) diagram.select(own[0]);
   };
-  return make("li", {}, make("span", { class: "time" }, seconds(time)), linkTo("diagram", sentence, go));
+  return make("li", {}, make("span", { class: "time" }, seconds(time)), linkTo("diagram", sentence, go), ...siteLines(step.sites));
 }
 
 /** Shows the time of steps and messages, with some room around them; around an instant more, to see what else was. */

@@ -7,7 +7,9 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io;
 
+use crate::cluster::Flooded;
 use crate::json;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
@@ -36,13 +38,7 @@ const MESSAGES_PER_REQUEST: u64 = 100;
 const MESSAGES_PER_PAIR: u64 = 2;
 
 /// The evidence of a flood: a number of messages, and the virtual time in which they were sent.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the nodes flooded the network: within {} ms, they sent each other {}. Check for messages that are forwarded or \
-     retried in an endless loop",
-    self.duration.as_millis() + 1,
-    self.messages()
-)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Flood {
     count: u64,
     are_repeats: bool,
@@ -50,8 +46,11 @@ pub(super) struct Flood {
 }
 
 impl Flood {
-    fn messages(&self) -> String {
-        format!("at least {} {}", self.count, if self.are_repeats { "repeats of earlier messages" } else { "messages" })
+    pub(super) fn into_error(self) -> io::Error {
+        let Self { count, are_repeats, duration } = self;
+        let (ms, messages) =
+            (duration.as_millis() + 1, if are_repeats { "repeats of earlier messages" } else { "messages" });
+        io::Error::other(Flooded(format!("within {ms} ms, they sent each other at least {count} {messages}")))
     }
 }
 

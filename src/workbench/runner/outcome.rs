@@ -124,4 +124,10 @@ impl TestError {
     pub(crate) const fn is_requested(&self) -> bool {
         matches!(self, Self::Halt(Halt::Interrupted | Halt::Stopped))
     }
+
+    /// Returns whether the nodes flooded the network.
+    pub(crate) fn is_flood(&self) -> bool {
+        let Self::Halt(Halt::Io(error)) = self else { return false };
+        error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<crate::cluster::Flooded>)
+    }
 }

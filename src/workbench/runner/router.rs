@@ -1,9 +1,8 @@
 //! Moves messages between the network, the clients, the services and the nodes.
 
 use std::collections::VecDeque;
-use std::io;
 
-use super::flood::FloodDetector;
+use super::flood::{Flood, FloodDetector};
 use super::{Lateness, Watch};
 use crate::cluster::{Cluster, Halt, Status};
 use crate::json;
@@ -150,7 +149,7 @@ impl<'a> Router<'a> {
     pub(super) fn turn(&mut self, until: Option<Time>) -> Result<(), Halt> {
         self.check_interrupt()?;
         let (now, work) = (self.cluster.now(), self.work());
-        self.flood.as_mut().map_or(Ok(()), |flood| flood.check(now, work)).map_err(io::Error::other)?;
+        self.flood.as_mut().map_or(Ok(()), |flood| flood.check(now, work)).map_err(Flood::into_error)?;
         if self.watch.work_limit().is_some_and(|limit| work > limit) {
             return Err(Halt::Stopped);
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::{TestConfig, TestError};
 use crate::cluster::builtin::engines;
+use crate::cluster::probe::SharedProbe;
 #[cfg(feature = "command")]
 use crate::cluster::processes::{Processes, SignalHandlers};
 use crate::cluster::program::{Folders, Launch, executable};
@@ -77,6 +78,8 @@ pub struct HostResources<'a> {
     pub log_stderr: bool,
     /// The signal handlers, which are required to run processes in real time.
     pub interrupts: Option<&'a SignalHandlers>,
+    /// An observer of the threads of programs in virtual time.
+    pub probe: Option<SharedProbe>,
 }
 
 /// A placeholder: without the `command` feature, tests never run in real time and need no signal handlers.
@@ -111,7 +114,8 @@ impl TestConfig {
         let launch = self.launch(host)?;
         if self.virtual_time {
             can_trace().map_err(|error| TestError::InvalidConfig(error.to_string()))?;
-            return Ok(Box::new(TracedCluster::new(launch, self.nodes.clone(), self.seed).map_err(Halt::Io)?));
+            let cluster = TracedCluster::new(launch, self.nodes.clone(), self.seed).map_err(Halt::Io)?;
+            return Ok(Box::new(cluster.probed_by(host.probe.clone())));
         }
         let interrupts = host.interrupts.expect("a test in real time has signal handlers");
         #[cfg(not(feature = "command"))]

@@ -1,0 +1,160 @@
+//! Reads the call stacks of a stopped Linux process from its memory, without running any code in it.
+//!
+//! The inspector understands Go, CPython, and native programs with DWARF debug information, such as those written in
+//! Rust, C and C++. The caller keeps the process stopped, must be allowed to trace it, and supplies the registers of its
+//! threads. If the stacks cannot be read, the result says what is [`Missing`]. The inspector never guesses a frame.
+
+#![forbid(unsafe_code)]
+
+mod go;
+mod image;
+mod native;
+mod process;
+mod python;
+mod registers;
+mod unwind;
+
+use std::io;
+use std::rc::Rc;
+
+use go::Go;
+use image::Images;
+use process::Process;
+use python::Python;
+use registers::Registers;
+
+/// The maximum number of frames that are read from one stack. The limit also ends the walk of a corrupted stack.
+const MAX_FRAMES: usize = 256;
+/// The maximum number of threads, goroutines or coroutines that are read from one process.
+const MAX_TASKS: usize = 100_000;
+
+/// Interpreters and virtual machines whose stacks cannot be read, as the start of a file name and the runtime's name.
+const UNSUPPORTED_RUNTIMES: [(&str, &str); 9] = [
+    ("libnode.", "Node.js"),
+    ("libruby", "Ruby"),
+    ("libjvm.", "Java"),
+    ("libcoreclr.", ".NET"),
+    ("libpypy", "PyPy"),
+    ("beam.smp", "Erlang"),
+    ("ruby", "Ruby"),
+    ("deno", "Deno"),
+    ("perl", "Perl"),
+];
+
+/// One call on a stack.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Frame {
+    /// The path of the source file, as the compiler or interpreter recorded it.
+    pub file: Rc<str>,
+    /// The line number, starting at 1.
+    pub line: u32,
+    /// The name of the function.
+    pub function: Rc<str>,
+}
+
+/// The frames of a stack that are in the program's own code, innermost first. Frames of libraries are left out.
+pub type Stack = Vec<Frame>;
+
+/// The unit of concurrency that a stack belongs to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum TaskKind {
+    /// A thread of the operating system.
+    Thread,
+    /// A goroutine.
+    Goroutine,
+    /// A suspended Python coroutine. Its stack has only its own frame; the coroutine that awaits it is another task.
+    Coroutine,
+}
+
+/// The reason why the stacks of a process cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum Missing {
+    /// A Go program was linked without DWARF.
+    #[error("the program has no debug information; build it with `go build`, without the linker flags -s and -w")]
+    GoDebugInfo,
+    /// A native program was compiled without DWARF, or was stripped.
+    #[error("the program has no debug information; build it with -g (in Cargo, `debug = true`) and do not strip it")]
+    DebugInfo,
+    /// The program runs on an interpreter or virtual machine that the inspector does not understand.
+    #[error("the stacks of {0} programs cannot be read")]
+    Runtime(String),
+    /// The memory or the files of the process could not be read, or were not laid out as expected.
+    #[error("the program's stacks could not be read: {0}")]
+    Access(#[from] io::Error),
+}
+
+/// The language runtime of a process.
+enum Runtime {
+    Go(Go),
+    Python(Python),
+    Native,
+}
+
+/// Reads stacks, and caches the debug information of the programs that it has seen.
+#[derive(Debug, Default)]
+pub struct Inspector {
+    images: Images,
+}
+
+impl Inspector {
+    /// Returns the stack of one stopped thread. `registers` are its general-purpose registers, as ptrace returns them.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the stacks of the process cannot be read.
+    pub fn stack(&mut self, pid: i32, registers: &[u64]) -> Result<Stack, Missing> {
+        let (process, registers) = (Process::open(pid)?, Registers::from_ptrace(registers));
+        Ok(match self.runtime(&process)? {
+            Runtime::Go(go) => go.stack(&process, &mut self.images, registers),
+            Runtime::Python(python) => python.stack(&process, registers.stack_pointer())?,
+            Runtime::Native => native::stack(&process, &mut self.images, registers),
+        })
+    }
+
+    /// Returns the stacks of all tasks in a process whose threads are all blocked. `threads` has the registers of each
+    /// thread.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the stacks of the process cannot be read.
+    pub fn waiting_tasks(&mut self, pid: i32, threads: &[Vec<u64>]) -> Result<Vec<(TaskKind, Stack)>, Missing> {
+        let process = Process::open(pid)?;
+        let of_kind = |kind, stacks: Vec<Stack>| stacks.into_iter().map(move |stack| (kind, stack));
+        Ok(match self.runtime(&process)? {
+            Runtime::Go(go) => of_kind(TaskKind::Goroutine, go.waiting(&process, &mut self.images)?).collect(),
+            Runtime::Python(python) => of_kind(TaskKind::Thread, python.threads(&process)?)
+                .chain(of_kind(TaskKind::Coroutine, python.coroutines(&process)?))
+                .collect(),
+            Runtime::Native => {
+                let stack =
+                    |thread: &Vec<u64>| native::stack(&process, &mut self.images, Registers::from_ptrace(thread));
+                of_kind(TaskKind::Thread, threads.iter().map(stack).collect()).collect()
+            }
+        })
+    }
+
+    fn runtime(&mut self, process: &Process) -> Result<Runtime, Missing> {
+        if let Some(python) = Python::detect(process, &mut self.images)? {
+            return Ok(Runtime::Python(python));
+        }
+        let program = self.images.load(process, process.executable()?)?;
+        if let Some(go) = Go::detect(&program)? {
+            return Ok(Runtime::Go(go));
+        }
+        if program.image.has_own_code(native::is_own) {
+            return Ok(Runtime::Native);
+        }
+        // Node.js is often linked statically, and `node` is also a common name for a program under test.
+        if program.symbol("napi_create_object").is_some() {
+            return Err(Missing::Runtime("Node.js".to_owned()));
+        }
+        let is_mapped = |start: &str| process.mappings.iter().any(|mapping| mapping.file_name().starts_with(start));
+        let runtime = UNSUPPORTED_RUNTIMES.iter().find(|(start, _)| is_mapped(start));
+        Err(runtime.map_or(Missing::DebugInfo, |(_, name)| Missing::Runtime((*name).to_owned())))
+    }
+}
+
+/// Returns the error for data that is not laid out as expected.
+fn unexpected(what: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
+}

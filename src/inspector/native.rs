@@ -1,0 +1,24 @@
+//! Reads the stacks of programs in Rust, C, C++ and other compiled languages that use ordinary threads.
+
+use crate::image::Images;
+use crate::process::Process;
+use crate::registers::Registers;
+use crate::{Stack, unwind};
+
+/// The starts of the paths at which compilers record their own libraries.
+const LIBRARY_PREFIXES: [&str; 5] = ["/usr/include/", "/usr/lib/", "/usr/local/include/", "/rustc/", "/rust/deps/"];
+/// The parts of a path that mark downloaded packages and toolchains.
+const LIBRARY_FOLDERS: [&str; 6] =
+    ["/registry/src/", "/git/checkouts/", "/rustlib/", "/include/c++/", "/sysdeps/", "/vendor/"];
+
+/// Returns whether a source file is the program's own.
+pub(crate) fn is_own(file: &str) -> bool {
+    !LIBRARY_PREFIXES.iter().any(|prefix| file.starts_with(prefix))
+        && !LIBRARY_FOLDERS.iter().any(|folder| file.contains(folder))
+}
+
+pub(crate) fn stack(process: &Process, images: &mut Images, registers: Registers) -> Stack {
+    let mut frames = unwind::frames(process, images, registers);
+    frames.retain(|frame| is_own(&frame.file) && !frame.function.contains("gossip_gloomers_runtime::"));
+    frames
+}

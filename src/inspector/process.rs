@@ -1,0 +1,105 @@
+//! The memory and the memory map of a stopped process.
+
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+
+use crate::unexpected;
+
+/// One line of `/proc/PID/maps`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Mapping {
+    pub(crate) addresses: Range<u64>,
+    pub(crate) is_writable: bool,
+    /// The offset of the mapping in its file.
+    pub(crate) offset: u64,
+    /// The file's path, a name such as `[stack]`, or nothing for anonymous memory.
+    pub(crate) path: String,
+}
+
+impl Mapping {
+    fn parse(line: &str) -> Option<Self> {
+        let mut fields = line.splitn(6, ' ');
+        let hex = |text| u64::from_str_radix(text, 16).ok();
+        let (start, end) = fields.next()?.split_once('-')?;
+        let is_writable = fields.next()?.contains('w');
+        let offset = hex(fields.next()?)?;
+        let path = fields.nth(2).unwrap_or_default().trim_start().to_owned();
+        Some(Self { addresses: hex(start)?..hex(end)?, is_writable, offset, path })
+    }
+
+    pub(crate) fn is_file(&self) -> bool {
+        self.path.starts_with('/')
+    }
+
+    pub(crate) fn file_name(&self) -> &str {
+        self.path.rsplit_once('/').map_or("", |(_, name)| name)
+    }
+}
+
+/// A process that stays stopped for as long as this value exists.
+#[derive(Debug)]
+pub(crate) struct Process {
+    pid: i32,
+    memory: File,
+    /// The mappings, in order of their addresses.
+    pub(crate) mappings: Vec<Mapping>,
+}
+
+impl Process {
+    pub(crate) fn open(pid: i32) -> io::Result<Self> {
+        let maps = fs::read(format!("/proc/{pid}/maps"))?;
+        let mappings = String::from_utf8_lossy(&maps).lines().filter_map(Mapping::parse).collect();
+        Ok(Self { pid, memory: File::open(format!("/proc/{pid}/mem"))?, mappings })
+    }
+
+    /// Returns the first mapping of the program that the process executes.
+    pub(crate) fn executable(&self) -> io::Result<&Mapping> {
+        let path = fs::read_link(format!("/proc/{}/exe", self.pid))?;
+        let mapping = self.mappings.iter().find(|mapping| mapping.path == path.to_string_lossy());
+        mapping.ok_or_else(|| unexpected("the executable is not mapped"))
+    }
+
+    pub(crate) fn working_directory(&self) -> io::Result<PathBuf> {
+        fs::read_link(format!("/proc/{}/cwd", self.pid))
+    }
+
+    pub(crate) fn mapping_at(&self, address: u64) -> Option<&Mapping> {
+        let index = self.mappings.partition_point(|mapping| mapping.addresses.end <= address);
+        self.mappings.get(index).filter(|mapping| mapping.addresses.contains(&address))
+    }
+
+    pub(crate) fn read_into(&self, address: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.memory.read_exact_at(bytes, address)
+    }
+
+    pub(crate) fn read<const N: usize>(&self, address: u64) -> io::Result<[u8; N]> {
+        let mut bytes = [0; N];
+        self.read_into(address, &mut bytes).map(|()| bytes)
+    }
+
+    /// Reads the 64-bit field at `offset` in the structure at `base`.
+    pub(crate) fn word(&self, base: u64, offset: u64) -> io::Result<u64> {
+        self.read(base.wrapping_add(offset)).map(u64::from_ne_bytes)
+    }
+
+    /// Reads the 32-bit field at `offset` in the structure at `base`.
+    pub(crate) fn int(&self, base: u64, offset: u64) -> io::Result<i32> {
+        self.read(base.wrapping_add(offset)).map(i32::from_ne_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mapping_may_have_no_path_or_a_path_with_spaces() {
+        let file = Mapping::parse("400000-401000 r-xp 00002000 fe:00 77      /my nodes/echo").expect("a mapping");
+        assert_eq!((file.addresses.clone(), file.offset, file.file_name()), (0x40_0000..0x40_1000, 0x2000, "echo"));
+        let anonymous = Mapping::parse("7f00-7f80 rw-p 00000000 00:00 0 ").expect("a mapping");
+        assert!(anonymous.is_writable && !anonymous.is_file());
+    }
+}

@@ -1,0 +1,141 @@
+//! The offsets of the fields that are read from CPython's structures, for each version on a 64-bit system.
+//!
+//! To add a version, print `offsetof` for each field with that version's headers and `Py_BUILD_CORE` defined.
+
+use super::lines::LineTable;
+
+/// `PyObject.ob_type`.
+pub(super) const TYPE: u64 = 8;
+/// The length of a `bytes` or `str` object.
+pub(super) const LENGTH: u64 = 16;
+/// `PyBytesObject.ob_sval`.
+pub(super) const BYTES: u64 = 32;
+/// `PyASCIIObject.state`.
+pub(super) const STRING_STATE: u64 = 32;
+/// `PyThreadState.next`.
+pub(super) const NEXT_THREAD: u64 = 8;
+
+/// The offset of a field in an internal structure.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Offset {
+    Fixed(u64),
+    /// The offset may differ between builds, and is stored at this offset in `_PyRuntime.debug_offsets`.
+    Published(u64),
+}
+
+/// How a frame records the instruction that it is executing.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Position {
+    /// The frame's field `f_lasti` counts units of this many bytes.
+    Index { field: u64, unit: u64 },
+    /// The frame's field points into the instructions, which start at `instructions` in the code object.
+    Pointer { field: u64, instructions: u64 },
+}
+
+/// Where a coroutine keeps its frame, and how to tell that it is suspended.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Coroutine {
+    /// The field `frame` points to the frame. The byte at `state` in the frame is `suspended`.
+    Separate { frame: u64, state: u64, suspended: i8 },
+    /// The frame starts at `frame` in the coroutine. The byte at `state` in the coroutine is -1 during an `await`.
+    Embedded { frame: u64, state: u64 },
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Layout {
+    /// `_PyRuntimeState.interpreters.head`.
+    pub(super) first_interpreter: Offset,
+    /// The head of the list of threads in `PyInterpreterState`.
+    pub(super) first_thread: Offset,
+    /// `PyThreadState.thread_id`.
+    pub(super) thread_id: u64,
+    /// The offsets of the pointers that lead from a `PyThreadState` to its innermost frame.
+    pub(super) innermost_frame: &'static [u64],
+    /// A frame's pointers to its caller and to its code object.
+    pub(super) caller: u64,
+    pub(super) code: u64,
+    pub(super) position: Position,
+    /// The fields of `PyCodeObject`. The function's name follows `file_name`.
+    pub(super) file_name: u64,
+    pub(super) first_line: u64,
+    pub(super) line_table: (u64, LineTable),
+    /// The sizes of `PyASCIIObject` and `PyCompactUnicodeObject`, which the characters of a string follow.
+    pub(super) string_headers: [u64; 2],
+    pub(super) coroutine: Coroutine,
+}
+
+const PYTHON_3_8: Layout = Layout {
+    first_interpreter: Offset::Fixed(32),
+    first_thread: Offset::Fixed(8),
+    thread_id: 176,
+    innermost_frame: &[24],
+    caller: 24,
+    code: 32,
+    position: Position::Index { field: 104, unit: 1 },
+    file_name: 104,
+    first_line: 40,
+    line_table: (120, LineTable::Increments),
+    string_headers: [48, 72],
+    coroutine: Coroutine::Separate { frame: 16, state: 116, suspended: 0 },
+};
+
+const PYTHON_3_10: Layout = Layout {
+    position: Position::Index { field: 96, unit: 2 },
+    line_table: (120, LineTable::Ranges),
+    coroutine: Coroutine::Separate { frame: 16, state: 108, suspended: -1 },
+    ..PYTHON_3_8
+};
+
+const PYTHON_3_11: Layout = Layout {
+    first_interpreter: Offset::Fixed(40),
+    first_thread: Offset::Fixed(16),
+    thread_id: 152,
+    innermost_frame: &[56, 8],
+    caller: 48,
+    code: 32,
+    position: Position::Pointer { field: 56, instructions: 184 },
+    file_name: 112,
+    first_line: 72,
+    line_table: (136, LineTable::Locations),
+    string_headers: [48, 72],
+    coroutine: Coroutine::Embedded { frame: 80, state: 75 },
+};
+
+const PYTHON_3_12: Layout = Layout {
+    first_thread: Offset::Fixed(72),
+    thread_id: 136,
+    innermost_frame: &[56, 0],
+    caller: 8,
+    code: 0,
+    position: Position::Pointer { field: 56, instructions: 192 },
+    first_line: 68,
+    string_headers: [40, 56],
+    coroutine: Coroutine::Embedded { frame: 72, state: 67 },
+    ..PYTHON_3_11
+};
+
+const PYTHON_3_13: Layout = Layout {
+    first_interpreter: Offset::Published(40),
+    first_thread: Offset::Published(72),
+    thread_id: 152,
+    innermost_frame: &[72],
+    position: Position::Pointer { field: 56, instructions: 200 },
+    ..PYTHON_3_12
+};
+
+const PYTHON_3_14: Layout = Layout { position: Position::Pointer { field: 56, instructions: 208 }, ..PYTHON_3_13 };
+
+impl Layout {
+    /// Returns the layout for a version such as `3.12`. Debug and free-threaded builds, such as `3.13t`, have none.
+    pub(super) fn of(version: &str) -> Option<&'static Self> {
+        Some(match version {
+            "3.8" | "3.9" => &PYTHON_3_8,
+            "3.10" => &PYTHON_3_10,
+            "3.11" => &PYTHON_3_11,
+            "3.12" => &PYTHON_3_12,
+            "3.13" => &PYTHON_3_13,
+            "3.14" => &PYTHON_3_14,
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! Walks a stack of compiled code with the call frame information in `.eh_frame` and `.debug_frame`.
+//!
+//! The walk ends at the first frame that the tables do not describe with simple rules, such as a signal handler's.
+
+use gimli::{
+    BaseAddresses, CfaRule, CieOrFde, DebugFrame, EhFrame, FrameDescriptionEntry, Register, RegisterRule,
+    UnwindContext, UnwindSection, UnwindTableRow,
+};
+
+use crate::image::{Images, Section};
+use crate::process::Process;
+use crate::registers::{self, RETURN_ADDRESS, Registers, STACK_POINTER};
+use crate::{Frame, MAX_FRAMES};
+
+/// The bits of a return address that are not a pointer authentication code.
+const ADDRESS_MASK: u64 = (1 << 48) - 1;
+
+/// One section of call frame information.
+struct Table<S> {
+    section: S,
+    bases: BaseAddresses,
+    /// The description of each function, in order of their addresses.
+    functions: Vec<FrameDescriptionEntry<Section>>,
+}
+
+impl<S: UnwindSection<Section>> Table<S> {
+    fn new(section: S, bases: BaseAddresses) -> Self {
+        let mut functions = Vec::new();
+        let mut entries = section.entries(&bases);
+        while let Ok(Some(entry)) = entries.next() {
+            if let CieOrFde::Fde(partial) = entry {
+                functions.extend(partial.parse(S::cie_from_offset));
+            }
+        }
+        functions.sort_by_key(FrameDescriptionEntry::initial_address);
+        Self { section, bases, functions }
+    }
+
+    fn row(&self, address: u64) -> Option<UnwindTableRow<usize>> {
+        let index = self.functions.partition_point(|function| function.initial_address() <= address).checked_sub(1)?;
+        let mut context = UnwindContext::new();
+        self.functions[index].unwind_info_for_address(&self.section, &self.bases, &mut context, address).ok().cloned()
+    }
+}
+
+/// The call frame information of one image.
+pub(crate) struct UnwindTables {
+    eh_frame: Table<EhFrame<Section>>,
+    debug_frame: Table<DebugFrame<Section>>,
+}
+
+impl UnwindTables {
+    pub(crate) fn new((eh_frame_address, eh_frame): (u64, Section), debug_frame: Section) -> Self {
+        Self {
+            eh_frame: Table::new(eh_frame.into(), BaseAddresses::default().set_eh_frame(eh_frame_address)),
+            debug_frame: Table::new(debug_frame.into(), BaseAddresses::default()),
+        }
+    }
+}
+
+/// Returns the frames of a stack that have a source line, innermost first.
+pub(crate) fn frames(process: &Process, images: &mut Images, mut registers: Registers) -> Vec<Frame> {
+    let mut frames = Vec::new();
+    for _ in 0..MAX_FRAMES {
+        let mapping = process.mapping_at(registers.instruction);
+        let Some(loaded) = mapping.and_then(|mapping| images.load(process, mapping).ok()) else { break };
+        let address = registers.instruction.wrapping_sub(loaded.bias);
+        let here = loaded.image.frames(address);
+        frames.extend_from_slice(&here);
+        // A goroutine's stack ends in this function, whose table describes a caller that does not exist.
+        if here.last().is_some_and(|frame| frame.function.starts_with("runtime.goexit")) {
+            break;
+        }
+        let tables = loaded.image.unwind_tables();
+        let row = tables.eh_frame.row(address).or_else(|| tables.debug_frame.row(address));
+        let Some(next) = row.and_then(|row| caller(process, &registers, &row)) else { break };
+        registers = next;
+    }
+    frames
+}
+
+/// Applies the rules for a frame to its registers. Returns the registers of its caller.
+fn caller(process: &Process, registers: &Registers, row: &UnwindTableRow<usize>) -> Option<Registers> {
+    let CfaRule::RegisterAndOffset { register, offset } = row.cfa() else { return None };
+    let frame_address = registers.get(register.0)?.wrapping_add_signed(*offset);
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the enum is non-exhaustive")]
+    let restored = |number: u16| match row.register(Register(number)) {
+        // A function has no rule for the registers that it does not save.
+        RegisterRule::Undefined | RegisterRule::SameValue => registers.get(number),
+        RegisterRule::Offset(offset) => process.word(frame_address, offset.cast_unsigned()).ok(),
+        RegisterRule::Register(other) => registers.get(other.0),
+        _ => None,
+    };
+    let mut caller = Registers::of_caller(restored(RETURN_ADDRESS)? & ADDRESS_MASK, frame_address);
+    for number in (0..registers::COUNT).filter(|number| ![STACK_POINTER, RETURN_ADDRESS].contains(number)) {
+        caller.set(number, restored(number));
+    }
+    Some(caller)
+}

@@ -1,0 +1,86 @@
+//! The places in a program's source code that explanations point to.
+
+use std::fmt::{self, Display, Formatter};
+
+use serde::{Deserialize, Serialize};
+
+use crate::explain::words::{counted, seconds};
+
+/// A line in the program's own source code.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    /// The file's path. It is relative if the file is in the folder in which the test was started.
+    pub file: String,
+    /// The line number, starting at 1.
+    pub line: u32,
+    /// The name of the function, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub function: Option<String>,
+    /// The text of the line, if the file could be read and is not newer than the compiled program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+}
+
+impl Display for Place {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.file, self.line)?;
+        match (&self.source, &self.function) {
+            (Some(source), _) => write!(f, "    {source}"),
+            (None, Some(function)) => write!(f, " in {function}"),
+            (None, None) => Ok(()),
+        }
+    }
+}
+
+/// The event that happened at a [`Site`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+#[allow(missing_docs, reason = "the comment of a variant describes its fields")]
+pub enum SiteEvent {
+    /// A node wrote the message with this ID.
+    Sent { message: u64 },
+    /// At `time_us`, `count` tasks of a node were waiting. `task` is `thread`, `goroutine` or `coroutine`.
+    Waiting { node: String, time_us: i64, count: usize, task: String },
+    /// A thread was computing when the test was aborted because the thread never blocked.
+    Computing { node: String },
+    /// A node crashed or raised an exception, according to the stack trace that it printed.
+    Failed { node: String },
+}
+
+/// An event and the place at which it happened.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Site {
+    /// The event.
+    #[serde(flatten)]
+    pub event: SiteEvent,
+    /// The place, followed by some of its callers.
+    pub places: Vec<Place>,
+}
+
+impl Site {
+    /// Returns one line of text for each place.
+    pub fn lines(&self) -> impl Iterator<Item = String> {
+        let first = match &self.event {
+            SiteEvent::Sent { .. } => "sent at".to_owned(),
+            SiteEvent::Waiting { node, time_us, count, task } => {
+                let verb = if *count == 1 { "waits" } else { "wait" };
+                format!("At {}, {} of {node} {verb} at", seconds(*time_us), counted(*count, task))
+            }
+            SiteEvent::Computing { node } => format!("{node} was computing at"),
+            SiteEvent::Failed { node } => format!("{node} failed at"),
+        };
+        let labels = std::iter::once(first).chain(std::iter::repeat("called from".to_owned()));
+        labels.zip(&self.places).map(|(label, place)| format!("{label} {place}"))
+    }
+}
+
+/// Serializes each site with its lines of text.
+pub(super) fn serialize<S: serde::Serializer>(sites: &[Site], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Described<'a> {
+        #[serde(flatten)]
+        site: &'a Site,
+        lines: Vec<String>,
+    }
+    serializer.collect_seq(sites.iter().map(|site| Described { site, lines: site.lines().collect() }))
+}

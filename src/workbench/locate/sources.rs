@@ -1,0 +1,84 @@
+//! Reads the text of source lines.
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use gossip_gloomers_inspector::Frame;
+
+use crate::explain::Place;
+use crate::quote::truncate_chars;
+use crate::text_file;
+
+/// The maximum size of a source file that is read, in bytes.
+const MAX_FILE_BYTES: u64 = 4 << 20;
+/// The maximum length of a quoted line, in characters.
+const MAX_LINE_CHARS: usize = 160;
+
+/// The source files of one program.
+#[derive(Debug)]
+pub(super) struct Sources {
+    /// When the program was compiled, or `None` if it is a script. A file that was changed later may have other lines.
+    compiled: Option<SystemTime>,
+    /// The folder to which paths are made relative.
+    folder: Option<PathBuf>,
+    files: HashMap<PathBuf, Option<String>>,
+}
+
+impl Sources {
+    pub(super) fn of(program: &Path) -> Self {
+        let is_binary =
+            crate::cluster::program::executable::read_header(program).is_ok_and(|header| header.contains(&0));
+        let compiled = fs::metadata(program).and_then(|file| file.modified()).ok().filter(|_| is_binary);
+        Self { compiled, folder: std::env::current_dir().ok(), files: HashMap::new() }
+    }
+
+    pub(super) fn place(&mut self, Frame { file, line, function }: &Frame) -> Place {
+        Place { function: (!function.is_empty()).then(|| function.to_string()), ..self.place_at(file, *line) }
+    }
+
+    pub(super) fn place_at(&mut self, file: &str, line: u32) -> Place {
+        let (path, compiled) = (Path::new(file), self.compiled);
+        let text = self.files.entry(path.to_owned()).or_insert_with(|| read(path, compiled));
+        let source = text.as_ref().zip(line.checked_sub(1)).and_then(|(text, index)| text.lines().nth(index as usize));
+        let source = source.map(|source| truncate_chars(&source.trim().replace('\t', " "), MAX_LINE_CHARS));
+        let short = self.folder.as_ref().and_then(|folder| path.strip_prefix(folder).ok()).unwrap_or(path);
+        Place { file: short.to_string_lossy().into_owned(), line, function: None, source }
+    }
+}
+
+/// Reads a source file. A relative path is not read, because the folder that it starts from is unknown.
+fn read(path: &Path, compiled: Option<SystemTime>) -> Option<String> {
+    let file =
+        fs::metadata(path).ok().filter(|file| path.is_absolute() && file.is_file() && file.len() <= MAX_FILE_BYTES)?;
+    let is_current = compiled.is_none_or(|compiled| file.modified().is_ok_and(|changed| changed <= compiled));
+    is_current.then(|| text_file::read(path).ok())?
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_line_is_quoted_only_from_a_small_file_that_is_older_than_the_compiled_program() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let [program, source] = ["node", "main.go"].map(|name| folder.path().join(name));
+        let write = |path: &Path, text: &str, second| {
+            let time = SystemTime::UNIX_EPOCH + Duration::from_secs(second);
+            fs::write(path, text).and_then(|()| File::open(path)?.set_modified(time)).expect("write a file");
+        };
+        let quoted = |padding: u64, second| {
+            write(&source, &format!("a\r\n\tb {}", " ".repeat(usize::try_from(padding).expect("a few MiB"))), second);
+            Sources::of(&program).place_at(source.to_str().expect("UTF-8"), 2).source
+        };
+        write(&program, "\x7fELF\0", 10);
+        assert_eq!(quoted(MAX_FILE_BYTES - 6, 10).as_deref(), Some("b"));
+        assert_eq!([quoted(MAX_FILE_BYTES - 5, 10), quoted(0, 11)], [None, None]);
+        write(&program, "#!/bin/sh", 10);
+        assert_eq!(quoted(0, 11).as_deref(), Some("b"));
+    }
+}
