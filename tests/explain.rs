@@ -6,6 +6,8 @@
 
 mod expected;
 mod lookalikes;
+mod minimal_test;
+mod misleading;
 mod mistakes;
 mod oracle;
 mod programs;

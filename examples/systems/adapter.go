@@ -109,7 +109,12 @@ func (server Server) start() {
 	}
 	// One that was killed need not find the others at once: until it does, its operations fail.
 	if _, err := os.Stat("was-healthy"); err != nil && server.Healthy != nil {
-		for server.Healthy() != nil {
+		reported := ""
+		for err := server.Healthy(); err != nil; err = server.Healthy() {
+			if err.Error() != reported {
+				reported = err.Error()
+				fmt.Fprintln(os.Stderr, "not healthy yet:", reported)
+			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		must(os.WriteFile("was-healthy", nil, 0o600))

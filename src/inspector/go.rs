@@ -107,9 +107,13 @@ impl Go {
         Ok(Some(Self { layout, goroutines }))
     }
 
+    pub(crate) fn is_own(&self, frame: &Frame) -> bool {
+        self.layout.is_own(frame)
+    }
+
     pub(crate) fn stack(&self, process: &Process, images: &mut Images, registers: Registers) -> Stack {
         let mut frames = unwind::frames(process, images, registers);
-        frames.retain(|frame| self.layout.is_own(frame));
+        frames.retain(|frame| self.is_own(frame));
         frames
     }
 

@@ -139,6 +139,21 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
+    /// Returns the address in the process and the innermost frame of each row of the line table that `is_own` accepts.
+    pub(crate) fn lines(&self, is_own: impl Fn(&Frame) -> bool) -> Vec<(u64, Frame)> {
+        let text = self.image.elf().section_by_name(".text").map(|text| (text.address(), text.size()));
+        let (Some(info), Some((start, size))) = (self.image.debug_info(), text) else { return Vec::new() };
+        // Looking up the function is slow, so the file is tested first. Every function of a Go program passes as `main`.
+        let may_be_own = |file: &str| is_own(&Frame { file: file.into(), line: 1, function: "main.".into() });
+        let rows = info.lines.find_location_range(start, start + size).into_iter().flatten();
+        let addresses: Vec<_> = rows.filter(|(.., row)| row.file.is_some_and(may_be_own)).map(|(at, ..)| at).collect();
+        let line = |address: u64| {
+            let frame = self.image.frames(address).first().filter(|frame| is_own(frame))?.clone();
+            Some((address.wrapping_add(self.bias), frame))
+        };
+        addresses.into_iter().filter_map(line).collect()
+    }
+
     /// Returns the address of a symbol in the process.
     pub(crate) fn symbol(&self, name: &'static str) -> Option<u64> {
         let find = || {

@@ -1,4 +1,5 @@
-//! Reads the call stacks of a stopped Linux process from its memory, without running any code in it.
+//! Reads the call stacks of a stopped Linux process from its memory, without running any code in it. Also lists
+//! the lines of its program, and writes core files.
 //!
 //! The inspector understands Go, CPython, and native programs with DWARF debug information, such as those written in
 //! Rust, C and C++. The caller keeps the process stopped, must be allowed to trace it, and supplies the registers of its
@@ -6,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+mod core_file;
 mod go;
 mod image;
 mod native;
@@ -15,6 +17,7 @@ mod registers;
 mod unwind;
 
 use std::io;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use go::Go;
@@ -83,6 +86,17 @@ pub enum Missing {
     Access(#[from] io::Error),
 }
 
+/// The kind of a program, which determines the debugger that can read its core file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Language {
+    /// A Go program with debug information.
+    Go,
+    /// A program that runs on CPython.
+    Python,
+    /// Another compiled program with debug information.
+    Native,
+}
+
 /// The language runtime of a process.
 enum Runtime {
     Go(Go),
@@ -133,6 +147,38 @@ impl Inspector {
         })
     }
 
+    /// Returns the language of a process.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the stacks of the process cannot be read.
+    pub fn language(&mut self, pid: i32) -> Result<Language, Missing> {
+        Ok(match self.runtime(&Process::open(pid)?)? {
+            Runtime::Go(_) => Language::Go,
+            Runtime::Python(_) => Language::Python,
+            Runtime::Native => Language::Native,
+        })
+    }
+
+    /// Returns the address and the line of each run of instructions in the program's own code. The list is empty for
+    /// Python, whose lines have no instructions. The process need not have loaded its shared libraries yet.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the program has no debug information.
+    pub fn own_lines(&mut self, pid: i32) -> Result<Vec<(u64, Frame)>, Missing> {
+        let process = Process::open(pid)?;
+        if python::version(process.executable()?).is_some() {
+            return Ok(Vec::new());
+        }
+        let program = self.images.load(&process, process.executable()?)?;
+        Ok(match self.runtime(&process)? {
+            Runtime::Go(go) => program.lines(|frame| go.is_own(frame)),
+            Runtime::Python(_) => Vec::new(),
+            Runtime::Native => program.lines(native::is_own_frame),
+        })
+    }
+
     fn runtime(&mut self, process: &Process) -> Result<Runtime, Missing> {
         if let Some(python) = Python::detect(process, &mut self.images)? {
             return Ok(Runtime::Python(python));
@@ -152,6 +198,18 @@ impl Inspector {
         let runtime = UNSUPPORTED_RUNTIMES.iter().find(|(start, _)| is_mapped(start));
         Err(runtime.map_or(Missing::DebugInfo, |(_, name)| Missing::Runtime((*name).to_owned())))
     }
+}
+
+/// Writes a stopped process to the core file `path`, and returns the path of its executable. `threads` has the ID and
+/// the registers of each thread. Debuggers select the first thread.
+///
+/// # Errors
+///
+/// Fails if the process cannot be read or the file cannot be written.
+pub fn write_core_file(pid: i32, threads: &[(i32, &[u64])], path: &Path) -> io::Result<PathBuf> {
+    let process = Process::open(pid)?;
+    core_file::write(&process, threads, &std::fs::File::create(path)?)?;
+    Ok(process.executable()?.path.clone().into())
 }
 
 /// Returns the error for data that is not laid out as expected.

@@ -3,7 +3,7 @@
 use crate::image::Images;
 use crate::process::Process;
 use crate::registers::Registers;
-use crate::{Stack, unwind};
+use crate::{Frame, Stack, unwind};
 
 /// The starts of the paths at which compilers record their own libraries.
 const LIBRARY_PREFIXES: [&str; 5] = ["/usr/include/", "/usr/lib/", "/usr/local/include/", "/rustc/", "/rust/deps/"];
@@ -17,8 +17,13 @@ pub(crate) fn is_own(file: &str) -> bool {
         && !LIBRARY_FOLDERS.iter().any(|folder| file.contains(folder))
 }
 
+/// Returns whether a frame is in the program's own code. Our runtime is a library even if it is a local checkout.
+pub(crate) fn is_own_frame(frame: &Frame) -> bool {
+    is_own(&frame.file) && !frame.function.contains("gossip_gloomers_runtime::")
+}
+
 pub(crate) fn stack(process: &Process, images: &mut Images, registers: Registers) -> Stack {
     let mut frames = unwind::frames(process, images, registers);
-    frames.retain(|frame| is_own(&frame.file) && !frame.function.contains("gossip_gloomers_runtime::"));
+    frames.retain(is_own_frame);
     frames
 }

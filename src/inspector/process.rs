@@ -12,7 +12,9 @@ use crate::unexpected;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Mapping {
     pub(crate) addresses: Range<u64>,
+    pub(crate) is_readable: bool,
     pub(crate) is_writable: bool,
+    pub(crate) is_executable: bool,
     /// The offset of the mapping in its file.
     pub(crate) offset: u64,
     /// The file's path, a name such as `[stack]`, or nothing for anonymous memory.
@@ -24,10 +26,11 @@ impl Mapping {
         let mut fields = line.splitn(6, ' ');
         let hex = |text| u64::from_str_radix(text, 16).ok();
         let (start, end) = fields.next()?.split_once('-')?;
-        let is_writable = fields.next()?.contains('w');
+        let permissions = fields.next()?;
+        let [is_readable, is_writable, is_executable] = ['r', 'w', 'x'].map(|letter| permissions.contains(letter));
         let offset = hex(fields.next()?)?;
         let path = fields.nth(2).unwrap_or_default().trim_start().to_owned();
-        Some(Self { addresses: hex(start)?..hex(end)?, is_writable, offset, path })
+        Some(Self { addresses: hex(start)?..hex(end)?, is_readable, is_writable, is_executable, offset, path })
     }
 
     pub(crate) fn is_file(&self) -> bool {
@@ -60,6 +63,11 @@ impl Process {
         let path = fs::read_link(format!("/proc/{}/exe", self.pid))?;
         let mapping = self.mappings.iter().find(|mapping| mapping.path == path.to_string_lossy());
         mapping.ok_or_else(|| unexpected("the executable is not mapped"))
+    }
+
+    /// Returns the auxiliary vector, which tells a debugger where the program was loaded.
+    pub(crate) fn auxiliary_vector(&self) -> io::Result<Vec<u8>> {
+        fs::read(format!("/proc/{}/auxv", self.pid))
     }
 
     pub(crate) fn working_directory(&self) -> io::Result<PathBuf> {

@@ -13,6 +13,7 @@ pub mod clock;
 mod kernel;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 mod network;
+pub mod observer;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 mod ptrace;
 #[cfg(all(test, target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
@@ -23,12 +24,3 @@ mod skip;
 pub use network::{DelaySampler, Links, Transfer, TransferOutcome};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use ptrace::{Pace, Status, Tracer, block_sigchld, explain_refusal};
-
-/// A thread that the tracer holds stopped.
-#[derive(Debug, Clone)]
-pub struct StoppedThread {
-    /// The real ID of the thread's process.
-    pub pid: i32,
-    /// The general-purpose registers, in the order in which ptrace returns them.
-    pub registers: Vec<u64>,
-}

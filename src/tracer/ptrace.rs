@@ -44,8 +44,10 @@ pub use nodes::{Status, explain_refusal};
 pub use pace::Pace;
 pub use system::block_sigchld;
 
+use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
+use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
 use libc::pid_t;
@@ -57,11 +59,11 @@ use crate::kernel::futexes::Futexes;
 use crate::kernel::schedule::Schedule;
 use crate::kernel::timers::Timers;
 use crate::network::Network;
+use crate::observer::Observer;
 use cores::Core;
 use disks::Disk;
 use elf::FileCache;
 use gossip_gloomers_runtime::time::{Duration, Time};
-use inspection::WriteObserver;
 use pace::CallPace;
 use process::{Deadline, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
 use program::RandomSites;
@@ -186,8 +188,8 @@ pub struct Tracer {
     pace: Option<CallPace>,
     /// See [`Tracer::work`].
     work: u64,
-    /// See [`Tracer::observe_writes`].
-    write_observer: Option<WriteObserver>,
+    /// See [`Tracer::observe`].
+    observer: Option<Rc<RefCell<dyn Observer>>>,
     /// See [`Tracer::busy_thread`].
     busy: Option<ThreadId>,
     devices: FileCache<Option<Device>>,
@@ -262,7 +264,7 @@ impl Tracer {
             switches: Switches::new(seed),
             pace: None,
             work: 0,
-            write_observer: None,
+            observer: None,
             busy: None,
             devices: FileCache::new(),
             random_instructions: FileCache::new(),

@@ -104,8 +104,15 @@ pub enum CheckError {
         /// The maximum number of edges.
         limit: usize,
     },
-    /// The history is malformed for the workload or contradicts itself, or the workload or consistency model is
-    /// unknown.
+    /// An operation has a result that the checker cannot interpret.
+    #[error("{problem}")]
+    Impossible {
+        /// A description of the result.
+        problem: String,
+        /// The indices of the operation and of the operations that it should be compared with.
+        ops: Vec<u64>,
+    },
+    /// The history contradicts itself, or the workload or consistency model is unknown.
     #[error("{0}")]
     Invalid(String),
 }
@@ -114,7 +121,8 @@ impl CheckError {
     /// Creates the error for an operation whose value does not have the shape that the workload requires.
     fn malformed(op: &Op, problem: &str) -> Self {
         let value = quote(&op.value.to_string());
-        Self::Invalid(format!("the operation at index {} (:{} {value}) is malformed: {problem}", op.index, op.f))
+        let problem = format!("the operation at index {} (:{} {value}) is malformed: {problem}", op.index, op.f);
+        Self::Impossible { problem, ops: vec![op.index] }
     }
 }
 

@@ -3,6 +3,7 @@
 mod challenges;
 mod check;
 mod completions;
+mod debug;
 mod determinism;
 mod experiments;
 mod explain;
@@ -12,6 +13,7 @@ mod output;
 mod progress;
 mod prompt;
 mod slow_start;
+mod stored_run;
 mod supervisor;
 mod swarm;
 
@@ -34,10 +36,12 @@ use crate::cluster::Halt;
 use crate::cluster::crash_output::excerpt;
 use crate::cluster::processes::{SignalHandlers, interrupts};
 use crate::judge::Judgement;
+use crate::locate::Locations;
 use crate::quote::one_line;
 use crate::report::finish::{BROKEN, FailedTest, INTERRUPTED, VALID, finish, report_broken};
 use crate::report::screen::{Color, Screen};
 use crate::report::store::{ERROR, ROOT, RunFolder};
+use crate::report::stored_test;
 use crate::runner::activity::Activity;
 use crate::runner::{HostResources, NodeSource, Outcome, TestConfig, TestError, execute};
 use crate::terminal::{self, write_line};
@@ -82,6 +86,7 @@ enum ReportingCommand {
     #[command(alias = "analyze")]
     Check(check::CheckArguments),
     Explain(explain::ExplainArguments),
+    Debug(debug::DebugArguments),
     Challenges(challenges::ChallengesArguments),
     Swarm(Box<swarm::SwarmArguments>),
     Completions(completions::CompletionsArguments),
@@ -211,6 +216,7 @@ fn run(command: ReportingCommand, output: &mut Output<'_>) -> io::Result<u8> {
         ReportingCommand::Test(arguments) => test(&arguments, output),
         ReportingCommand::Check(arguments) => check::check(&arguments, output),
         ReportingCommand::Explain(arguments) => explain::explain(&arguments, output),
+        ReportingCommand::Debug(arguments) => debug::debug(&arguments, output),
         ReportingCommand::Challenges(arguments) => challenges::challenges(&arguments, output),
         ReportingCommand::Swarm(arguments) => swarm::swarm(*arguments, output),
         ReportingCommand::Completions(arguments) => completions::completions(&arguments, output),
@@ -338,10 +344,14 @@ fn run_test(
                 written.push(format!("{} wrote to stderr:", one_line(node)));
                 written.extend(output_tail.stderr.iter().map(|line| format!("    {line}")));
             }
+            let activity = Activity::begin("replaying the test to find source lines");
+            let places: Vec<_> = Locations::of_error(config, &failure).lines().collect();
+            drop(activity);
+            written.extend(places.iter().map(|line| one_line(line).into_owned()));
             let signature = Judgement::of_error(&failure).failure().map(|failure| failure.signature);
             report_broken(config, report, (&failure.to_string(), signature.as_ref()), &written, output.writer)?;
             if !report.json {
-                print_failure(&failure, &store, output)?;
+                print_failure(&failure, &places, &store, output)?;
             }
             BROKEN
         }
@@ -364,8 +374,9 @@ fn report_aborted(
     if report.json { Ok(()) } else { output.print(reason) }
 }
 
-/// Prints why a test could not be run, followed by the stderr output of the node that caused the failure.
-fn print_failure(failure: &TestError, store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
+/// Prints why a test could not be run, followed by the stderr output of the node that caused the failure and the
+/// `places` in its source code.
+fn print_failure(failure: &TestError, places: &[String], store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
     output.print(format_args!("The test could not be run: {failure}"))?;
     if let TestError::Unready { node, output_tail, .. } = failure
         && let lines @ [_, ..] = &*excerpt(&output_tail.stderr)
@@ -373,6 +384,7 @@ fn print_failure(failure: &TestError, store: &RunFolder, output: &mut Output<'_>
         output.print(format_args!("{node} wrote to stderr:"))?;
         lines.iter().try_for_each(|line| write_line(output.writer, format_args!("    {line}")))?;
     }
+    places.iter().try_for_each(|line| write_line(output.writer, one_line(line)))?;
     let logs = store.node_logs();
     let has_text =
         |log: io::Result<std::fs::DirEntry>| log.and_then(|log| log.metadata()).is_ok_and(|file| file.len() > 0);
@@ -408,7 +420,7 @@ fn run_in_folder(options: &TestOptions, store: &RunFolder, interrupts: &SignalHa
 /// Saves the actions entered at the prompt as a scenario file in the run folder.
 fn save_scenario(progress: &TestProgress<'_>, store: &RunFolder) {
     let Some(scenario) = progress.scenario() else { return };
-    let path = store.folder().join("scenario.toml");
+    let path = store.path(stored_test::SCENARIO);
     match std::fs::write(&path, scenario.to_toml()) {
         Ok(()) => warn(format_args!("Saved this session to {}. Replay it with --scenario FILE.", path.display())),
         Err(error) => warn(format_args!("Cannot save this session to {}: {error}", path.display())),

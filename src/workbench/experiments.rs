@@ -7,17 +7,18 @@
 //! one member is removed. The set is stored as a scenario, so anyone can replay the last experiment.
 //!
 //! If the test fails without any faults, the search instead tries fewer operations and nodes, starting with the fewest,
-//! and then different latencies.
+//! and then different latencies. In both cases, it finally leaves out jitter, thread switches and power loss.
 
 mod consequences;
 mod delays;
 mod faults;
+mod machine;
 mod minimize;
 mod trace;
 
 use crate::runner::{Outcome, TestConfig};
 use crate::scenario::Scenario;
-use crate::shrink::{Scope, shrink};
+use crate::shrink::{MachineFault, Scope, shrink};
 use crate::trials::{Limits, SearchAborted, Trials, TryVariant};
 pub use delays::NeededLatency;
 pub use faults::InjectedFault;
@@ -48,10 +49,15 @@ const MAX_CANDIDATE_MESSAGES: usize = 2_000;
 
 /// The conditions that a failure depends on.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent result")]
 pub struct Cause {
     /// The required faults, in time order. Empty if the test fails without faults, or if the cause is not
     /// [known](Self::is_known).
     pub needs: Vec<InjectedFault>,
+    /// The faults of the simulated machines that are required too.
+    pub machine_faults: Vec<MachineFault>,
+    /// Whether every machine fault of the test was left out in an experiment.
+    pub are_machine_faults_known: bool,
     /// Whether removing any one fault makes this failure disappear. If there are no faults, whether a test without
     /// faults was seen to fail.
     pub is_minimal: bool,
@@ -83,6 +89,12 @@ pub enum Deviation {
 }
 
 impl Cause {
+    /// Returns whether the test is known to fail without any fault.
+    #[must_use]
+    pub const fn needs_no_fault(&self) -> bool {
+        self.needs.is_empty() && self.machine_faults.is_empty() && self.are_machine_faults_known
+    }
+
     /// Returns whether any experiment reproduced the failure before the search ended.
     #[must_use]
     pub const fn is_known(&self) -> bool {
@@ -102,6 +114,20 @@ pub fn find(
     limits: Limits,
 ) -> Option<Cause> {
     let mut search = CauseSearch::new(config, try_variant, limits);
+    let mut cause = fewest_faults(&mut search, config, outcome, suspects)?;
+    if cause.is_minimal {
+        search.add_machine_faults(&mut cause, config);
+    }
+    Some(cause)
+}
+
+/// Searches for the fewest injected faults that reproduce the failure, or for the smallest test if it needs none.
+fn fewest_faults(
+    search: &mut CauseSearch<'_>,
+    config: &TestConfig,
+    outcome: &Outcome,
+    suspects: &[u64],
+) -> Option<Cause> {
     let incidents = Incident::all(&outcome.journal);
     let all = whole_faults(config, outcome, &incidents);
     if all.is_empty() {
@@ -261,7 +287,19 @@ impl<'a> CauseSearch<'a> {
         let deviation = if has_changed { Deviation::Messages } else { Deviation::None };
         needs.sort_by_key(|need| need.at);
         let Trials { runs, others_are_valid, is_cut_short, .. } = self.trials;
-        Cause { needs, is_minimal, others_are_valid, config, trace, latency: None, deviation, is_cut_short, runs }
+        Cause {
+            needs,
+            machine_faults: Vec::new(),
+            are_machine_faults_known: is_minimal,
+            is_minimal,
+            others_are_valid,
+            config,
+            trace,
+            latency: None,
+            deviation,
+            is_cut_short,
+            runs,
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Explains why a test failed, down to the message that was dropped.
 //!
 //! Each anomaly is turned into an [`Explanation`] using the history, the faults and the journal, which records the
-//! messages of the run. Each step of an explanation makes one claim that the journal or the history proves. Hints point
-//! to common bugs and cite their evidence.
+//! messages of the run. Each step of an explanation makes one claim that the journal or the history proves. Hints single
+//! out the most telling facts.
 //!
 //! Everything here is a pure function of the [`Evidence`]. If a value cannot be traced through the message bodies, the
 //! explanation says so instead of guessing.
@@ -32,12 +32,13 @@ mod remarks;
 mod requests;
 mod sets;
 mod sites;
+mod sockets;
 mod stuck;
-mod sums;
 mod suspicions;
 pub mod text;
 mod topic;
 mod transactions;
+mod unexplained;
 pub mod words;
 
 use std::any::Any;
@@ -49,8 +50,8 @@ pub use cost::cost;
 pub use crashes::summarize_crashes;
 pub use evidence::{Evidence, RunInfo};
 pub use facts::{
-    BatchValue, Fold, IdParts, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp,
-    ServiceCall, Transaction, TypeCount, Weight, Witness,
+    BatchValue, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, ServiceCall,
+    Transaction, TypeCount, Witness,
 };
 pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use hints::Hint;
@@ -60,9 +61,10 @@ pub use stuck::silent_nodes;
 pub use suspicions::Suspicion;
 pub use text::ReportLine;
 pub use topic::Topic;
+pub use unexplained::failed_check;
 
 use crate::check::echo::EchoReport;
-use crate::check::{CheckReport, Paragraph, Verdict};
+use crate::check::{CheckError, CheckReport, Paragraph, Verdict};
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, MessageRecord};
@@ -87,7 +89,7 @@ pub struct Explanation {
     pub value: Option<String>,
     /// The steps, in reading order.
     pub steps: Vec<ExplanationStep>,
-    /// Common bugs that match the evidence.
+    /// The most telling facts.
     #[serde(serialize_with = "hints::serialize")]
     pub hints: Vec<Hint>,
     /// The places in the program at which threads wait or failed.
@@ -242,8 +244,11 @@ impl ExplanationStep {
         Self::of(claim, sentence).at(evidence.us(record.sent)).with([record.id])
     }
 
-    fn outage(outage: &Outage) -> Self {
-        Self::of(Claim::Outage, format!("{}.", outage.describe_from_start())).at(outage.from_us).on(&outage.node)
+    fn outage(evidence: &Evidence<'_>, outage: &Outage) -> Self {
+        let is_power_failure = evidence.setting.has_power_loss && outage.stop == OutageKind::Killed;
+        let power =
+            if is_power_failure { " The kill was a power failure, which can undo unsynced writes." } else { "" };
+        Self::of(Claim::Outage, format!("{}.{power}", outage.describe_from_start())).at(outage.from_us).on(&outage.node)
     }
 
     /// Creates a [note](Remark::Note) about runs other than the one being explained.
@@ -426,16 +431,26 @@ impl ExplainedAnomalies {
         let of_values =
             report.and_then(|report| Self::of_values(evidence, report)).filter(|it| !it.explanations.is_empty());
         let mut cases = of_values.or_else(|| report.map(Self::of_history)).unwrap_or_default();
-        cases.explanations.iter_mut().for_each(|it| it.hints.extend(no_communication_hint(evidence, &it.steps)));
+        for explanation in &mut cases.explanations {
+            explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
+            sockets::add_context(evidence, &mut explanation.steps);
+        }
         let uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, others] = requests::failures(evidence);
-        let of_nodes = crashes::explain(evidence)
-            .chain(flood::explain(evidence))
-            .chain(muted::explain(evidence))
-            .chain(stuck::explain(evidence));
-        let mut explanations: Vec<_> = of_nodes.chain(cases.explanations).chain(decisive).collect();
-        let (decisive, strict) = (explanations.len(), uncounted.len());
-        explanations.extend(uncounted.into_iter().chain(others));
+        let (mut exceptions, stuck): (Vec<_>, Vec<_>) =
+            stuck::explain(evidence).into_iter().partition(|it| it.topic == Topic::Exception);
+        let of_nodes = crashes::explain(evidence).chain(flood::explain(evidence)).chain(muted::explain(evidence));
+        let mut explanations: Vec<_> = of_nodes.chain(stuck).chain(cases.explanations).chain(decisive).collect();
+        // An exception without a visible effect may be harmless, so it never precedes what decides the verdict. The
+        // latest is the least likely to be part of a normal start.
+        let mut counts = [explanations.len(), uncounted.len()];
+        explanations.extend(uncounted);
+        if let Some(exception) = exceptions.pop() {
+            explanations.insert(explanations.len().min(1), exception);
+            counts[usize::from(counts[0] == 0)] += 1;
+        }
+        let [decisive, strict] = counts;
+        explanations.extend(others.into_iter().chain(exceptions));
         let left = cases.omitted + explanations.len().saturating_sub(MAX_EXPLAINED);
         explanations.truncate(MAX_EXPLAINED);
         Self { explanations, omitted: left, decisive, strict, has_workload_anomalies: cases.has_workload_anomalies }
@@ -450,8 +465,11 @@ impl ExplainedAnomalies {
         Self { decisive: if counts { cases.decisive } else { 0 }, ..cases }
     }
 
-    /// Explains the checker's anomalies using the messages. Returns `None` if the checker could not decide.
+    /// Explains the checker's anomalies using the messages. Returns `None` if the checker gave up.
     fn of_values(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
+        if let Some(CheckError::Impossible { problem, ops }) = report.downcast_ref() {
+            return Some(Self::first([problem], |problem| Some(unexplained::undecided(evidence, problem, ops))));
+        }
         Some(match evidence.setting.workload.descriptor().data {
             Data::Nothing => Self::first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {
                 let steps = requests::operation(evidence, wrong.reply_index?)?.steps;

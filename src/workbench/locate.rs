@@ -2,12 +2,16 @@
 //! a node crashed.
 //!
 //! The stacks come from a replay of the failed test, so a test that passes pays nothing for them. They are used only if
-//! the replay gave the same history and the same messages. The result is stored in the run's folder, because the
+//! the replay sent the same messages. The result is stored in the run's folder, because the
 //! program and its sources may change later.
 
+pub mod cores;
 mod recorder;
+mod replay;
 mod sends;
 mod sources;
+mod switches;
+pub mod unreached;
 mod waits;
 
 use std::cell::RefCell;
@@ -17,11 +21,10 @@ use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::crash_output;
-use crate::explain::{Evidence, Explanation, Site, SiteEvent, Topic};
+use crate::cluster::{Halt, crash_output};
+use crate::explain::{Evidence, Explanation, Hint, Site, SiteEvent, Topic};
 use crate::format::Version;
-use crate::network::MessageRecord;
-use crate::runner::{HostResources, Outcome, TestConfig, Unwatched, execute};
+use crate::runner::{TestConfig, TestError};
 use crate::text_file;
 use recorder::Recorder;
 use sources::Sources;
@@ -31,9 +34,6 @@ pub const FILE_NAME: &str = "source-lines.json";
 
 /// The number of explanations for which threads are inspected. Each needs a few snapshots of a few nodes.
 const MAX_INSPECTED: usize = 10;
-
-/// The note for a replay that did not reproduce the test.
-const DIVERGED: &str = "a replay of this seed gave a different history";
 
 /// The source lines that were found for one run.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,35 +46,70 @@ pub struct Locations {
 }
 
 impl Locations {
-    /// Finds the source lines for the explanations of a failed test. If the test ran a program in virtual time and the
-    /// explanations name messages or stuck nodes, this replays the test.
+    /// Finds the source lines for the explanations of a test, which may have been cut short. If the test ran a program
+    /// in virtual time and there is anything to look for, this replays the test.
     #[must_use]
-    pub fn find(config: &TestConfig, outcome: &Outcome, evidence: &Evidence<'_>, explanations: &[Explanation]) -> Self {
+    pub fn find(
+        config: &TestConfig,
+        evidence: &Evidence<'_>,
+        explanations: &[Explanation],
+        is_cut_short: bool,
+    ) -> Self {
         let Some(program) = config.subject.program() else { return Self::default() };
         let mut sources = Sources::of(program);
-        let mut locations = Self { sites: failures(explanations, &mut sources), ..Self::default() };
+        let mut failures: Vec<_> = explanations.iter().filter_map(Explanation::quoted_stderr).collect();
+        failures.sort();
+        failures.dedup();
+        let mut sites: Vec<_> =
+            failures.iter().filter_map(|(node, lines)| failure(node, lines, &mut sources)).collect();
         let messages = sends::named(evidence, explanations);
-        let suspicions: Vec<_> =
-            explanations.iter().take(MAX_INSPECTED).flat_map(|it| it.suspicions(evidence)).collect();
-        let is_aborted = outcome.aborted_by.is_some();
-        if !config.virtual_time || messages.is_empty() && suspicions.is_empty() && !is_aborted {
-            return locations;
+        let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
+        let suspicions: Vec<_> = inspected.iter().flat_map(|it| it.suspicions(evidence)).collect();
+        if !config.virtual_time || messages.is_empty() && suspicions.is_empty() && !is_cut_short {
+            return Self { sites, ..Self::default() };
         }
 
         let recorder = Recorder::new(sends::moments(evidence, &messages), waits::moments(evidence, &suspicions));
         let recorder = Rc::new(RefCell::new(recorder));
-        let host = HostResources { probe: Some(recorder.clone()), ..HostResources::default() };
-        if !execute(config, &host, &mut Unwatched).is_ok_and(|replay| is_same_run(outcome, &replay)) {
-            return Self { missing: Some(DIVERGED.to_owned()), ..locations };
+        if let Err(diverged) = replay::repeat(config, evidence.journal, recorder.clone()) {
+            return Self { sites, missing: Some(diverged.to_string()), ..Self::default() };
         }
         let recorder = recorder.borrow();
-        locations.sites.extend(sends::sites(evidence, &messages, &recorder, &mut sources));
-        locations.sites.extend(waits::sites(evidence, &suspicions, &recorder, &mut sources));
-        locations.sites.extend(recorder.busy().map(|(node, stack)| Site {
-            event: SiteEvent::Computing { node: evidence.setting.nodes[node].clone() },
-            places: stack.iter().take(2).map(|frame| sources.place(frame)).collect(),
-        }));
-        Self { missing: recorder.missing(), ..locations }
+        sites.extend(sends::sites(evidence, &messages, &recorder, &mut sources));
+        sites.extend(waits::sites(evidence, &suspicions, &recorder, &mut sources));
+        sites.extend(switches::sites(evidence, inspected, &recorder, &mut sources));
+        sites.extend(computation(config, &recorder, &mut sources));
+        Self { sites, missing: recorder.missing(), ..Self::default() }
+    }
+
+    /// Finds the source lines for a test that could not start: where a node crashed, waits or computes.
+    #[must_use]
+    pub fn of_error(config: &TestConfig, error: &TestError) -> Self {
+        let Some(program) = config.subject.program() else { return Self::default() };
+        let mut sources = Sources::of(program);
+        let (node, mut sites) = match error {
+            TestError::Unready { node, output_tail, .. } => {
+                let sites = failure(node, &output_tail.stderr, &mut sources).into_iter().collect();
+                (config.nodes.iter().position(|name| name == node), sites)
+            }
+            TestError::Halt(Halt::Io(_)) => (None, Vec::new()),
+            TestError::Start { .. } | TestError::Deserted | TestError::InvalidConfig(_) | TestError::Halt(_) => {
+                return Self::default();
+            }
+        };
+        let recorder = Rc::new(RefCell::new(Recorder::of_last_waits(node)));
+        let is_same = |replayed: TestError| replayed.to_string() == error.to_string();
+        if config.virtual_time && sites.is_empty() && replay::run(config, recorder.clone()).is_err_and(is_same) {
+            let recorder = recorder.borrow();
+            sites.extend(waits::last_sites(config, &recorder, &mut sources));
+            sites.extend(computation(config, &recorder, &mut sources));
+        }
+        Self { sites, ..Self::default() }
+    }
+
+    /// Returns all places as lines of text.
+    pub fn lines(&self) -> impl Iterator<Item = String> {
+        self.sites.iter().flat_map(Site::lines)
     }
 
     /// Reads the source lines of a stored run. A run without the file has none.
@@ -107,65 +142,63 @@ impl Locations {
 
     /// Adds the source lines to the explanations that they belong to.
     pub fn annotate(&self, evidence: &Evidence<'_>, explanations: &mut [Explanation]) {
-        let sites = |is_wanted: &dyn Fn(&SiteEvent) -> bool| -> Vec<Site> {
-            self.sites.iter().filter(|site| is_wanted(&site.event)).cloned().collect()
-        };
-        let has_waits = self.sites.iter().any(|site| matches!(site.event, SiteEvent::Waiting { .. }));
-        for (index, explanation) in explanations.iter_mut().enumerate() {
-            let suspicions = if has_waits && index < MAX_INSPECTED { explanation.suspicions(evidence) } else { vec![] };
-            let failure = failure_location(explanation);
-            explanation.sites.extend(
-                self.sites
-                    .iter()
-                    .filter(|site| match &site.event {
-                        SiteEvent::Waiting { node, time_us, .. } => {
-                            suspicions.iter().any(|it| it.node == *node && it.stuck_at_us == *time_us)
-                        }
-                        SiteEvent::Failed { node } => failure.as_ref().is_some_and(|(failed, file, line)| {
-                            failed == node && site.places.iter().any(|it| file.ends_with(&it.file) && it.line == *line)
-                        }),
-                        SiteEvent::Sent { .. } | SiteEvent::Computing { .. } => false,
-                    })
-                    .cloned(),
-            );
-            for step in &mut explanation.steps {
-                step.sites =
-                    sites(&|event| matches!(event, SiteEvent::Sent { message } if step.messages.contains(message)));
-                // The messages of one step are usually retries from the same line.
-                step.sites.dedup_by(|later, earlier| later.places == earlier.places);
-            }
-        }
         if let Some(first) = explanations.first_mut() {
             first.missing_sites.clone_from(&self.missing);
         }
+        if self.sites.is_empty() {
+            return;
+        }
+        for (index, explanation) in explanations.iter_mut().enumerate() {
+            let mut hinted: Vec<_> = explanation.hints.iter().flat_map(Hint::messages).collect();
+            for step in &mut explanation.steps {
+                let messages = sends::of_step(evidence, step);
+                hinted.retain(|message| !messages.contains(message));
+                step.sites = self.matching(|site| match site.event {
+                    SiteEvent::Sent { message, .. } => messages.contains(&message),
+                    SiteEvent::Switched { op, .. } => step.op == Some(op),
+                    SiteEvent::Waiting { .. }
+                    | SiteEvent::Computing { .. }
+                    | SiteEvent::Failed { .. }
+                    | SiteEvent::Unreached { .. } => false,
+                });
+            }
+            let suspicions = if index < MAX_INSPECTED { explanation.suspicions(evidence) } else { Vec::new() };
+            let failure = explanation.quoted_stderr().and_then(|(node, lines)| Some((node, own_location(&lines)?)));
+            let sites = self.matching(|site| match &site.event {
+                SiteEvent::Sent { message, .. } => hinted.contains(message),
+                SiteEvent::Waiting { node, time_us, .. } => {
+                    suspicions.iter().any(|it| it.node == *node && it.stuck_at_us == *time_us)
+                }
+                SiteEvent::Failed { node } => failure.as_ref().is_some_and(|(failed, (file, line))| {
+                    failed == node && site.places.iter().any(|it| file.ends_with(&it.file) && it.line == *line)
+                }),
+                SiteEvent::Switched { .. } | SiteEvent::Computing { .. } | SiteEvent::Unreached { .. } => false,
+            });
+            explanation.sites.extend(sites);
+        }
+    }
+
+    fn matching(&self, is_wanted: impl Fn(&Site) -> bool) -> Vec<Site> {
+        self.sites.iter().filter(|site| is_wanted(site)).cloned().collect()
     }
 }
 
-/// Returns the places of the crashes and exceptions in the explanations. They need no replay.
-fn failures(explanations: &[Explanation], sources: &mut Sources) -> Vec<Site> {
-    let mut failures: Vec<_> = explanations.iter().filter_map(failure_location).collect();
-    failures.sort();
-    failures.dedup();
-    let site = |(node, file, line): (String, String, u32)| {
-        let place = Some(sources.place_at(&file, line)).filter(|place| place.source.is_some())?;
-        Some(Site { event: SiteEvent::Failed { node }, places: vec![place] })
-    };
-    failures.into_iter().filter_map(site).collect()
+/// Returns the place at which a node failed, according to the stack trace in its stderr. This needs no replay.
+fn failure(node: &str, stderr: &[String], sources: &mut Sources) -> Option<Site> {
+    let (file, line) = own_location(stderr)?;
+    Some(Site { event: SiteEvent::Failed { node: node.to_owned() }, places: vec![sources.place_at(&file, line)] })
 }
 
-/// Returns the node, the file and the line of the stack trace that an explanation quotes.
-fn failure_location(explanation: &Explanation) -> Option<(String, String, u32)> {
-    let (node, lines) = explanation.quoted_stderr()?;
-    let location = crash_output::own_location(&lines)?;
+/// Returns the file and the line in the program's own code at which the stack trace in a node's stderr ends.
+fn own_location(stderr: &[String]) -> Option<(String, u32)> {
+    let location = crash_output::own_location(stderr)?;
     let (file, line) = location.rsplit_once(':')?;
-    Some((node.to_owned(), file.to_owned(), line.parse().ok()?))
+    Some((file.to_owned(), line.parse().ok()?))
 }
 
-fn is_same_run(test: &Outcome, replay: &Outcome) -> bool {
-    let is_same = |(one, other): (&MessageRecord, &MessageRecord)| {
-        (one.id, one.sent, &one.src, &one.dest, &one.body)
-            == (other.id, other.sent, &other.src, &other.dest, &other.body)
-    };
-    let [records, replayed] = [test, replay].map(|outcome| outcome.journal.records());
-    test.history == replay.history && records.len() == replayed.len() && records.iter().zip(replayed).all(is_same)
+/// Returns the place of the thread that aborted the replay by computing without ever blocking.
+fn computation(config: &TestConfig, recorder: &Recorder, sources: &mut Sources) -> Option<Site> {
+    let (node, stack) = recorder.busy()?;
+    let places = stack.iter().take(2).map(|frame| sources.place(frame)).collect();
+    Some(Site { event: SiteEvent::Computing { node: config.nodes[node].clone() }, places })
 }

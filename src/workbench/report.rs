@@ -23,6 +23,8 @@ mod recorded_runs;
 pub mod screen;
 #[cfg(feature = "command")]
 pub mod store;
+#[cfg(feature = "command")]
+pub mod stored_test;
 pub mod summary;
 
 #[cfg(feature = "command")]

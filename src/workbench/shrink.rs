@@ -13,7 +13,7 @@ use crate::trials::Trials;
 use gossip_gloomers_runtime::time::Duration;
 
 /// The number of consecutive seeds, starting with the test's own, to try for a variant that changes one parameter.
-const SEEDS: u64 = 3;
+pub const SEEDS: u64 = 3;
 
 /// The number of seeds to try for each tiny test, a variant that lasts one second. It is lower than [`SEEDS`] because
 /// there are many such variants.
@@ -80,6 +80,43 @@ impl fmt::Display for FaultKind {
             Self::Duplication => "duplication",
             Self::Nemesis(fault) => fault.name(),
         })
+    }
+}
+
+/// A fault of the simulated machines, which lasts for the whole test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MachineFault {
+    /// Messages and system calls are delayed at random.
+    Jitter,
+    /// Threads are switched between their system calls.
+    ThreadSwitches,
+    /// Each kill is a power failure.
+    PowerLoss,
+}
+
+impl MachineFault {
+    /// Every machine fault.
+    pub const ALL: [Self; 3] = [Self::Jitter, Self::ThreadSwitches, Self::PowerLoss];
+
+    /// Turns the fault off.
+    pub const fn remove_from(self, config: &mut TestConfig) {
+        match self {
+            Self::Jitter => config.jitter = Jitter::None,
+            Self::ThreadSwitches => config.processors = 1,
+            Self::PowerLoss => config.power_loss = false,
+        }
+    }
+
+    /// Describes the fault in a test that has it, with the option that turns it on.
+    #[must_use]
+    pub fn describe(self, config: &TestConfig) -> String {
+        match self {
+            Self::Jitter => format!("messages and system calls take a random time (--jitter {})", config.jitter.name()),
+            Self::ThreadSwitches => {
+                format!("threads are switched in the middle of their code (--processors {})", config.processors)
+            }
+            Self::PowerLoss => "each kill is a power failure, which can undo unsynced writes (--power-loss)".to_owned(),
+        }
     }
 }
 
@@ -168,9 +205,9 @@ impl Variants<'_> {
     #[expect(clippy::cast_precision_loss, reason = "small rates")]
     fn add_single_steps(&mut self, min_nodes: usize) {
         let from = self.from;
-        self.add(SEEDS, |config| config.jitter = Jitter::None);
-        self.add(SEEDS, |config| config.processors = 1);
-        self.add(SEEDS, |config| config.power_loss = false);
+        for fault in MachineFault::ALL {
+            self.add(SEEDS, |config| fault.remove_from(config));
+        }
         for count in smaller_numbers(from.nodes.len() as u64, min_nodes as u64) {
             self.add(SEEDS, |config| resize(config, count as usize));
         }

@@ -164,6 +164,11 @@ impl<'a, T: Send> Trials<'a, T> {
         Self { try_variant, limits, tried: Vec::new(), runs: 0, work: 0, others_are_valid: true, is_cut_short: false }
     }
 
+    /// Replaces what is left of the work budget, if there is one, with `work`.
+    pub fn renew_budget(&mut self, work: u64) {
+        (self.work, self.limits.work) = (0, self.limits.work.and(Some(work)));
+    }
+
     /// Records that a variant fails, without running it.
     pub fn assume_failure(&mut self, variant: TestConfig, kept: T) {
         self.tried.push((variant, Trial::Fails(kept)));

@@ -118,12 +118,6 @@ fn a_decreasing_counter_gets_a_hint() {
 }
 
 #[test]
-fn a_failed_cas_is_blamed_only_if_it_explains_the_shortfall() {
-    assert_explains("careless", COUNTER, &json!({"type": "adds-after-failed-cas"}), &[]);
-    assert_explains("pending", COUNTER, &json!({"anomaly": "wrong sum"}), &[json!({"type": "adds-after-failed-cas"})]);
-}
-
-#[test]
 fn a_race_on_another_key_is_not_blamed_for_a_wrong_sum() {
     assert_explains(
         "nonce",
@@ -139,7 +133,7 @@ fn the_id_scheme_is_not_guessed() {
         "wraps",
         "-w unique-ids --node-count 1 --rate 20 --time-limit 1",
         &json!({"anomaly": "duplicate id"}),
-        &[json!({"type": "id-without-separator"}), json!({"type": "ids-from-clock"})],
+        &[json!({"type": "ids-from-clock"})],
     );
 }
 

@@ -39,17 +39,6 @@ fn assert_hint(mistake: &str, options: &str, fact: &Value, others: &[&str]) {
 }
 
 #[test]
-fn ids_without_a_separator_get_a_hint() {
-    let options = "-w unique-ids --node-count 12 --rate 200 --time-limit 2";
-    assert_hint(
-        "joined",
-        options,
-        &json!({"type": "id-without-separator", "splits": [{"node": "n11"}, {"node": "n1", "rest": "11"}]}),
-        &[],
-    );
-}
-
-#[test]
 fn clock_based_ids_get_a_hint() {
     assert_hint(
         "seconds",
@@ -63,32 +52,6 @@ fn clock_based_ids_get_a_hint() {
 fn an_id_returned_after_a_failed_cas_gets_a_hint() {
     let options = "-w unique-ids --node-count 3 --rate 50 --time-limit 1 --latency 20";
     assert_hint("taken", options, &json!({"type": "id-after-failed-cas"}), &[]);
-}
-
-#[test]
-fn random_ids_from_a_small_range_get_a_hint() {
-    assert_hint(
-        "dice",
-        "-w unique-ids --node-count 2 --rate 100 --time-limit 2",
-        &json!({"type": "ids-from-small-range"}),
-        &[],
-    );
-}
-
-#[test]
-fn a_node_that_retries_other_messages_does_not_get_the_no_retry_hint() {
-    let options = "-w g-set --node-count 3 --rate 20 --time-limit 4 --loss 0.4 --strict";
-    assert_hint("any_answer", options, &json!({"type": "retries-ended-early", "answer": {}}), &["gave-up"]);
-}
-
-#[test]
-fn ignoring_smaller_sets_gets_a_hint() {
-    assert_hint(
-        "larger",
-        &SET.replace("2 --latency", "4 --latency"),
-        &json!({"type": "smaller-sets-ignored", "largest_size": 10}),
-        &[],
-    );
 }
 
 #[test]
@@ -114,45 +77,8 @@ fn a_delayed_crash_is_shown_with_the_outstanding_request() {
 }
 
 #[test]
-fn losing_only_zero_gets_a_hint() {
-    assert_hint("zero", SET, &json!({"type": "only-zero-lost"}), &[]);
-}
-
-#[test]
-fn a_skipped_neighbor_gets_a_hint() {
-    let options = "-w broadcast --node-count 3 --topology line --time-limit 2 --strict";
-    assert_hint("last_neighbour", options, &json!({"type": "neighbor-left-out", "copies": {"n2": 2}}), &[]);
-}
-
-#[test]
-fn unsent_values_cleared_by_a_reply_get_a_hint() {
-    assert_hint("clears", SET, &json!({"type": "dropped-with-answer"}), &["not-passed-on"]);
-}
-
-#[test]
-fn adds_lost_during_a_flush_get_a_hint() {
-    assert_hint("flush", COUNTER, &json!({"type": "adds-during-flush"}), &[]);
-}
-
-#[test]
 fn an_add_applied_twice_gets_a_hint() {
     assert_hint("again", COUNTER, &json!({"type": "added-twice"}), &[]);
-}
-
-#[test]
-fn miscounted_adds_get_a_hint() {
-    assert_hint(
-        "unsigned",
-        "-w pn-counter --node-count 1 --time-limit 4",
-        &json!({"type": "weighted-sum", "weight": "non-negative"}),
-        &[],
-    );
-}
-
-#[test]
-fn adds_lost_in_a_kill_get_a_hint() {
-    let options = "-w g-counter --node-count 1 --rate 20 --time-limit 12 --nemesis kill --nemesis-interval 2";
-    assert_hint("unsigned", options, &json!({"type": "sum-since-kill"}), &[]);
 }
 
 #[test]
@@ -169,15 +95,6 @@ fn a_log_with_two_owners_gets_a_hint() {
 #[test]
 fn a_cas_that_created_its_key_gets_a_hint_with_the_service_call() {
     assert_hint("creates", REGISTER, &json!({"type": "cas-created-key", "call": {"service": "lin-kv"}}), &[]);
-}
-
-#[test]
-fn a_formula_that_matches_the_final_reads_by_chance_is_not_reported() {
-    if is_possible() {
-        let run =
-            Run::of("counter_race.py", "-w g-counter --node-count 3 --rate 20 --time-limit 4 --latency 20", 1_002);
-        assert_eq!(hints(&run.explanations(&[])[0])[0], "lost-updates");
-    }
 }
 
 #[test]
@@ -206,28 +123,10 @@ fn bugs_that_only_resemble_a_common_bug_do_not_get_its_hint() {
     assert_explains(
         "dice",
         &format!("-w unique-ids {kills}"),
-        &json!({"type": "ids-from-small-range"}),
+        &json!({"anomaly": "duplicate id"}),
         &json!({"type": "ids-repeat-after-restart"}),
     );
-    assert_explains(
-        "counts",
-        "-w unique-ids --nodes a,b --time-limit 2",
-        &json!({"type": "same-ids-on-each-node"}),
-        &json!({"type": "id-without-separator"}),
-    );
     assert_explains("forwards", SET, &json!({"type": "not-killed"}), &json!({"type": "value-replaced"}));
-    assert_explains(
-        "nothing",
-        &COUNTER.replace("40", "5"),
-        &json!({"anomaly": "wrong sum"}),
-        &json!({"type": "adds-during-flush"}),
-    );
-    assert_explains(
-        "nothing",
-        &format!("-w g-counter {kills}"),
-        &json!({"anomaly": "wrong sum"}),
-        &json!({"type": "sum-since-kill"}),
-    );
     assert_explains(
         "insists",
         "-w g-set --node-count 2 --rate 20 --loss 0.2",
@@ -273,12 +172,7 @@ fn a_poll_that_skips_a_pending_send_gets_a_hint() {
 }
 
 #[test]
-fn a_cas_that_always_succeeds_from_one_value_gets_a_hint() {
-    assert_hint("unchecked", REGISTER, &json!({"type": "cas-from-value-never-refused", "from": "0"}), &[]);
-}
-
-#[test]
-fn a_definite_error_for_an_applied_write_is_the_first_hint() {
+fn a_definite_error_for_an_applied_write_gets_a_hint() {
     assert_hint("denies", REGISTER, &json!({"type": "false-definite-error", "error": "temporarily-unavailable"}), &[]);
 }
 
@@ -308,7 +202,7 @@ fn every_report_shows_the_cause_and_the_diagram_once() {
     if !is_possible() {
         return;
     }
-    let options = format!("{REGISTER} --junit store/run.xml --markdown store/run.md --virtual-time -- unchecked");
+    let options = format!("{REGISTER} --junit store/run.xml --markdown store/run.md --virtual-time -- creates");
     let run = Run::with_experiments("mistakes.py", &options, 1, 20);
     let files = ["../../run.xml", "../../run.md", "report.html"];
     let files = files.map(|name| std::fs::read_to_string(run.file(name)).expect(name));

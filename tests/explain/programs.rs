@@ -56,7 +56,6 @@ const FLOOD: &str = "-w broadcast --node-count 3 --rate 10 --time-limit 2 --late
 const GROWING: &str = "-w broadcast --node-count 3 --rate 30 --time-limit 20 --latency 100";
 const STALE: &[&str] = &["stale-replica", "unconfirmed-write"];
 const NO_COMMUNICATION: &str = "no-communication";
-const SUM: &str = "sum-of-messages";
 const BROKEN: [BuggyProgram; 49] = [
     broken("echo-talks", "echo_talks.py", ECHO, &[]),
     broken("echo-previous", "echo_previous.py", ECHO, &[]),
@@ -71,7 +70,7 @@ const BROKEN: [BuggyProgram; 49] = [
         &["ids-repeat-after-restart"],
     ),
     broken("ids-without-node", "ids_without_node.py", IDS, &["same-ids-on-each-node"]),
-    broken("ids-as-floats", "ids_as_floats.py", IDS, &["ids-rounded"]),
+    broken("ids-as-floats", "ids_as_floats.py", IDS, &[]),
     broken("ids-from-clock", "ids_from_clock.py", IDS, &["ids-from-clock"]),
     broken("broadcast-once", "broadcast_once.py", PARTITIONED, &["no-retry"]),
     broken("broadcast-local", "broadcast_local.py", NO_FAULTS, &[NO_COMMUNICATION]),
@@ -93,11 +92,11 @@ const BROKEN: [BuggyProgram; 49] = [
     broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init-races", "falling-counter"]),
     broken("g-counter-hasty", "counter_hasty.py", COUNTER, &["added-twice"]),
     broken("pn-counter-race", "counter_race.py", PN, &["lost-updates", "stale-reads"]),
-    broken("pn-counter-local", "pn_local.py", PN, &["weighted-sum", NO_COMMUNICATION]),
+    broken("pn-counter-local", "pn_local.py", PN, &[NO_COMMUNICATION]),
     broken("pn-counter-greater", "pn_greater.py", PN, &[]),
-    broken("pn-counter-twice", "pn_twice.py", PN_TWICE, &[SUM]),
-    broken("pn-counter-again", "pn_again.py", PN, &[SUM]),
-    broken("pn-counter-overwrites", "counter_overwrites.py", PN_JITTER, &[SUM]),
+    broken("pn-counter-twice", "pn_twice.py", PN_TWICE, &[]),
+    broken("pn-counter-again", "pn_again.py", PN, &[]),
+    broken("pn-counter-overwrites", "counter_overwrites.py", PN_JITTER, &[]),
     broken("kafka-own-offsets", "kafka_own_offsets.py", LOGS, &[]),
     broken("kafka-race", "kafka_race.py", LOGS, &["lost-updates"]),
     broken("kafka-skips", "kafka_skips.py", ONE_LOG, &["offset-left-out"]),

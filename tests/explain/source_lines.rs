@@ -42,6 +42,25 @@ impl Program {
         )
     }
 
+    fn go(go: &str) -> Option<Self> {
+        Self::build("node.go", go, r#""$TOOL" build -o node "$SOURCE""#)
+    }
+
+    fn c() -> Option<Self> {
+        Self::build("node.c", "cc", r#"cc -g -pthread -o node "$SOURCE""#)
+    }
+
+    /// Returns the number and the text of the line that has a bug.
+    fn line(&self, bug: &str) -> (u32, String) {
+        let text = fs::read_to_string(&self.source).expect("the source exists");
+        let (line, source) = (1..).zip(text.lines()).find(|(_, line)| line.ends_with(&format!(" {bug}"))).expect(bug);
+        (line, source.trim().to_owned())
+    }
+
+    fn place(&self, bug: &str) -> String {
+        format!("{}:{}", self.source, self.line(bug).0)
+    }
+
     fn gloomers(&self, line: &str) -> String {
         let output = crate::binary::command().args(line.split(' ')).current_dir(self.folder.path()).output();
         String::from_utf8(output.expect("gloomers starts").stdout).expect("UTF-8")
@@ -58,9 +77,7 @@ impl Program {
 
     /// Asserts that the report's first site, in every format, is the faulty line, and that no other place is blamed.
     fn assert_finds(&self, bug: &str) {
-        let text = fs::read_to_string(&self.source).expect("the source exists");
-        let (line, source) = (1..).zip(text.lines()).find(|(_, line)| line.ends_with(&format!(" {bug}"))).expect(bug);
-        let (printed, place) = (self.test(bug), format!("{}:{line}", self.source));
+        let (printed, place, (line, source)) = (self.test(bug), self.place(bug), self.line(bug));
         let junit = fs::read_to_string(self.folder.path().join("junit.xml")).expect("a report");
         for report in [&printed, &self.gloomers("explain"), &junit] {
             assert!(mentions(report, &format!("at {place}")), "{bug} is at {place}:\n{report}");
@@ -69,7 +86,7 @@ impl Program {
         let steps = explanations[0]["steps"].as_array().expect("steps");
         let sites = std::iter::once(&explanations[0]).chain(steps).filter_map(|it| it["sites"].as_array()).flatten();
         let places: Vec<_> = sites.map(|site| &site["places"][0]).collect();
-        let is_faulty = |place: &&Value| place["line"] == line && place["source"] == source.trim();
+        let is_faulty = |place: &&Value| place["line"] == line && place["source"] == source;
         assert!(!places.is_empty() && places.iter().all(is_faulty), "{bug}: {places:#?}\n{printed}");
     }
 }
@@ -83,6 +100,102 @@ fn hangs_wrong_replies_floods_and_crashes_in_python_lead_to_their_line() {
     for program in tools("PYTHONS", "python3").iter().filter_map(|python| Program::python("node.py", python)) {
         ["hangs", "lies", "floods", "crashes"].into_iter().for_each(|bug| program.assert_finds(bug));
     }
+}
+
+#[test]
+fn a_node_that_never_starts_leads_to_its_line() {
+    let Some(program) = Program::python("node.py", "python3") else { return };
+    let printed = program.test("dawdles");
+    assert!(mentions(&printed, &format!("waits at {}", program.place("dawdles"))), "{printed}");
+}
+
+#[test]
+fn a_race_leads_to_thread_switches_and_to_the_line_at_which_a_thread_was_suspended() {
+    let Some(program) = Program::build("race.c", "cc", r#"cc -g -pthread -o node "$SOURCE""#) else { return };
+    let printed = program.gloomers(
+        "test -w unique-ids --node-count 1 --concurrency 4 --rate 2000 --time-limit 1 --processors 4 --jitter none \
+         --virtual-time --seed 1 --bin ./node",
+    );
+    assert!(mentions(&printed, "threads are switched in the middle of their code (--processors 4)"), "{printed}");
+    assert!(mentions(&printed, &format!("was suspended at {}:", program.source)), "{printed}");
+}
+
+#[test]
+fn the_branches_that_never_ran_are_listed_for_python_go_and_c() {
+    let pythons = tools("PYTHONS", "python3").into_iter().map(|python| Program::python("node.py", &python));
+    for program in pythons.chain(tools("GOS", "go").iter().map(|go| Program::go(go))).chain([Program::c()]).flatten() {
+        program.test("lies");
+        let listed = program.gloomers("explain --unreached");
+        let [skipped, taken] = ["hangs", "lies"].map(|bug| format!("starting at {} ", program.place(bug)));
+        assert!(mentions(&listed, &skipped) && !mentions(&listed, &taken), "{listed}");
+    }
+}
+
+#[test]
+fn a_replay_finds_the_source_lines_of_a_passing_test_unless_the_program_has_changed() {
+    let Some(program) = Program::python("node.py", "python3") else { return };
+    program
+        .gloomers("test -w echo --node-count 1 --rate 1 --time-limit 1 --virtual-time --seed 1 --bin ./node -- lies");
+    let has_place = |line: &str| program.gloomers(line).contains(&program.source);
+    assert_eq!(["explain --op 0", "explain --op 0 --replay"].map(has_place), [false, true]);
+
+    let script = program.folder.path().join("node");
+    fs::write(&script, "#!/bin/sh\n").expect("replace the program");
+    for line in ["explain --op 0 --replay", "explain --unreached", "debug --op 0"] {
+        let printed = program.gloomers(line);
+        assert!(mentions(&printed, "the program has changed") && !printed.contains(&program.source), "{printed}");
+    }
+}
+
+/// Stops a replay as it sends the wrong reply, and asserts that the printed debugger command shows the faulty line.
+fn assert_debugger_shows_the_wrong_reply(program: Option<Program>, debugger: &str, script: &str) {
+    let Some(program) = program else { return };
+    if Command::new(debugger).arg("--help").output().is_err() {
+        return skip("core files", debugger);
+    }
+    program.test("lies");
+    let printed = program.gloomers("debug --op 5");
+    let command = printed.lines().last().filter(|line| line.starts_with(debugger)).expect(&printed);
+    let mut shell = Command::new("sh");
+    let output = shell.args(["-c", &script.replace("COMMAND", command)]).current_dir(program.folder.path()).output();
+    let output = output.expect("a shell");
+    let place = program.place("lies");
+    let (_, place) = place.rsplit_once('/').expect("an absolute path");
+    assert!(String::from_utf8_lossy(&output.stdout).contains(place), "{command}: {output:?}");
+}
+
+#[test]
+fn gdb_opens_the_core_file_of_a_c_program() {
+    assert_debugger_shows_the_wrong_reply(Program::c(), "gdb", "COMMAND -batch -ex backtrace");
+}
+
+#[test]
+fn py_spy_opens_the_core_file_of_a_python_program() {
+    assert_debugger_shows_the_wrong_reply(Program::python("node.py", "python3"), "py-spy", "COMMAND");
+}
+
+#[test]
+fn dlv_opens_the_core_file_of_a_go_program() {
+    let script = "echo stack | COMMAND --allow-non-terminal-interactive --check-go-version=false";
+    assert_debugger_shows_the_wrong_reply(Program::go("go"), "dlv", script);
+}
+
+#[test]
+fn an_instant_that_the_run_does_not_have_is_rejected_with_the_reason() {
+    let Some(program) = Program::c() else { return };
+    program.test("lies");
+    for (instant, reason) in [
+        ("--at 1000s", "the test ended before that instant"),
+        ("--at soon", "invalid value for --at"),
+        ("--message 99999", "no message 99999"),
+        ("--op 99999", "no client operation with index 99999"),
+        ("--at 1s --node n7", "no node named"),
+    ] {
+        let printed = program.gloomers(&format!("debug {instant}"));
+        assert!(mentions(&printed, reason), "{printed}");
+    }
+    program.gloomers("test -w echo --time-limit 1 --virtual-time");
+    assert!(mentions(&program.gloomers("debug --at 0s"), "it cannot be replayed"));
 }
 
 #[test]
@@ -100,17 +213,16 @@ fn an_endless_loop_leads_to_its_line() {
 
 #[test]
 fn hangs_wrong_replies_floods_and_crashes_in_go_lead_to_their_line() {
-    let build = |go: &String| Program::build("node.go", go, r#""$TOOL" build -o node "$SOURCE""#);
-    for program in tools("GOS", "go").iter().filter_map(build) {
+    for program in tools("GOS", "go").iter().filter_map(|go| Program::go(go)) {
         ["hangs", "lies", "floods", "crashes"].into_iter().for_each(|bug| program.assert_finds(bug));
     }
 }
 
 #[test]
-fn hangs_and_wrong_replies_in_c_and_rust_lead_to_their_line() {
-    let c = Program::build("node.c", "cc", r#"cc -g -pthread -o node "$SOURCE""#);
+fn hangs_and_wrong_replies_in_c_cpp_and_rust_lead_to_their_line() {
+    let cpp = Program::build("node.c", "c++", r#"c++ -x c++ -g -O2 -pthread -o node "$SOURCE""#);
     let rust = Program::build("node.rs", "rustc", r#"rustc -g --edition 2021 -o node "$SOURCE""#);
-    for program in [c, rust].iter().flatten() {
+    for program in [Program::c(), cpp, rust].iter().flatten() {
         ["hangs", "lies"].into_iter().for_each(|bug| program.assert_finds(bug));
     }
 }

@@ -107,6 +107,7 @@ impl Tracer {
             let parent = &self.processes[parent];
             (process.clock_table, process.table) = (parent.clock_table, parent.table);
             (process.functions, process.breakpoints) = (parent.functions.clone(), parent.breakpoints.clone());
+            process.watched.clone_from(&parent.watched);
             process.random_instructions.clone_from(&parent.random_instructions);
         }
         let id = self.processes.len();
@@ -260,7 +261,9 @@ impl Tracer {
             self.nondeterminism
                 .refused(name, "executed a set-user-ID program, which ran without its owner's privileges");
         }
-        self.replace_clock(process)
+        self.replace_clock(process)?;
+        self.watch_instructions(process);
+        Ok(())
     }
 
     /// Handles a thread that is about to exit, alone or with its whole process.

@@ -1,24 +1,24 @@
-//! Lets the caller look at stopped threads, without changing the course of the run.
+//! Shows stopped threads to the caller and to its [`Observer`].
 
+use std::cell::RefCell;
+use std::collections::HashMap;
 use std::io;
+use std::rc::Rc;
 
 use libc::c_int;
 
-use super::process::{Resume, Thread, ThreadId};
-use super::registers::Call;
+use super::process::{Process, ProcessId, Resume, Thread, ThreadId};
+use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call};
 use super::{Tracer, filter, system};
-use crate::StoppedThread;
-use gossip_gloomers_runtime::time::Time;
+use crate::observer::{Observer, Stop, StoppedThread};
 
-/// A function that is called with a node, the time, the number of unread bytes in the node's stdout, and a thread that
-/// is about to write to stdout.
-pub(super) type WriteObserver = Box<dyn FnMut(usize, Time, usize, &StoppedThread)>;
+/// For each watched address in a process, the bytes that its breakpoint replaced and the observer's label.
+pub(super) type Watched = Rc<HashMap<u64, ([u8; BREAKPOINT.len()], usize)>>;
 
 impl Tracer {
-    /// Calls `observer` before each write to a node's stdout, with the node, the time, the number of bytes that are
-    /// still unread in the pipe, and the writing thread. Call this before any command is [prepared](Tracer::prepare).
-    pub fn observe_writes(&mut self, observer: impl FnMut(usize, Time, usize, &StoppedThread) + 'static) {
-        self.write_observer = Some(Box::new(observer));
+    /// Sets the observer. Call this before any command is [prepared](Tracer::prepare).
+    pub fn observe(&mut self, observer: Rc<RefCell<dyn Observer>>) {
+        self.observer = Some(observer);
     }
 
     /// Returns the threads of a node, grouped by process. Threads that are blocked in an untrapped call are left out.
@@ -34,35 +34,72 @@ impl Tracer {
     }
 
     fn stopped(&self, thread: ThreadId) -> Option<StoppedThread> {
-        let Thread { tid, process, .. } = self.threads[thread];
-        Some(StoppedThread { pid: self.processes[process].pid, registers: system::registers(tid).ok()?.to_vec() })
+        let Thread { tid, virtual_tid: id, process, .. } = self.threads[thread];
+        Some(StoppedThread { pid: self.processes[process].pid, id, registers: system::registers(tid).ok()?.to_vec() })
     }
 
-    /// Waits for a running thread to stop, like [`Tracer::wait_for`], and shows its writes to the observer. A stop that
-    /// exists only for the observer is not returned, so it counts for nothing.
+    /// Shows a stopped thread to the observer, if there is one.
+    pub(super) fn show(&self, thread: ThreadId, notify: impl FnOnce(&mut dyn Observer, &Stop<'_>)) {
+        let Some(observer) = &self.observer else { return };
+        let Some(stopped) = self.stopped(thread) else { return };
+        let threads = |node| self.stopped_threads(node);
+        let stop = Stop { node: self.threads[thread].node, now: self.now, thread: stopped, threads: &threads };
+        notify(&mut *observer.borrow_mut(), &stop);
+    }
+
+    /// Sets a breakpoint on each instruction that the observer wants to watch in a newly executed program.
+    pub(super) fn watch_instructions(&mut self, process: ProcessId) {
+        let Some(observer) = &self.observer else { return };
+        let Process { pid, memory, watched, .. } = &mut self.processes[process];
+        let wanted = observer.borrow_mut().on_exec(*pid);
+        assert!(wanted.is_empty() || self.switches.cpus == 1, "thread switches need the breakpoints for themselves");
+        let watch = |(address, label)| {
+            let former = memory.read(address).ok().filter(|former| *former != BREAKPOINT)?;
+            memory.write(address, &BREAKPOINT).ok().map(|()| (address, (former, label)))
+        };
+        *watched = Rc::new(wanted.into_iter().filter_map(watch).collect());
+    }
+
+    /// Waits for a running thread to stop, like [`Tracer::wait_for`], and informs the observer. A stop that exists only
+    /// for the observer is not returned, so it counts for nothing.
     pub(super) fn wait_and_observe(&mut self, thread: ThreadId) -> io::Result<Option<c_int>> {
         loop {
             let status = self.wait_for(thread)?;
-            let is_call = |status: c_int| libc::WIFSTOPPED(status) && status >> 16 == libc::PTRACE_EVENT_SECCOMP;
-            if self.write_observer.is_none() || !status.is_some_and(is_call) {
-                return Ok(status);
-            }
-            self.observe_write(thread);
-            if system::event_message(self.threads[thread].tid).ok() != Some(filter::OBSERVED_ONLY.into()) {
+            let stop = status.filter(|status| self.observer.is_some() && libc::WIFSTOPPED(*status));
+            let is_for_observer = match stop.map(|status| (libc::WSTOPSIG(status), status >> 16)) {
+                Some((libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP)) => {
+                    self.observe_write(thread);
+                    system::event_message(self.threads[thread].tid).ok() == Some(filter::OBSERVED_ONLY.into())
+                }
+                Some((libc::SIGTRAP, 0)) => self.observe_instruction(thread).is_some(),
+                _ => false,
+            };
+            if !is_for_observer {
                 return Ok(status);
             }
             self.resume(thread, Resume::Continue)?;
         }
     }
 
-    /// Calls the observer if the thread is about to write to the pipe that is its node's stdout.
-    fn observe_write(&mut self, thread: ThreadId) -> Option<()> {
+    /// Informs the observer if the thread is about to write to the pipe that is its node's stdout.
+    fn observe_write(&self, thread: ThreadId) -> Option<()> {
         let Thread { tid, process, node, .. } = self.threads[thread];
         Call::of(tid).ok().filter(|call| filter::WRITES.contains(&call.number) && call.arguments[0] == 1)?;
         let pipe = self.processes[process].descriptor(1).ok()??;
         rustix::fs::fstat(&pipe).ok().filter(|it| self.nodes[node].outputs.first() == Some(&(it.st_dev, it.st_ino)))?;
-        let (unread, stopped) = (usize::try_from(rustix::io::ioctl_fionread(&pipe).ok()?).ok()?, self.stopped(thread)?);
-        self.write_observer.as_mut()?(node, self.now, unread, &stopped);
+        let unread = usize::try_from(rustix::io::ioctl_fionread(&pipe).ok()?).ok()?;
+        self.show(thread, |observer, stop| observer.on_write(stop, unread));
+        Some(())
+    }
+
+    /// If the thread has hit the breakpoint on a watched instruction, restores the instruction and informs the observer.
+    fn observe_instruction(&self, thread: ThreadId) -> Option<()> {
+        let Thread { tid, process, .. } = self.threads[thread];
+        let (Process { memory, watched, .. }, call) = (&self.processes[process], Call::none(tid).ok()?);
+        let address = call.position().wrapping_sub(AFTER_BREAKPOINT);
+        let (former, label) = watched.get(&address)?;
+        memory.write(address, former).and_then(|()| call.jump(tid, address)).ok()?;
+        self.observer.as_ref()?.borrow_mut().on_reach(*label);
         Some(())
     }
 }

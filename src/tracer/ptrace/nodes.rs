@@ -41,7 +41,7 @@ impl Tracer {
             (false, true) => Base::Pace,
             (false, false) => Base::Plain,
         };
-        let filter = filter::of(base, self.write_observer.is_some());
+        let filter = filter::of(base, self.observer.is_some());
         move |command| {
             let unset = DISABLED_DOTNET_FEATURES.into_iter().filter(|name| std::env::var_os(name).is_none());
             command.envs(unset.map(|name| (name, "0")));

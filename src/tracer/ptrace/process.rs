@@ -8,6 +8,7 @@ use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
+use super::inspection::Watched;
 use super::memory::Memory;
 use super::program::{Breakpoint, Functions, RandomSites};
 use super::registers::{ArgumentChange, Call};
@@ -45,6 +46,8 @@ pub(super) struct Process {
     /// The functions of the executable, which are the candidates for `breakpoints`.
     pub(super) functions: Functions,
     pub(super) breakpoints: Vec<Breakpoint>,
+    /// The instructions that the observer watches.
+    pub(super) watched: Watched,
     /// The addresses at which the executable may contain `RDRAND` or `RDSEED`.
     pub(super) random_instructions: RandomSites,
     /// The start time. The time since then is reported as the process's CPU time.
@@ -80,6 +83,7 @@ impl Process {
             threads: Vec::new(),
             functions: Functions::default(),
             breakpoints: Vec::new(),
+            watched: Watched::default(),
             random_instructions: RandomSites::default(),
             started_at,
             state: ProcessState::Alive,

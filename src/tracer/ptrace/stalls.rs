@@ -309,11 +309,12 @@ impl Tracer {
         ))
     }
 
-    /// Describes an unsupported feature that a node tried to use, as a clause to append to its failure message.
+    /// Describes an unsupported feature that a node tried to use, as a clause to append to its failure message. Many
+    /// programs only probe for such a feature and then do without it.
     #[must_use]
     pub fn describe_unsupported_feature(&self, node: usize) -> Option<String> {
         let missed = self.nodes[node].missed?;
-        Some(format!("it tried to use {missed}, which is unavailable in virtual time; run without --virtual-time"))
+        Some(format!("it had also asked for {missed}, which is unavailable in virtual time and may be unrelated"))
     }
 
     /// Returns whether any thread is blocked in an untrapped call, such as a write to a full pipe.

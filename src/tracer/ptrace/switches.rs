@@ -160,6 +160,7 @@ impl Tracer {
             }
             before = after;
         }
+        self.show(thread, |observer, stop| observer.on_switch(stop));
         let rng = &mut self.switches.rng;
         let wait = Duration::from_nanos(if rng.random() { 0 } else { rng.random_range(0..MAX_SUSPENSION_NS) });
         let due = Some(self.due(node, self.node_time(node) + wait));

@@ -126,10 +126,17 @@ impl KafkaReport {
         self.anomalies().filter(|anomaly| !anomaly.is_allowed())
     }
 
+    /// Returns the cases of an anomaly that are worth describing. Jepsen gives each message one position in its log. If
+    /// a message appears at several offsets, it therefore finds skips and reversals that no poll made.
+    pub fn meaningful_cases(&self, anomaly: LogAnomaly) -> impl Iterator<Item = &LogCase> {
+        let has_duplicates = self.errors.contains_key(&LogAnomaly::Duplicate);
+        let cases = self.errors.get(&anomaly).into_iter().flat_map(|errors| &errors.cases);
+        cases.filter(move |case| !(has_duplicates && matches!(case, LogCase::Sequence(_))))
+    }
+
     /// Describes the first few cases of an anomaly, one sentence each.
     fn sentences(&self, anomaly: LogAnomaly) -> Vec<String> {
-        let cases = self.errors.get(&anomaly).into_iter().flat_map(|errors| &errors.cases);
-        cases.flat_map(|case| case.sentences(anomaly)).take(MAX_EXPLAINED).collect()
+        self.meaningful_cases(anomaly).flat_map(|case| case.sentences(anomaly)).take(MAX_EXPLAINED).collect()
     }
 }
 

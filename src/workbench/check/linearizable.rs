@@ -79,8 +79,7 @@ pub struct RegisterViolation {
     pub values: Vec<Value>,
     /// For each configuration in `before`, Knossos's message explaining why `op` is illegal in it.
     pub inconsistencies: Vec<String>,
-    /// The completion of an operation that failed with a definite error, but appears to have written the value that
-    /// `op` observed.
+    /// The completion of an operation that failed with a definite error, but would explain `op` if it had taken effect.
     pub failed_write: Option<Op>,
     /// A text timeline of the shortest window that shows the violation.
     pub window: Vec<String>,

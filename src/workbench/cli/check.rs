@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::explain::messages;
+use super::output::warn;
+use super::stored_run::{RunError, folder_of, messages};
 use super::{BAD_ARGUMENTS, Output, print_tested, reject};
 use crate::check::net::{Counts, Traffic};
 use crate::check::{self, Verdict};
@@ -155,7 +156,11 @@ impl CheckPlan {
         let activity = Activity::begin("reading the messages");
         let counts = file.as_ref().and_then(|file| counts(&file.with_file_name("results.edn")));
         // A Maelstrom run has neither a message journal nor a scenario.
-        let messages = file.as_ref().and_then(|file| messages(file).ok());
+        let messages = file.as_deref().map(messages);
+        if let Some(Err(error @ RunError::UnreadableJournal { .. })) = &messages {
+            warn(format_args!("Checking the history without its messages. {error}"));
+        }
+        let messages = messages.and_then(Result::ok);
         let evidence = messages.as_ref().map(|(setting, journal)| Evidence::new(setting, &history, journal));
         let sent = evidence.as_ref().map_or_else(Vec::new, Evidence::scenario_values);
         let options =
@@ -178,7 +183,7 @@ impl CheckPlan {
         let explained = match evidence.zip(file.as_deref()) {
             _ if assessment.verdict == Verdict::True => Vec::new(),
             Some((evidence, file)) => {
-                let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+                let folder = folder_of(file);
                 let counts_extended = self.rules.is_strict || !report.requested_violations().is_empty();
                 let mut findings = Findings::of(&evidence, Some(report), counts_extended);
                 findings.add_locations(&evidence, &Locations::stored(folder));

@@ -1,28 +1,27 @@
 //! `gloomers explain`: explains why a stored run failed, or traces one value, operation or node through the run.
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use serde::Serialize;
 
 use super::check::{HistoryError, file, history};
 use super::output::warn;
+use super::stored_run::{self, RunError, folder_of};
 use super::{BAD_ARGUMENTS, Output, print_tested};
 use crate::check::CheckerOptions;
 use crate::edn::Value;
-use crate::explain::file::FILE_NAME;
-use crate::explain::{Evidence, Question, RunInfo};
-use crate::history::History;
+use crate::explain::{Evidence, Explanation, Question};
 use crate::json;
 use crate::judge::{Layout, check_after_kills};
 use crate::locate::Locations;
-use crate::network::Journal;
+use crate::locate::unreached::{self, UnreachedError};
 use crate::quote::one_line;
 use crate::report::cause;
 use crate::report::findings::Findings;
 use crate::report::finish::{VALID, print_lines, time_limit};
-use crate::report::store::ERROR;
+use crate::report::store::{ERROR, MINIMAL_TEST};
 use crate::runner::activity::Activity;
 use crate::text_file;
 use gossip_gloomers_runtime::time::Duration;
@@ -47,6 +46,12 @@ pub(super) struct ExplainArguments {
     /// Show the faults, messages and operations of a node
     #[arg(long, value_name = "N")]
     node: Option<String>,
+    /// Run the program again to find the source lines behind the answer to --value or --op
+    #[arg(long)]
+    replay: bool,
+    /// Run the program again, and list the branches of its code that never ran
+    #[arg(long, conflicts_with_all = ["value", "op", "node"])]
+    unreached: bool,
     /// Print the explanations as JSON, including the claim that each step makes
     #[arg(long)]
     json: bool,
@@ -55,16 +60,10 @@ pub(super) struct ExplainArguments {
 /// The reason why a stored run cannot be explained.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ExplainError {
-    #[error("there is no such run. Pass a run folder, or run `gloomers test` first.")]
-    NoRun,
-    #[error(
-        "the message journal {} is missing. Either gloomers could not write it, it was deleted, or another program \
-         created this run. `gloomers check` needs only the history.",
-        .0.display()
-    )]
-    NoJournal(PathBuf),
-    #[error("{}: {source}", .path.display())]
-    UnreadableJournal { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Run(#[from] RunError),
+    #[error(transparent)]
+    Unreached(#[from] UnreachedError),
     #[error(transparent)]
     History(#[from] HistoryError),
     #[error("{text} is not a valid value: {source}")]
@@ -85,11 +84,9 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
         return Ok(VALID);
     }
     match explained(arguments, &folder) {
-        Ok((tested, mut findings)) => {
+        Ok((tested, findings)) => {
             if arguments.json {
-                // Put causes last: scripts that predate the cause search expect the first entry to be an anomaly.
-                findings.explanations.sort_by_key(|explanation| explanation.topic.is_cause());
-                writeln!(output.writer, "{}", serde_json::to_string(&findings.explanations)?)?;
+                writeln!(output.writer, "{}", to_json(&findings)?)?;
                 return Ok(VALID);
             }
             if let Some(last) = unfinished {
@@ -122,48 +119,70 @@ fn linked(store: &Path, link: &str) -> Option<PathBuf> {
     Some(store.join(run.parent()?.file_name()?).join(run.file_name()?))
 }
 
-/// Returns the name of the program under test and the explanations for the run in `folder`.
-fn explained(arguments: &ExplainArguments, folder: &Path) -> Result<(String, Findings), ExplainError> {
-    let activity = Activity::begin("reading the run");
-    let (setting, journal) = messages(folder)?;
-    let history: History = history(&file(folder.to_owned()), setting.workload)?;
-    let _activity = activity.then("explaining the run");
-    let evidence = Evidence::new(&setting, &history, &journal);
-    let tested = setting.tested.clone();
-    let Some(question) = question(arguments)? else {
-        let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
-        let options =
-            CheckerOptions { consistency_models, budget: time_limit(CHECK_TIMEOUT), sent, ..CheckerOptions::default() };
-        let layout =
-            setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
-        let report = check_after_kills(setting.workload, &history, &options, layout).report;
-        let mut findings = Findings::all(&evidence, Some(&*report));
-        findings.add_locations(&evidence, &Locations::stored(folder));
-        if let Some(cause) = cause::stored(folder) {
-            findings.add_cause(cause);
-        }
-        return Ok((tested, findings));
-    };
-    let mut answer = question.answer(&evidence).map_err(|error| ExplainError::NotFound(error.to_string()))?;
-    Locations::stored(folder).annotate(&evidence, &mut answer);
-    Ok((tested, answer.into()))
+/// Formats the explanations as a JSON array. Those of the minimal test are part of the cause, because their message IDs
+/// refer to another run.
+fn to_json(findings: &Findings) -> serde_json::Result<String> {
+    #[derive(Serialize)]
+    struct Entry<'a> {
+        #[serde(flatten)]
+        explanation: &'a Explanation,
+        #[serde(skip_serializing_if = "<[_]>::is_empty")]
+        minimal_test: &'a [Explanation],
+    }
+    let minimal = |it: &Explanation| if it.topic.is_cause() { &findings.of_minimal_test[..] } else { &[] };
+    let mut entries: Vec<_> =
+        findings.explanations.iter().map(|it| Entry { explanation: it, minimal_test: minimal(it) }).collect();
+    // Put causes last: scripts that predate the cause search expect the first entry to be an anomaly.
+    entries.sort_by_key(|entry| entry.explanation.topic.is_cause());
+    serde_json::to_string(&entries)
 }
 
-/// Reads the configuration and the message journal of a stored run. `folder` is the run folder or any file in it.
-pub(super) fn messages(folder: &Path) -> Result<(RunInfo, Journal), ExplainError> {
-    if !folder.exists() {
-        return Err(ExplainError::NoRun);
+/// Returns the name of the program under test and the explanations for `run`, a run's folder or a file in it.
+fn explained(arguments: &ExplainArguments, run: &Path) -> Result<(String, Findings), ExplainError> {
+    let activity = Activity::begin("reading the run");
+    let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
+    let history = history(&file(run.to_owned()), setting.workload)?;
+    let _activity = activity.then("explaining the run");
+    let (evidence, tested) = (Evidence::new(&setting, &history, &journal), setting.tested.clone());
+    if arguments.unreached {
+        return Ok((tested, vec![unreached::explain(&stored_run::test(folder)?, &evidence)?].into()));
     }
-    let path = if folder.is_dir() { folder.join(FILE_NAME) } else { folder.with_file_name(FILE_NAME) };
-    if !path.is_file() {
-        return Err(ExplainError::NoJournal(path));
+    let question = question(arguments)?;
+    let mut findings = match &question {
+        Some(question) => question.answer(&evidence).map_err(|error| ExplainError::NotFound(error.to_string()))?.into(),
+        None => all_findings(&evidence, folder),
+    };
+    let locations = if arguments.replay {
+        Locations::find(&stored_run::test(folder)?, &evidence, &findings.explanations, false)
+    } else {
+        Locations::stored(folder)
+    };
+    if question.is_some() {
+        locations.annotate(&evidence, &mut findings.explanations);
+        return Ok((tested, findings));
     }
-    let stored = File::open(&path).and_then(crate::explain::file::read);
-    let stored = stored.map_err(|source| ExplainError::UnreadableJournal { path: path.clone(), source })?;
-    if let Some(ignored) = stored.ignored {
-        warn(format_args!("{}: {ignored}", path.display()));
+    findings.add_locations(&evidence, &locations);
+    if let Some(cause) = cause::stored(folder) {
+        let minimal = folder.join(MINIMAL_TEST);
+        let minimal = minimal.is_dir().then(|| explained(arguments, &minimal)).and_then(|explained| {
+            explained.inspect_err(|problem| warn(format_args!("Cannot explain {}: {problem}", minimal.display()))).ok()
+        });
+        findings.add_cause(cause, minimal.as_ref().map(|(_, findings)| findings));
     }
-    Ok((stored.setting, stored.journal))
+    Ok((tested, findings))
+}
+
+/// Checks the history again, and explains all anomalies of the run in `folder`.
+fn all_findings(evidence: &Evidence<'_>, folder: &Path) -> Findings {
+    let Evidence { setting, history, .. } = evidence;
+    let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
+    let options =
+        CheckerOptions { consistency_models, budget: time_limit(CHECK_TIMEOUT), sent, ..CheckerOptions::default() };
+    let layout = setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
+    let report = check_after_kills(setting.workload, history, &options, layout).report;
+    let mut findings = Findings::all(evidence, Some(&*report));
+    findings.add_failed_checks(evidence, stored_run::failed_checks(folder));
+    findings
 }
 
 fn question(arguments: &ExplainArguments) -> Result<Option<Question>, ExplainError> {

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::process::Command;
 
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
@@ -130,9 +131,7 @@ impl TracedCluster {
     #[must_use]
     pub fn probed_by(mut self, probe: Option<SharedProbe>) -> Self {
         if let Some(probe) = probe.clone() {
-            self.tracer.observe_writes(move |node, now, unread, thread| {
-                probe.borrow_mut().on_write(node, now, unread, thread)
-            });
+            self.tracer.observe(probe);
         }
         self.probe = probe;
         self
@@ -248,7 +247,9 @@ impl Cluster for TracedCluster {
             let files = self.tracer.power_on(node, &self.launch.folders.of(name))?;
             torn.extend(files.iter().map(|file| format!("{} of {name}", file.to_string_lossy().escape_debug())));
         }
-        let prepare = self.tracer.prepare(node);
+        let trace = self.tracer.prepare(node);
+        let environment = self.probe.as_ref().map(|probe| probe.borrow().environment()).unwrap_or_default();
+        let prepare = |command: &mut Command| trace(command.envs(environment.iter().cloned()));
         let (mut process, by) = self.launch.spawn_prepared(name, prepare).map_err(explain_refusal)?;
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];
@@ -471,6 +472,9 @@ impl Cluster for TracedCluster {
 
 impl Drop for TracedCluster {
     fn drop(&mut self) {
+        if let Some(probe) = &self.probe {
+            probe.borrow_mut().on_drop(self.tracer.now(), &|node| self.tracer.stopped_threads(node));
+        }
         for node in 0..self.hosts.len() {
             self.kill(node);
         }

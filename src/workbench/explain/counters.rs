@@ -1,7 +1,7 @@
 //! Explains final counter reads that are not a possible sum of the adds. Shows the adds on each node, the final reads,
 //! and any stale reads or lost updates in a service.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use serde_json::Value as Json;
 
@@ -9,7 +9,6 @@ use crate::check::counter::CounterReport;
 use crate::edn::Value;
 use crate::explain::calls::{CallKind, Finding, KvCall};
 use crate::explain::evidence::{Evidence, OpPair, span};
-use crate::explain::sums::{self, adds};
 use crate::explain::words::counted;
 use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, Remark, Topic, calls, outcome_step,
@@ -20,9 +19,9 @@ use crate::history::{Op, OpKind};
 pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> ExplainedAnomalies {
     let mut seen = HashSet::new();
     let reads = report.wrong.iter().filter(|read| seen.insert(read.value.as_int()));
-    let (calls, rule) = (calls::all(evidence), sums::rule(evidence));
+    let calls = calls::all(evidence);
     let findings = calls::findings(evidence, &calls);
-    ExplainedAnomalies::first(reads, |read| Some(explain(evidence, &calls, &findings, rule.clone(), read)))
+    ExplainedAnomalies::first(reads, |read| Some(explain(evidence, &calls, &findings, read)))
 }
 
 /// Lists every add with this delta.
@@ -36,13 +35,13 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Option<Explanat
     (!steps.is_empty()).then(|| Explanation::new(Topic::Journey, title, steps))
 }
 
-fn explain(
-    evidence: &Evidence<'_>,
-    calls: &[KvCall<'_>],
-    all: &[Finding],
-    rule: Option<Hint>,
-    read: &Op,
-) -> Explanation {
+/// Returns the acknowledged adds with their deltas.
+fn adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = (OpPair<'a>, i64)> + use<'a> {
+    let is_add = |(begin, end): &OpPair<'_>| begin.f == "add" && end.is_some_and(|end| end.kind == OpKind::Ok);
+    evidence.history.pairs().filter(is_add).filter_map(|add| Some((add, add.0.value.as_int()?)))
+}
+
+fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read: &Op) -> Explanation {
     let node = evidence.node_of(read);
     let value = read.value.as_int().unwrap_or_default();
     let sum: i64 = adds(evidence).map(|(_, by)| by).sum();
@@ -62,16 +61,12 @@ fn explain(
     if indeterminate > 0 {
         steps.push(Remark::IndeterminateAdds { count: indeterminate }.step());
     }
-    let exact = ignored(evidence, calls, sum - value)
-        .or_else(|| lost_during_flush(evidence, calls, sum - value))
-        .or_else(|| applied_twice(evidence, calls, value))
-        .or(rule);
-    let findings = if exact.is_some() { Vec::new() } else { findings(evidence, calls, all, read) };
+    let findings = findings(evidence, calls, all, read);
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
     let is =
         |op: &Op| ExplanationStep::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value));
-    steps.extend(sums::finals(evidence).map(is));
-    let mut hints: Vec<_> = exact.into_iter().chain(calls::hints(&findings)).collect();
+    steps.extend(evidence.successes().filter(|op| op.f == "read" && op.is_final()).map(is));
+    let mut hints: Vec<_> = applied_twice(evidence, calls, value).into_iter().chain(calls::hints(&findings)).collect();
     if findings.iter().any(Finding::is_stale)
         && let Some(no_op) = no_op_cas(evidence, node, read).or_else(|| no_op_write(evidence, calls, read))
     {
@@ -119,47 +114,6 @@ fn no_op_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: &Op) -> Opti
     };
     let hint = Hint::WriteOfSameValue { node: (*node).to_owned(), key: key.to_string(), write: evidence.when(request) };
     (stores.find(|call| call.key == *key)?.stored()? == value).then_some(hint)
-}
-
-/// Returns a hint if the adds acknowledged after a failed cas sum to exactly `missing`. An exact match is required
-/// because a node may also keep such adds and store them later.
-fn ignored(evidence: &Evidence<'_>, calls: &[KvCall<'_>], missing: i64) -> Option<Hint> {
-    let refusal = |(add, by): (OpPair<'_>, i64)| {
-        let last = calls::during(evidence, calls, add).into_iter().rfind(|call| call.action != CallKind::Read)?;
-        last.stored().is_none().then_some((add.1?.index, last.reply.id, by))
-    };
-    let ignored: Vec<_> = adds(evidence).filter_map(refusal).collect();
-    let (op, refusal, _) = *ignored.first()?;
-    let sum: i64 = ignored.iter().map(|(.., by)| by).sum();
-    (sum == missing).then_some(Hint::AddsAfterFailedCas { missing, count: ignored.len(), op, refusal })
-}
-
-/// Returns a hint if the adds acknowledged while their node had a write or cas in flight sum to exactly `missing`.
-fn lost_during_flush(evidence: &Evidence<'_>, calls: &[KvCall<'_>], missing: i64) -> Option<Hint> {
-    let mut by_node: HashMap<&str, Vec<&KvCall<'_>>> = HashMap::new();
-    for call in calls {
-        by_node.entry(call.node).or_default().push(call);
-    }
-    // The node may have chosen the value to store before the read that precedes the write. Try the interval from the
-    // write alone, and then the interval from that read.
-    [0, 1].into_iter().find_map(|back| {
-        let within = |(add, by): (OpPair<'_>, i64)| {
-            let own = by_node.get(evidence.node_of(add.0))?;
-            let exchange = evidence.exchange(add.0, add.1);
-            let (request, acknowledged) = (exchange.requests.first()?, exchange.replies.last()?.id);
-            let last = own.partition_point(|call| call.request.id < acknowledged).checked_sub(1)?;
-            let store = own.get(last..)?.iter().take(1 + back).find(|call| call.stored().is_some())?;
-            // A call sent when the add arrived belongs to that add.
-            let is_earlier = own[last].request.sent < request.arrivals().next()?
-                || own[..last].last().is_some_and(|it| it.reply.arrivals().eq(request.arrivals()));
-            let is_open = is_earlier && evidence.us(store.reply.arrivals().next()?) > *span(add).end();
-            is_open.then_some((add.1?.index, store.request.id, by))
-        };
-        let lost: Vec<_> = adds(evidence).filter_map(within).collect();
-        let (op, write, _) = *lost.first()?;
-        let sum: i64 = lost.iter().map(|(.., by)| by).sum();
-        (sum == missing).then_some(Hint::AddsDuringFlush { missing, count: lost.len(), op, write })
-    })
 }
 
 /// Returns a hint if two cas requests succeeded for one add, and the read equals the sum of the increments of all

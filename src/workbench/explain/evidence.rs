@@ -21,6 +21,7 @@ use gossip_gloomers_runtime::time::Time;
 
 /// The part of the test configuration that explanations need.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub struct RunInfo {
     /// The workload.
     #[serde(serialize_with = "name", deserialize_with = "named")]
@@ -40,6 +41,9 @@ pub struct RunInfo {
     /// Whether the test was cut short because the nodes flooded the network.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_flooded: bool,
+    /// Whether each kill simulated a power failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_power_loss: bool,
     /// A description of the program under test, or empty if unknown.
     #[serde(default)]
     pub tested: String,
@@ -119,7 +123,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Converts a time to microseconds since the start of the history. Rounds down, as is done for operation times.
-    pub(super) fn us(&self, time: Time) -> i64 {
+    pub fn us(&self, time: Time) -> i64 {
         let ns = time.as_nanos().wrapping_sub(self.journal.zero_ns()).cast_signed();
         ns.div_euclid(1_000)
     }
@@ -217,6 +221,29 @@ impl<'a> Evidence<'a> {
             }
         }
         exchange
+    }
+
+    /// Returns the last reply to the operation whose invocation or completion has this index.
+    pub fn reply_of(&self, index: u64) -> Option<&'a MessageRecord> {
+        let (begin, end) = self.pair(index)?;
+        self.exchange(begin, end).replies.pop()
+    }
+
+    /// Returns the node of the operation whose invocation or completion has this index, and the interval from its
+    /// invocation to its completion or to the end of the history, in microseconds.
+    pub fn extent_of(&self, index: u64) -> Option<(&'a str, RangeInclusive<i64>)> {
+        let pair = self.pair(index)?;
+        Some((self.node_of(pair.0), *span(pair).start()..=self.end_us().min(*span(pair).end())))
+    }
+
+    /// Converts microseconds since the start of the history to a time.
+    pub fn time(&self, us: i64) -> Time {
+        Time::from_nanos(self.journal.zero_ns().saturating_add_signed(us.saturating_mul(1_000)))
+    }
+
+    /// Returns the index of the node with this name.
+    pub fn node_index(&self, name: &str) -> Option<usize> {
+        self.setting.nodes.iter().position(|node| node == name)
     }
 
     pub(super) fn is_client(&self, name: &str) -> bool {

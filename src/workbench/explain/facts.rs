@@ -133,45 +133,6 @@ pub struct BatchValue {
     pub(super) was_known: bool,
 }
 
-/// An ID, split into the node that generated it and the remainder.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct IdParts {
-    pub(super) node: String,
-    pub(super) rest: String,
-}
-
-/// A way in which a buggy counter may count adds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Weight {
-    /// Only the adds that the reading node received are counted.
-    OwnOnly,
-    /// Negative adds are ignored.
-    NonNegative,
-    /// Negative adds on other nodes are ignored.
-    OthersNonNegative,
-    /// Signs are ignored.
-    Absolute,
-    /// Each add counts as 1.
-    One,
-    /// The adds that the reading node received are counted twice.
-    OwnTwice,
-    /// The adds on other nodes are counted twice.
-    OthersTwice,
-}
-
-/// A way in which a buggy counter may combine the numbers that it receives from another node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Fold {
-    /// Keep the number that arrived last.
-    Last,
-    /// Keep the maximum.
-    Highest,
-    /// Add up all the numbers.
-    Sum,
-}
-
 /// The acknowledged adds of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NodeAdds {

@@ -28,24 +28,32 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
     let (kind, of_kind) = most_common(candidates, MessageRecord::kind)?;
     let kind = kind.map_or_else(|| "without a type".to_owned(), |kind| format!("of type `{kind}`"));
     let (content, copies) = most_common(&of_kind, |record| (record.content(), record.array.is_some()))?;
-    let total = format!("{} of the first {} messages that nodes sent to servers are {kind}", of_kind.len(), all.len());
     // The content of a message omits its long list, so messages with such lists may differ.
-    let (messages, repeated) = match content {
+    let (messages, what) = match content {
         (body, false) if copies.len() >= MIN_COPIES => {
-            let repeated = format!(". {} of those are {}", copies.len(), truncate_chars(&body, MAX_BODY));
-            (copies, repeated)
+            let what = format!("{} {} times", truncate_chars(&body, MAX_BODY), copies.len());
+            let others = if copies.len() < of_kind.len() {
+                format!(" (among {} messages {kind})", of_kind.len())
+            } else {
+                String::new()
+            };
+            (copies, what + &others)
         }
-        _ => (of_kind, String::new()),
+        _ => {
+            let what = format!("{} messages {kind}", of_kind.len());
+            (of_kind, what)
+        }
     };
+    let at_least = if evidence.truncated_at().is_some() { "in the recorded part of the test, " } else { "" };
     let (hops, route) = match cycle(&messages) {
         Some(hops) => {
             let nodes: Vec<&str> = hops.iter().chain(&hops[..1]).map(|hop| &*hop.src).collect();
-            (hops, format!(", which went around {}", nodes.join(" → ")))
+            (hops, format!(". They went around {}", nodes.join(" → ")))
         }
         None => (messages.into_iter().take(2).collect(), String::new()),
     };
     let steps = hops.iter().map(|hop| message_step(evidence, hop, "")).collect();
-    Some(Explanation::new(Topic::Flood, format!("{total}{repeated}{route}"), steps))
+    Some(Explanation::new(Topic::Flood, format!("{at_least}the nodes sent {what}{route}"), steps))
 }
 
 /// Returns the most common key and the messages that have it. Ties go to the key that occurs first.

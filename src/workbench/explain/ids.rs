@@ -1,4 +1,4 @@
-//! Explains duplicate IDs by showing the requests and inferring how the nodes generate IDs.
+//! Explains duplicate IDs by showing the requests and the IDs around them.
 
 use std::collections::BTreeSet;
 
@@ -8,16 +8,11 @@ use crate::explain::calls::{self, CallKind, Finding, KvCall};
 use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::faults::Outage;
 use crate::explain::words::{list, times};
-use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, IdParts, Topic};
+use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Topic};
 use crate::history::{Op, OpKind};
 
 /// The maximum number of requests listed.
 const MAX_REQUESTS: usize = 4;
-
-/// A 64-bit float represents every integer up to 2^53 exactly.
-const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
-/// The number of IDs that must fit a pattern before the pattern is considered more than a coincidence.
-const MIN_SAMPLES: usize = 20;
 
 /// Explains each duplicate ID.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> ExplainedAnomalies {
@@ -50,20 +45,15 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], findings: &[Finding], 
     if let [first, second, ..] = generated[..] {
         let kill = evidence.faults().kill_of(evidence.node_of(first), first.time / 1_000, second.time / 1_000);
         if let Some(kill) = kill.filter(|_| nodes.len() == 1) {
-            steps.insert(1, ExplanationStep::outage(kill));
+            steps.insert(1, ExplanationStep::outage(evidence, kill));
             hints.extend(repeated_after_restart(evidence, second, kill));
         }
         let findings = calls::about(evidence, calls, findings, &pairs);
         steps.extend(findings.first().map(|finding| finding.step.clone()));
-        hints.extend(calls::hints(&findings).into_iter().chain(rounded(evidence)));
+        hints.extend(calls::hints(&findings));
         hints.extend(pairs.iter().find_map(|op| refused(evidence, calls, *op)));
         let two = [first, second];
-        let made = || {
-            clock_based(evidence, two)
-                .or_else(|| missing_separator(evidence, two))
-                .or_else(|| same_sequence(evidence, two))
-                .or_else(|| small_random_range(evidence))
-        };
+        let made = || clock_based(evidence, two).or_else(|| same_sequence(evidence, two));
         hints.extend(hints.is_empty().then(made).flatten());
     }
     Explanation { value: Some(name), hints, ..Explanation::new(Topic::DuplicateId, title, steps) }
@@ -90,20 +80,6 @@ fn repeated_after_restart(evidence: &Evidence<'_>, end: &Op, kill: &Outage) -> O
     repeats.then(|| Hint::IdsRepeatAfterRestart { outage: kill.clone(), first, last, next })
 }
 
-/// Returns a hint if both nodes prefix their IDs with their name or number, and one prefix starts with the other.
-fn missing_separator(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
-    let digits = |text: &str| text.trim_start_matches(|letter: char| !letter.is_ascii_digit()).to_owned();
-    let rest = |end: &Op, id: &Op| {
-        Some(digits(&id.value.to_json()).strip_prefix(&digits(evidence.node_of(end)))?.trim_matches('"').to_owned())
-    };
-    let parts = |end: &Op| {
-        let own = rest(end, end).filter(|_| of_node(evidence, end).all(|other| rest(end, other).is_some()))?;
-        Some(IdParts { node: evidence.node_of(end).to_owned(), rest: own })
-    };
-    let splits = [parts(two[0])?, parts(two[1])?];
-    (splits[0].rest != splits[1].rest).then_some(Hint::IdWithoutSeparator { splits })
-}
-
 /// Returns a hint if the longest number in a node's IDs advances like a clock, and both duplicates fall in one tick.
 fn clock_based(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
     let number = |op: &Op| -> Option<i128> {
@@ -121,33 +97,10 @@ fn clock_based(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
     (i128::from(apart) < 1_000_000_000 / rate + 1_000_000).then_some(hint)
 }
 
-/// Returns a hint if the IDs end in random-looking numbers from a range so small that collisions are likely.
-fn small_random_range(evidence: &Evidence<'_>) -> Option<Hint> {
-    let ending = |op: &Op| {
-        op.value.to_json().rsplit(|it: char| !it.is_ascii_alphanumeric()).find(|it| !it.is_empty())?.parse().ok()
-    };
-    let all: Vec<u32> = evidence.successes().map(ending).collect::<Option<_>>()?;
-    let own: Vec<_> = of_node(evidence, evidence.successes().next()?).filter_map(ending).collect();
-    let (count, falls) = (all.len(), own.windows(2).filter(|two| two[0] > two[1]).count());
-    let (least, most) = (*all.iter().min()?, *all.iter().max()?);
-    let is_likely = count >= MIN_SAMPLES && u64::from(most - least) < (10 * count as u64).saturating_mul(count as u64);
-    (is_likely && 3 * falls > own.len()).then_some(Hint::IdsFromSmallRange { count, least, most })
-}
-
 /// Returns a hint if two nodes generate the same IDs in the same order.
 fn same_sequence(evidence: &Evidence<'_>, [one, other]: [&Op; 2]) -> Option<Hint> {
     let mut both = of_node(evidence, one).zip(of_node(evidence, other));
     let (count, [a, b]) = (both.clone().count(), [one, other].map(|end| evidence.node_of(end)));
     (a != b && count > 1 && both.all(|(a, b)| a.value == b.value))
         .then(|| Hint::SameIdsOnEachNode { count, nodes: [a, b].map(str::to_owned) })
-}
-
-/// Returns a hint if every ID above 2^53 looks like a printed float. A coarse clock also produces such IDs.
-fn rounded(evidence: &Evidence<'_>) -> Option<Hint> {
-    let generated = evidence.successes().map(|op| op.value.to_json());
-    let large: Vec<_> = generated.filter(|id| id.parse().is_ok_and(|id: f64| id.abs() > MAX_EXACT)).collect();
-    let is_rounded =
-        |id: &String| id.parse().is_ok_and(|float: f64| float.to_string() == *id || id.contains(['.', 'e']));
-    let is_so = large.len() >= MIN_SAMPLES && large.iter().all(is_rounded);
-    is_so.then_some(Hint::IdsRounded { count: large.len() })
 }

@@ -324,10 +324,11 @@ impl<'a> Journey<'a> {
             .outages_of(node, since, until)
             .filter(|outage| outage.stop == OutageKind::Killed)
             .collect();
-        for outage in &kills {
-            let sentence =
-                format!("{}. A killed node loses everything it had in memory.", outage.describe_from_start());
-            steps.push(ExplanationStep::of(Claim::Outage, sentence).at(outage.from_us).on(node));
+        steps.extend(kills.iter().map(|outage| ExplanationStep::outage(evidence, outage)));
+        // The node may have passed the value on to another node, in data that is not recorded.
+        if !evidence.journal.transfers().is_empty() {
+            steps.push(Remark::OwnSockets.step());
+            return steps;
         }
         let restarted = kills.last().map(|outage| outage.to_us.unwrap_or(until));
         let again = restarted.and_then(|restarted| {

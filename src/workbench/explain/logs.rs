@@ -29,7 +29,9 @@ const MAX_LISTED: usize = 2;
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other cases are about poll results")]
 pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedAnomalies {
     let mut all = Vec::new();
-    for (anomaly, case) in report.errors.iter().flat_map(|(name, all)| all.cases.iter().map(move |case| (name, case))) {
+    for (anomaly, case) in
+        report.anomalies().flat_map(|name| report.meaningful_cases(name).map(move |case| (name, case)))
+    {
         let mut add = |rank: u8, key, messages| all.push((rank, anomaly.name(), case, key, messages));
         match case {
             LogCase::InconsistentOffsets { key, values, .. } => add(0, key, &values[..]),
@@ -73,10 +75,10 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
         let polls = polls_by_log.get(&text(key)).map_or(&[][..], Vec::as_slice);
         let of_polls = || match case {
             LogCase::InconsistentOffsets { .. } => two_owners(evidence, &sends),
-            LogCase::Duplicate { .. } => early_offset_hint(polls, true),
+            LogCase::Duplicate { .. } => early_offset_hint(polls),
             _ => unsorted(polls)
                 .or_else(|| skipped_offset_hint(index, polls, key, value?))
-                .or_else(|| early_offset_hint(polls, false)),
+                .or_else(|| early_offset_hint(polls)),
         };
         let hints = messages.iter().find_map(unstored).or_else(of_polls).into_iter().chain(calls::hints(&findings));
         let hints = hints.collect();
@@ -338,12 +340,11 @@ fn skipped_offset_hint(index: &LogIndex<'_>, polls: &[Poll], key: &Value, messag
     })
 }
 
-/// Returns a hint if a poll reply starts before the requested offset. `is_renumbered` is true if an entry is known to
-/// appear at two offsets.
-fn early_offset_hint(polls: &[Poll], is_renumbered: bool) -> Option<Hint> {
+/// Returns a hint if a poll reply starts before the requested offset.
+fn early_offset_hint(polls: &[Poll]) -> Option<Hint> {
     polls.iter().find_map(|Poll { exchange, returned, .. }| {
         let first = *returned.first().filter(|first| **first < exchange.from)?;
-        Some(Hint::OffsetsTooEarly { poll: exchange.clone(), first, is_renumbered: is_renumbered && first == 0 })
+        Some(Hint::OffsetsTooEarly { poll: exchange.clone(), first })
     })
 }
 
@@ -409,7 +410,7 @@ fn never_polled(
         let own = offset(end, key, message);
         steps.extend(polls(index, key, |at, other| Some(at) == own && other != message).next());
         let (node, at) = (evidence.node_of(end), end.time / 1_000);
-        steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(ExplanationStep::outage));
+        steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(|it| ExplanationStep::outage(evidence, it)));
     }
     if let Some(subject) = subject.filter(|subject| subject.is_traceable) {
         if let Some(op) = max_read {

@@ -1,7 +1,7 @@
-//! Recognizes the common ways in which a set loses a value. Each hint is given only when there is evidence for it.
+//! Finds the hints about a value that a set has lost.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use serde_json::Map;
@@ -9,9 +9,8 @@ use serde_json::Map;
 use crate::edn::Value;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::{Journey, TracedValue};
-use crate::explain::requests::reply_to;
 use crate::explain::sets::{has, items};
-use crate::explain::{BatchValue, Claim, Explanation, ExplanationStep, Hint, MessageAt, MessageFrom, Witness, stuck};
+use crate::explain::{BatchValue, Claim, ExplanationStep, Hint, Witness, stuck};
 use crate::history::{Op, OpKind};
 use crate::json;
 use crate::network::MessageRecord;
@@ -20,28 +19,11 @@ use gossip_gloomers_runtime::time::Time;
 /// A sender that has been silent for less than this multiple of its longest retry interval may just be backing off.
 const MAX_BACKOFF_FACTOR: i64 = 4;
 
-/// The number of values that must share a pattern before the pattern is considered more than a coincidence.
-const MIN_SAMPLES: usize = 5;
-
-/// The number of a link's most recent messages that are examined, such as when looking for outstanding replies.
-const MAX_RECENT: usize = 8;
-
-/// The maximum number of messages searched for a repeated message or value.
+/// The maximum number of messages searched for a value that a node already had.
 const MAX_COMPARED: usize = 1_000;
 
 /// The maximum number of values in a batch that a hint lists.
 const MAX_BATCH: usize = 12;
-
-/// Returns a hint if 0 is the only `wrong` value among many, although no message was dropped.
-pub(super) fn only_zero(evidence: &Evidence<'_>, wrong: &[Value]) -> Option<Hint> {
-    if wrong != [Value::Int(0)] {
-        return None;
-    }
-    let count = evidence.successes().filter(|op| !items(op).is_empty()).count();
-    let is_fault_free = evidence.faults().outages.is_empty()
-        && evidence.server_messages().all(|it| it.fates.is_empty() || it.has_arrived());
-    (count > MIN_SAMPLES && is_fault_free).then_some(Hint::OnlyZeroLost { count })
-}
 
 /// Returns the length of the longest list in a message.
 fn size(record: &MessageRecord) -> Option<usize> {
@@ -85,42 +67,6 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     (!was_out && evidence.truncated_at().is_none()).then_some(hint)
 }
 
-/// Returns a hint if a node had the value but sent nothing except replies to a neighbor that never received the value.
-/// Without a topology, every node counts as a neighbor of `origin`, the node that acknowledged the value.
-pub(super) fn skipped_neighbor(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
-    let given = evidence.journal.records().iter().take_while(|it| evidence.us(it.sent) <= 0);
-    let topology = given.filter(|it| evidence.is_client(&it.src)).find_map(|request| request.member("topology"));
-    let is_clear = evidence.truncated_at().is_none() && evidence.journal.transfers().is_empty();
-    let all_arrived = journey.carriers.iter().all(|it| it.has_arrived() && evidence.is_node(&it.dest));
-    evidence.server_messages().next().filter(|_| is_clear && all_arrived)?;
-    let mut holders: Vec<_> = journey.holders.iter().map(|(name, (since, _))| (*since, *name)).collect();
-    holders.sort_unstable();
-    holders.into_iter().find_map(|(since, node)| {
-        let is_neighbor = |other: &&String| match &topology {
-            Some(all) => all[node].as_array().is_some_and(|own| own.iter().any(|it| it == *other)),
-            None => origin == Some(node),
-        };
-        let is_contacted = |other: &str| {
-            let mut sent = evidence.server_messages().filter(|it| (&*it.src, &*it.dest) == (node, other));
-            sent.any(|it| it.member("in_reply_to").is_none())
-        };
-        let neighbors = evidence.setting.nodes.iter().filter(is_neighbor);
-        let skipped_neighbor: Vec<_> =
-            neighbors.filter(|other| journey.had(other).is_none() && !is_contacted(other)).collect();
-        let mut copies: BTreeMap<String, usize> = BTreeMap::new();
-        for carrier in journey.carriers.iter().filter(|it| &*it.src == node) {
-            *copies.entry(carrier.dest.to_string()).or_default() += 1;
-        }
-        (!skipped_neighbor.is_empty() && stuck::is_healthy(evidence, node, since)).then(|| Hint::NeighborLeftOut {
-            node: node.to_owned(),
-            since_us: evidence.us(since),
-            copies,
-            left_out: skipped_neighbor.into_iter().cloned().collect(),
-            has_topology: topology.is_some(),
-        })
-    })
-}
-
 /// Returns a hint if the node that acknowledged a value was killed before any copy that it sent had arrived.
 pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) -> Option<Hint> {
     let end = subject.acknowledgment().filter(|_| subject.is_traceable && evidence.truncated_at().is_none())?;
@@ -135,91 +81,23 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) ->
     })
 }
 
-/// Returns hints if a node had the value and kept sending other values to a node that never received this one, although
+/// Returns a hint if a node had the value and kept sending other values to a node that never received this one, although
 /// no copy was dropped. `origin`, the node that acknowledged the value, is examined first, because other nodes may not
 /// be meant to forward it.
-pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Vec<Hint> {
+pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
     let is_without = |it: &&MessageRecord| {
         let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);
         has_it && journey.had(&it.dest).is_none() && it.has_arrived() && evidence.is_node(&it.dest)
     };
     let carrying = |it: &'a MessageRecord| Some((it, it.kind().filter(|kind| evidence.paths(items).are_in(kind))?));
     let all = evidence.server_messages().filter(is_without).filter_map(carrying);
-    let Some((record @ MessageRecord { src, dest, .. }, kind)) = all.min_by_key(|(it, _)| origin != Some(&*it.src))
-    else {
-        return Vec::new();
-    };
+    let (record @ MessageRecord { src, dest, .. }, kind) = all.min_by_key(|(it, _)| origin != Some(&*it.src))?;
     let since = journey.had(src).map_or(record.sent, |(since, _)| since);
     let is_plain = evidence.truncated_at().is_none() && !evidence.has_other_messages(dest, 0, &[Some(kind.clone())]);
     let all_arrived = journey.carriers.iter().all(|record| record.has_arrived());
-    if !(is_plain && all_arrived && evidence.is_node(src) && stuck::is_healthy(evidence, src, since)) {
-        return Vec::new();
-    }
-    let records = evidence.journal.records();
-    let is_like = |it: &&MessageRecord| (&it.src, &it.dest) == (src, dest) && it.kind().as_ref() == Some(&kind);
-    let before = records.iter().take_while(|it| it.sent <= since).filter(is_like).collect::<Vec<_>>();
-    let open = before.into_iter().rev().take(MAX_RECENT).find_map(|before| {
-        let answer = reply_to(evidence, records, before)?;
-        let came = answer.arrivals().next().filter(|came| (since..=record.sent).contains(came))?;
-        Some(Hint::DroppedWithAnswer {
-            node: src.to_string(),
-            to: dest.to_string(),
-            message_type: kind.clone(),
-            batch: evidence.when(before),
-            answer: MessageAt { message: answer.id, time_us: evidence.us(came) },
-        })
-    });
-    let (node, to, batch) = (src.to_string(), dest.to_string(), evidence.when(record));
-    let not_forwarded = Hint::NotPassedOn { node, since_us: evidence.us(since), to, message_type: kind, batch };
-    std::iter::once(not_forwarded).chain(open).collect()
-}
-
-/// Removes the `DroppedWithAnswer` hints unless every unforwarded value has such a hint and there are enough of them to
-/// rule out a coincidence.
-pub(super) fn remove_coincidences(explanations: &mut [Explanation]) {
-    let is_dropped = |hint: &Hint| matches!(hint, Hint::DroppedWithAnswer { .. });
-    let hints = explanations.iter().flat_map(|it| &it.hints);
-    let not_forwarded = hints.clone().filter(|hint| matches!(hint, Hint::NotPassedOn { .. })).count();
-    if hints.filter(|hint| is_dropped(hint)).count() < not_forwarded.max(MIN_SAMPLES) {
-        for explanation in explanations {
-            explanation.hints.retain(|hint| !is_dropped(hint));
-        }
-    }
-}
-
-/// Returns a hint if a message was retried less often than other failed messages. The hint includes any reply from
-/// another receiver, which the sender may have mistaken for an acknowledgment.
-fn retries_ended_early(evidence: &Evidence<'_>, carriers: &[&MessageRecord], failed: &MessageRecord) -> Option<Hint> {
-    let MessageRecord { src, dest, .. } = failed;
-    let tries = carriers.iter().filter(|it| (&it.src, &it.dest) == (src, dest)).count();
-    let mut failures: HashMap<_, usize> = HashMap::new();
-    let alike = evidence.server_messages().filter(|it| it.array.is_none() && it.kind() == failed.kind());
-    // A message without digits carries no value, and may be a periodic heartbeat rather than a retry.
-    let more = alike.take(MAX_COMPARED).find(|it| {
-        let content = it.content();
-        let has_number = content.contains(|letter: char| letter.is_ascii_digit());
-        let before = failures.entry((&it.src, &it.dest, content)).or_default();
-        has_number && std::mem::replace(before, if it.has_arrived() { 0 } else { *before + 1 }) >= tries
-    })?;
-    let mut to_others = carriers.iter().filter(|it| it.src == *src && it.dest != *dest);
-    let answer = to_others.find_map(|it| reply_to(evidence, evidence.journal.records(), it));
-    let from = |it: &MessageRecord| MessageFrom { node: it.src.to_string(), message: it.id };
-    let answer = answer.filter(|it| it.has_arrived()).map(from);
-    Some(Hint::RetriesEndedEarly { node: src.to_string(), to: dest.to_string(), tries, longer: from(more), answer })
-}
-
-/// Returns a hint if a node never kept the value, although it repeatedly received the value in another node's full set,
-/// which was no larger than its own.
-pub(super) fn ignored(evidence: &Evidence<'_>, journey: &Journey<'_>, read: &Op) -> Option<Hint> {
-    let (node, own) = (evidence.node_of(read), read.value.items()?.count());
-    let given = journey.carriers.iter().filter(|it| &*it.dest == node && it.has_arrived());
-    let (count, largest) = (given.clone().count(), given.rev().take(MAX_RECENT).filter_map(|it| size(it)).max()?);
-    let is_whole = count > 2 && own >= MIN_SAMPLES && (own - own / 10..=own).contains(&largest);
-    (is_whole && evidence.faults().outages.is_empty()).then(|| Hint::SmallerSetsIgnored {
-        node: node.to_owned(),
-        count,
-        largest_size: largest,
-        own_size: own,
+    (is_plain && all_arrived && evidence.is_node(src) && stuck::is_healthy(evidence, src, since)).then(|| {
+        let (node, to, batch) = (src.to_string(), dest.to_string(), evidence.when(record));
+        Hint::NotPassedOn { node, since_us: evidence.us(since), to, message_type: kind, batch }
     })
 }
 
@@ -261,9 +139,6 @@ pub(super) fn failed_delivery_hint(
     let could = |(src, at): (&Rc<str>, &Time)| evidence.is_node(src) && stuck::is_healthy(evidence, src, *at);
     if failed.iter().any(|record| record.fates.is_empty()) || !senders.iter().all(could) {
         return None;
-    }
-    if let Some(hint) = retries_ended_early(evidence, carriers, failed.last()?) {
-        return Some(hint);
     }
     let to = node.to_owned();
     let Some(longest) = longest else { return Some(Hint::NoRetry { to, count }) };

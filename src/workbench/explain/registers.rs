@@ -38,10 +38,7 @@ fn vanished(evidence: &Evidence<'_>, Vanished { key, written, missing }: &Vanish
     let (write, found) = (evidence.pair(*written)?, evidence.pair(*missing.first()?)?);
     let steps = vec![op_step(evidence, write, ""), op_step(evidence, found, ". The key did not exist")];
     let title = format!("key {} was missing after a client {}", key.to_json(), describe_op(write));
-    let is_zero = |value: &Option<Value>| *value == Some(Value::Int(0));
-    let is_found = |pair: OpPair<'_>| !has_failed(pair.1) && is_zero(&effect(pair)[0]);
-    let zero = (is_zero(&effect(write)[1]) && !evidence.history.pairs().any(is_found)).then_some(Hint::ZeroNeverFound);
-    Some(Explanation { hints: zero.into_iter().collect(), ..Explanation::new(Topic::Vanished, title, steps) })
+    Some(Explanation::new(Topic::Vanished, title, steps))
 }
 
 /// Returns an operation's argument or result, without the key.
@@ -157,7 +154,7 @@ fn explain(
             Some((of, _)) if of.index == begin.index => {
                 ". It failed with a definite error, so it should have had no effect"
             }
-            None if is_culprit => ". No order of these operations allows this result",
+            _ if is_culprit => ". No order of these operations allows this result",
             _ => "",
         };
         steps.push(op_step(evidence, (begin, end), suffix));
@@ -188,29 +185,30 @@ fn explain(
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
     let stale = stale.map(|answer| Hint::StaleReplica { answer });
     let early = early.map(|answer| Hint::UnconfirmedWrite { answer });
-    let of_cas = |cas: &OpPair<'_>| created(evidence, calls, &name, values, *cas).or_else(|| unchecked(evidence, *cas));
-    let unchecked = pairs.last().filter(|(culprit, _)| culprit.f == "cas" && denied.is_none()).and_then(of_cas);
+    let of_cas = |cas: &OpPair<'_>| created(evidence, calls, &name, values, *cas).or_else(|| unchecked(evidence));
+    let unchecked = pairs.last().filter(|(culprit, _)| culprit.f == "cas").and_then(of_cas);
     let false_error = denied.and_then(|(begin, end)| {
         let (node, error) = (evidence.node_of(begin).to_owned(), error_of(end?)?);
         Some(Hint::FalseDefiniteError { node, f: begin.f.to_string(), error, op: end?.index })
     });
     let split = pairs.iter().rev().find_map(|cas| split(evidence, calls, &name, *cas));
-    let hints = false_error
+    // With only five values, a failed write of the observed value is often nearby by chance, so its hint comes last.
+    let hints = split
         .into_iter()
-        .chain(split)
         .chain(unchecked)
         .chain(stale)
         .chain(early)
         .chain(calls::hints(&findings))
+        .chain(false_error)
         .collect();
     let held: Vec<_> = values.iter().map(Value::to_json).collect();
-    if denied.is_none() && !held.is_empty() {
+    if !held.is_empty() {
         steps.push(Remark::PossibleValues { key: name.clone(), values: held }.step());
     }
     let title = format!("on key {name}, a client of {node} {what} at {}", seconds(culprit.time / 1_000));
     // The checker's diagram is labeled by process. Relabel it by node to match the steps.
     let rows = shown.iter().map(|index| evidence.node_of(&ops[*index])).zip(&window[1..]);
-    let listing = rows.filter(|_| denied.is_none()).filter_map(|(node, row)| {
+    let listing = rows.filter_map(|(node, row)| {
         let (process, rest) = row.split_once(' ')?;
         Some(format!("{node:<4}{}", rest.replacen("  ", &" ".repeat(process.len() + 1), 1)))
     });
@@ -249,26 +247,13 @@ fn created(
     (values == [Value::Nil]).then_some(Hint::CasCreatedKey { call })
 }
 
-/// Returns a hint if no cas ever failed its comparison, either at all or among those that expected the same value as
-/// `culprit`.
-fn unchecked(evidence: &Evidence<'_>, culprit: OpPair<'_>) -> Option<Hint> {
-    let from = effect(culprit)[0].clone()?;
-    let (mut accepted, mut refused) = ([0; 2], [0; 2]);
-    for pair @ (_, end) in evidence.history.pairs().filter(|(begin, _)| begin.f == "cas") {
-        let place = usize::from(effect(pair)[0].as_ref() != Some(&from));
-        accepted[place] += usize::from(end.is_some_and(|end| end.kind == OpKind::Ok));
-        refused[place] +=
-            usize::from(has_failed(end) && end.and_then(error_of).is_none_or(|error| error != "key-does-not-exist"));
-    }
-    match (accepted, refused) {
-        ([own, other], [0, 0]) if own + other >= MIN_CAS_SUCCESSES => {
-            Some(Hint::CasNeverRefused { accepted: own + other })
-        }
-        ([accepted, _], [0, others_refused]) if accepted >= MIN_CAS_SUCCESSES => {
-            Some(Hint::CasFromValueNeverRefused { from: from.to_json(), accepted, others_refused })
-        }
-        _ => None,
-    }
+/// Returns a hint if no cas ever failed its comparison.
+fn unchecked(evidence: &Evidence<'_>) -> Option<Hint> {
+    let ends = evidence.history.pairs().filter(|(begin, _)| begin.f == "cas").filter_map(|(_, end)| end);
+    let is_refused = |end: &&Op| has_failed(Some(end)) && error_of(end).is_none_or(|it| it != "key-does-not-exist");
+    let (refused, others): (Vec<_>, Vec<_>) = ends.partition(is_refused);
+    let accepted = others.iter().filter(|end| end.kind == OpKind::Ok).count();
+    (refused.is_empty() && accepted >= MIN_CAS_SUCCESSES).then_some(Hint::CasNeverRefused { accepted })
 }
 
 /// Finds a network fault during a client's write: the first request from the node that was duplicated or, if the node

@@ -98,6 +98,11 @@ facts! {
         LogsNotVisible => "No log entries could be recognized in the messages between nodes.",
         /// The nodes communicate over sockets, whose content is not recorded.
         OwnSockets => "The value cannot be traced between nodes because they communicate over their own sockets.",
+        /// A node sent socket data to `peers` during the operation `op`.
+        SocketPeers { node: String, op: u64, peers: Vec<String> } =>
+            format!("During operation {op}, {node} sent socket data to {}.", list(peers)),
+        /// A partition, possibly one-way, was active between two steps.
+        Partition { cut: PartitionSpan } => format!("The network was split by {}.", cut.describe()),
         /// There are more groups of undelivered messages than are listed.
         MoreFailures { count: usize } =>
             format!("Not shown: {} of undelivered messages.", counted(*count, "more group")),
@@ -116,8 +121,7 @@ facts! {
             sent.message
         ),
         /// A node lost the value without being killed.
-        NotKilled { node: String } =>
-            format!("{node} was not killed after that, so it either did not keep the value or does not return it."),
+        NotKilled { node: String } => format!("{node} was not killed after that."),
         /// All other nodes that had the value were killed too.
         HoldersKilled { nodes: Vec<String> } => format!(
             "The value had also reached {}, which {} killed too.",
@@ -144,7 +148,7 @@ facts! {
             failed: Vec<u64>,
         } => format!(
             "Starting at {}, {node} was sent {}: {arrived} delivered, {refused} dropped by partitions and {lost} \
-             dropped at random.{}",
+             dropped by the network.{}",
             seconds(*since_us),
             counted(*count, "message"),
             match &failed[..] {

@@ -23,13 +23,15 @@ const MAX_ERROR: usize = 300;
 ///
 /// The first list holds the operations that fail the test, either because every operation must succeed or because no
 /// operation with that name succeeded. The second list holds the rest. Errors that a correct node may return are
-/// included only if every operation must succeed.
+/// included only in the first list.
 pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
-    let is_total = evidence.setting.is_total;
+    let stats = stats::check(evidence.history);
+    let hopeless: Vec<_> = stats.never_succeeded().map(|(f, _)| f).collect();
+    let is_decisive = |op: &Op| evidence.setting.is_total || hopeless.iter().any(|f| *f == &*op.f);
     let mut kinds: Vec<(&Op, String, usize)> = Vec::new();
     let mut indices = HashMap::new();
     for end in evidence.history.pairs().filter_map(|(_, end)| end).filter(|end| end.kind != OpKind::Ok) {
-        let Some(error) = error_of(end).filter(|error| is_total || !is_ordinary(error)) else { continue };
+        let Some(error) = error_of(end).filter(|error| is_decisive(end) || !is_ordinary(error)) else { continue };
         let index = *indices.entry((&*end.f, error.clone())).or_insert(kinds.len());
         match kinds.get_mut(index) {
             Some((.., count)) => *count += 1,
@@ -37,7 +39,6 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
         }
     }
     kinds.sort_by_key(|(.., count)| std::cmp::Reverse(*count));
-    let stats = stats::check(evidence.history);
     let [mut decisive, mut others] = [Vec::new(), Vec::new()];
     for (first, error, count) in kinds.into_iter().take(MAX_EXPLAINED) {
         let Some(mut explanation) = operation(evidence, first.index) else { continue };
@@ -50,8 +51,7 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
                 format!("{count} of {all} {} operations did not succeed ({error}). The first was:", first.f)
             };
         }
-        let is_decisive = is_total || stats.never_succeeded().any(|(never, _)| never == &*first.f);
-        if is_decisive { &mut decisive } else { &mut others }.push(explanation);
+        if is_decisive(first) { &mut decisive } else { &mut others }.push(explanation);
     }
     [decisive, others]
 }
@@ -123,6 +123,12 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             steps.extend(unanswered(evidence, request, node, at, until));
         }
     }
+    // A request that never arrived names the outages itself.
+    let has_arrived = is_kept && exchange.requests.iter().any(|request| request.has_arrived());
+    for outage in evidence.faults().outages_of(node, from, until).filter(|_| has_arrived) {
+        let position = steps.iter().position(|step| step.time_us > Some(outage.from_us)).unwrap_or(steps.len());
+        steps.insert(position, ExplanationStep::outage(evidence, outage));
+    }
     let outcome = match end {
         None => format!("{what} never completed"),
         Some(end) => {
@@ -155,7 +161,7 @@ fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> 
     // The node's replies to other servers are unrelated to the client's request.
     let own = later.filter(|record| &*record.src == node && evidence.is_between_servers(record));
     let sent: Vec<_> = own.filter(|record| record.member("in_reply_to").is_none()).collect();
-    let mut steps: Vec<_> = evidence.faults().outages_of(node, from, to).map(ExplanationStep::outage).collect();
+    let mut steps = Vec::new();
     for record in sent.iter().take(MAX_LISTED) {
         let Some(reply) = reply_to(evidence, &records[first..], record) else {
             let came = record.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
@@ -216,7 +222,7 @@ pub(super) fn describe_fate(evidence: &Evidence<'_>, record: &MessageRecord) -> 
             let cut = evidence.faults().partition_at(&record.src, &record.dest, evidence.us(*at));
             cut.map_or_else(|| "dropped by a partition".to_owned(), |cut| format!("dropped by {}", cut.describe()))
         }
-        Some((_, Fate::Lost)) => "dropped at random".to_owned(),
+        Some((_, Fate::Lost)) => "dropped by the network".to_owned(),
         Some((_, Fate::Discarded)) => "discarded because the receiver had been killed".to_owned(),
         Some((_, Fate::Ignored)) => format!("ignored because {} was muted", record.src),
         Some((_, Fate::Delivered)) | None => "still in flight when the test ended".to_owned(),
@@ -235,7 +241,7 @@ fn unanswered(
     let records = evidence.journal.records().iter().chain(evidence.journal.ignored_messages());
     let own = records.filter(|record| &*record.src == node && evidence.us(record.sent) >= at);
     let is_reply = |record: &&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
-    let reply = own.filter(is_reply).find(|record| record.dest == request.src || !evidence.is_client(&record.dest));
+    let reply = own.filter(is_reply).find(|record| record.dest == request.src);
     let mute = evidence.journal.mutes().iter().find(|mute| &*mute.node == node && evidence.us(mute.at) <= until);
     if let Some(mute) = mute {
         let time_us = evidence.us(mute.at);
@@ -247,12 +253,12 @@ fn unanswered(
         return vec![Remark::ExitedBeforeAnswer { node: node.to_owned(), time_us, status }.step().on(node)];
     }
     match reply {
-        Some(reply) if reply.dest == request.src => {
+        Some(reply) => {
             let sentence = format!("{node} replied, but the client had already timed out (message {}).", reply.id);
             vec![ExplanationStep::sent(evidence, reply, sentence).on(node)]
         }
-        _ if evidence.journal.truncated_at()[0].is_some() => vec![Remark::JournalIncomplete.step()],
-        _ => vec![
+        None if evidence.journal.truncated_at()[0].is_some() => vec![Remark::JournalIncomplete.step()],
+        None => vec![
             misdirected(evidence, request, node, at, until)
                 .unwrap_or_else(|| Remark::NeverAnswered { node: node.to_owned(), request: request.id }.step()),
         ],
@@ -294,8 +300,11 @@ fn misdirected(
 /// Summarizes a node's faults, messages and operations.
 pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     let node = evidence.setting.nodes.iter().find(|node| *node == name)?;
-    let mut steps: Vec<_> =
-        evidence.faults().outages_of(node, i64::MIN, i64::MAX).map(ExplanationStep::outage).collect();
+    let mut steps: Vec<_> = evidence
+        .faults()
+        .outages_of(node, i64::MIN, i64::MAX)
+        .map(|it| ExplanationStep::outage(evidence, it))
+        .collect();
     for cut in evidence.faults().partitions.iter().filter(|cut| {
         evidence.setting.nodes.iter().any(|other| cut.is_between(other, node) || cut.is_between(node, other))
     }) {

@@ -12,9 +12,13 @@ use crate::explain::{
 };
 use crate::history::{Op, OpKind};
 use crate::network::Fate;
+use crate::quote::truncate_chars;
 
 /// The maximum number of undelivered messages listed when a value cannot be traced.
 const MAX_FAILED: usize = 5;
+
+/// The maximum number of characters quoted from the result of a read.
+const MAX_READ: usize = 100;
 
 /// An anomaly that only the extended checks report, or `None` for a lost value.
 type StrictAnomaly<'r> = Option<(SetAnomaly, &'r SetCase)>;
@@ -32,15 +36,10 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAno
     let values: Vec<_> = wrong.iter().take(MAX_EXPLAINED).map(|(value, _)| (*value).clone()).collect();
     let mut subjects = subjects(evidence, &values).into_iter();
     let explain = |(value, how)| Some(SetElement { evidence, value, subject: &subjects.next()? }.explain(how));
-    let zero = losses::only_zero(evidence, &values);
     let mut cases = ExplainedAnomalies {
         decisive: report.lost.len().min(MAX_EXPLAINED),
         ..ExplainedAnomalies::first(wrong, explain)
     };
-    losses::remove_coincidences(&mut cases.explanations);
-    if let Some(only) = cases.explanations.first_mut().filter(|_| zero.is_some()) {
-        only.hints = zero.into_iter().collect();
-    }
     // Show explanations with hints first, unless they make up less than a quarter of their group and are thus atypical.
     let (lost, others) = cases.explanations.split_at_mut(cases.decisive);
     let is_usual = |some: &&mut [Explanation]| 4 * some.iter().filter(|it| !it.hints.is_empty()).count() >= some.len();
@@ -73,9 +72,7 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Vec<Explanation
     let element = SetElement { evidence, value, subject };
     let report = set_full::check(evidence.history).map(|report| report.without_invented(&evidence.scenario_values()));
     let wrong = report.iter().flat_map(wrong).find(|(other, _)| *other == value).map(|(_, how)| element.explain(how));
-    let mut explanations: Vec<_> = wrong.into_iter().chain([element.explain_path()]).collect();
-    losses::remove_coincidences(&mut explanations);
-    explanations
+    wrong.into_iter().chain([element.explain_path()]).collect()
 }
 
 pub(super) fn has(read: &Op, value: &Value) -> bool {
@@ -156,7 +153,6 @@ impl SetElement<'_, '_> {
             let journey = &self.subject.journey;
             hints.extend(
                 losses::replaced(evidence, journey, self.value, node)
-                    .or_else(|| losses::ignored(evidence, journey, read))
                     .or_else(|| losses::in_batch(evidence, journey, self.value, read)),
             );
             steps.extend(self.subject.journey.explain_forgotten(evidence, node, "the value", until));
@@ -166,9 +162,6 @@ impl SetElement<'_, '_> {
             let why = self.subject.journey.explain_missing(evidence, node, "the value", until);
             hints.extend(losses::failed_delivery_hint(evidence, node, &self.subject.journey.carriers, &why));
             hints.extend(losses::not_forwarded(evidence, &self.subject.journey, origin));
-            if hints.is_empty() {
-                hints.extend(losses::skipped_neighbor(evidence, &self.subject.journey, origin));
-            }
             steps.extend(why);
             steps.extend(self.subject.journey.unknown_source(evidence));
         }
@@ -235,7 +228,10 @@ impl SetElement<'_, '_> {
             steps.push(step.on(node).with(delivered.iter().map(|record| record.id)));
         }
         if let Some(read) = read {
-            let sentence = format!("{node}'s read includes the value (operation {index}).");
+            let sentence = format!(
+                "{node}'s read returned {} (operation {index}).",
+                truncate_chars(&read.value.to_json(), MAX_READ)
+            );
             steps.push(ExplanationStep::of(Claim::Has, sentence).at(read.time / 1_000).on(node).by(read));
         }
         Explanation { value: Some(name), ..Explanation::new(Topic::Anomaly(anomaly.name()), title, steps) }

@@ -37,14 +37,18 @@ impl Display for Place {
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "the comment of a variant describes its fields")]
 pub enum SiteEvent {
-    /// A node wrote the message with this ID.
-    Sent { message: u64 },
+    /// A node wrote the message with this ID and type.
+    Sent { message: u64, message_type: Option<String> },
+    /// At `time_us`, during the operation `op`, a thread of a node was suspended so that other threads could run.
+    Switched { node: String, time_us: i64, op: u64 },
     /// At `time_us`, `count` tasks of a node were waiting. `task` is `thread`, `goroutine` or `coroutine`.
     Waiting { node: String, time_us: i64, count: usize, task: String },
     /// A thread was computing when the test was aborted because the thread never blocked.
     Computing { node: String },
     /// A node crashed or raised an exception, according to the stack trace that it printed.
     Failed { node: String },
+    /// No node ran any of the `lines` lines of code that start at the place.
+    Unreached { lines: usize },
 }
 
 /// An event and the place at which it happened.
@@ -53,15 +57,31 @@ pub struct Site {
     /// The event.
     #[serde(flatten)]
     pub event: SiteEvent,
-    /// The place, followed by some of its callers.
+    /// The place, followed by some of its callers. Unreached lines are followed by the statement that encloses them.
     pub places: Vec<Place>,
 }
 
 impl Site {
+    /// Returns whether both sites are about messages of the same type from the same place, or about threads that were
+    /// suspended at the same place. A printed explanation shows only the first of them.
+    pub(super) fn repeats(&self, earlier: &Self) -> bool {
+        let is_alike = match (&self.event, &earlier.event) {
+            (SiteEvent::Sent { message_type: own, .. }, SiteEvent::Sent { message_type: other, .. }) => own == other,
+            (SiteEvent::Switched { .. }, SiteEvent::Switched { .. }) => true,
+            _ => false,
+        };
+        is_alike && self.places == earlier.places
+    }
+
     /// Returns one line of text for each place.
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let first = match &self.event {
-            SiteEvent::Sent { .. } => "sent at".to_owned(),
+            SiteEvent::Sent { message, message_type: Some(kind) } => {
+                format!("`{kind}` (message {message}) was sent at")
+            }
+            SiteEvent::Sent { message, message_type: None } => format!("Message {message} was sent at"),
+            SiteEvent::Switched { node, .. } => format!("During the operation, a thread of {node} was suspended at"),
+            SiteEvent::Unreached { lines } => format!("{} never ran, starting at", counted(*lines, "line")),
             SiteEvent::Waiting { node, time_us, count, task } => {
                 let verb = if *count == 1 { "waits" } else { "wait" };
                 format!("At {}, {} of {node} {verb} at", seconds(*time_us), counted(*count, task))
@@ -69,7 +89,8 @@ impl Site {
             SiteEvent::Computing { node } => format!("{node} was computing at"),
             SiteEvent::Failed { node } => format!("{node} failed at"),
         };
-        let labels = std::iter::once(first).chain(std::iter::repeat("called from".to_owned()));
+        let outer = if matches!(self.event, SiteEvent::Unreached { .. }) { "  within" } else { "  called from" };
+        let labels = std::iter::once(first).chain(std::iter::repeat(outer.to_owned()));
         labels.zip(&self.places).map(|(label, place)| format!("{label} {place}"))
     }
 }

@@ -66,21 +66,25 @@ impl Explanation {
             truncate_chars(&format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()), MAX_CHARS)
         };
         let title = ReportLine::Title(truncate_chars(&format!("{}: {}", self.topic.label(), self.title), MAX_CHARS));
-        let with_sites = |first: ReportLine, sites: &[Site]| {
-            let places =
-                sites.iter().flat_map(Site::lines).map(|text| ReportLine::Step(format!("{:INDENT$}{text}", "")));
-            std::iter::once(first).chain(places).collect::<Vec<_>>()
-        };
-        let mut entries = vec![with_sites(title, &self.sites)];
-        entries.extend(self.hints.iter().map(|it| vec![ReportLine::Step(hint(it))]));
-        entries.extend(self.steps.iter().map(|step| with_sites(ReportLine::Step(line(step)), &step.sites)));
+        let mut entries: Vec<(ReportLine, &[Site])> = vec![(title, &self.sites)];
+        entries.extend(self.hints.iter().map(|it| (ReportLine::Step(hint(it)), &[][..])));
+        entries.extend(self.steps.iter().map(|step| (ReportLine::Step(line(step)), &step.sites[..])));
         if entries.len() > max_lines {
             // The conclusion is at the end, so omit the middle.
             let omitted = max_lines - max_lines / 2 - 1..entries.len() - max_lines / 2;
             let gap = ReportLine::Step(format!("{:>WIDTH$}  … {} more steps", "", omitted.len()));
-            entries.splice(omitted, [vec![gap]]);
+            entries.splice(omitted, [(gap, &[][..])]);
         }
-        let mut lines = entries.concat();
+        let (mut lines, mut shown) = (Vec::new(), Vec::<&Site>::new());
+        for (line, sites) in entries {
+            lines.push(line);
+            for site in sites {
+                if !shown.iter().any(|earlier| site.repeats(earlier)) {
+                    lines.extend(site.lines().map(|text| ReportLine::Step(format!("{:INDENT$}{text}", ""))));
+                    shown.push(site);
+                }
+            }
+        }
         let missing = |reason: &String| ReportLine::Step(format!("{:INDENT$}No source lines: {reason}.", ""));
         lines.extend(self.missing_sites.iter().map(missing));
         lines.extend(self.listing.iter().map(|line| ReportLine::Step(format!("{:INDENT$}{line}", ""))));

@@ -16,7 +16,7 @@ pub enum Topic {
     Silent,
     /// A node logged an exception that had no visible effect.
     Exception,
-    /// Nodes are waiting for each other.
+    /// Nodes stopped replying after their requests to each other went unanswered.
     Waiting,
     /// A running node stopped sending messages.
     Stopped,
@@ -36,6 +36,8 @@ pub enum Topic {
     Vanished,
     /// An operation failed or timed out.
     NoSuccess,
+    /// A check did not pass, and nothing more specific is known.
+    FailedCheck,
     /// The trace of a successful operation.
     Operation,
     /// The faults, messages and operations of a node.
@@ -46,6 +48,8 @@ pub enum Topic {
     Id,
     /// The latency and the message count of a valid run.
     Cost,
+    /// The branches of the program that never ran.
+    Unreached,
     /// The result of the experiments, which rerun variants of a failed test to find its cause.
     Cause {
         /// Whether the test is known to fail without any injected fault.
@@ -79,11 +83,13 @@ impl Topic {
             Self::NotLinearizable => "not linearizable",
             Self::Vanished => "vanished",
             Self::NoSuccess => "no success",
+            Self::FailedCheck => "failed check",
             Self::Operation => "operation",
             Self::Node => "node",
             Self::Journey => "journey",
             Self::Id => "id",
             Self::Cost => "cost",
+            Self::Unreached => "unreached",
             Self::Cause { .. } => "cause",
         }
     }
@@ -94,11 +100,10 @@ impl Topic {
         matches!(self, Self::Cause { .. })
     }
 
-    /// Returns whether nodes crashed, flooded the network, threw an exception or deadlocked, which may have caused any
-    /// other anomaly.
+    /// Returns whether nodes crashed, flooded the network or stopped working, which may have caused any other anomaly.
     #[must_use]
     pub const fn is_node_failure(self) -> bool {
-        matches!(self, Self::Crashed | Self::Flood | Self::Silent | Self::Exception | Self::Waiting)
+        matches!(self, Self::Crashed | Self::Flood | Self::Muted | Self::Silent | Self::Waiting | Self::Stopped)
     }
 }
 

@@ -7,9 +7,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use gossip_gloomers_inspector::{Frame, Stack};
 
-use super::recorder::{Moment, Recorder};
+use super::recorder::{Moment, Recorder, Write};
 use super::sources::Sources;
-use crate::explain::{Evidence, Explanation, Site, SiteEvent};
+use crate::explain::{Claim, Evidence, Explanation, ExplanationStep, Hint, Site, SiteEvent};
 use crate::network::MessageRecord;
 
 /// The maximum number of messages whose senders are looked up.
@@ -23,11 +23,19 @@ const MAX_PLACES: usize = 2;
 /// The maximum number of places that are shown if messages of several types pass through all of them.
 const MAX_SHARED_PLACES: usize = 3;
 
+/// Returns the IDs of the first messages that a step names. A step about an operation's result names the reply.
+pub(super) fn of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u64> {
+    let is_invocation = step.claim == Claim::Operation { kind: "invoke" };
+    let reply = step.op.filter(|_| !is_invocation).and_then(|op| evidence.reply_of(op));
+    step.messages.iter().copied().take(MAX_PER_STEP).chain(reply.map(|reply| reply.id)).collect()
+}
+
 /// Returns the messages from nodes that the explanations name.
 pub(super) fn named<'a>(evidence: &Evidence<'a>, explanations: &[Explanation]) -> Vec<&'a MessageRecord> {
-    let steps = explanations.iter().flat_map(|explanation| &explanation.steps);
-    let ids: HashSet<u64> =
-        steps.flat_map(|step| step.messages.iter().take(MAX_PER_STEP)).copied().take(MAX_MESSAGES).collect();
+    let ids = explanations.iter().flat_map(|Explanation { hints, steps, .. }| {
+        hints.iter().flat_map(Hint::messages).chain(steps.iter().flat_map(|step| of_step(evidence, step)))
+    });
+    let ids: HashSet<u64> = ids.take(MAX_MESSAGES).collect();
     let records = evidence.journal.records().iter();
     records.filter(|record| ids.contains(&record.id) && moment(evidence, record).is_some()).collect()
 }
@@ -46,18 +54,18 @@ pub(super) fn sites(
 ) -> Vec<Site> {
     let mut types: HashMap<&Frame, HashSet<Option<String>>> = HashMap::new();
     for record in messages.iter().copied().chain(samples(evidence)) {
-        for frame in writer(evidence, recorder, record).into_iter().flatten() {
+        for frame in stack_of(evidence, recorder, record).into_iter().flatten() {
             types.entry(frame).or_default().insert(record.kind());
         }
     }
     let site = |record: &&MessageRecord| {
-        let stack = writer(evidence, recorder, record)?;
+        let stack = stack_of(evidence, recorder, record)?;
         let mut frames: Vec<_> = stack.iter().filter(|frame| types[frame].len() == 1).take(MAX_PLACES).collect();
         if frames.is_empty() {
             frames.extend(stack.iter().take(MAX_SHARED_PLACES));
         }
         let places = frames.into_iter().map(|frame| sources.place(frame)).collect();
-        Some(Site { event: SiteEvent::Sent { message: record.id }, places })
+        Some(Site { event: SiteEvent::Sent { message: record.id, message_type: record.kind() }, places })
     };
     messages.iter().filter_map(site).collect()
 }
@@ -70,18 +78,26 @@ fn samples<'a>(evidence: &Evidence<'a>) -> Vec<&'a MessageRecord> {
 }
 
 /// Returns when and by which node a message was written, or `None` if a client or a service sent it.
-fn moment(evidence: &Evidence<'_>, record: &MessageRecord) -> Option<Moment> {
-    Some((record.sent, evidence.setting.nodes.iter().position(|node| **node == *record.src)?))
+pub(super) fn moment(evidence: &Evidence<'_>, record: &MessageRecord) -> Option<Moment> {
+    Some((record.sent, evidence.node_index(&record.src)?))
 }
 
-/// Returns the stack that wrote a message. The lines of one moment correspond to its messages in order. If their
+fn stack_of<'a>(evidence: &Evidence<'_>, recorder: &'a Recorder, record: &MessageRecord) -> Option<&'a Stack> {
+    Some(&write_of(evidence, recorder, record)?.stack).filter(|stack| !stack.is_empty())
+}
+
+/// Returns the write that sent a message. The lines of one moment correspond to its messages in order. If their
 /// numbers differ, for example because a line was invalid or had another node's `src`, none is trusted.
-fn writer<'a>(evidence: &Evidence<'_>, recorder: &'a Recorder, record: &MessageRecord) -> Option<&'a Stack> {
+pub(super) fn write_of<'a>(
+    evidence: &Evidence<'_>,
+    recorder: &'a Recorder,
+    record: &MessageRecord,
+) -> Option<&'a Write> {
     let (records, lines) = (evidence.journal.records(), recorder.lines_at(moment(evidence, record)?));
     let from = records.partition_point(|other| other.sent < record.sent);
     let at_once = records[from..].iter().take_while(|other| other.sent == record.sent);
     let ids: Vec<u64> = at_once.filter(|other| other.src == record.src).map(|other| other.id).collect();
     let is_complete = evidence.journal.truncated_at().into_iter().flatten().all(|end| record.sent < end);
-    let stack = lines.get(ids.iter().position(|id| *id == record.id)?)?;
-    (is_complete && ids.len() == lines.len() && !stack.is_empty()).then_some(stack)
+    let write = lines.get(ids.iter().position(|id| *id == record.id)?)?;
+    write.as_ref().filter(|_| is_complete && ids.len() == lines.len())
 }

@@ -38,10 +38,15 @@ impl Sources {
         Place { function: (!function.is_empty()).then(|| function.to_string()), ..self.place_at(file, *line) }
     }
 
+    /// Returns the text of a source file, unless the file cannot be read or has changed since it was compiled.
+    pub(super) fn text(&mut self, file: &str) -> Option<&str> {
+        self.files.entry(file.into()).or_insert_with(|| read(Path::new(file), self.compiled)).as_deref()
+    }
+
     pub(super) fn place_at(&mut self, file: &str, line: u32) -> Place {
-        let (path, compiled) = (Path::new(file), self.compiled);
-        let text = self.files.entry(path.to_owned()).or_insert_with(|| read(path, compiled));
-        let source = text.as_ref().zip(line.checked_sub(1)).and_then(|(text, index)| text.lines().nth(index as usize));
+        let path = Path::new(file);
+        let source =
+            self.text(file).zip(line.checked_sub(1)).and_then(|(text, index)| text.lines().nth(index as usize));
         let source = source.map(|source| truncate_chars(&source.trim().replace('\t', " "), MAX_LINE_CHARS));
         let short = self.folder.as_ref().and_then(|folder| path.strip_prefix(folder).ok()).unwrap_or(path);
         Place { file: short.to_string_lossy().into_owned(), line, function: None, source }

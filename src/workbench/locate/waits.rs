@@ -7,11 +7,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_inspector::{Frame, Stack, TaskKind};
-use gossip_gloomers_runtime::time::Time;
 
 use super::recorder::{Moment, Recorder};
 use super::sources::Sources;
 use crate::explain::{Evidence, Site, SiteEvent, Suspicion};
+use crate::runner::TestConfig;
 
 /// The time between the two snapshots of a stuck node, in microseconds.
 const CONFIRMATION_US: i64 = 700_000;
@@ -28,8 +28,8 @@ struct Snapshots {
 
 impl Snapshots {
     fn of(evidence: &Evidence<'_>, Suspicion { node, healthy_until_us, stuck_at_us }: &Suspicion) -> Self {
-        let node = evidence.setting.nodes.iter().position(|name| name == node).expect("only nodes are suspected");
-        let at = |us: i64| (Time::from_nanos(evidence.journal.zero_ns().saturating_add_signed(us * 1_000)), node);
+        let node = evidence.node_index(node).expect("only nodes are suspected");
+        let at = |us: i64| (evidence.time(us), node);
         let earlier = (stuck_at_us - CONFIRMATION_US).max(healthy_until_us.midpoint(*stuck_at_us));
         Self {
             healthy: [1, 2, 3].map(|third| at(healthy_until_us * third / 3)),
@@ -62,21 +62,35 @@ pub(super) fn sites(
             counts.sort_unstable();
             earlier.contains_key(key) && stacks.len() > counts[1]
         };
-        let mut new: Vec<_> = stuck.into_iter().filter(is_new).collect();
-        new.sort_by_key(|(_, stacks)| Reverse(stacks.len()));
-        for ((kind, frame), stacks) in new.into_iter().take(MAX_GROUPS) {
-            let task = match kind {
-                TaskKind::Thread => "thread",
-                TaskKind::Goroutine => "goroutine",
-                TaskKind::Coroutine => "coroutine",
-            };
-            let (node, time_us, count) = (suspicion.node.clone(), suspicion.stuck_at_us, stacks.len());
-            let caller = stacks[0].get(1).filter(|caller| stacks.iter().all(|stack| stack.get(1) == Some(caller)));
-            let places = std::iter::once(frame).chain(caller).map(|frame| sources.place(frame)).collect();
-            sites.push(Site { event: SiteEvent::Waiting { node, time_us, count, task: task.to_owned() }, places });
-        }
+        let new = stuck.into_iter().filter(is_new).collect();
+        sites.extend(largest(new, &suspicion.node, suspicion.stuck_at_us, sources));
     }
     sites
+}
+
+/// Returns the places at which a node waits at the end of a test that could not start. The node was never healthy, so
+/// no place is left out. The time counts from the start of the test.
+pub(super) fn last_sites(config: &TestConfig, recorder: &Recorder, sources: &mut Sources) -> Vec<Site> {
+    let Some(((time, node), tasks)) = recorder.last_snapshot() else { return Vec::new() };
+    let time_us = (time.as_nanos() / 1_000).cast_signed();
+    largest(groups(tasks).into_iter().collect(), &config.nodes[*node], time_us, sources)
+}
+
+/// Returns the sites of the groups with the most tasks. The caller is included if all tasks of a group have the same.
+fn largest(mut groups: Vec<(GroupKey<'_>, Vec<&Stack>)>, node: &str, time_us: i64, sources: &mut Sources) -> Vec<Site> {
+    groups.sort_by_key(|(_, stacks)| Reverse(stacks.len()));
+    let site = |((kind, frame), stacks): (GroupKey<'_>, Vec<&Stack>)| {
+        let task = match kind {
+            TaskKind::Thread => "thread",
+            TaskKind::Goroutine => "goroutine",
+            TaskKind::Coroutine => "coroutine",
+        };
+        let caller = stacks[0].get(1).filter(|caller| stacks.iter().all(|stack| stack.get(1) == Some(caller)));
+        let places = std::iter::once(frame).chain(caller).map(|frame| sources.place(frame)).collect();
+        let event = SiteEvent::Waiting { node: node.to_owned(), time_us, count: stacks.len(), task: task.to_owned() };
+        Site { event, places }
+    };
+    groups.into_iter().take(MAX_GROUPS).map(site).collect()
 }
 
 /// The kind of a task and its innermost frame in the program's own code.

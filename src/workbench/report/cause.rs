@@ -17,6 +17,9 @@ use gossip_gloomers_runtime::time::Duration;
 /// The start of the title if the test fails without any fault.
 const NO_FAULT: &str = "the failure occurs without injected faults";
 
+/// The start of the title if the search ended before it had left out every machine fault.
+const NO_NETWORK_FAULT: &str = "the failure occurs without network faults, kills or pauses";
+
 /// The file in a run's folder that holds the scenario.
 const SCENARIO: &str = "cause.toml";
 
@@ -43,16 +46,17 @@ pub fn explain(cause: &Cause, store: &mut RunFolder) -> Explanation {
 }
 
 fn explanation(cause: &Cause) -> Explanation {
-    let Cause { needs, is_minimal, others_are_valid, config, trace, latency, deviation, is_cut_short, runs } = cause;
-    let passes = if *others_are_valid { "passes" } else { "does not fail in this way" };
+    let Cause { needs, machine_faults, is_minimal, config, trace, latency, deviation, is_cut_short, runs, .. } = cause;
+    let passes = if cause.others_are_valid { "passes" } else { "does not fail in this way" };
     let operations =
         if trace.summaries.is_empty() || !needs.is_empty() { trace.operations } else { trace.summaries.len() };
     let test = format!("a test with {} on {}", counted(operations, "operation"), counted(config.nodes.len(), "node"));
-    let title = match (needs.len(), is_minimal) {
+    let no_fault = if cause.are_machine_faults_known { NO_FAULT } else { NO_NETWORK_FAULT };
+    let title = match (needs.len() + machine_faults.len(), is_minimal) {
         (0, false) => "not found".to_owned(),
-        (0, true) if *deviation == Deviation::Operations => format!("{NO_FAULT}. Even {test} fails this way."),
-        (0, true) => format!("{NO_FAULT}. No smaller test was found that fails this way."),
-        (1, true) if needs[0].count() > 1 => {
+        (0, true) if *deviation == Deviation::Operations => format!("{no_fault}. Even {test} fails this way."),
+        (0, true) => format!("{no_fault}. No smaller test was found that fails this way."),
+        (1, true) if needs.iter().any(|need| need.count() > 1) => {
             format!(
                 "one or more of these message faults cause the failure, but they were not tested individually. \
                  Without them, the test {passes}."
@@ -69,7 +73,11 @@ fn explanation(cause: &Cause) -> Explanation {
         ExplanationStep::remark(description).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX))
     };
     let mut steps: Vec<_> = needs.iter().map(|need| step(need.at, &need.description)).collect();
+    steps.extend(machine_faults.iter().map(|fault| ExplanationStep::remark(fault.describe(config))));
     if needs.is_empty() {
+        if !machine_faults.is_empty() && *deviation == Deviation::Operations {
+            steps.push(ExplanationStep::remark(format!("Even {test} fails this way.")));
+        }
         steps.extend(trace.summaries.iter().map(|OperationSummary { at, description }| step(*at, description)));
         let idle = trace.operations - trace.summaries.len();
         if idle > 0 && !steps.is_empty() {
@@ -94,17 +102,18 @@ fn explanation(cause: &Cause) -> Explanation {
     }));
     if *deviation == Deviation::Messages {
         steps.push(ExplanationStep::remark(
-            "Times and message numbers refer to a rerun of the test with no other faults.",
+            "Times and message numbers refer to the minimal test, which has no other faults.",
         ));
     }
     if *is_cut_short {
         steps.push(ExplanationStep::remark(format!("The search stopped early, after {}.", counted(*runs, "run"))));
     }
-    Explanation::new(Topic::Cause { needs_no_fault: needs.is_empty() && *is_minimal }, title, steps)
+    Explanation::new(Topic::Cause { needs_no_fault: cause.needs_no_fault() }, title, steps)
 }
 
 /// Returns the machine-readable form of a cause, for the results map.
-pub fn to_edn(Cause { needs, is_minimal, config, trace, is_cut_short, runs, .. }: &Cause, command: &str) -> Value {
+pub fn to_edn(cause: &Cause, command: &str) -> Value {
+    let Cause { needs, machine_faults, is_minimal, config, trace, is_cut_short, runs, .. } = cause;
     let step = |step: &ScenarioStep| {
         Value::record([("at", Value::str(format_duration(step.at))), ("do", Value::str(step.text.as_str()))])
     };
@@ -122,7 +131,9 @@ pub fn to_edn(Cause { needs, is_minimal, config, trace, is_cut_short, runs, .. }
         ("finished", (!is_cut_short).into()),
         ("command", Value::str(command)),
     ];
-    Value::record(entries.into_iter().chain(operations.map(|summaries| ("operations", Value::lines(summaries)))))
+    let machine = Some(machine_faults.iter().map(|fault| fault.describe(config)).collect::<Vec<_>>());
+    let lists = [("machine-faults", machine.filter(|faults| !faults.is_empty())), ("operations", operations)];
+    Value::record(entries.into_iter().chain(lists.into_iter().filter_map(|(key, all)| Some((key, Value::lines(all?))))))
 }
 
 /// Reads the explanation of the cause from a run's folder. Returns `None` if no experiments were run.

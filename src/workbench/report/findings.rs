@@ -1,11 +1,12 @@
 //! Collects the explanations of a run into one list, which the printed report, the HTML report, `JUnit`, Markdown and
 //! `gloomers explain` all render.
 
+use std::mem::discriminant;
 use std::path::Path;
 
 use crate::check::CheckReport;
 use crate::explain::words::counted;
-use crate::explain::{Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost};
+use crate::explain::{Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, failed_check};
 use crate::locate::Locations;
 use crate::quote::shell_word;
 
@@ -18,6 +19,10 @@ const MAX_LINES: usize = 12;
 /// The maximum number of lines for the cause in a short report.
 const MAX_CAUSE_LINES: usize = 16;
 
+/// The starts of the titles in a report that explains two runs.
+const IN_MINIMAL_TEST: &str = "in the minimal test, ";
+const IN_FULL_TEST: &str = "in the full test, ";
+
 /// The explanations of a run.
 #[derive(Debug, Default)]
 pub struct Findings {
@@ -25,6 +30,9 @@ pub struct Findings {
     pub explanations: Vec<Explanation>,
     /// The number of further findings for which no explanation was generated.
     pub omitted: usize,
+    /// The most important explanations of the minimal test, if that is another run. Their operations and messages are
+    /// those that the cause describes.
+    pub of_minimal_test: Vec<Explanation>,
     /// The number of leading explanations that a short report may show. If any explanations decide the verdict, only
     /// those are counted.
     important: usize,
@@ -39,7 +47,7 @@ impl Findings {
         // After a crash or a flood, every other finding may be a consequence.
         let crashed = explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Flood)).count();
         let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
-        Self { explanations, omitted: left, important }
+        Self { explanations, omitted: left, important, ..Self::default() }
     }
 
     /// Returns every available explanation, even for a valid run.
@@ -49,7 +57,7 @@ impl Findings {
         if !have_values && evidence.journal.crashes().is_empty() {
             explanations.extend(cost(evidence));
         }
-        Self { important: explanations.len(), explanations, omitted: left }
+        Self { important: explanations.len(), explanations, omitted: left, ..Self::default() }
     }
 
     /// Explains a history for which no message journal is available.
@@ -81,39 +89,53 @@ impl Findings {
         }
     }
 
-    /// Inserts the cause that the experiments found.
-    ///
-    /// The cause normally goes first. However, it goes after any explanations of nodes that crashed, threw exceptions
-    /// or deadlocked, and after the first explanation if that explanation is more specific than the cause.
-    pub fn add_cause(&mut self, cause: Explanation) {
-        let is_node_failure = |it: &&Explanation| it.topic.is_node_failure();
-        let has_hint = self.explanations.first().is_some_and(|first| !first.hints.is_empty());
-        let needs_no_fault = matches!(cause.topic, Topic::Cause { needs_no_fault: true });
-        let is_vague = cause.steps.iter().all(|step| step.time_us.is_none()) || has_hint && needs_no_fault;
-        let position = self.explanations.iter().take_while(is_node_failure).count().max(usize::from(is_vague));
-        self.explanations.insert(position.min(self.important), cause);
+    /// Explains each failed check, given by its reason, unless there already is an explanation of a failure.
+    pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, reasons: impl IntoIterator<Item = String>) {
+        if self.explanations.iter().all(|it| matches!(it.topic, Topic::Cost | Topic::Exception)) {
+            self.explanations.splice(..0, reasons.into_iter().map(|why| failed_check(evidence, why)));
+            self.important = self.explanations.len();
+        }
+    }
+
+    /// Inserts the cause that the experiments found. `minimal` are the findings of the minimal test, if it was run.
+    pub fn add_cause(&mut self, cause: Explanation, minimal: Option<&Self>) {
+        self.of_minimal_test = minimal.into_iter().flat_map(Self::distinct).take(MAX_SHOWN).cloned().collect();
+        self.explanations.insert(position_of(&cause, &self.explanations[..self.important]), cause);
         self.important += 1;
+    }
+
+    /// Returns the first of each group of important explanations, without the cause.
+    fn distinct(&self) -> impl Iterator<Item = &Explanation> {
+        let important = &self.explanations[..self.important];
+        let is_first =
+            |(index, it): &(usize, &Explanation)| !important[..*index].iter().any(|to| it.has_same_cause(to));
+        important.iter().enumerate().filter(move |it| is_first(it)).map(|(_, it)| it).filter(|it| !it.topic.is_cause())
     }
 
     /// Formats the cause and up to three explanations of different kinds, each after a blank line, followed by the
     /// command that shows the rest. The caller prints the command that reproduces the cause.
+    ///
+    /// The explanations of the minimal test take the place of those of the full test, unless the latter show more.
     pub fn short_report(&self, run: &Path) -> Vec<ReportLine> {
-        let mut lines = Vec::new();
-        let mut shown: Vec<&Explanation> = Vec::new();
-        let mut left = self.explanations.len() + self.omitted;
-        for explanation in &self.explanations[..self.important] {
-            let is_cause = explanation.topic.is_cause();
-            if is_cause || shown.len() < MAX_SHOWN && !shown.iter().any(|other| explanation.has_same_cause(other)) {
-                shown.extend((!is_cause).then_some(explanation));
-                lines.push(ReportLine::Blank);
-                lines.extend(if is_cause {
-                    Explanation { command: None, ..explanation.clone() }.lines(MAX_CAUSE_LINES)
-                } else {
-                    explanation.lines(MAX_LINES)
-                });
-                left -= 1;
-            }
+        let own = self.distinct().filter(|it| !self.of_minimal_test.iter().any(|minimal| covers(minimal, it)));
+        let own_prefix = if self.of_minimal_test.is_empty() { "" } else { IN_FULL_TEST };
+        let minimal = self.of_minimal_test.iter().map(|it| (IN_MINIMAL_TEST, it));
+        let mut shown: Vec<_> = minimal.chain(own.take(MAX_SHOWN).map(|it| (own_prefix, it))).collect();
+        shown.sort_by_key(|(_, it)| !it.topic.is_node_failure());
+        shown.truncate(MAX_SHOWN);
+        let cause = self.explanations.iter().find(|it| it.topic.is_cause());
+        let own_shown = shown.iter().filter(|(prefix, _)| *prefix == own_prefix).count() + usize::from(cause.is_some());
+        let mut shown: Vec<_> = shown.into_iter().map(|(prefix, it)| prefixed(prefix, it)).collect();
+        if let Some(cause) = cause {
+            shown.insert(position_of(cause, &shown), Explanation { command: None, ..cause.clone() });
         }
+
+        let paragraph = |it: &Explanation| {
+            let max_lines = if it.topic.is_cause() { MAX_CAUSE_LINES } else { MAX_LINES };
+            std::iter::once(ReportLine::Blank).chain(it.lines(max_lines))
+        };
+        let mut lines: Vec<_> = shown.iter().flat_map(paragraph).collect();
+        let left = self.explanations.len() + self.omitted - own_shown;
         if left > 0 {
             let (more, run) = (counted(left, "more finding"), run.display().to_string());
             let hint = format!("Run `gloomers explain {}` to see {more}.", shell_word(&run));
@@ -122,19 +144,52 @@ impl Findings {
         lines
     }
 
-    /// Formats every explanation in full, each after a blank line.
+    /// Formats every explanation in full, each after a blank line. The explanations of the minimal test follow the
+    /// cause.
     pub fn full_report(&self) -> Vec<ReportLine> {
-        let paragraph =
-            |explanation: &Explanation| std::iter::once(ReportLine::Blank).chain(explanation.lines(usize::MAX));
-        let omitted = || ReportLine::Title(format!("{} not shown.", counted(self.omitted, "more finding")));
-        let left = (self.omitted > 0).then(|| [ReportLine::Blank, omitted()]);
-        self.explanations.iter().flat_map(paragraph).chain(left.into_iter().flatten()).collect()
+        let mut lines = Vec::new();
+        for explanation in &self.explanations {
+            let minimal = self.of_minimal_test.iter().filter(|_| explanation.topic.is_cause());
+            for paragraph in std::iter::once(explanation.clone()).chain(minimal.map(|it| prefixed(IN_MINIMAL_TEST, it)))
+            {
+                lines.extend(std::iter::once(ReportLine::Blank).chain(paragraph.lines(usize::MAX)));
+            }
+        }
+        if self.omitted > 0 {
+            let omitted = format!("{} not shown.", counted(self.omitted, "more finding"));
+            lines.extend([ReportLine::Blank, ReportLine::Title(omitted)]);
+        }
+        lines
     }
+}
+
+/// Returns the position of the cause among other explanations.
+///
+/// The cause normally goes first. However, it goes after any explanations of nodes that stopped working, and after the
+/// first explanation if that explanation is more specific than the cause.
+fn position_of(cause: &Explanation, others: &[Explanation]) -> usize {
+    let has_hint = others.first().is_some_and(|first| !first.hints.is_empty());
+    let needs_no_fault = matches!(cause.topic, Topic::Cause { needs_no_fault: true });
+    let is_vague = cause.steps.iter().all(|step| step.time_us.is_none()) || has_hint && needs_no_fault;
+    let node_failures = others.iter().take_while(|it| it.topic.is_node_failure()).count();
+    node_failures.max(usize::from(is_vague)).min(others.len())
+}
+
+/// Returns whether an explanation of the full test would add no kind of fact to one of the minimal test.
+fn covers(minimal: &Explanation, full: &Explanation) -> bool {
+    let has_hint = |hint| minimal.hints.iter().any(|other| discriminant(other) == discriminant(hint));
+    minimal.topic == full.topic
+        && full.hints.iter().all(has_hint)
+        && (full.sites.is_empty() || !minimal.sites.is_empty())
+}
+
+fn prefixed(prefix: &str, explanation: &Explanation) -> Explanation {
+    Explanation { title: format!("{prefix}{}", explanation.title), ..explanation.clone() }
 }
 
 impl From<Vec<Explanation>> for Findings {
     fn from(explanations: Vec<Explanation>) -> Self {
-        Self { important: explanations.len(), explanations, omitted: 0 }
+        Self { important: explanations.len(), explanations, ..Self::default() }
     }
 }
 
@@ -158,7 +213,7 @@ mod tests {
             (explanation(Topic::Anomaly(Topic::Waiting.name()), ""), false, 0),
         ] {
             let mut findings = Findings::from(vec![first]);
-            findings.add_cause(explanation(Topic::Cause { needs_no_fault }, ""));
+            findings.add_cause(explanation(Topic::Cause { needs_no_fault }, ""), None);
             assert!(findings.explanations[position].topic.is_cause(), "{findings:?}");
         }
     }

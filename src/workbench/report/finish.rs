@@ -8,6 +8,7 @@ use std::time::Instant;
 use thiserror::Error;
 
 use crate::check::{Availability, SearchBudget, Verdict};
+use crate::cluster::processes::interrupts;
 use crate::cluster::{Halt, can_trace};
 use crate::edn::{self, Value};
 use crate::experiments::Cause;
@@ -24,10 +25,11 @@ use crate::report::findings::Findings;
 use crate::report::junit::{self, Suite};
 use crate::report::markdown::RunSummary;
 use crate::report::screen::Screen;
-use crate::report::store::RunFolder;
+use crate::report::store::{MINIMAL_TEST, RunFolder};
+use crate::report::stored_test;
 use crate::report::summary::{Summary, SummaryContext, abridged, closing, crash_summary, summary, warnings};
 use crate::runner::activity::Activity;
-use crate::runner::{Outcome, Remark, TestConfig, TestError};
+use crate::runner::{HostResources, Outcome, Remark, TestConfig, TestError, Unwatched, execute};
 use crate::terminal::{self, Filter};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -103,6 +105,8 @@ pub struct Finished {
     pub status: u8,
     /// The checks and the verdict, unless nodes crashed.
     pub assessment: Result<Assessment, NodesCrashed>,
+    /// The explanations.
+    pub findings: Findings,
 }
 
 /// A test has no verdict because nodes crashed. The message names the nodes and their errors.
@@ -136,6 +140,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         is_total: config.availability == Some(Availability::Total),
         excuses_kills: config.excuses_kills(),
         is_flooded: outcome.aborted_by.as_ref().is_some_and(TestError::is_flood),
+        has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
     }
 }
@@ -170,18 +175,29 @@ pub fn finish(
         Findings::of(&evidence, judgement.assessment().map(|it| &*it.results.workload), config.rules.is_strict)
     };
     let was_stopped = outcome.aborted_by.as_ref().is_some_and(TestError::is_requested);
+    if let Some(assessment) = judgement.assessment().filter(|_| !was_stopped && outcome.aborted_by.is_none()) {
+        findings.add_failed_checks(&evidence, assessment.not_passed().map(|check| check.why.clone()));
+    }
     let activity = activity.then("replaying the test to find source lines");
+    stored_test::write(config, store);
     if !has_passed && !was_stopped {
-        let locations = Locations::find(config, &outcome, &evidence, &findings.explanations);
+        let locations = Locations::find(config, &evidence, &findings.explanations, outcome.aborted_by.is_some());
         if !locations.is_empty() {
             store.write(locate::FILE_NAME, |file| Ok(serde_json::to_writer(file, &locations)?));
         }
         findings.add_locations(&evidence, &locations);
     }
     drop(activity);
-    let found = judgement.failure().filter(|_| outcome.aborted_by.is_none()).and_then(|failure| {
-        find(&FailedTest { outcome: &outcome, signature: &failure.signature, suspects: findings.suspects() })
-    });
+    let (found, minimal) = judgement
+        .failure()
+        .filter(|_| outcome.aborted_by.is_none())
+        .and_then(|Failure { signature, .. }| {
+            let found = find(&FailedTest { outcome: &outcome, signature: &signature, suspects: findings.suspects() })?;
+            let is_other_test = found.is_known() && found.config != *config && !interrupts::is_raised();
+            let minimal = is_other_test.then(|| run_minimal_test(&found.config, &signature, options, store)).flatten();
+            Some((found, minimal))
+        })
+        .unzip();
     let activity = Activity::begin("writing the report");
     let (mut cause, mut reproduction) = (None, None);
     if let Some(found) = found {
@@ -192,7 +208,7 @@ pub fn finish(
             let title = if is_reduced { "To reproduce the failure in a minimal test:" } else { REPRODUCE };
             reproduction = Some((title, command.clone()));
         }
-        findings.add_cause(explanation);
+        findings.add_cause(explanation, minimal.flatten().as_ref());
     }
     // A test that the user stopped has not failed, unless its partial history is invalid.
     let has_failed = judgement.verdict() == Verdict::False || !has_passed && !was_stopped;
@@ -231,12 +247,36 @@ pub fn finish(
     } else {
         report.print(options, store, out, screen)?;
     }
-    let RunReport { broken, .. } = report;
+    let RunReport { broken, findings, .. } = report;
     let assessment = match judgement {
         Judgement::Checked(assessment) => Ok(*assessment),
         Judgement::Broken(_) => Err(NodesCrashed(broken.expect("a broken judgement has a description"))),
     };
-    Ok(Finished { status: outcome.aborted_by.as_ref().map_or(status, status_of_error), assessment })
+    Ok(Finished { status: outcome.aborted_by.as_ref().map_or(status, status_of_error), assessment, findings })
+}
+
+/// Runs the minimal test and stores it within the run's folder. Returns its findings if it fails as expected.
+fn run_minimal_test(
+    config: &TestConfig,
+    expected: &Signature,
+    options: &ReportOptions,
+    store: &mut RunFolder,
+) -> Option<Findings> {
+    let activity = Activity::begin("running the minimal test");
+    let mut folder = store.nested(MINIMAL_TEST);
+    let host = HostResources { logs: Some(folder.node_logs()), ..HostResources::default() };
+    let outcome = execute(config, &host, &mut Unwatched).ok();
+    let failure =
+        outcome.as_ref().and_then(|outcome| judge(outcome, config, time_limit(options.check_timeout)).failure());
+    let Some(outcome) = outcome.filter(|_| failure.is_some_and(|failure| failure.signature.matches(expected))) else {
+        std::fs::remove_dir_all(folder.folder()).ok();
+        return None;
+    };
+    drop(activity);
+    let options = ReportOptions { check_timeout: options.check_timeout, ..ReportOptions::default() };
+    let finished = finish(outcome, config, &options, &mut folder, (&mut io::sink(), Screen::Redirected), &|_| None);
+    folder.write_errors().iter().for_each(|error| store.record_error(error.clone()));
+    Some(finished.expect("writing to a sink cannot fail").findings)
 }
 
 /// The line that introduces a command that reproduces a failure exactly.

@@ -163,11 +163,16 @@ function showOperation(operation) {
 const explanationLink = (explanation) =>
   linkTo("journey", explanation.title, () => loaded.then(() => goToJourney(explanation)));
 
+const MINIMAL_REPORT = "minimal/report.html";
+
 /** What experiments have shown. Its steps are those of another run, so they lead to nothing in the diagram. */
 function causeItem({ title, steps, command }) {
   const line = ({ time_us: time, sentence }) => make("li", {}, time === undefined ? sentence : `${seconds(time)}: ${sentence}`);
   const item = make("li", { id: "cause" }, make("strong", {}, "cause"), ` ${title}`, make("ul", {}, ...steps.map(line)));
   if (command) item.append("To reproduce: ", make("code", {}, command));
+  if (report.files.includes(MINIMAL_REPORT)) {
+    item.append(make("p", {}, make("a", { href: MINIMAL_REPORT }, "Open the report of the minimal test")));
+  }
   return item;
 }
 

@@ -65,7 +65,8 @@ pub struct FailureDetails {
 
 impl Suite {
     /// Creates a suite from the checks of a run whose history lasted `seconds`. `broken` is the reason why the run
-    /// ended early, if it did. The `explained` lines are attached to the first case that did not pass.
+    /// ended early, if it did. The `explained` lines are attached to the first case that did not pass. If all
+    /// cases passed, as in a stalled run without `--strict`, they become the suite's output.
     pub fn of_run(
         config: &TestConfig,
         seconds: Option<f64>,
@@ -91,7 +92,9 @@ impl Suite {
             Case { name: "run".to_owned(), result: CaseResult::Undecided(reason) }
         }));
         let name = format!("gloomers.{}", config.workload.name());
-        Self { name, seed: config.seed, seconds, cases, output: Vec::new() }
+        let is_attached = broken.is_some() || explained.is_empty();
+        let output = if is_attached { Vec::new() } else { vec![explained] };
+        Self { name, seed: config.seed, seconds, cases, output }
     }
 
     /// Counts the suite's cases by result.

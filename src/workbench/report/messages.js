@@ -47,7 +47,7 @@ function fateInWords(i, { took, fate } = { took: messages.took[i], fate: message
   const name = fateName(fate);
   if (name === "delivered") return `delivered at ${seconds(at)}, after ${span(took)}`;
   if (name === "refused") return `dropped: ${shortName(cutBetween(src, dest, at))}`;
-  if (name === "lost") return "dropped at random";
+  if (name === "lost") return "dropped by the network";
   if (name === "discarded") return `dropped: ${dest} was down until ${seconds(at)}`;
   if (name === "ignored") return `ignored: ${src} is muted`;
   return "still in flight when the test ended";

@@ -30,6 +30,9 @@ pub const ROOT: &str = "store";
 /// The file that records why a run could not start.
 pub const ERROR: &str = "error.txt";
 
+/// The folder, within a run's folder, that holds the run of the minimal test.
+pub const MINIMAL_TEST: &str = "minimal";
+
 /// The maximum total number of list elements in an uncompressed history. A larger history would take more than about
 /// 100 MB in each of its two formats.
 const MAX_UNCOMPRESSED_ELEMENTS: usize = 20_000_000;
@@ -53,6 +56,8 @@ pub struct RunFolder {
     root: PathBuf,
     workload: String,
     folder: PathBuf,
+    /// Whether the folder is within another run's folder. Links and the index do not refer to such a run.
+    is_nested: bool,
     write_errors: WriteErrors,
     /// The thread that writes the journal.
     journal: Option<JoinHandle<Result<(), RunFolderError>>>,
@@ -88,12 +93,32 @@ impl RunFolder {
             Ok(folder) => (folder, WriteErrors::Files(Vec::new())),
             Err(error) => (runs.join(folder_name(start)), WriteErrors::Folder(format!("no files were saved: {error}"))),
         };
-        let mut store =
-            Self { root: root.to_owned(), workload: workload.to_owned(), folder, write_errors: missing, journal: None };
+        let mut store = Self {
+            root: root.to_owned(),
+            workload: workload.to_owned(),
+            folder,
+            is_nested: false,
+            write_errors: missing,
+            journal: None,
+        };
         let logs = store.node_logs();
         store.attempt(|_| fs::create_dir(&logs).map_err(error_for("create", &logs)));
         store.update_link("current");
         store
+    }
+
+    /// Creates the folder for a run that belongs to this run, including `node-logs`.
+    #[must_use]
+    pub fn nested(&self, name: &str) -> Self {
+        let write_errors = match &self.write_errors {
+            WriteErrors::Folder(why) => WriteErrors::Folder(why.clone()),
+            WriteErrors::Files(_) => WriteErrors::Files(Vec::new()),
+        };
+        let (root, workload) = (self.root.clone(), self.workload.clone());
+        let mut nested = Self { root, workload, folder: self.path(name), is_nested: true, write_errors, journal: None };
+        let logs = nested.node_logs();
+        nested.attempt(|_| fs::create_dir_all(&logs).map_err(error_for("create", &logs)));
+        nested
     }
 
     /// Returns an error message for each file that could not be written.
@@ -153,10 +178,12 @@ impl RunFolder {
                 self.write(name, |file| history.write(format, file));
             }
         }
-        self.update_link("latest");
-        self.update_link(&format!("{}/latest", self.workload));
-        let is_saved = self.write_errors().is_empty();
-        shutdown::set_history(if is_saved { HistoryState::Saved(self.folder.clone()) } else { HistoryState::Absent });
+        if !self.is_nested {
+            self.update_link("latest");
+            self.update_link(&format!("{}/latest", self.workload));
+            let saved = self.write_errors().is_empty().then(|| self.folder.clone());
+            shutdown::set_history(saved.map_or(HistoryState::Absent, HistoryState::Saved));
+        }
         is_long.then(|| {
             format!(
                 "the history is compressed because its reads contain {listed} elements. Use zstdcat to view \
@@ -216,7 +243,12 @@ impl RunFolder {
         let histories = histories.flat_map(|name| [name.to_owned(), format!("{name}{COMPRESSED}")]);
         let others = ["results.edn", "results.json", explain::file::FILE_NAME].into_iter().map(str::to_owned);
         let logs = nodes.iter().map(|node| format!("node-logs/{}.log", file_name(node)));
-        histories.chain(others).chain(logs).filter(|name| self.path(name).is_file()).collect()
+        histories
+            .chain(others)
+            .chain([format!("{MINIMAL_TEST}/report.html")])
+            .chain(logs)
+            .filter(|name| self.path(name).is_file())
+            .collect()
     }
 
     /// Writes the HTML report and adds the run to the index of all runs.
@@ -228,6 +260,9 @@ impl RunFolder {
         }
         let files = self.files(&run.config.nodes);
         self.write("report.html", |file| page::write(run, &compressed?, &files, file));
+        if self.is_nested {
+            return;
+        }
         self.write(index::ROW, |file| Ok(serde_json::to_writer(file, &Row::of(run))?));
         self.attempt(|store| {
             index::update(&store.root, &store.folder).map_err(error_for("write", &store.root.join("index.html")))

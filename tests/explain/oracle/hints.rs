@@ -1,9 +1,9 @@
 //! Checks the evidence in hints about sets, IDs and muted nodes.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::bodies::Wanted;
-use super::facts::{Context, Fields as _, contains, id_of};
+use super::facts::{Context, Fields as _, contains};
 use super::{Op, Oracle};
 
 impl Oracle {
@@ -12,22 +12,14 @@ impl Oracle {
         match fact.text("type") {
             "no-communication" => Some(self.between_servers().next().is_none()),
             "late-reply" => self.was_late(fact),
-            "only-zero-lost" => self.lost_only_zero(fact),
             "value-replaced" => self.was_replaced(fact, context),
-            "neighbor-left-out" => self.skipped_neighbors(fact, context),
             "reply-before-replication" => self.was_acknowledged_early(fact, context),
             "not-passed-on" => self.was_passed_over(fact, context),
-            "dropped-with-answer" => self.arrived_before_reply(fact, context),
-            "retries-ended-early" => self.retried_others_longer(fact, context),
-            "smaller-sets-ignored" => self.were_no_larger(fact, context),
             "part-of-batch" => self.kept_part_of_batch(fact),
             "no-retry" | "gave-up" => self.was_never_delivered(fact, context),
             "ids-repeat-after-restart" => self.repeated_ids(fact, context),
-            "id-without-separator" => Some(self.is_ambiguous(fact, context)),
             "ids-from-clock" => self.follow_a_clock(fact, context),
-            "ids-from-small-range" => self.are_from_range(fact),
             "same-ids-on-each-node" => self.match_across_nodes(fact),
-            "ids-rounded" => Some(self.were_rounded(fact)),
             _ => self.mistake_holds(fact, context),
         }
     }
@@ -43,12 +35,6 @@ impl Oracle {
         Some(fact["time_us"] == muted && self.pairs().any(gave_up))
     }
 
-    fn lost_only_zero(&self, fact: &Value) -> Option<bool> {
-        let added: Vec<_> = self.successful("add").chain(self.successful("broadcast")).map(Op::json).collect();
-        let last = self.successful("read").next_back()?.json();
-        Some(added.iter().all(|value| value == 0 || contains(&last, value)) && fact["count"] == added.len())
-    }
-
     fn was_replaced(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let (node, wanted) = (fact.text("node"), context.value());
         let has = |op: &Op| contains(&op.json(), &wanted.value);
@@ -62,18 +48,6 @@ impl Oracle {
         let is_between = other["dest"] == *node && self.deliveries(other).any(|at| (had..=lacking.us).contains(&at));
         let are_times_right = fact["had_us"] == had && fact["lacked_us"] == lacking.us;
         Some(is_between && are_times_right && other["body"]["type"] == fact["message_type"])
-    }
-
-    fn skipped_neighbors(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (node, left_out) = (fact.text("node"), fact.list("left_out"));
-        let mut own = self.between_servers().filter(|it| it["src"] == *node);
-        let has_sent = own.any(|it| left_out.contains(&it["dest"]) && it["body"]["in_reply_to"].is_null());
-        let are_nodes = left_out.iter().all(|other| self.nodes.iter().any(|node| other == node));
-        let is_counted = |(to, count): (&String, &Value)| {
-            *count == self.carriers(context).filter(|it| it["src"] == *node && it["dest"] == *to).count()
-        };
-        let are_counted = fact["copies"].as_object()?.iter().all(is_counted);
-        Some(fact["since_us"] == self.first_had(node, context)? && are_nodes && are_counted && !has_sent)
     }
 
     fn was_acknowledged_early(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
@@ -96,43 +70,8 @@ impl Oracle {
         Some(is_in_none && fact["since_us"] == had && had <= self.sent_us(self.batch(fact)?))
     }
 
-    fn arrived_before_reply(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (had, batch) = (self.first_had(fact.text("node"), context)?, self.batch(fact)?);
-        let reply = self.reply_to(batch).filter(|it| fact["answer"]["message"] == id_of(it))?;
-        let delivered_at = self.deliveries(reply).find(|at| fact["answer"]["time_us"] == *at)?;
-        Some((self.sent_us(batch)..=delivered_at).contains(&had))
-    }
-
-    fn retried_others_longer(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let from =
-            |reference: &Value| Some(self.message(&reference["message"])).filter(|it| it["src"] == reference["node"]);
-        let longer = from(&fact["longer"])?;
-        let without_msg_id = |it: &Value| {
-            let mut body = it["body"].as_object().cloned().unwrap_or_else(Map::new);
-            body.remove("msg_id");
-            (it["src"].clone(), it["dest"].clone(), body)
-        };
-        let repeated = self.between_servers().filter(|it| without_msg_id(it) == without_msg_id(longer)).count();
-        let own: Vec<_> = self.carriers(context).filter(|it| it["src"] == fact["node"]).collect();
-        let failed: Vec<_> = own.iter().filter(|it| it["dest"] == fact["to"]).collect();
-        let reply = if fact["answer"].is_null() { None } else { Some(from(&fact["answer"])?) };
-        let has_reply = reply.is_none() || own.iter().any(|it| self.reply_to(it) == reply);
-        let none_arrived = !failed.iter().any(|it| self.has_arrived(it));
-        Some(has_reply && none_arrived && fact["tries"] == failed.len() && repeated > failed.len())
-    }
-
     fn last_read(&self, node: &str) -> Option<Value> {
         self.successful("read").rfind(|op| self.node_of(op) == node).map(Op::json)
-    }
-
-    fn were_no_larger(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let node = fact.text("node");
-        let received: Vec<_> =
-            self.carriers(context).filter(|it| it["dest"] == *node && self.has_arrived(it)).collect();
-        let size = received.last()?["body"].as_object()?.values().filter_map(|it| it.as_array().map(Vec::len)).max()?;
-        let own = self.last_read(node)?.as_array()?.len();
-        let is_no_larger = (size..=own).contains(&fact.count("largest_size"));
-        Some(fact["count"] == received.len() && fact["own_size"] == own && is_no_larger)
     }
 
     fn kept_part_of_batch(&self, fact: &Value) -> Option<bool> {
@@ -189,16 +128,6 @@ impl Oracle {
         )
     }
 
-    fn is_ambiguous(&self, fact: &Value, context: &Context<'_>) -> bool {
-        let (splits, id) = (fact.list("splits"), context.value().value.to_string());
-        let is_valid_split = |split: &Value| {
-            let node = split.text("node");
-            let has_generated = self.duplicates(context).iter().any(|op| self.node_of(op) == node);
-            has_generated && id.trim_matches('"').ends_with(&format!("{}{}", &node[1..], split.text("rest")))
-        };
-        splits[0]["node"] != splits[1]["node"] && splits.iter().all(is_valid_split)
-    }
-
     fn follow_a_clock(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let time =
             |op: &Op| op.value.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse::<i64>().ok()).max();
@@ -209,13 +138,6 @@ impl Oracle {
         Some(is_clock && (duplicates.get(1)?.us - duplicates[0].us - fact.int("apart_us")).abs() <= 1)
     }
 
-    fn are_from_range(&self, fact: &Value) -> Option<bool> {
-        let ending = |op: &Op| op.value.rsplit(|it: char| !it.is_ascii_digit()).find_map(|it| it.parse::<i64>().ok());
-        let all: Vec<_> = self.successful("generate").filter_map(ending).collect();
-        let is_range = fact["least"] == *all.iter().min()? && fact["most"] == *all.iter().max()?;
-        Some(fact["count"] == all.len() && is_range && !all.is_sorted())
-    }
-
     fn match_across_nodes(&self, fact: &Value) -> Option<bool> {
         let first = |node: &Value| {
             let ids = self.ids_of(node.as_str()?);
@@ -223,12 +145,5 @@ impl Oracle {
         };
         let [one, other] = fact.list("nodes") else { return None };
         Some(one != other && first(one)? == first(other)?)
-    }
-
-    fn were_rounded(&self, fact: &Value) -> bool {
-        let large: Vec<_> =
-            self.successful("generate").filter_map(|op| op.json().as_i64()).filter(|id| *id > 1 << 53).collect();
-        let is_float = |id: &i64| id.to_string().parse().is_ok_and(|float: f64| float.to_string() == id.to_string());
-        fact["count"] == large.len() && large.iter().all(is_float)
     }
 }

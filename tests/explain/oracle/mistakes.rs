@@ -51,16 +51,7 @@ impl Oracle {
                 Some(body["type"] == "cas" && body["from"] == body["to"] && body["from"] == fact.parsed("value"))
             }
             "write-of-same-value" => self.wrote_same_value(fact),
-            "adds-after-failed-cas" => {
-                let refusal = self.message(&fact["refusal"]);
-                Some(refusal["dest"] == *self.node_of(self.first_missing_add(fact)?) && refusal["body"]["code"] == 22)
-            }
-            "adds-during-flush" => {
-                let (add, write) = (self.first_missing_add(fact)?, self.message(&fact["write"]));
-                Some(write["src"] == *self.node_of(add) && self.deliveries(self.reply_to(write)?).all(|at| at > add.us))
-            }
             "added-twice" => self.added_twice(fact),
-            "weighted-sum" | "sum-since-kill" | "sum-of-messages" => self.add_up(fact),
             "two-owners" => self.had_two_owners(fact),
             "poll-across-gap" => {
                 let requested_at = self.sent_us(self.message(&fact["poll"]["request"]));
@@ -79,10 +70,6 @@ impl Oracle {
                 let is_order_right = fact["is_sorted_as_text"] == false || offsets.is_sorted_by_key(i64::to_string);
                 Some(offsets.windows(2).any(|two| two == [high, low]) && low < high && is_order_right)
             }
-            "zero-never-found" => Some(
-                self.successful("read").all(|op| op.json()[1] != 0)
-                    && self.successful("cas").all(|op| op.json()[1][0] != 0),
-            ),
             "stale-replica" | "unconfirmed-write" => self.replied_locally(&fact["answer"]),
             "false-definite-error" => {
                 let (_, op) = self.indexed(&fact["op"])?;
@@ -95,7 +82,7 @@ impl Oracle {
                 let creates = || Some(self.service_call(&fact["call"])?["body"]["create_if_not_exists"] == true);
                 Some(is_null && (fact["call"].is_null() || creates()?))
             }
-            "cas-never-refused" | "cas-from-value-never-refused" => Some(self.never_refused(fact)),
+            "cas-never-refused" => Some(self.never_refused(fact)),
             other => panic!("unknown hint: {other}"),
         }
     }
@@ -141,74 +128,12 @@ impl Oracle {
         Some(before["body"]["value"] == write["body"]["value"])
     }
 
-    /// Returns the add `op` if some read is short by exactly `missing` and there are `count` adds from `op` onward.
-    fn first_missing_add(&self, fact: &Value) -> Option<&Op> {
-        let all: i64 = self.successful("add").map(number).sum();
-        let is_lacking = self.successful("read").any(|read| number(read) + fact.int("missing") == all);
-        let is_counted = (1..=self.successful("add").count()).contains(&fact.count("count"));
-        self.successful("add").find(|add| fact["op"] == add.index).filter(|_| is_lacking && is_counted)
-    }
-
     fn added_twice(&self, fact: &Value) -> Option<bool> {
         let (first, second) = (self.timed_call(fact, "first", true)?, self.timed_call(fact, "second", true)?);
         let added = |call: &Value| call["body"].int("to") - call["body"].int("from");
         let deltas = [added(first), added(second), number(self.indexed(&fact["op"])?.1)];
         let duration = self.deliveries(self.reply_to(first)?).next().map(|at| at - self.sent_us(first));
         Some(first != second && deltas == [fact.int("delta"); 3] && fact["first_took_us"].as_i64() == duration)
-    }
-
-    /// Returns the sum of the acknowledged adds as this node would count them under `weight`.
-    fn weighted(&self, node: &str, weight: &str) -> i64 {
-        let weighted = |add: &Op| match (weight, number(add), self.node_of(add) == node) {
-            ("own-only", _, false) => 0,
-            ("non-negative", by, _) | ("others-non-negative", by, false) => by.max(0),
-            ("absolute", by, _) => by.abs(),
-            ("one", ..) => 1,
-            ("own-twice", by, true) | ("others-twice", by, false) => 2 * by,
-            ("own-only" | "others-non-negative" | "own-twice" | "others-twice", by, _) => by,
-            _ => panic!("unknown weight: {weight}"),
-        };
-        self.successful("add").map(weighted).sum()
-    }
-
-    /// Applies a fact's `fold` to the numbers that one node sent to another.
-    fn folded(&self, fact: &Value, src: &str, dest: &str) -> Option<i64> {
-        let pointer = format!("/{}", fact.text("path").replace("<sender>", src).replace('.', "/"));
-        let is_match =
-            |it: &&Value| it["src"] == *src && it["dest"] == *dest && it["body"]["type"] == fact["message_type"];
-        let sent =
-            self.messages.iter().filter(is_match).filter_map(|it| Some((it, it["body"].pointer(&pointer)?.as_i64()?)));
-        let mut received: Vec<_> =
-            sent.flat_map(|(it, number)| self.deliveries(it).map(move |at| (at, number))).collect();
-        received.sort_by_key(|(at, _)| *at);
-        let mut numbers = received.into_iter().map(|(_, number)| number);
-        match fact.text("fold") {
-            "last" => numbers.next_back(),
-            "highest" => numbers.max(),
-            "sum" => Some(numbers.sum()),
-            other => panic!("unknown fold: {other}"),
-        }
-    }
-
-    fn add_up(&self, fact: &Value) -> Option<bool> {
-        let is_kept = |add: &&Op| self.outages(self.node_of(add), "killed").all(|us| us < add.us);
-        let expected = |node: &str| match fact.text("type") {
-            "weighted-sum" => self.weighted(node, fact.text("weight")),
-            "sum-since-kill" => self.successful("add").filter(is_kept).map(number).sum(),
-            _ => {
-                self.weighted(node, "own-only")
-                    + self.nodes.iter().filter_map(|src| self.folded(fact, src, node)).sum::<i64>()
-            }
-        };
-        let is_example_right = match fact["sender"].as_str() {
-            Some(sender) => {
-                fact["folded"] == self.folded(fact, sender, fact.text("node"))?
-                    && fact["actual"] == self.weighted(sender, "own-only")
-            }
-            None => true,
-        };
-        let last = |node: &String| self.successful("read").rfind(|op| self.node_of(op) == node);
-        Some(is_example_right && self.nodes.iter().filter_map(last).all(|op| expected(self.node_of(op)) == number(op)))
     }
 
     fn had_two_owners(&self, fact: &Value) -> Option<bool> {
@@ -255,13 +180,8 @@ impl Oracle {
     }
 
     fn never_refused(&self, fact: &Value) -> bool {
-        let from = fact.get("from").map(|_| fact.parsed("from"));
-        let matches_from = |value: &Value| from.as_ref().is_none_or(|from| from == value);
-        let requests = self.messages.iter().filter(|it| !self.is_server(&it["src"]) && it["body"]["type"] == "cas");
-        let refused = requests.filter(|it| self.reply_to(it).is_some_and(|reply| reply["body"]["code"] == 22));
-        let (own, others): (Vec<_>, Vec<_>) = refused.partition(|it| matches_from(&it["body"]["from"]));
-        let are_others_counted = from.is_none() || fact["others_refused"] == others.len();
-        let accepted = self.successful("cas").filter(|op| matches_from(&op.json()[1][0])).count();
-        fact["accepted"] == accepted && own.is_empty() && are_others_counted
+        let mut requests = self.messages.iter().filter(|it| !self.is_server(&it["src"]) && it["body"]["type"] == "cas");
+        let was_refused = requests.any(|it| self.reply_to(it).is_some_and(|reply| reply["body"]["code"] == 22));
+        fact["accepted"] == self.successful("cas").count() && !was_refused
     }
 }

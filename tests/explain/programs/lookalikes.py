@@ -107,20 +107,6 @@ def unlocked(body, ok):
     get(lambda old: ok(value=old) if body["type"] == "read" else add(old))
 
 
-def careless(body, ok):
-    """Acknowledges an add whatever becomes of its cas."""
-    get(lambda old: ok(value=old) if body["type"] == "read" else cas(old, old + body["delta"], ok, ok))
-
-
-def pending(body, ok):
-    """Acknowledges an add whose cas failed, and rightly tries again afterwards; its reads are wrong."""
-
-    def attempt(then):
-        get(lambda old: cas(old, old + body["delta"], then, lambda: (then(), attempt(lambda: None))))
-
-    ok(value=-1) if body["type"] == "read" else attempt(ok)
-
-
 def nonce(body, ok):
     """Adds nothing. Its nodes overwrite each other in a key that does not matter."""
 

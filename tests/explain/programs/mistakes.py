@@ -21,11 +21,6 @@ def cas(key, old, new, done, failed):
     node.call("lin-kv", request, lambda answer: done() if answer["type"] == "cas_ok" else failed())
 
 
-def joined(_, ok):
-    """Nothing separates the name of the node from its count."""
-    ok(id=f"{node.id}{next(count)}")
-
-
 def seconds(_, ok):
     """The name of the node and the time in seconds."""
     ok(id=f"{node.id}-{int(time.time())}")
@@ -41,11 +36,6 @@ def dice(_, ok):
     ok(id=random.randrange(1000))
 
 
-def counts(_, ok):
-    """Its ids are a count alone."""
-    ok(id=next(count))
-
-
 def forwards(body, ok):
     """Passes on what another node tells it, and forgets to keep it."""
     if body["type"] == "read":
@@ -55,13 +45,6 @@ def forwards(body, ok):
     if body["type"] != "again":
         node.tell("news" if body["type"] == "add" else "again", element=body["element"])
     ok()
-
-
-def nothing(body, ok):
-    """Sends each add off without waiting, and always reads 0."""
-    if body["type"] == "add":
-        node.call("lin-kv", {"type": "write", "key": next(count), "value": body["delta"]}, lambda _: None)
-    ok(value=0) if body["type"] == "read" else ok()
 
 
 def insists(body, ok):
@@ -76,32 +59,6 @@ def insists(body, ok):
     ok(value=[]) if body["type"] == "read" else ok()
 
 
-def any_answer(body, ok):
-    """Repeats a value until any peer has answered."""
-    open = state.setdefault("open", set())
-    if body["type"] == "read":
-        ok(value=list(values))
-    else:
-        values.add(body["element"])
-        ok()
-    if body["type"] == "add":
-        open.add(body["element"])
-    for element, peer in itertools.product(list(open), node.peers if body["type"] != "news" else []):
-        node.call(peer, {"type": "news", "element": element}, lambda _, element=element: open.discard(element))
-
-
-def larger(body, ok):
-    """Merges a set only if it is larger than its own. Each node is given as many values as the other."""
-    if body["type"] == "read":
-        node.tell("all", values=list(values))
-        return ok(value=list(values))
-    if body["type"] == "add" and len(values) < 10:
-        values.add(body["element"])
-    if body["type"] == "all" and len(body["values"]) > len(values) >= 10:
-        values.update(body["values"])
-    ok() if body.get("element", -1) in values else ok(type="error", code=11)
-
-
 def stops(body, ok):
     """Sends its last two values, and stops reading a batch at the first that it knows."""
     own = state.setdefault("own", [])
@@ -113,59 +70,6 @@ def stops(body, ok):
         own.append(body["element"])
         node.tell("news", batch=own[-2:])
     ok()
-
-
-def zero(body, ok):
-    """Takes the element 0 for none."""
-    if body["type"] == "read":
-        return ok(value=list(values))
-    if body["type"] == "add":
-        node.tell("news", element=body["element"])
-    if body["element"] or body["type"] == "add":
-        values.add(body["element"])
-    ok()
-
-
-def last_neighbour(body, ok):
-    """Sends what is meant for each neighbour to the last of them."""
-    if body["type"] == "topology":
-        state["neighbours"] = body["topology"][node.id]
-    elif body["type"] == "read":
-        return ok(messages=list(values))
-    elif body["message"] not in values:
-        values.add(body["message"])
-        for _ in state["neighbours"]:
-            node.send(state["neighbours"][-1], {"type": "news", "message": body["message"]})
-    ok()
-
-
-def clears(body, ok):
-    """An answer clears the queue, also of what came after the batch had left."""
-    queue = state.setdefault("queue", [])
-    if body["type"] == "read":
-        return ok(value=list(values))
-    values.update(body.get("batch", []))
-    if body["type"] == "add":
-        values.add(body["element"])
-        queue.append(body["element"])
-        if not node.waiting:
-            node.call(node.peers[0], {"type": "news", "batch": queue}, lambda _: queue.clear())
-    ok()
-
-
-def flush(body, ok):
-    """Stores its adds in batches, and forgets those that came while it did."""
-    if body["type"] == "read":
-        return get("sum", 0, lambda value: ok(value=value))
-    state["pending"] = state.get("pending", 0) + body["delta"]
-    ok()
-
-    def store(old):
-        cas("sum", old, old + state["pending"], lambda: state.update(pending=0, busy=False), None)
-
-    if not state.get("busy"):
-        state["busy"] = True
-        get("sum", 0, store)
 
 
 def again(body, ok):

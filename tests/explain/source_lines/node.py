@@ -40,6 +40,8 @@ def tick():
         time.sleep(1)
 
 
+if bug == "dawdles":
+    time.sleep(100)  # dawdles
 threading.Thread(target=tick, daemon=True).start()
 for number, line in enumerate(sys.stdin):
     if number == 3 and bug == "crashes":

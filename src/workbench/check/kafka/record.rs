@@ -155,13 +155,16 @@ impl<'a> LogHistory<'a> {
                 }
             }
         }
-        match self.readers.keys().find(|id| !self.writers.contains_key(id)) {
+        match self.readers.iter().find(|(id, _)| !self.writers.contains_key(id)) {
             None => Ok(()),
-            Some((key, message)) => {
+            Some(((key, message), readers)) => {
+                let first_send = self.writers.range((*key, 0)..(*key + 1, 0)).map(|(_, step)| step).min();
+                let ops =
+                    first_send.into_iter().chain(readers.first()).map(|step| self.steps[*step].op.index).collect();
                 let (key, message) = (quoted(&self.keys[*key]), quoted(&self.messages[*message]));
                 let problem =
                     format!("a poll of key {key} returned message {message}, which was never sent to that key");
-                Err(CheckError::Invalid(problem))
+                Err(CheckError::Impossible { problem, ops })
             }
         }
     }

@@ -172,15 +172,13 @@ pub(super) fn render(
     };
     let names: Vec<_> = window.calls.iter().map(|call| name(&calls.all[*call])).collect();
     let width = names.iter().map(|name| name.chars().count()).max().unwrap_or_default();
-    let mut caption = match failed_call {
-        Some(failed_call) => caption_for_failed_call(history, key, calls, culprit, failed_call),
-        None => caption(history, key, calls, culprit, window.reason),
-    };
-    if window.omitted > 0 && failed_call.is_none() {
+    let mut caption = caption(history, key, calls, culprit, window.reason);
+    if window.omitted > 0 {
         let (count, subject) =
             (window.omitted, if window.omitted == 1 { "operation that is" } else { "operations that are" });
         caption = format!("{caption}; the search also tried {count} earlier indeterminate {subject} not shown");
     }
+    caption.extend(failed_call.map(|failed_call| describe_failed_call(history, calls, failed_call)));
     let mut lines = vec![caption];
     for (call, name) in window.calls.iter().zip(names) {
         let shown = &calls.all[*call];
@@ -229,27 +227,17 @@ fn caption(
     }
 }
 
-/// Returns a caption that blames the violation on a failed call that appears to have taken effect.
-fn caption_for_failed_call(
-    history: &History,
-    key: &Value,
-    calls: &RegisterCalls,
-    culprit: &RegisterCall,
-    failed_call: &RegisterCall,
-) -> String {
-    let process = |call: &RegisterCall| history.ops()[call.invocation].process.to_value();
+/// Returns a sentence to append to the caption, about a failed call that would explain the violation.
+fn describe_failed_call(history: &History, calls: &RegisterCalls, failed_call: &RegisterCall) -> String {
     let end = &history.ops()[failed_call.end()];
     let error = end
         .error
         .as_ref()
         .map_or_else(String::new, |error| format!(" {}", truncate_chars(&quote(&error.to_string()), MAX_ERROR_CHARS)));
     format!(
-        "key {}: process {}'s {} would be explained by process {}'s {}, but that operation failed with the \
-         definite error{error} (operation {}), so it must not have taken effect",
-        quoted(key),
-        process(culprit),
-        describe_call(calls, culprit),
-        process(failed_call),
+        ". The result would be explained by process {}'s {}, but that operation failed with the definite error{error} \
+         (operation {})",
+        end.process.to_value(),
         describe_call(calls, failed_call),
         end.index
     )

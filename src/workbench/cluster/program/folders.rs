@@ -26,7 +26,7 @@ impl Folders {
         Self::Temporary(root)
     }
 
-    pub(in crate::cluster) fn of(&self, node: &str) -> PathBuf {
+    pub(crate) fn of(&self, node: &str) -> PathBuf {
         let (Self::Kept(root) | Self::Temporary(root)) = self;
         root.join(super::file_name(node))
     }

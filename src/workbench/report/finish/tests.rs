@@ -98,6 +98,8 @@ fn a_minimal_test_replaces_the_original_in_the_command() {
     let minimal = TestConfig { rate: 2.0, ..config.clone() };
     let find = |_: &FailedTest<'_>| {
         Some(Cause {
+            machine_faults: Vec::new(),
+            are_machine_faults_known: true,
             needs: Vec::new(),
             is_minimal: true,
             others_are_valid: true,
@@ -181,7 +183,7 @@ fn the_summary_lists_remarks_and_files_that_could_not_be_written() {
     noted.extended.remarks.push(Remark::Reported("the log of n1 holds the first 64 MiB".into()));
     let mut text = Vec::new();
     let line = "-w unique-ids --junit /nonexistent/junit.xml";
-    let Finished { status, assessment } = finish(
+    let Finished { status, assessment, .. } = finish(
         noted,
         &options(line).config,
         &options(line).report,

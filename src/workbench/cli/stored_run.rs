@@ -1,0 +1,91 @@
+//! Reads a stored run for the commands that explain or replay it.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value as Json;
+
+use super::options::{Rejection, TestOptions};
+use super::output::warn;
+use crate::explain::RunInfo;
+use crate::explain::file::FILE_NAME;
+use crate::network::Journal;
+use crate::report::stored_test;
+use crate::runner::TestConfig;
+
+/// The reason why a stored run cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RunError {
+    #[error("there is no such run. Pass a run folder, or run `gloomers test` first.")]
+    NoRun,
+    #[error(
+        "the message journal {} is missing. Either gloomers could not write it, it was deleted, or another program \
+         created this run. `gloomers check` needs only the history.",
+        .0.display()
+    )]
+    NoJournal(PathBuf),
+    #[error("{}: {source}", .path.display())]
+    UnreadableJournal { path: PathBuf, source: io::Error },
+    #[error(
+        "it cannot be replayed. That needs a run of a program (--bin) in virtual time (--virtual-time), which this \
+         version of gloomers has stored."
+    )]
+    NotReplayable,
+    #[error("its test cannot be replayed: {0}")]
+    UnusableTest(String),
+}
+
+/// Returns the folder of a run, given that folder or any file in it.
+pub(super) fn folder_of(run: &Path) -> &Path {
+    let parent = || run.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if run.is_file() { parent() } else { run }
+}
+
+/// Reads the configuration and the message journal of a stored run. `folder` is the run folder or any file in it.
+pub(super) fn messages(folder: &Path) -> Result<(RunInfo, Journal), RunError> {
+    if !folder.exists() {
+        return Err(RunError::NoRun);
+    }
+    let path = folder_of(folder).join(FILE_NAME);
+    if !path.is_file() {
+        return Err(RunError::NoJournal(path));
+    }
+    let stored = File::open(&path).and_then(crate::explain::file::read);
+    let stored = stored.map_err(|source| RunError::UnreadableJournal { path: path.clone(), source })?;
+    if let Some(ignored) = stored.ignored {
+        warn(format_args!("{}: {ignored}", path.display()));
+    }
+    Ok((stored.setting, stored.journal))
+}
+
+/// Returns the test that repeats the run in `folder`.
+pub(super) fn test(folder: &Path) -> Result<TestConfig, RunError> {
+    let arguments = stored_test::arguments(folder).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => RunError::NotReplayable,
+        _ => RunError::UnusableTest(format!("{}: {error}", stored_test::FILE_NAME)),
+    })?;
+    let config = match TestOptions::parse(arguments.into_iter().map(OsString::from)) {
+        Ok(options) if options.config.virtual_time && options.config.subject.program().is_some() => options.config,
+        Err(Rejection::Errors(errors)) => return Err(RunError::UnusableTest(errors.join("; "))),
+        Ok(_) | Err(Rejection::Help(_) | Rejection::NoCommand(_)) => return Err(RunError::NotReplayable),
+    };
+    config.executable().map_err(|error| RunError::UnusableTest(error.to_string()))?;
+    Ok(config)
+}
+
+/// Returns a reason for each check that did not pass, according to the results of the run in `folder`.
+pub(super) fn failed_checks(folder: &Path) -> Vec<String> {
+    let results = std::fs::read(folder.join("results.json")).ok();
+    let results: Json = results.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+    let checks = results.as_object().into_iter().flatten().filter(|(name, _)| *name != "gloomers");
+    let failed = checks.filter(|(_, check)| check.get("valid").is_some_and(|valid| valid != true));
+    let strict = results["gloomers"]["strict-findings"].as_array().into_iter().flatten();
+    let strict = strict.filter_map(|finding| Some(finding["why"].as_str()?.to_owned()));
+    let describe = |(name, check): (&String, &Json)| match check["error"].as_str() {
+        Some(error) => error.to_owned(),
+        None => format!("the {name} check did not pass"),
+    };
+    failed.map(describe).chain(strict).collect()
+}

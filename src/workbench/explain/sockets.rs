@@ -1,0 +1,46 @@
+//! Adds context to explanations of servers that communicate over their own sockets.
+//!
+//! Socket data is not recorded, so a value cannot be traced, and the node that replied to a client need not be the one
+//! that stored the value. The explanation therefore shows where the node sent data, and all faults in the meantime.
+
+use std::collections::BTreeSet;
+
+use crate::explain::evidence::{Evidence, span};
+use crate::explain::{Claim, ExplanationStep, Remark};
+
+/// The maximum number of faults that are added to one explanation.
+const MAX_FAULTS: usize = 4;
+
+/// Inserts the peers of the first acknowledged operation, and the faults between the first and the last step.
+pub(super) fn add_context(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationStep>) {
+    let times = steps.iter().filter_map(|step| step.time_us);
+    let (Some(from), Some(to), [_, ..]) = (times.clone().min(), times.max(), evidence.journal.transfers()) else {
+        return;
+    };
+    let faults = evidence.faults();
+    let partitions = faults.partitions.iter().filter(|it| it.from_us <= to && it.to_us.is_none_or(|end| end >= from));
+    let partitions = partitions.map(|cut| Remark::Partition { cut: cut.clone() }.step().at(cut.from_us));
+    let outages = evidence.setting.nodes.iter().flat_map(|node| faults.outages_of(node, from, to));
+    let is_new = |new: &ExplanationStep| {
+        !steps.iter().any(|old| (&old.claim, old.time_us, &old.node) == (&new.claim, new.time_us, &new.node))
+    };
+    let mut added: Vec<_> =
+        partitions.chain(outages.map(|it| ExplanationStep::outage(evidence, it))).filter(is_new).collect();
+    added.sort_by_key(ExplanationStep::order);
+    added.truncate(MAX_FAULTS);
+    added.extend(peers(evidence, steps));
+    for step in added {
+        let position = steps.iter().position(|other| other.time_us > step.time_us).unwrap_or(steps.len());
+        steps.insert(position, step);
+    }
+}
+
+/// Returns a step that lists the nodes to which a node sent data during the first acknowledged operation.
+fn peers(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<ExplanationStep> {
+    let first = steps.iter().find(|step| step.claim == Claim::Operation { kind: "ok" })?;
+    let (node, op) = (first.node.clone()?, first.op?);
+    let (during, transfers) = (span(evidence.pair(op)?), evidence.journal.transfers().iter());
+    let sent = transfers.filter(|it| *it.src == *node && *it.dest != *node && during.contains(&evidence.us(it.sent)));
+    let peers: Vec<_> = sent.map(|it| it.dest.to_string()).collect::<BTreeSet<_>>().into_iter().collect();
+    (!peers.is_empty()).then(|| Remark::SocketPeers { node, op, peers }.step().at(*during.end()))
+}

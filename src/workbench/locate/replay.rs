@@ -1,0 +1,41 @@
+//! Reruns a test with a probe, and checks that the replay repeats the test.
+
+use std::rc::Rc;
+
+use crate::cluster::probe::SharedProbe;
+use crate::network::{Journal, MessageRecord};
+use crate::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execute};
+
+/// The error for a replay that did not repeat its test.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a replay of the test sent different messages; the program has changed, or does not behave the same every time"
+)]
+pub struct Diverged;
+
+/// Ends a replay when its probe is done.
+struct UntilDone(SharedProbe);
+
+impl Watch for UntilDone {
+    fn is_interrupted(&self) -> bool {
+        self.0.borrow().is_done()
+    }
+}
+
+/// Runs a test with a probe, without writing any files.
+pub(super) fn run(config: &TestConfig, probe: SharedProbe) -> Result<Outcome, TestError> {
+    let host = HostResources { probe: Some(Rc::clone(&probe)), ..HostResources::default() };
+    execute(config, &host, &mut UntilDone(probe))
+}
+
+/// Like [`run`], but fails unless the replay sends every message in `journal`, at the same time. The journal has the
+/// clients' messages too, so the history is then the same. The replay may be longer if the user stopped the test.
+pub(super) fn repeat(config: &TestConfig, journal: &Journal, probe: SharedProbe) -> Result<(), Diverged> {
+    let replay = run(config, probe).map_err(|_| Diverged)?;
+    let (records, replayed) = (journal.records(), replay.journal.records());
+    let is_same = |(one, other): (&MessageRecord, &MessageRecord)| {
+        (one.id, one.sent, &one.src, &one.dest) == (other.id, other.sent, &other.src, &other.dest)
+            && one.body_prefix(usize::MAX) == other.body_prefix(usize::MAX)
+    };
+    (records.len() <= replayed.len() && records.iter().zip(replayed).all(is_same)).then_some(()).ok_or(Diverged)
+}

@@ -1,0 +1,29 @@
+//! Finds the places at which threads were suspended during the operations that explanations name.
+
+use std::collections::BTreeSet;
+
+use super::recorder::Recorder;
+use super::sources::Sources;
+use crate::explain::{Evidence, Explanation, Site, SiteEvent};
+
+/// The maximum number of switches that are shown for one operation.
+const MAX_PER_OPERATION: usize = 2;
+
+pub(super) fn sites(
+    evidence: &Evidence<'_>,
+    explanations: &[Explanation],
+    recorder: &Recorder,
+    sources: &mut Sources,
+) -> Vec<Site> {
+    let ops: BTreeSet<u64> = explanations.iter().flat_map(|it| &it.steps).filter_map(|step| step.op).collect();
+    let mut sites = Vec::new();
+    for (op, (node, during)) in ops.into_iter().filter_map(|op| Some((op, evidence.extent_of(op)?))) {
+        let own = recorder.switches().iter().filter(|((_, index), _)| evidence.setting.nodes[*index] == node);
+        let own = own.map(|((time, _), stack)| (evidence.us(*time), stack)).filter(|(us, _)| during.contains(us));
+        for (time_us, stack) in own.take(MAX_PER_OPERATION) {
+            let event = SiteEvent::Switched { node: node.to_owned(), time_us, op };
+            sites.push(Site { event, places: vec![sources.place(&stack[0])] });
+        }
+    }
+    sites
+}

@@ -1,0 +1,151 @@
+//! Lists the branches of a program that no node ran in a test.
+//!
+//! A replay watches the first execution of every line. In a compiled program, the tracer sets a breakpoint on each line
+//! and removes it when it is hit. In Python, a trace function does the same job.
+
+mod branches;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::{env, fs, io};
+
+use gossip_gloomers_inspector::{Frame, Inspector};
+
+use super::replay::{self, Diverged};
+use super::sources::Sources;
+use crate::cluster::probe::{Observer, Probe};
+use crate::cluster::program::Folders;
+use crate::explain::words::counted;
+use crate::explain::{Evidence, Explanation, Topic};
+use crate::runner::TestConfig;
+
+/// The module that installs the trace function. Python imports a module with this name when it starts.
+const PYTHON_HOOK: (&str, &str) = ("sitecustomize.py", include_str!("unreached/sitecustomize.py"));
+
+/// The reason why the lines that ran are not known.
+#[derive(Debug, thiserror::Error)]
+pub enum UnreachedError {
+    /// The test switches threads.
+    #[error("--unreached does not work for a test with --processors, whose thread switches need breakpoints too")]
+    ThreadSwitches,
+    /// The replay differs from the test.
+    #[error(transparent)]
+    Diverged(#[from] Diverged),
+    /// The program has no lines that can be watched.
+    #[error("--unreached needs a program in Python, or a compiled program with debug information")]
+    NoLines,
+    /// A source file is missing or has changed.
+    #[error("the source file {0} cannot be read, or is newer than the program")]
+    Source(String),
+    /// The temporary files for Python cannot be written or read.
+    #[error("cannot use a temporary folder: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// Replays a test, and returns an explanation that lists the branches that never ran.
+///
+/// # Errors
+/// Fails if the program's lines cannot be watched or read, or if the replay differs from the test.
+pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanation, UnreachedError> {
+    let program = config.subject.program().ok_or(UnreachedError::NoLines)?;
+    if config.processors > 1 {
+        return Err(UnreachedError::ThreadSwitches);
+    }
+    let temporary = Folders::temporary();
+    let folder = temporary.of("python");
+    fs::create_dir_all(&folder)?;
+    fs::write(folder.join(PYTHON_HOOK.0), PYTHON_HOOK.1)?;
+    let watcher = Rc::new(RefCell::new(Watcher { inspector: Inspector::default(), lines: Vec::new(), folder }));
+    replay::repeat(config, evidence.journal, watcher.clone())?;
+    let files = watcher.borrow().files()?;
+    if files.is_empty() {
+        return Err(UnreachedError::NoLines);
+    }
+
+    let (mut sources, mut branches) = (Sources::of(program), Vec::new());
+    for (file, lines) in &files {
+        let text = sources.text(file).ok_or_else(|| UnreachedError::Source(file.to_string()))?;
+        branches.extend(branches::unreached(text, lines).into_iter().map(|branch| (file, branch)));
+    }
+    branches.sort_by_key(|(_, branch)| branch.is_function);
+    let title = match branches.len() {
+        0 => "apart from error handling, every line of the program ran on some node".to_owned(),
+        count => format!("apart from error handling, {} of the program never ran on any node", counted(count, "part")),
+    };
+    let sites = branches.into_iter().map(|(file, branch)| branch.site(file, &mut sources)).collect();
+    Ok(Explanation { sites, ..Explanation::new(Topic::Unreached, title, Vec::new()) })
+}
+
+/// A line that has code.
+#[derive(Debug)]
+struct Line {
+    function: Rc<str>,
+    has_run: bool,
+}
+
+/// The lines of one file, by their numbers.
+type Lines = BTreeMap<u32, Line>;
+
+/// A [`Probe`] that records which lines ran.
+#[derive(Debug)]
+struct Watcher {
+    inspector: Inspector,
+    /// The line of each watched instruction, and whether the instruction ran. The index is the tracer's label.
+    lines: Vec<(Frame, bool)>,
+    /// The folder that holds the hook for Python, and the logs that the hook writes.
+    folder: PathBuf,
+}
+
+impl Watcher {
+    /// Combines the lines of all processes.
+    fn files(&self) -> io::Result<BTreeMap<Rc<str>, Lines>> {
+        let mut all = self.lines.clone();
+        for entry in fs::read_dir(&self.folder)? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|extension| extension == "log") {
+                all.extend(String::from_utf8_lossy(&fs::read(path)?).lines().filter_map(logged_line));
+            }
+        }
+        let mut files: BTreeMap<_, Lines> = BTreeMap::new();
+        for (Frame { file, line, function }, has_run) in all {
+            files.entry(file).or_default().entry(line).or_insert(Line { function, has_run }).has_run |= has_run;
+        }
+        Ok(files)
+    }
+}
+
+/// Parses a record of the hook for Python.
+fn logged_line(record: &str) -> Option<(Frame, bool)> {
+    let mut fields = record.splitn(4, ' ');
+    let (has_run, line) = (fields.next()? == "ran", fields.next()?.parse().ok()?);
+    Some((Frame { line, function: fields.next()?.into(), file: fields.next()?.into() }, has_run))
+}
+
+impl Observer for Watcher {
+    fn on_exec(&mut self, pid: i32) -> Vec<(u64, usize)> {
+        // It is normal that some programs have no lines, such as the shell of a wrapper script.
+        let lines = self.inspector.own_lines(pid).unwrap_or_default();
+        let label = |(address, frame)| {
+            self.lines.push((frame, false));
+            (address, self.lines.len() - 1)
+        };
+        lines.into_iter().map(label).collect()
+    }
+
+    fn on_reach(&mut self, label: usize) {
+        self.lines[label].1 = true;
+    }
+}
+
+impl Probe for Watcher {
+    fn environment(&self) -> Vec<(&'static str, OsString)> {
+        let mut folders = self.folder.as_os_str().to_owned();
+        if let Some(others) = env::var_os("PYTHONPATH") {
+            folders.extend([":".as_ref(), others.as_os_str()]);
+        }
+        vec![("PYTHONPATH", folders)]
+    }
+}

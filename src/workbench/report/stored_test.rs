@@ -1,0 +1,43 @@
+//! Stores the options of a test in its run's folder, so that later commands can replay the test.
+
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::store::RunFolder;
+use crate::format::Version;
+use crate::runner::{NodeSource, TestConfig};
+use crate::scenario::Scenario;
+use crate::text_file;
+
+/// The file that holds the options.
+pub const FILE_NAME: &str = "test.json";
+/// The file that holds the test's scenario, including the actions that were entered at the prompt.
+pub const SCENARIO: &str = "scenario.toml";
+
+#[derive(Serialize, Deserialize)]
+struct StoredTest {
+    #[serde(default)]
+    version: Version<1>,
+    /// The arguments of `gloomers test`, without `--scenario`. The path of the program is absolute.
+    arguments: Vec<String>,
+}
+
+/// Stores the options of a test that ran a program in virtual time. Other tests have no processes to replay.
+pub fn write(config: &TestConfig, store: &mut RunFolder) {
+    let Some(program) = config.subject.program().filter(|_| config.virtual_time) else { return };
+    let subject = NodeSource::Program(config.executable().unwrap_or_else(|_| program.to_owned()));
+    let arguments = TestConfig { subject, scenario: Scenario::default(), ..config.clone() }.to_arguments(None);
+    store.write(FILE_NAME, |file| Ok(serde_json::to_writer(file, &StoredTest { version: Version, arguments })?));
+    if !config.scenario.steps().is_empty() && !store.path(SCENARIO).exists() {
+        store.write(SCENARIO, |file| file.write_all(config.scenario.to_toml().as_bytes()));
+    }
+}
+
+/// Returns the arguments of `gloomers test` that repeat the run in `folder`.
+pub fn arguments(folder: &Path) -> io::Result<Vec<String>> {
+    let StoredTest { arguments, .. } = serde_json::from_str(&text_file::read(folder.join(FILE_NAME))?)?;
+    let scenario = Some(folder.join(SCENARIO)).filter(|file| file.exists());
+    Ok(scenario.map(|file| format!("--scenario={}", file.display())).into_iter().chain(arguments).collect())
+}

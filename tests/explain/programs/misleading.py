@@ -1,0 +1,110 @@
+#!/usr/bin/env python3
+"""Bugs whose traces suggest another mistake. The argument names one; each is a function that handles a request."""
+
+import socket
+import sys
+import time
+import traceback
+
+from node import Node
+
+node = Node()
+values, logs = [], {}
+
+
+def padded(body, ok):
+    """Returns a 0 for each value, followed by the values."""
+    if body["type"] == "add":
+        values.append(body["element"])
+        return ok()
+    ok(value=[0] * len(values) + values)
+
+
+def overwrites(body, ok):
+    """Reads the counter once, and then only writes its own total."""
+    if body["type"] == "read":
+        return node.call("lin-kv", {"type": "read", "key": "sum"}, lambda reply: ok(value=reply.get("value", 0)))
+    if not values:
+        node.call("lin-kv", {"type": "read", "key": "sum"}, lambda _: None)
+    values.append(body["delta"])
+    node.call("lin-kv", {"type": "write", "key": "sum", "value": sum(values)}, lambda _: ok())
+
+
+def races(body, ok):
+    """Reads the counter and then writes it. Two adds can overlap only if the messages take time."""
+
+    def then(reply):
+        if body["type"] == "read":
+            return ok(value=reply.get("value", 0))
+        total = reply.get("value", 0) + body["delta"]
+        node.call("lin-kv", {"type": "write", "key": "sum", "value": total}, lambda _: ok())
+
+    node.call("lin-kv", {"type": "read", "key": "sum"}, then)
+
+
+def serve_logs(body, ok, copies, pair):
+    if body["type"] == "send":
+        log = logs.setdefault(body["key"], [])
+        log.extend([body["msg"]] * copies)
+        return ok(offset=len(log) - copies)
+    if body["type"] == "poll":
+        wanted = body["offsets"].items()
+        return ok(msgs={key: [pair(*it) for it in enumerate(logs.get(key, []))][first:] for key, first in wanted})
+    ok(**({"offsets": {}} if body["type"] == "list_committed_offsets" else {}))
+
+
+def doubles(body, ok):
+    """Appends each message twice."""
+    serve_logs(body, ok, 2, lambda offset, message: [offset, message])
+
+
+def swaps(body, ok):
+    """Puts each message before its offset."""
+    serve_logs(body, ok, 1, lambda offset, message: [message, offset])
+
+
+def noisy(body, ok):
+    """Logs several harmless exceptions, and forgets every value."""
+    if not values:
+        values.append("logged")
+        for error in [KeyError, OSError, ValueError, TypeError]:
+            try:
+                raise error("still starting")
+            except error:
+                traceback.print_exc()
+    ok(**({"value": []} if body["type"] == "read" else {}))
+
+
+def forwards(body, ok):
+    """Sends each value to n0 over a socket, and keeps nothing."""
+    if body["type"] == "read":
+        return ok(value=[])
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
+        link.sendto(b"value", ("n0", 7000))
+    ok()
+
+
+def refuses(body, ok):
+    """Rejects every cas with an error that a correct node may return too."""
+    if body["type"] == "cas":
+        return node.send(node.client, {"type": "error", "code": 22, "in_reply_to": body["msg_id"]})
+    if body["type"] == "write":
+        logs[body["key"]] = body["value"]
+        return ok()
+    ok(value=logs.get(body["key"]))
+
+
+def tardy(body, ok):
+    """Replies to a peer with the client's msg_id, and to the client only after its timeout."""
+    if node.id == "n0" and body["type"] == "echo":
+        node.send("n1", {"type": "pong", "in_reply_to": body["msg_id"]})
+        time.sleep(5.5)
+    ok(echo=body["echo"])
+
+
+def handle(message, body):
+    node.client = message["src"]
+    globals()[sys.argv[1]](body, lambda **members: node.reply(message, {"type": body["type"] + "_ok", **members}))
+
+
+node.run(handle)
