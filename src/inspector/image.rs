@@ -12,7 +12,7 @@ use object::{CompressionFormat, Object as _, ObjectSection as _, ObjectSegment a
 
 use crate::process::{Mapping, Process};
 use crate::unwind::UnwindTables;
-use crate::{Frame, unexpected};
+use crate::{Frame, Stack, unexpected};
 
 /// The contents of one section.
 pub(crate) type Section = EndianRcSlice<NativeEndian>;
@@ -139,19 +139,25 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
-    /// Returns the address in the process and the innermost frame of each row of the line table that `is_own` accepts.
-    pub(crate) fn lines(&self, is_own: impl Fn(&Frame) -> bool) -> Vec<(u64, Frame)> {
+    /// Returns the address in the process of each row of the line table, with those of its frames that `is_own`
+    /// accepts. Rows without such frames are left out.
+    pub(crate) fn lines(&self, is_own: impl Fn(&Frame) -> bool) -> Vec<(u64, Stack)> {
         let text = self.image.elf().section_by_name(".text").map(|text| (text.address(), text.size()));
         let (Some(info), Some((start, size))) = (self.image.debug_info(), text) else { return Vec::new() };
-        // Looking up the function is slow, so the file is tested first. Every function of a Go program passes as `main`.
-        let may_be_own = |file: &str| is_own(&Frame { file: file.into(), line: 1, function: "main.".into() });
-        let rows = info.lines.find_location_range(start, start + size).into_iter().flatten();
-        let addresses: Vec<_> = rows.filter(|(.., row)| row.file.is_some_and(may_be_own)).map(|(at, ..)| at).collect();
-        let line = |address: u64| {
-            let frame = self.image.frames(address).first().filter(|frame| is_own(frame))?.clone();
-            Some((address.wrapping_add(self.bias), frame))
+        let rows: Vec<_> = info.lines.find_location_range(start, start + size).into_iter().flatten().collect();
+        // Looking up frames is slow, so skip the libraries before and after the program's own code. The rows in between
+        // are all needed, because a line may consist of nothing but an inlined call to a library.
+        let may_be_own = |(.., row): &(u64, u64, addr2line::Location<'_>)| {
+            row.file.is_some_and(|file| is_own(&Frame { file: file.into(), line: 1, function: "main.".into() }))
         };
-        addresses.into_iter().filter_map(line).collect()
+        let Some((first, last)) = rows.iter().position(may_be_own).zip(rows.iter().rposition(may_be_own)) else {
+            return Vec::new();
+        };
+        let line = |(address, ..): &(u64, u64, _)| {
+            let frames: Stack = self.image.frames(*address).iter().filter(|frame| is_own(frame)).cloned().collect();
+            (!frames.is_empty()).then(|| (address.wrapping_add(self.bias), frames))
+        };
+        rows[first..=last].iter().filter_map(line).collect()
     }
 
     /// Returns the address of a symbol in the process.

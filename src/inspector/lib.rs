@@ -160,13 +160,13 @@ impl Inspector {
         })
     }
 
-    /// Returns the address and the line of each run of instructions in the program's own code. The list is empty for
-    /// Python, whose lines have no instructions. The process need not have loaded its shared libraries yet.
+    /// Returns the address and the lines of each run of instructions in the program's own code. Inlined code belongs to
+    /// several lines. The list is empty for Python. The process need not have loaded its shared libraries yet.
     ///
     /// # Errors
     ///
     /// Fails if the program has no debug information.
-    pub fn own_lines(&mut self, pid: i32) -> Result<Vec<(u64, Frame)>, Missing> {
+    pub fn own_lines(&mut self, pid: i32) -> Result<Vec<(u64, Stack)>, Missing> {
         let process = Process::open(pid)?;
         if python::version(process.executable()?).is_some() {
             return Ok(Vec::new());

@@ -315,7 +315,7 @@ fn outcome_step(node: &str, op: &Op, argument: &str) -> ExplanationStep {
 
 /// Returns a hint if the steps involve several nodes that must agree but never communicated.
 fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<Hint> {
-    let mut nodes = steps.iter().filter_map(|step| step.node.as_ref());
+    let mut nodes = steps.iter().filter_map(|step| step.node.as_ref()).filter(|name| evidence.is_node(name));
     let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
     let is_silent = evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty();
     (are_several && is_silent && evidence.setting.workload.descriptor().data != Data::Ids)

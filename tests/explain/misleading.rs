@@ -24,7 +24,7 @@ fn a_padded_list_is_quoted_and_gets_no_hint() {
 #[test]
 fn an_overwrite_without_concurrency_is_not_called_a_race() {
     let Some((run, all)) = run("overwrites", "-w g-counter --node-count 2 --rate 5 --time-limit 3") else { return };
-    assert!(hints(&all[0]).contains(&"lost-updates") && !mentions(&run.printed, "race"), "{}", run.printed);
+    assert!(hints(&all[0]).contains(&"lost-updates") && !run.explained(&[]).contains("race"), "{}", run.printed);
 }
 
 #[test]
@@ -51,8 +51,11 @@ fn operations_that_never_succeed_are_explained_even_if_their_error_is_ordinary()
 
 #[test]
 fn a_run_that_fails_only_a_check_of_the_whole_run_is_explained() {
-    let Some((run, all)) = run("padded", "-w g-set --node-count 1 --time-limit 0 --strict") else { return };
-    assert!(run.status != 0 && all[0]["anomaly"] == "failed check", "{}", run.printed);
+    if is_possible() {
+        let run = Run::of("kv_local.py", "-w lin-kv --node-count 1 --rate 30 --time-limit 2 --availability 0.99", 1);
+        assert!(run.status == 1 && run.explanations(&[])[0]["anomaly"] == "failed check", "{}", run.printed);
+        assert!(run.printed.contains(r#""error""#), "{}", run.printed);
+    }
 }
 
 #[test]

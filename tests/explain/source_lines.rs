@@ -143,7 +143,7 @@ fn a_replay_finds_the_source_lines_of_a_passing_test_unless_the_program_has_chan
     fs::write(&script, "#!/bin/sh\n").expect("replace the program");
     for line in ["explain --op 0 --replay", "explain --unreached", "debug --op 0"] {
         let printed = program.gloomers(line);
-        assert!(mentions(&printed, "the program has changed") && !printed.contains(&program.source), "{printed}");
+        assert!(mentions(&printed, "sent different messages") && !printed.contains(&program.source), "{printed}");
     }
 }
 

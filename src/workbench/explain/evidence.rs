@@ -223,10 +223,12 @@ impl<'a> Evidence<'a> {
         exchange
     }
 
-    /// Returns the last reply to the operation whose invocation or completion has this index.
+    /// Returns the reply to the operation whose invocation or completion has this index.
     pub fn reply_of(&self, index: u64) -> Option<&'a MessageRecord> {
         let (begin, end) = self.pair(index)?;
-        self.exchange(begin, end).replies.pop()
+        // A poll is followed by a commit, whose reply says nothing about the result.
+        let (replies, expected) = (self.exchange(begin, end).replies, format!("{}_ok", begin.f));
+        replies.iter().rfind(|reply| reply.kind().as_ref() == Some(&expected)).or(replies.last()).copied()
     }
 
     /// Returns the node of the operation whose invocation or completion has this index, and the interval from its

@@ -56,7 +56,7 @@ impl PartitionSpan {
         let from = seconds(self.from_us);
         match self.to_us {
             Some(to) => format!("{name}, which lasted from {from} to {}", seconds(to)),
-            None => format!("{name}, which started at {from} and never healed"),
+            None => format!("{name}, which lasted from {from} to the end of the history"),
         }
     }
 
@@ -115,7 +115,10 @@ impl Outage {
             OutageKind::Killed => ("killed", "restarted"),
             OutageKind::Paused => ("paused", "resumed"),
         };
-        let end = self.to_us.map_or_else(|| format!("never {resumed}"), |to| format!("{resumed} at {}", seconds(to)));
+        let end = self.to_us.map_or_else(
+            || format!("not {resumed} before the history ended"),
+            |to| format!("{resumed} at {}", seconds(to)),
+        );
         let then = if start.is_empty() && self.to_us.is_some() { ", then" } else { " and" };
         format!("{} was {stopped}{start}{then} {end}", self.node)
     }

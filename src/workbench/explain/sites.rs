@@ -24,11 +24,10 @@ pub struct Place {
 impl Display for Place {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.file, self.line)?;
-        match (&self.source, &self.function) {
-            (Some(source), _) => write!(f, "    {source}"),
-            (None, Some(function)) => write!(f, " in {function}"),
-            (None, None) => Ok(()),
+        if let Some(function) = &self.function {
+            write!(f, " in {function}")?;
         }
+        self.source.as_ref().map_or(Ok(()), |source| write!(f, "    {source}"))
     }
 }
 
@@ -87,7 +86,7 @@ impl Site {
                 format!("At {}, {} of {node} {verb} at", seconds(*time_us), counted(*count, task))
             }
             SiteEvent::Computing { node } => format!("{node} was computing at"),
-            SiteEvent::Failed { node } => format!("{node} failed at"),
+            SiteEvent::Failed { node } => format!("The error on {node} occurred at"),
         };
         let outer = if matches!(self.event, SiteEvent::Unreached { .. }) { "  within" } else { "  called from" };
         let labels = std::iter::once(first).chain(std::iter::repeat(outer.to_owned()));

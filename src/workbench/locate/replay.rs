@@ -9,7 +9,8 @@ use crate::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execut
 /// The error for a replay that did not repeat its test.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "a replay of the test sent different messages; the program has changed, or does not behave the same every time"
+    "a replay of the test sent different messages; the program or its environment has changed, or the program \
+     is not deterministic"
 )]
 pub struct Diverged;
 

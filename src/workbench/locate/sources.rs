@@ -15,6 +15,8 @@ use crate::text_file;
 const MAX_FILE_BYTES: u64 = 4 << 20;
 /// The maximum length of a quoted line, in characters.
 const MAX_LINE_CHARS: usize = 160;
+/// The maximum length of a function's name, in characters. Names in C++ and Rust include their type arguments.
+const MAX_FUNCTION_CHARS: usize = 60;
 
 /// The source files of one program.
 #[derive(Debug)]
@@ -35,7 +37,7 @@ impl Sources {
     }
 
     pub(super) fn place(&mut self, Frame { file, line, function }: &Frame) -> Place {
-        Place { function: (!function.is_empty()).then(|| function.to_string()), ..self.place_at(file, *line) }
+        Place { function: (!function.is_empty()).then(|| short_name(function)), ..self.place_at(file, *line) }
     }
 
     /// Returns the text of a source file, unless the file cannot be read or has changed since it was compiled.
@@ -51,6 +53,12 @@ impl Sources {
         let short = self.folder.as_ref().and_then(|folder| path.strip_prefix(folder).ok()).unwrap_or(path);
         Place { file: short.to_string_lossy().into_owned(), line, function: None, source }
     }
+}
+
+/// Shortens the name of a function by leaving out the path of a Go package.
+fn short_name(function: &str) -> String {
+    let name = function.rsplit_once('/').map_or(function, |(_, name)| name);
+    truncate_chars(name.strip_prefix("main.").unwrap_or(name), MAX_FUNCTION_CHARS)
 }
 
 /// Reads a source file. A relative path is not read, because the folder that it starts from is unknown.

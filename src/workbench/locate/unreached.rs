@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::{env, fs, io};
 
-use gossip_gloomers_inspector::{Frame, Inspector};
+use gossip_gloomers_inspector::{Frame, Inspector, Stack};
 
 use super::replay::{self, Diverged};
 use super::sources::Sources;
@@ -54,13 +54,14 @@ pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanati
     if config.processors > 1 {
         return Err(UnreachedError::ThreadSwitches);
     }
-    let temporary = Folders::temporary();
-    let folder = temporary.of("python");
-    fs::create_dir_all(&folder)?;
-    fs::write(folder.join(PYTHON_HOOK.0), PYTHON_HOOK.1)?;
-    let watcher = Rc::new(RefCell::new(Watcher { inspector: Inspector::default(), lines: Vec::new(), folder }));
-    replay::repeat(config, evidence.journal, watcher.clone())?;
-    let files = watcher.borrow().files()?;
+    // The hook is added only if it is needed, because any change to the environment can change the course of a run.
+    let mut files = lines_of(config, evidence, None)?;
+    if files.is_empty() {
+        let temporary = Folders::temporary();
+        let folder = temporary.of("python");
+        fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join(PYTHON_HOOK.0), PYTHON_HOOK.1))?;
+        files = lines_of(config, evidence, Some(folder))?;
+    }
     if files.is_empty() {
         return Err(UnreachedError::NoLines);
     }
@@ -79,6 +80,17 @@ pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanati
     Ok(Explanation { sites, ..Explanation::new(Topic::Unreached, title, Vec::new()) })
 }
 
+/// Replays a test, and returns the lines of each of the program's files. `hook` is the folder of the hook for Python.
+fn lines_of(
+    config: &TestConfig,
+    evidence: &Evidence<'_>,
+    hook: Option<PathBuf>,
+) -> Result<BTreeMap<Rc<str>, Lines>, UnreachedError> {
+    let watcher = Rc::new(RefCell::new(Watcher { inspector: Inspector::default(), lines: Vec::new(), hook }));
+    replay::repeat(config, evidence.journal, watcher.clone())?;
+    Ok(watcher.borrow().files()?)
+}
+
 /// A line that has code.
 #[derive(Debug)]
 struct Line {
@@ -93,17 +105,18 @@ type Lines = BTreeMap<u32, Line>;
 #[derive(Debug)]
 struct Watcher {
     inspector: Inspector,
-    /// The line of each watched instruction, and whether the instruction ran. The index is the tracer's label.
-    lines: Vec<(Frame, bool)>,
+    /// The lines of each watched instruction, and whether the instruction ran. The index is the tracer's label.
+    lines: Vec<(Stack, bool)>,
     /// The folder that holds the hook for Python, and the logs that the hook writes.
-    folder: PathBuf,
+    hook: Option<PathBuf>,
 }
 
 impl Watcher {
     /// Combines the lines of all processes.
     fn files(&self) -> io::Result<BTreeMap<Rc<str>, Lines>> {
-        let mut all = self.lines.clone();
-        for entry in fs::read_dir(&self.folder)? {
+        let each = self.lines.iter().flat_map(|(frames, has_run)| frames.iter().map(|frame| (frame.clone(), *has_run)));
+        let mut all: Vec<_> = each.collect();
+        for entry in self.hook.as_ref().map(fs::read_dir).transpose()?.into_iter().flatten() {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "log") {
                 all.extend(String::from_utf8_lossy(&fs::read(path)?).lines().filter_map(logged_line));
@@ -128,8 +141,8 @@ impl Observer for Watcher {
     fn on_exec(&mut self, pid: i32) -> Vec<(u64, usize)> {
         // It is normal that some programs have no lines, such as the shell of a wrapper script.
         let lines = self.inspector.own_lines(pid).unwrap_or_default();
-        let label = |(address, frame)| {
-            self.lines.push((frame, false));
+        let label = |(address, frames)| {
+            self.lines.push((frames, false));
             (address, self.lines.len() - 1)
         };
         lines.into_iter().map(label).collect()
@@ -142,7 +155,7 @@ impl Observer for Watcher {
 
 impl Probe for Watcher {
     fn environment(&self) -> Vec<(&'static str, OsString)> {
-        let mut folders = self.folder.as_os_str().to_owned();
+        let Some(mut folders) = self.hook.clone().map(PathBuf::into_os_string) else { return Vec::new() };
         if let Some(others) = env::var_os("PYTHONPATH") {
             folders.extend([":".as_ref(), others.as_os_str()]);
         }

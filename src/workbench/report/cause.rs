@@ -80,7 +80,7 @@ fn explanation(cause: &Cause) -> Explanation {
         }
         steps.extend(trace.summaries.iter().map(|OperationSummary { at, description }| step(*at, description)));
         let idle = trace.operations - trace.summaries.len();
-        if idle > 0 && !steps.is_empty() {
+        if idle > 0 && !trace.summaries.is_empty() {
             steps.push(ExplanationStep::remark(format!(
                 "Not shown: {} that returned no data.",
                 counted(idle, "more operation")

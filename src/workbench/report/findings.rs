@@ -1,12 +1,11 @@
 //! Collects the explanations of a run into one list, which the printed report, the HTML report, `JUnit`, Markdown and
 //! `gloomers explain` all render.
 
-use std::mem::discriminant;
 use std::path::Path;
 
 use crate::check::CheckReport;
 use crate::explain::words::counted;
-use crate::explain::{Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, failed_check};
+use crate::explain::{Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Topic, cost, failed_check};
 use crate::locate::Locations;
 use crate::quote::shell_word;
 
@@ -177,7 +176,7 @@ fn position_of(cause: &Explanation, others: &[Explanation]) -> usize {
 
 /// Returns whether an explanation of the full test would add no kind of fact to one of the minimal test.
 fn covers(minimal: &Explanation, full: &Explanation) -> bool {
-    let has_hint = |hint| minimal.hints.iter().any(|other| discriminant(other) == discriminant(hint));
+    let has_hint = |hint: &Hint| minimal.hints.iter().any(|other| other.pattern() == hint.pattern());
     minimal.topic == full.topic
         && full.hints.iter().all(has_hint)
         && (full.sites.is_empty() || !minimal.sites.is_empty())
@@ -196,7 +195,7 @@ impl From<Vec<Explanation>> for Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::{ExplanationStep, Hint};
+    use crate::explain::ExplanationStep;
 
     fn explanation(topic: Topic, title: &str) -> Explanation {
         Explanation::new(topic, title.to_owned(), vec![ExplanationStep::remark(title).at(0)])

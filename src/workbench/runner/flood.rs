@@ -29,6 +29,8 @@ const MIN_GROWTH: u64 = 1_250;
 /// A message is a repeat if its link has already carried this many copies. Fewer copies may be retries that began
 /// before the reply could arrive.
 const MAX_RETRIES: u32 = 10;
+/// During a fault, correct nodes retry, but they pause for longer than this between two attempts.
+const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(2);
 /// The maximum number of distinct messages whose copies are counted. The counts start again when it is reached.
 const MAX_TRACKED: usize = 1 << 18;
 /// The number of messages per client request that a cluster of any size may send.
@@ -75,12 +77,17 @@ pub(super) struct FloodDetector {
     requests: u64,
     /// For each sender and receiver, the time from which the next message is within the link's allowance.
     links: HashMap<[usize; 2], Time>,
+    /// For each link, when it last carried a message that a fault kept from being answered.
+    last_unanswerable: HashMap<[usize; 2], Time>,
+    /// The time at which each such message in a burst was last sent, keyed by its [`fingerprint`].
+    attempts: HashMap<u64, Time>,
     excess: Option<Excess>,
 }
 
 impl FloodDetector {
     pub(super) fn new(nodes: usize) -> Self {
-        Self { nodes: nodes as u64, requests: 0, links: HashMap::new(), excess: None }
+        let (links, last_unanswerable, attempts) = Default::default();
+        Self { nodes: nodes as u64, requests: 0, links, last_unanswerable, attempts, excess: None }
     }
 
     /// Counts a client's request.
@@ -88,8 +95,21 @@ impl FloodDetector {
         self.requests += 1;
     }
 
-    /// Counts a message between two nodes. The caller leaves out messages that a fault keeps from being answered,
-    /// because correct nodes retry those.
+    /// Counts a message that a fault keeps from being answered, but only if it is a retry without a pause.
+    pub(super) fn on_unanswerable_message(&mut self, link: [usize; 2], body: &str, now: Time) {
+        let is_recent = |last: Option<Time>| last.is_some_and(|last| now.since(last) <= MIN_RETRY_INTERVAL);
+        if !is_recent(self.last_unanswerable.insert(link, now)) {
+            return;
+        }
+        if self.attempts.len() == MAX_TRACKED {
+            self.attempts.clear();
+        }
+        if fingerprint(link, body).is_some_and(|message| is_recent(self.attempts.insert(message, now))) {
+            self.on_message(link, body, now);
+        }
+    }
+
+    /// Counts a message between two nodes that can reach each other.
     pub(super) fn on_message(&mut self, link: [usize; 2], body: &str, now: Time) {
         if body.contains("\"in_reply_to\"") {
             return;
@@ -235,6 +255,19 @@ mod tests {
         ] {
             assert_eq!(flood_in(traffic), None, "{name}");
         }
+    }
+
+    #[test]
+    fn retries_during_a_fault_are_a_flood_only_if_they_do_not_pause() {
+        let is_flood = |interval: Duration| {
+            let mut detector = FloodDetector::new(2);
+            (0..200).any(|round| {
+                let now = Time::ZERO + interval * round;
+                (0..100).for_each(|number| detector.on_unanswerable_message([0, 1], &value(number), now));
+                detector.check(now, 0).is_err()
+            })
+        };
+        assert_eq!([MIN_RETRY_INTERVAL, MIN_RETRY_INTERVAL + Duration::from_micros(1)].map(is_flood), [true, false]);
     }
 
     #[test]

@@ -173,11 +173,14 @@ impl<'a> Router<'a> {
                 match network.accept(node, line, now) {
                     Ok(Some(sent)) => {
                         if let Some(flood) = flood
-                            && let Some(to) = sent.receiver.filter(|to| *to < down.len() && !down[*to] && !paused[*to])
-                            && !network.socket_links().is_cut(node, to)
-                            && !network.socket_links().is_cut(to, node)
+                            && let Some(to) = sent.receiver.filter(|to| *to < down.len())
                         {
-                            flood.on_message([node, to], &sent.body, now);
+                            let links = network.socket_links();
+                            if down[to] || paused[to] || links.is_cut(node, to) || links.is_cut(to, node) {
+                                flood.on_unanswerable_message([node, to], &sent.body, now);
+                            } else {
+                                flood.on_message([node, to], &sent.body, now);
+                            }
                         }
                         note_misdirected(node, &sent, clients, waiting);
                         if let Some(client) = sent.client {
