@@ -37,6 +37,9 @@ pub trait Observer {
     /// Called when a thread is suspended between two system calls, so that other threads can run.
     fn on_switch(&mut self, _stop: &Stop<'_>) {}
 
+    /// Called when a thread ends its whole process, by exiting or by receiving a fatal signal.
+    fn on_exit(&mut self, _stop: &Stop<'_>) {}
+
     /// Called when a process is about to execute a new program. Returns the addresses of the instructions to watch,
     /// each with a label. Instructions can be watched only if threads are not switched, which also needs breakpoints.
     fn on_exec(&mut self, _pid: i32) -> Vec<(u64, usize)> {

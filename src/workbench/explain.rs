@@ -261,6 +261,12 @@ impl ExplanationStep {
         if let Claim::Remark { fact } = &self.claim { Some(fact) } else { None }
     }
 
+    /// Returns whether the step quotes the line that muted its node.
+    #[must_use]
+    pub fn quotes_invalid_line(&self) -> bool {
+        matches!(self.fact(), Some(Remark::InvalidOutput { .. }))
+    }
+
     /// Returns the type of the claim, without its data.
     fn shape(&self) -> (Discriminant<Claim>, Option<Discriminant<Remark>>) {
         (discriminant(&self.claim), self.fact().map(discriminant))
@@ -311,6 +317,18 @@ fn outcome_step(node: &str, op: &Op, argument: &str) -> ExplanationStep {
         OpKind::Invoke => "was asked to",
     };
     ExplanationStep::operation(op, node, format!("{node} {verb} {} {argument} (operation {}).", op.f, op.index))
+}
+
+/// Sorts steps by time. A step without a time stays behind the step that it follows.
+fn sort_by_time(steps: &mut Vec<ExplanationStep>) {
+    let mut now = i64::MIN;
+    let with_time = |step: ExplanationStep| {
+        now = step.time_us.unwrap_or(now);
+        (now, step)
+    };
+    let mut timed: Vec<_> = steps.drain(..).map(with_time).collect();
+    timed.sort_by_key(|(time, _)| *time);
+    steps.extend(timed.into_iter().map(|(_, step)| step));
 }
 
 /// Returns a hint if the steps involve several nodes that must agree but never communicated.

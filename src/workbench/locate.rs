@@ -19,6 +19,7 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use gossip_gloomers_inspector::Stack;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Halt, crash_output};
@@ -65,7 +66,9 @@ impl Locations {
         let messages = sends::named(evidence, explanations);
         let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
         let suspicions: Vec<_> = inspected.iter().flat_map(|it| it.suspicions(evidence)).collect();
-        if !config.virtual_time || messages.is_empty() && suspicions.is_empty() && !is_cut_short {
+        let (crashes, mutes) = (evidence.journal.crashes(), evidence.journal.mutes());
+        let has_questions = messages.len() + suspicions.len() + crashes.len() + mutes.len() > 0 || is_cut_short;
+        if !config.virtual_time || !has_questions {
             return Self { sites, ..Self::default() };
         }
 
@@ -79,6 +82,10 @@ impl Locations {
         sites.extend(waits::sites(evidence, &suspicions, &recorder, &mut sources));
         sites.extend(switches::sites(evidence, inspected, &recorder, &mut sources));
         sites.extend(computation(config, &recorder, &mut sources));
+        for crash in crashes.iter().filter(|crash| own_location(&crash.stderr_excerpt).is_none()) {
+            let exit = evidence.node_index(&crash.node).and_then(|node| recorder.last_exit(node));
+            sites.extend(exit.filter(|(at, _)| *at == crash.at).map(|(_, it)| exited(&crash.node, it, &mut sources)));
+        }
         Self { sites, missing: recorder.missing(), ..Self::default() }
     }
 
@@ -102,6 +109,9 @@ impl Locations {
         if config.virtual_time && sites.is_empty() && replay::run(config, recorder.clone()).is_err_and(is_same) {
             let recorder = recorder.borrow();
             sites.extend(waits::last_sites(config, &recorder, &mut sources));
+            let has_exited = recorder.last_snapshot().is_some_and(|(_, tasks)| tasks.is_empty());
+            let exit = node.filter(|_| has_exited).and_then(|node| Some((node, recorder.last_exit(node)?)));
+            sites.extend(exit.map(|(node, (_, stack))| exited(&config.nodes[node], stack, &mut sources)));
             sites.extend(computation(config, &recorder, &mut sources));
         }
         Self { sites, ..Self::default() }
@@ -141,6 +151,7 @@ impl Locations {
     }
 
     /// Adds the source lines to the explanations that they belong to.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "each kind of site belongs to a step or to an explanation")]
     pub fn annotate(&self, evidence: &Evidence<'_>, explanations: &mut [Explanation]) {
         if let Some(first) = explanations.first_mut() {
             first.missing_sites.clone_from(&self.missing);
@@ -153,17 +164,18 @@ impl Locations {
             for step in &mut explanation.steps {
                 let messages = sends::of_step(evidence, step);
                 hinted.retain(|message| !messages.contains(message));
-                step.sites = self.matching(|site| match site.event {
-                    SiteEvent::Sent { message, .. } => messages.contains(&message),
-                    SiteEvent::Switched { op, .. } => step.op == Some(op),
-                    SiteEvent::Waiting { .. }
-                    | SiteEvent::Computing { .. }
-                    | SiteEvent::Failed { .. }
-                    | SiteEvent::Unreached { .. } => false,
+                let printer = step.node.as_ref().filter(|_| step.quotes_invalid_line());
+                step.sites = self.matching(|site| match &site.event {
+                    SiteEvent::Sent { message, .. } => messages.contains(message),
+                    SiteEvent::Switched { op, .. } => step.op == Some(*op),
+                    SiteEvent::Printed { node } => printer == Some(node),
+                    _ => false,
                 });
             }
             let suspicions = if index < MAX_INSPECTED { explanation.suspicions(evidence) } else { Vec::new() };
             let failure = explanation.quoted_stderr().and_then(|(node, lines)| Some((node, own_location(&lines)?)));
+            let crashed = explanation.steps.first().filter(|_| explanation.topic == Topic::Crashed);
+            let crashed = crashed.and_then(|step| step.node.as_ref());
             let sites = self.matching(|site| match &site.event {
                 SiteEvent::Sent { message, .. } => hinted.contains(message),
                 SiteEvent::Waiting { node, time_us, .. } => {
@@ -172,7 +184,8 @@ impl Locations {
                 SiteEvent::Failed { node } => failure.as_ref().is_some_and(|(failed, (file, line))| {
                     failed == node && site.places.iter().any(|it| file.ends_with(&it.file) && it.line == *line)
                 }),
-                SiteEvent::Switched { .. } | SiteEvent::Computing { .. } | SiteEvent::Unreached { .. } => false,
+                SiteEvent::Exited { node } => crashed == Some(node),
+                _ => false,
             });
             explanation.sites.extend(sites);
         }
@@ -194,6 +207,11 @@ fn own_location(stderr: &[String]) -> Option<(String, u32)> {
     let location = crash_output::own_location(stderr)?;
     let (file, line) = location.rsplit_once(':')?;
     Some((file.to_owned(), line.parse().ok()?))
+}
+
+fn exited(node: &str, stack: &Stack, sources: &mut Sources) -> Site {
+    let places = stack.iter().take(2).map(|frame| sources.place(frame)).collect();
+    Site { event: SiteEvent::Exited { node: node.to_owned() }, places }
 }
 
 /// Returns the place of the thread that aborted the replay by computing without ever blocking.

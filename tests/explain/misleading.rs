@@ -75,8 +75,9 @@ fn a_value_that_left_over_a_socket_is_shown_with_its_receiver_and_the_faults() {
 }
 
 #[test]
-fn a_reply_to_a_peer_does_not_hide_the_reply_to_the_client() {
-    let Some((_, all)) = run("tardy", "-w echo --node-count 2 --rate 2 --time-limit 8 --strict") else { return };
+fn a_reply_to_a_peer_is_not_mistaken_for_the_reply_to_the_client() {
+    let Some((run, all)) = run("tardy", "-w echo --node-count 2 --rate 2 --time-limit 8 --strict") else { return };
     let timeout = all.iter().find(|it| it["anomaly"] == "no success").expect("an operation timed out");
     assert!(!has_part(timeout, &json!({"type": "never-answered"})), "{timeout}");
+    assert!(!mentions(&run.printed, "instead of"), "{}", run.printed);
 }

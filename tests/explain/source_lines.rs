@@ -98,7 +98,7 @@ fn tools(variable: &str, default: &str) -> Vec<String> {
 #[test]
 fn hangs_wrong_replies_floods_and_crashes_in_python_lead_to_their_line() {
     for program in tools("PYTHONS", "python3").iter().filter_map(|python| Program::python("node.py", python)) {
-        ["hangs", "lies", "floods", "crashes"].into_iter().for_each(|bug| program.assert_finds(bug));
+        ["hangs", "lies", "floods", "crashes", "prints"].into_iter().for_each(|bug| program.assert_finds(bug));
     }
 }
 
@@ -214,7 +214,7 @@ fn an_endless_loop_leads_to_its_line() {
 #[test]
 fn hangs_wrong_replies_floods_and_crashes_in_go_lead_to_their_line() {
     for program in tools("GOS", "go").iter().filter_map(|go| Program::go(go)) {
-        ["hangs", "lies", "floods", "crashes"].into_iter().for_each(|bug| program.assert_finds(bug));
+        ["hangs", "lies", "floods", "crashes", "exits"].into_iter().for_each(|bug| program.assert_finds(bug));
     }
 }
 
@@ -225,6 +225,11 @@ fn hangs_and_wrong_replies_in_c_cpp_and_rust_lead_to_their_line() {
     for program in [Program::c(), cpp, rust].iter().flatten() {
         ["hangs", "lies"].into_iter().for_each(|bug| program.assert_finds(bug));
     }
+}
+
+#[test]
+fn a_segmentation_fault_leads_to_its_line() {
+    Program::c().inspect(|program| program.assert_finds("crashes"));
 }
 
 #[test]

@@ -275,6 +275,7 @@ impl Tracer {
         if alone {
             self.release_robust_futexes(thread);
         } else {
+            self.show(thread, |observer, stop| observer.on_exit(stop));
             self.release_all_robust_futexes(process);
         }
         system::resume(tid, Until::NextEvent, 0).or_else(ignore_no_such_thread)?;

@@ -37,6 +37,10 @@ const MAX_LINES: u64 = 100_000;
 /// The number of message bytes that can be written, routed and parsed in one unit of [`Cluster::work`].
 const BYTES_PER_WORK: u64 = 10;
 
+/// The variables that a shell changes from one command to the next. Programs do not inherit them, because the size of
+/// the environment can shift a garbage collection, and with it the whole schedule of a replay.
+const VOLATILE_VARIABLES: [&str; 4] = ["_", "OLDPWD", "PWD", "SHLVL"];
+
 /// A cluster of programs in virtual time. They are killed when it is dropped, or by the kernel if this process exits.
 pub struct TracedCluster {
     tracer: Tracer,
@@ -249,7 +253,12 @@ impl Cluster for TracedCluster {
         }
         let trace = self.tracer.prepare(node);
         let environment = self.probe.as_ref().map(|probe| probe.borrow().environment()).unwrap_or_default();
-        let prepare = |command: &mut Command| trace(command.envs(environment.iter().cloned()));
+        let prepare = |command: &mut Command| {
+            for variable in VOLATILE_VARIABLES {
+                command.env_remove(variable);
+            }
+            trace(command.envs(environment.iter().cloned()));
+        };
         let (mut process, by) = self.launch.spawn_prepared(name, prepare).map_err(explain_refusal)?;
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];

@@ -431,6 +431,10 @@ fn never_polled(
             format!("A poll on {node} {beyond} without returning {phrase}")
         }));
     }
+    let last_poll = evidence.successes().rfind(|op| op.f == "poll").filter(|_| max_read.is_none());
+    steps.extend(last_poll.map(|op| {
+        ExplanationStep::from_op(evidence, op, |node| format!("The last poll, on {node}, did not return {phrase}"))
+    }));
     steps.push(Remark::InNoPoll { value: name, polls: index.nonempty_polls }.step());
     steps
 }

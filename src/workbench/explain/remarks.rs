@@ -28,7 +28,7 @@ facts! {
             format!("{node} reported the race. Both stack traces are in node-logs/{node}.log in the run's folder."),
         /// A node did not reply to some requests. If `is_silent` is set, it sent no reply at all after its exception.
         UnansweredRequests { node: String, count: usize, is_silent: bool } =>
-            format!("{node} never replied to {}.", counted(*count, "client request")),
+            format!("{node} left {} without a reply.", counted(*count, "client request")),
         /// The nodes sent no reply after the requests in the preceding steps.
         AnsweredNobody { nodes: NodeList } => format!("After that, {nodes} sent no more replies."),
         /// The line that caused a node to be muted.
@@ -66,8 +66,8 @@ facts! {
         /// The node exited before the operation completed.
         ExitedBeforeAnswer { node: String, time_us: i64, status: String } =>
             format!("{node} exited at {} ({status}) without replying.", seconds(*time_us)),
-        /// The node never replied to the request.
-        NeverAnswered { node: String, request: u64 } => format!("{node} never replied."),
+        /// The journal has no reply to the request. A late reply is not in the journal if it muted the node.
+        NeverAnswered { node: String, request: u64 } => format!("{node} sent no reply while the client was waiting."),
 
         // One node.
 

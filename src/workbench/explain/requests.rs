@@ -7,7 +7,9 @@ use crate::check::stats;
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::faults::Outage;
 use crate::explain::words::{duration, seconds};
-use crate::explain::{Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic};
+use crate::explain::{
+    Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic, sort_by_time,
+};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, MessageRecord};
 use crate::quote::truncate_chars;
@@ -23,7 +25,7 @@ const MAX_ERROR: usize = 300;
 ///
 /// The first list holds the operations that fail the test, either because every operation must succeed or because no
 /// operation with that name succeeded. The second list holds the rest. Errors that a correct node may return are
-/// included only in the first list.
+/// included only if they fail the test by themselves.
 pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
     let stats = stats::check(evidence.history);
     let hopeless: Vec<_> = stats.never_succeeded().map(|(f, _)| f).collect();
@@ -38,6 +40,8 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
             None => kinds.push((end, error, 1)),
         }
     }
+    let unusual: HashSet<_> = kinds.iter().filter(|(_, error, _)| !is_ordinary(error)).map(|(op, ..)| &op.f).collect();
+    kinds.retain(|(op, error, _)| evidence.setting.is_total || !is_ordinary(error) || !unusual.contains(&op.f));
     kinds.sort_by_key(|(.., count)| std::cmp::Reverse(*count));
     let [mut decisive, mut others] = [Vec::new(), Vec::new()];
     for (first, error, count) in kinds.into_iter().take(MAX_EXPLAINED) {
@@ -125,10 +129,8 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     }
     // A request that never arrived names the outages itself.
     let has_arrived = is_kept && exchange.requests.iter().any(|request| request.has_arrived());
-    for outage in evidence.faults().outages_of(node, from, until).filter(|_| has_arrived) {
-        let position = steps.iter().position(|step| step.time_us > Some(outage.from_us)).unwrap_or(steps.len());
-        steps.insert(position, ExplanationStep::outage(evidence, outage));
-    }
+    let outages = evidence.faults().outages_of(node, from, until).filter(|_| has_arrived);
+    steps.extend(outages.map(|outage| ExplanationStep::outage(evidence, outage)));
     let outcome = match end {
         None => format!("{what} never completed"),
         Some(end) => {
@@ -140,6 +142,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             format!("{what} on {node} completed as {kind}{error} after {took}")
         }
     };
+    sort_by_time(&mut steps);
     let topic = if end.is_some_and(|end| end.kind == OpKind::Ok) { Topic::Operation } else { Topic::NoSuccess };
     Some(Explanation::new(topic, outcome, steps))
 }

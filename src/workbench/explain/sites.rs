@@ -46,6 +46,10 @@ pub enum SiteEvent {
     Computing { node: String },
     /// A node crashed or raised an exception, according to the stack trace that it printed.
     Failed { node: String },
+    /// A node's process exited or received a fatal signal, without printing a stack trace.
+    Exited { node: String },
+    /// A node printed the invalid line that muted it.
+    Printed { node: String },
     /// No node ran any of the `lines` lines of code that start at the place.
     Unreached { lines: usize },
 }
@@ -86,6 +90,8 @@ impl Site {
                 format!("At {}, {} of {node} {verb} at", seconds(*time_us), counted(*count, task))
             }
             SiteEvent::Computing { node } => format!("{node} was computing at"),
+            SiteEvent::Exited { node } => format!("{node} ended at"),
+            SiteEvent::Printed { .. } => "The line was printed at".to_owned(),
             SiteEvent::Failed { node } => format!("The error on {node} occurred at"),
         };
         let outer = if matches!(self.event, SiteEvent::Unreached { .. }) { "  within" } else { "  called from" };

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::explain::evidence::{Evidence, span};
-use crate::explain::{Claim, ExplanationStep, Remark};
+use crate::explain::{Claim, ExplanationStep, Remark, sort_by_time};
 
 /// The maximum number of faults that are added to one explanation.
 const MAX_FAULTS: usize = 4;
@@ -28,11 +28,8 @@ pub(super) fn add_context(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSt
         partitions.chain(outages.map(|it| ExplanationStep::outage(evidence, it))).filter(is_new).collect();
     added.sort_by_key(ExplanationStep::order);
     added.truncate(MAX_FAULTS);
-    added.extend(peers(evidence, steps));
-    for step in added {
-        let position = steps.iter().position(|other| other.time_us > step.time_us).unwrap_or(steps.len());
-        steps.insert(position, step);
-    }
+    steps.extend(peers(evidence, steps).into_iter().chain(added));
+    sort_by_time(steps);
 }
 
 /// Returns a step that lists the nodes to which a node sent data during the first acknowledged operation.

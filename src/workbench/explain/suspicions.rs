@@ -34,8 +34,10 @@ impl Explanation {
             let mut own = evidence.server_messages().filter(|record| &*record.src == node);
             let first_dropped = own.find(|record| !record.fates.is_empty() && !record.has_arrived()).map(|it| it.sent);
             let symptoms = first_unanswered.into_iter().chain(first_dropped).map(|time| evidence.us(time));
-            let Some(healthy_until_us) = symptoms.chain(step.time_us).min() else { continue };
-            let since = step.time_us.unwrap_or(healthy_until_us);
+            // The trouble with an operation starts at its invocation.
+            let since = if self.topic == Topic::NoSuccess { &self.steps[0] } else { step }.time_us;
+            let Some(healthy_until_us) = symptoms.chain(since).min() else { continue };
+            let since = since.unwrap_or(healthy_until_us);
             if evidence.faults().outages_of(node, since, stuck_at_us).next().is_none() {
                 suspicions.push(Suspicion { node: node.to_owned(), healthy_until_us, stuck_at_us });
             }
@@ -45,9 +47,16 @@ impl Explanation {
 
     /// Returns the node that a step casts suspicion on, and when that node's threads would be stuck.
     fn suspect<'a>(&self, evidence: &Evidence<'_>, step: &'a ExplanationStep) -> Option<(&'a str, i64)> {
+        let timeout = self.steps.iter().find(|it| matches!(it.claim, Claim::Operation { kind: "fail" | "info" }));
+        let timeout_us = timeout.and_then(|it| it.time_us).filter(|_| self.topic == Topic::NoSuccess);
         if let Some(Remark::NeverAnswered { node, .. }) = step.fact() {
-            // The last step is the client's timeout, unless the operation never completed.
-            return Some((node, self.steps.last()?.time_us.unwrap_or_else(|| evidence.end_us())));
+            return Some((node, timeout_us.unwrap_or_else(|| evidence.end_us())));
+        }
+        if let (Claim::Sent { to, .. }, Some(timeout_us)) = (&step.claim, timeout_us)
+            && evidence.is_client(to)
+            && step.time_us > Some(timeout_us)
+        {
+            return Some((step.node.as_deref()?, timeout_us));
         }
         let is_dropped = matches!(step.claim, Claim::Sent { fate: Some(Fate::Lost | Fate::Partitioned), .. });
         let is_suspect =

@@ -43,6 +43,8 @@ pub(super) struct Recorder {
     last_node: Option<usize>,
     /// The threads that were suspended within the program's own code.
     switches: Vec<(Moment, Stack)>,
+    /// For each node, the thread that last ended a process from within the program's own code.
+    exits: BTreeMap<usize, (Time, Stack)>,
     busy: Option<(usize, Stack)>,
     /// The last reason why stacks could not be read.
     missing: Option<Missing>,
@@ -71,6 +73,10 @@ impl Recorder {
 
     pub(super) fn last_snapshot(&self) -> Option<(&Moment, &Snapshot)> {
         self.snapshots.last_key_value()
+    }
+
+    pub(super) fn last_exit(&self, node: usize) -> Option<&(Time, Stack)> {
+        self.exits.get(&node)
     }
 
     pub(super) fn switches(&self) -> &[(Moment, Stack)] {
@@ -117,6 +123,12 @@ impl Observer for Recorder {
         let ordinal = std::mem::replace(count, *count + 1);
         let stack = if ordinal < MAX_WRITES { self.stack(&stop.thread) } else { Stack::new() };
         self.writes.entry(stop.node).or_default().push((unread, Write { ordinal, stack }));
+    }
+
+    fn on_exit(&mut self, Stop { node, now, thread, .. }: &Stop<'_>) {
+        // Helper programs exit too, so a stack that cannot be read is not worth a note.
+        let stack = self.inspector.stack(thread.pid, &thread.registers).unwrap_or_default();
+        self.exits.extend((!stack.is_empty()).then_some((*node, (*now, stack))));
     }
 
     fn on_switch(&mut self, stop: &Stop<'_>) {

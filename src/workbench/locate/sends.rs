@@ -10,7 +10,8 @@ use gossip_gloomers_inspector::{Frame, Stack};
 use super::recorder::{Moment, Recorder, Write};
 use super::sources::Sources;
 use crate::explain::{Claim, Evidence, Explanation, ExplanationStep, Hint, Site, SiteEvent};
-use crate::network::MessageRecord;
+use crate::network::{MessageRecord, MuteRecord};
+use gossip_gloomers_runtime::time::Time;
 
 /// The maximum number of messages whose senders are looked up.
 const MAX_MESSAGES: usize = 1_000;
@@ -40,12 +41,14 @@ pub(super) fn named<'a>(evidence: &Evidence<'a>, explanations: &[Explanation]) -
     records.filter(|record| ids.contains(&record.id) && moment(evidence, record).is_some()).collect()
 }
 
-/// Returns the moments at which the messages were written, and those of the samples.
+/// Returns the moments at which the messages, the samples and the invalid lines were written.
 pub(super) fn moments(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> BTreeSet<Moment> {
-    messages.iter().copied().chain(samples(evidence)).filter_map(|record| moment(evidence, record)).collect()
+    let sent = messages.iter().copied().chain(samples(evidence)).filter_map(|record| moment(evidence, record));
+    let mutes = evidence.journal.mutes().iter();
+    sent.chain(mutes.filter_map(|mute| Some((mute.at, evidence.node_index(&mute.node)?)))).collect()
 }
 
-/// Returns a site for each message whose sender is known.
+/// Returns a site for each message and each invalid line whose writer is known.
 pub(super) fn sites(
     evidence: &Evidence<'_>,
     messages: &[&MessageRecord],
@@ -58,16 +61,37 @@ pub(super) fn sites(
             types.entry(frame).or_default().insert(record.kind());
         }
     }
-    let site = |record: &&MessageRecord| {
-        let stack = stack_of(evidence, recorder, record)?;
-        let mut frames: Vec<_> = stack.iter().filter(|frame| types[frame].len() == 1).take(MAX_PLACES).collect();
+    let sent = messages.iter().filter_map(|record| {
+        let event = SiteEvent::Sent { message: record.id, message_type: record.kind() };
+        Some((event, stack_of(evidence, recorder, record)?))
+    });
+    let printed = evidence.journal.mutes().iter().filter_map(|mute| {
+        Some((SiteEvent::Printed { node: mute.node.to_string() }, printer(evidence, recorder, mute)?))
+    });
+    let site = |(event, stack): (SiteEvent, &Stack)| {
+        let is_specific = |frame: &&Frame| types.get(frame).is_none_or(|types| types.len() == 1);
+        let mut frames: Vec<_> = stack.iter().filter(is_specific).take(MAX_PLACES).collect();
         if frames.is_empty() {
             frames.extend(stack.iter().take(MAX_SHARED_PLACES));
         }
-        let places = frames.into_iter().map(|frame| sources.place(frame)).collect();
-        Some(Site { event: SiteEvent::Sent { message: record.id, message_type: record.kind() }, places })
+        Site { event, places: frames.into_iter().map(|frame| sources.place(frame)).collect() }
     };
-    messages.iter().filter_map(site).collect()
+    sent.chain(printed).map(site).collect()
+}
+
+/// Returns the stack that printed an invalid line. That line follows the messages that the node sent at the same instant.
+fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a Recorder, mute: &MuteRecord) -> Option<&'a Stack> {
+    let lines = recorder.lines_at((mute.at, evidence.node_index(&mute.node)?));
+    let write = lines.get(sent_at_once(evidence, mute.at, &mute.node)?.len())?.as_ref()?;
+    Some(&write.stack).filter(|stack| !stack.is_empty())
+}
+
+/// Returns the IDs of the messages that a node sent at one instant, or `None` if the journal may lack some.
+fn sent_at_once(evidence: &Evidence<'_>, at: Time, node: &str) -> Option<Vec<u64>> {
+    let records = evidence.journal.records();
+    let at_once = records[records.partition_point(|it| it.sent < at)..].iter().take_while(|it| it.sent == at);
+    let is_complete = evidence.journal.truncated_at().into_iter().flatten().all(|end| at < end);
+    is_complete.then(|| at_once.filter(|it| &*it.src == node).map(|it| it.id).collect())
 }
 
 /// Returns the first message of each type that the nodes sent.
@@ -93,11 +117,7 @@ pub(super) fn write_of<'a>(
     recorder: &'a Recorder,
     record: &MessageRecord,
 ) -> Option<&'a Write> {
-    let (records, lines) = (evidence.journal.records(), recorder.lines_at(moment(evidence, record)?));
-    let from = records.partition_point(|other| other.sent < record.sent);
-    let at_once = records[from..].iter().take_while(|other| other.sent == record.sent);
-    let ids: Vec<u64> = at_once.filter(|other| other.src == record.src).map(|other| other.id).collect();
-    let is_complete = evidence.journal.truncated_at().into_iter().flatten().all(|end| record.sent < end);
-    let write = lines.get(ids.iter().position(|id| *id == record.id)?)?;
-    write.as_ref().filter(|_| is_complete && ids.len() == lines.len())
+    let (ids, lines) =
+        (sent_at_once(evidence, record.sent, &record.src)?, recorder.lines_at(moment(evidence, record)?));
+    lines.get(ids.iter().position(|id| *id == record.id)?)?.as_ref().filter(|_| ids.len() == lines.len())
 }

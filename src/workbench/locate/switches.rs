@@ -6,8 +6,8 @@ use super::recorder::Recorder;
 use super::sources::Sources;
 use crate::explain::{Evidence, Explanation, Site, SiteEvent};
 
-/// The maximum number of switches that are shown for one operation.
-const MAX_PER_OPERATION: usize = 2;
+/// The maximum number of places that are shown for one operation.
+const MAX_PER_OPERATION: usize = 4;
 
 pub(super) fn sites(
     evidence: &Evidence<'_>,
@@ -20,7 +20,8 @@ pub(super) fn sites(
     for (op, (node, during)) in ops.into_iter().filter_map(|op| Some((op, evidence.extent_of(op)?))) {
         let own = recorder.switches().iter().filter(|((_, index), _)| evidence.setting.nodes[*index] == node);
         let own = own.map(|((time, _), stack)| (evidence.us(*time), stack)).filter(|(us, _)| during.contains(us));
-        for (time_us, stack) in own.take(MAX_PER_OPERATION) {
+        let mut seen = BTreeSet::new();
+        for (time_us, stack) in own.filter(|(_, stack)| seen.insert(&stack[0])).take(MAX_PER_OPERATION) {
             let event = SiteEvent::Switched { node: node.to_owned(), time_us, op };
             sites.push(Site { event, places: vec![sources.place(&stack[0])] });
         }

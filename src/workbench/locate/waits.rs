@@ -73,6 +73,10 @@ pub(super) fn sites(
 pub(super) fn last_sites(config: &TestConfig, recorder: &Recorder, sources: &mut Sources) -> Vec<Site> {
     let Some(((time, node), tasks)) = recorder.last_snapshot() else { return Vec::new() };
     let time_us = (time.as_nanos() / 1_000).cast_signed();
+    if time_us < CONFIRMATION_US {
+        // The test failed at once, for example because of a wrong reply, so the node has not hung.
+        return Vec::new();
+    }
     largest(groups(tasks).into_iter().collect(), &config.nodes[*node], time_us, sources)
 }
 

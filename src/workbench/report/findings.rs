@@ -98,7 +98,7 @@ impl Findings {
 
     /// Inserts the cause that the experiments found. `minimal` are the findings of the minimal test, if it was run.
     pub fn add_cause(&mut self, cause: Explanation, minimal: Option<&Self>) {
-        self.of_minimal_test = minimal.into_iter().flat_map(Self::distinct).take(MAX_SHOWN).cloned().collect();
+        self.of_minimal_test = minimal.into_iter().flat_map(Self::distinct).take(MAX_SHOWN - 1).cloned().collect();
         self.explanations.insert(position_of(&cause, &self.explanations[..self.important]), cause);
         self.important += 1;
     }

@@ -279,6 +279,10 @@ fn unfinished(bytes: &[u8]) -> Option<PartialLine> {
 /// Returns whether a message replies to a request that its recipient never sent or that has already completed. Such a
 /// reply may have been meant for another client.
 fn is_stray(node: usize, sent: &Message, clients: &[Client]) -> bool {
+    // Servers number their own requests, so a reply to a server may have a client's `msg_id` by chance.
+    if sent.receiver.is_some() && client_id(&sent.src).is_none() {
+        return false;
+    }
     let short = sent.array.as_ref().map(|array| array.elide(&sent.body));
     let body = short.as_deref().unwrap_or(&sent.body);
     if !body.contains("in_reply_to") {

@@ -1,4 +1,4 @@
-// An echo node that fails from the third request on: it hangs if its argument is "hangs", and otherwise replies wrongly.
+// An echo node that fails from the third request on: it has the bug that its argument names.
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,6 +24,8 @@ int main(int count, char **arguments) {
             reply(line, "echo_ok", strcspn(echo + 8, "\""), echo + 8);
         else if (!strcmp(arguments[1], "hangs"))
             pthread_mutex_lock(&lock); // hangs
+        else if (!strcmp(arguments[1], "crashes"))
+            *arguments[count] = 0; // crashes
         else
             reply(line, "echo_ok", 5, "wrong"); // lies
     }

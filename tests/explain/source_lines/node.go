@@ -45,6 +45,8 @@ func handle(request message, number int, bug string) {
 		reply(request, body{"type": "echo_ok", "echo": "wrong"}) // lies
 	case bug == "floods":
 		send(request, "n0", body{"type": "rumor"})
+	case bug == "exits":
+		os.Exit(1) // exits
 	case bug == "crashes":
 		_ = request.Body["echo"].(int) // crashes
 	}

@@ -31,6 +31,8 @@ def handle(request, number):
         threading.Event().wait()  # hangs
     elif bug == "lies":
         reply(request, {"type": "echo_ok", "echo": "\x1b[31m<b>"})  # lies
+    elif bug == "prints":
+        print("debugging", flush=True)  # prints
     elif bug == "floods":
         send(request, "n0", {"type": "rumor"})
 
