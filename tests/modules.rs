@@ -1,6 +1,6 @@
 //! Checks that the module dependency graph, derived from the sources, has no cycles.
 //!
-//! The graph covers the top-level modules of `src/runtime`, `src/tracer` and `src/workbench`, excluding test code.
+//! The graph covers the top-level modules of each crate in `src`, excluding test code.
 //! `cargo test --test repository graph -- --nocapture` prints it in topological order, one module per line.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 const ALLOWED_CYCLE: [&str; 2] = ["runtime::node", "runtime::outbox"];
 
 /// Each crate's folder, and the path prefix that other crates use to refer to it.
-const CRATES: [(&str, &str); 3] = [
+const CRATES: [(&str, &str); 4] = [
     ("runtime", "gossip_gloomers_runtime::"),
     ("tracer", "gossip_gloomers_tracer::"),
+    ("inspector", "gossip_gloomers_inspector::"),
     ("workbench", "gossip_gloomers_workbench::"),
 ];
 

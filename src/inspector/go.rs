@@ -8,9 +8,10 @@ use std::io;
 
 use gimli::Reader as _;
 
-use crate::image::{Images, Loaded, Section};
+use crate::image::{Images, Loaded};
 use crate::process::Process;
 use crate::registers::Registers;
+use crate::unwind_tables::Section;
 use crate::{Frame, MAX_TASKS, Missing, Stack, unwind};
 
 /// Values of a goroutine's status.
@@ -21,7 +22,7 @@ const BEING_SCANNED: i32 = 0x1000;
 
 /// The offsets of the fields of `runtime.g` that are read.
 #[derive(Debug, Clone)]
-pub(crate) struct Layout {
+struct Layout {
     status: u64,
     /// The saved program counter and stack pointer of a waiting goroutine.
     waiting: [u64; 2],
@@ -49,7 +50,8 @@ impl Layout {
     fn is_own(&self, Frame { file, function, .. }: &Frame) -> bool {
         let file = file.trim_start_matches("./");
         let is_standard = if self.standard_library.is_empty() {
-            // With `-trimpath`, a file's path starts with its package. Only other packages have a dot in the first part.
+            // With `-trimpath`, a file's path starts with its package. Only other packages have a dot in the first
+            // part.
             !function.starts_with("main.") && file.split('/').next().is_some_and(|first| !first.contains('.'))
         } else {
             file.starts_with(&self.standard_library)
@@ -102,7 +104,8 @@ impl Go {
         if !program.image.has_section(".go.buildinfo") {
             return Ok(None);
         }
-        let layout = program.image.go_layout.get_or_init(|| Layout::read(program)).clone();
+        let layout = program.image.runtime_layout.get_or_init(|| Box::new(Layout::read(program)));
+        let layout = layout.downcast_ref::<Option<Layout>>().expect("an image has one runtime").clone();
         let (layout, goroutines) = layout.zip(program.symbol("runtime.allgs")).ok_or(Missing::GoDebugInfo)?;
         Ok(Some(Self { layout, goroutines }))
     }

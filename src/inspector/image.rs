@@ -1,21 +1,20 @@
 //! Reads executables and shared libraries: their symbols, unwind tables and source lines.
 
+use std::any::Any;
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
 use std::io::{self, Read as _};
 use std::rc::Rc;
 
 use flate2::read::ZlibDecoder;
-use gimli::{EndianRcSlice, NativeEndian, SectionId};
+use gimli::{NativeEndian, SectionId};
 use object::read::elf::ElfFile64;
 use object::{CompressionFormat, Object as _, ObjectSection as _, ObjectSegment as _, ObjectSymbol as _};
 
 use crate::process::{Mapping, Process};
-use crate::unwind::UnwindTables;
+use crate::unwind_tables::{Section, UnwindTables};
 use crate::{Frame, Stack, unexpected};
 
-/// The contents of one section.
-pub(crate) type Section = EndianRcSlice<NativeEndian>;
 type Elf<'a> = ElfFile64<'a, object::NativeEndian>;
 
 /// The debug information of an image.
@@ -34,8 +33,8 @@ pub(crate) struct Image {
     debug_info: OnceCell<Option<DebugInfo>>,
     has_own_code: OnceCell<bool>,
     frames: RefCell<HashMap<u64, Rc<[Frame]>>>,
-    /// The layout of Go's runtime, if the image is a Go program.
-    pub(crate) go_layout: OnceCell<Option<crate::go::Layout>>,
+    /// The layout of the language runtime's structures, which the module for that language reads once.
+    pub(crate) runtime_layout: OnceCell<Box<dyn Any>>,
 }
 
 impl std::fmt::Debug for Image {
@@ -57,7 +56,7 @@ impl Image {
             debug_info: OnceCell::new(),
             has_own_code: OnceCell::new(),
             frames: RefCell::default(),
-            go_layout: OnceCell::new(),
+            runtime_layout: OnceCell::new(),
         })
     }
 

@@ -2,8 +2,8 @@
 //! the lines of its program, and writes core files.
 //!
 //! The inspector understands Go, CPython, and native programs with DWARF debug information, such as those written in
-//! Rust, C and C++. The caller keeps the process stopped, must be allowed to trace it, and supplies the registers of its
-//! threads. If the stacks cannot be read, the result says what is [`Missing`]. The inspector never guesses a frame.
+//! Rust, C and C++. The caller keeps the process stopped, must be allowed to trace it, and supplies the registers of
+//! its threads. If the stacks cannot be read, the result says what is [`Missing`]. The inspector never guesses a frame.
 
 #![forbid(unsafe_code)]
 
@@ -15,6 +15,7 @@ mod process;
 mod python;
 mod registers;
 mod unwind;
+mod unwind_tables;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -2,61 +2,15 @@
 //!
 //! The walk ends at the first frame that the tables do not describe with simple rules, such as a signal handler's.
 
-use gimli::{
-    BaseAddresses, CfaRule, CieOrFde, DebugFrame, EhFrame, FrameDescriptionEntry, Register, RegisterRule,
-    UnwindContext, UnwindSection, UnwindTableRow,
-};
+use gimli::{CfaRule, Register, RegisterRule, UnwindTableRow};
 
-use crate::image::{Images, Section};
+use crate::image::Images;
 use crate::process::Process;
 use crate::registers::{self, RETURN_ADDRESS, Registers, STACK_POINTER};
 use crate::{Frame, MAX_FRAMES};
 
 /// The bits of a return address that are not a pointer authentication code.
 const ADDRESS_MASK: u64 = (1 << 48) - 1;
-
-/// One section of call frame information.
-struct Table<S> {
-    section: S,
-    bases: BaseAddresses,
-    /// The description of each function, in order of their addresses.
-    functions: Vec<FrameDescriptionEntry<Section>>,
-}
-
-impl<S: UnwindSection<Section>> Table<S> {
-    fn new(section: S, bases: BaseAddresses) -> Self {
-        let mut functions = Vec::new();
-        let mut entries = section.entries(&bases);
-        while let Ok(Some(entry)) = entries.next() {
-            if let CieOrFde::Fde(partial) = entry {
-                functions.extend(partial.parse(S::cie_from_offset));
-            }
-        }
-        functions.sort_by_key(FrameDescriptionEntry::initial_address);
-        Self { section, bases, functions }
-    }
-
-    fn row(&self, address: u64) -> Option<UnwindTableRow<usize>> {
-        let index = self.functions.partition_point(|function| function.initial_address() <= address).checked_sub(1)?;
-        let mut context = UnwindContext::new();
-        self.functions[index].unwind_info_for_address(&self.section, &self.bases, &mut context, address).ok().cloned()
-    }
-}
-
-/// The call frame information of one image.
-pub(crate) struct UnwindTables {
-    eh_frame: Table<EhFrame<Section>>,
-    debug_frame: Table<DebugFrame<Section>>,
-}
-
-impl UnwindTables {
-    pub(crate) fn new((eh_frame_address, eh_frame): (u64, Section), debug_frame: Section) -> Self {
-        Self {
-            eh_frame: Table::new(eh_frame.into(), BaseAddresses::default().set_eh_frame(eh_frame_address)),
-            debug_frame: Table::new(debug_frame.into(), BaseAddresses::default()),
-        }
-    }
-}
 
 /// Returns the frames of a stack that have a source line, innermost first.
 pub(crate) fn frames(process: &Process, images: &mut Images, mut registers: Registers) -> Vec<Frame> {
@@ -71,8 +25,7 @@ pub(crate) fn frames(process: &Process, images: &mut Images, mut registers: Regi
         if here.last().is_some_and(|frame| frame.function.starts_with("runtime.goexit")) {
             break;
         }
-        let tables = loaded.image.unwind_tables();
-        let row = tables.eh_frame.row(address).or_else(|| tables.debug_frame.row(address));
+        let row = loaded.image.unwind_tables().row(address);
         let Some(next) = row.and_then(|row| caller(process, &registers, &row)) else { break };
         registers = next;
     }

@@ -1,8 +1,8 @@
 //! Explains why a test failed, down to the message that was dropped.
 //!
 //! Each anomaly is turned into an [`Explanation`] using the history, the faults and the journal, which records the
-//! messages of the run. Each step of an explanation makes one claim that the journal or the history proves. Hints single
-//! out the most telling facts.
+//! messages of the run. Each step of an explanation makes one claim that the journal or the history proves. Hints
+//! single out the most telling facts.
 //!
 //! Everything here is a pure function of the [`Evidence`]. If a value cannot be traced through the message bodies, the
 //! explanation says so instead of guessing.
@@ -56,6 +56,7 @@ pub use facts::{
 pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use hints::Hint;
 pub use remarks::{BadWrite, Remark};
+pub(crate) use sites::SOURCE_SEPARATOR;
 pub use sites::{Place, Site, SiteEvent};
 pub use stuck::silent_nodes;
 pub use suspicions::Suspicion;

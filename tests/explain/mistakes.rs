@@ -204,15 +204,19 @@ fn every_report_shows_the_cause_and_the_diagram_once() {
     }
     let options = format!("{REGISTER} --junit store/run.xml --markdown store/run.md --virtual-time -- creates");
     let run = Run::with_experiments("mistakes.py", &options, 1, 20);
-    let files = ["../../run.xml", "../../run.md", "report.html"];
-    let files = files.map(|name| std::fs::read_to_string(run.file(name)).expect(name));
+    let files = ["../../run.xml", "../../run.md", "report.html", "minimal/report.html"];
+    let [junit, markdown, page, minimal_page] = files.map(|name| std::fs::read_to_string(run.file(name)).expect(name));
     let all = run.explanations(&[]);
-    let texts = [&all[0]["hints"][0]["sentence"], &all[all.len() - 1]["title"]].map(|it| it.as_str().expect("text"));
-    let [hint, cause] = texts.map(|text| collapse_whitespace(&run.printed).find(text));
-    assert_fits(&all[all.len() - 1], &json!({"anomaly": "cause", "needs_no_fault": true}));
-    assert!(hint.is_some() && hint < cause, "the hint must precede the minimal test: {}", run.printed);
+    let cause = all.last().expect("a cause");
+    assert_fits(cause, &json!({"anomaly": "cause", "needs_no_fault": true}));
+    let texts = [&cause["title"], &cause["minimal_test"][0]["hints"][0]["sentence"]];
+    let [title, hint] = texts.map(|it| it.as_str().expect("text"));
+    assert!(collapse_whitespace(&run.printed).contains(hint), "{}", run.printed);
     let diagram = run.printed.lines().find(|line| line.ends_with('✗')).expect(&run.printed).trim();
-    for report in [&run.printed, &run.explained(&[])].into_iter().chain(&files) {
-        assert!(collapse_whitespace(report).contains(texts[1]) && report.matches(diagram).count() == 1, "{report}");
+    for report in [&run.printed, &run.explained(&[]), &junit, &markdown, &page] {
+        assert!(collapse_whitespace(report).contains(title), "{report}");
+    }
+    for report in [&run.printed, &junit, &markdown, &minimal_page] {
+        assert_eq!(report.matches(diagram).count(), 1, "{report}");
     }
 }

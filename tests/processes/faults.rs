@@ -126,7 +126,7 @@ pub(crate) fn a_bad_init_reply_is_diagnosed() {
         ("dies-of-swapped-init", "n0 sent init_ok with src c0 and dest n0 (swapped?)"),
         ("byte-order-mark", "a byte order mark (U+FEFF) before its message"),
         ("endless-init", "bytes without a newline; is stdout flushed? {"),
-        ("ignores-init", "n0 did not reply to init within 10 s; it printed nothing, so check that it flushes stdout"),
+        ("ignores-init", "n0 did not reply to init within 10 s; it wrote nothing"),
     ];
     std::thread::scope(|scope| {
         for (bug, expected) in cases {

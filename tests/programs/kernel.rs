@@ -39,10 +39,10 @@ fn system_calls_return_the_same_results_as_in_real_time() {
 }
 
 #[test]
-fn a_crash_after_requesting_io_uring_says_that_it_is_unsupported() {
+fn a_crash_after_requesting_io_uring_mentions_it_without_blaming_it() {
     let Some(run) = run_trouble("asks for io_uring", &[]) else { return };
     let expected =
-        "exit status: 1; it tried to use io_uring, which is unavailable in virtual time; run without --virtual-time";
+        "exit status: 1; it had also asked for io_uring, which is unavailable in virtual time and may be unrelated";
     assert!(run.status == 255 && run.reports(expected), "{}", run.stdout);
 }
 

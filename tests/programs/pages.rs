@@ -106,7 +106,9 @@ fn run(block: &str, programs: &Path) -> Option<String> {
         shell.env_remove("LD_LIBRARY_PATH");
         let output = shell.output().expect("run sh");
         let printed = [output.stdout, output.stderr].concat();
-        let printed = String::from_utf8_lossy(&printed);
+        // The programs are symlinks here. In their real folder, source files are printed with relative paths.
+        let folder = format!("{}/", programs.components().as_path().display());
+        let printed = String::from_utf8_lossy(&printed).replace(&folder, "");
         let ineffective = printed.contains(INEFFECTIVE_PARTITIONS).then(|| INEFFECTIVE_PARTITIONS.to_owned());
         let mismatch = difference(&printed, shown).or(ineffective)?;
         Some(format!("$ {command}\n{mismatch}\n"))

@@ -44,7 +44,8 @@ fn location(entry: &[u8]) -> (u64, Option<i64>) {
         0..=9 => Some(0),
         kind @ 10..=12 => Some(i64::from(kind - 10)),
         13 | 14 => {
-            // The number is stored in groups of six bits, lowest first. The seventh bit says that another group follows.
+            // The number is stored in groups of six bits, lowest first. The seventh bit says that another group
+            // follows.
             let count = 1 + entry[1..].iter().take_while(|group| *group & 64 != 0).count();
             let groups = entry[1..].iter().take(count.min(8)).rev();
             let number = groups.fold(0, |number, group| number << 6 | i64::from(group & 63));

@@ -1,7 +1,6 @@
 //! Shows stopped threads to the caller and to its [`Observer`].
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::io;
 use std::rc::Rc;
 
@@ -11,9 +10,6 @@ use super::process::{Process, ProcessId, Resume, Thread, ThreadId};
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call};
 use super::{Tracer, filter, system};
 use crate::observer::{Observer, Stop, StoppedThread};
-
-/// For each watched address in a process, the bytes that its breakpoint replaced and the observer's label.
-pub(super) type Watched = Rc<HashMap<u64, ([u8; BREAKPOINT.len()], usize)>>;
 
 impl Tracer {
     /// Sets the observer. Call this before any command is [prepared](Tracer::prepare).
@@ -92,7 +88,8 @@ impl Tracer {
         Some(())
     }
 
-    /// If the thread has hit the breakpoint on a watched instruction, restores the instruction and informs the observer.
+    /// If the thread has hit the breakpoint on a watched instruction, restores the instruction and informs the
+    /// observer.
     fn observe_instruction(&self, thread: ThreadId) -> Option<()> {
         let Thread { tid, process, .. } = self.threads[thread];
         let (Process { memory, watched, .. }, call) = (&self.processes[process], Call::none(tid).ok()?);

@@ -8,9 +8,8 @@ use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
-use super::inspection::Watched;
 use super::memory::Memory;
-use super::program::{Breakpoint, Functions, RandomSites};
+use super::program::{Breakpoint, Functions, RandomSites, Watched};
 use super::registers::{ArgumentChange, Call};
 use super::siginfo::Layout;
 use super::vdso::ClockTable;

@@ -1,5 +1,6 @@
 //! The places in an executable at which the tracer may set breakpoints: functions and random number instructions.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::rc::Rc;
 
@@ -86,6 +87,9 @@ impl Functions {
         self.file.all.first().zip(self.file.all.last()).is_some_and(|(first, last)| (*first..=*last).contains(&offset))
     }
 }
+
+/// For each watched address in a process, the bytes that its breakpoint replaced and the observer's label.
+pub(super) type Watched = Rc<HashMap<u64, ([u8; BREAKPOINT.len()], usize)>>;
 
 /// A software breakpoint.
 #[derive(Debug, Clone, Copy)]

@@ -81,9 +81,9 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) ->
     })
 }
 
-/// Returns a hint if a node had the value and kept sending other values to a node that never received this one, although
-/// no copy was dropped. `origin`, the node that acknowledged the value, is examined first, because other nodes may not
-/// be meant to forward it.
+/// Returns a hint if a node had the value and kept sending other values to a node that never received this one,
+/// although no copy was dropped. `origin`, the node that acknowledged the value, is examined first, because other nodes
+/// may not be meant to forward it.
 pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
     let is_without = |it: &&MessageRecord| {
         let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);

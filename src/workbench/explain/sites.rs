@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::explain::words::{counted, seconds};
 
+/// Separates a place from the text of its source line.
+pub const SOURCE_SEPARATOR: &str = "    ";
+
 /// A line in the program's own source code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
@@ -27,7 +30,7 @@ impl Display for Place {
         if let Some(function) = &self.function {
             write!(f, " in {function}")?;
         }
-        self.source.as_ref().map_or(Ok(()), |source| write!(f, "    {source}"))
+        self.source.as_ref().map_or(Ok(()), |source| write!(f, "{SOURCE_SEPARATOR}{source}"))
     }
 }
 

@@ -52,8 +52,8 @@ pub(super) struct Recorder {
 }
 
 impl Recorder {
-    /// Creates a recorder of the lines that are written at the moments `writing`, and of the tasks that wait just before
-    /// the moments `waiting`.
+    /// Creates a recorder of the lines that are written at the moments `writing`, and of the tasks that wait just
+    /// before the moments `waiting`.
     pub(super) fn new(writing: BTreeSet<Moment>, waiting: BTreeSet<Moment>) -> Self {
         Self {
             lines: writing.into_iter().map(|moment| (moment, (0, Vec::new()))).collect(),

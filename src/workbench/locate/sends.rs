@@ -79,7 +79,8 @@ pub(super) fn sites(
     sent.chain(printed).map(site).collect()
 }
 
-/// Returns the stack that printed an invalid line. That line follows the messages that the node sent at the same instant.
+/// Returns the stack that printed an invalid line. That line follows the messages that the node sent at the same
+/// instant.
 fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a Recorder, mute: &MuteRecord) -> Option<&'a Stack> {
     let lines = recorder.lines_at((mute.at, evidence.node_index(&mute.node)?));
     let write = lines.get(sent_at_once(evidence, mute.at, &mute.node)?.len())?.as_ref()?;

@@ -13,7 +13,7 @@ use crate::cluster::{Halt, can_trace};
 use crate::edn::{self, Value};
 use crate::experiments::Cause;
 use crate::explain::words::counted;
-use crate::explain::{self, Evidence, ReportLine, RunInfo, silent_nodes, summarize_crashes};
+use crate::explain::{self, Evidence, ReportLine, RunInfo, SOURCE_SEPARATOR, silent_nodes, summarize_crashes};
 use crate::judge::{Assessment, Check, CheckOutcome, Failure, Judgement, Signature, judge};
 use crate::locate::{self, Locations};
 use crate::network::{Muted, TrailingText};
@@ -435,9 +435,24 @@ pub fn print_lines(out: &mut dyn Write, screen: Screen, lines: &[ReportLine]) ->
     lines.iter().try_for_each(|line| match line {
         ReportLine::Blank => writeln!(out),
         ReportLine::Title(text) => writeln!(out, "{}", screen.wrap(text, 4)),
-        ReportLine::Step(text) => writeln!(out, "{}", screen.wrap(text, explain::text::INDENT)),
+        ReportLine::Step(text) => writeln!(out, "{}", wrap_step(screen, text)),
         ReportLine::Command(command) => writeln!(out, "{command}"),
     })
+}
+
+/// Wraps a step of an explanation. Source text that does not fit beside its place moves to a line of its own.
+fn wrap_step(screen: Screen, step: &str) -> String {
+    let indent = explain::text::INDENT;
+    let wrapped = screen.wrap(step, indent);
+    match step.trim_start().split_once(SOURCE_SEPARATOR) {
+        Some((_, source)) if wrapped.contains('\n') => {
+            let (place, source) =
+                (&step[..step.len() - source.len()], format!("{:indent$}{SOURCE_SEPARATOR}{source}", ""));
+            let source = screen.wrap(&source, indent + SOURCE_SEPARATOR.len());
+            format!("{}\n{source}", screen.wrap(place.trim_end(), indent))
+        }
+        _ => wrapped,
+    }
 }
 
 /// Returns the warning for a test that `error` cut short after `seconds`.

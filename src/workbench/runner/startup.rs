@@ -1,7 +1,7 @@
 //! The startup of a test: starts the nodes, then sends each one `init` and the workload's setup request.
 
 use super::{Phase, Test, TestError};
-use crate::cluster::{OutputTail, Status};
+use crate::cluster::Status;
 use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
@@ -141,12 +141,11 @@ impl Test<'_> {
         let has_no_hints = |silence: &TimeoutHints| silence.stray.is_none() && silence.unfinished.is_none();
         let is_silent = matches!(&reply, ClientReply::TimedOut(silence) if has_no_hints(silence));
         let reason = reply.validate(|members| INIT_OK.wrong_type(members)).err()?;
-        let OutputTail { stdout, stderr } = self.router.cluster.output_tail(node);
-        let printed = !stdout.is_empty() || !stderr.is_empty();
+        let printed = !self.router.cluster.output_tail(node).stdout.is_empty();
         let hint = match (is_silent, printed) {
             (true, false) => {
-                "; it wrote nothing (text that is still in its output buffer does not count). If it needs more time to \
-                 start, use --init-timeout SECONDS"
+                "; it wrote nothing to stdout (text that is still in its output buffer does not count). If it needs \
+                 more time to start, use --init-timeout SECONDS"
             }
             (true, true) => "; if it needs more time to start, use --init-timeout SECONDS",
             (false, _) => "",

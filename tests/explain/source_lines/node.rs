@@ -1,4 +1,5 @@
-//! An echo node that fails from the third request on: it hangs if its argument is `hangs`, and otherwise replies wrongly.
+//! An echo node that fails from the third request on: it hangs if its argument is `hangs`, and otherwise replies
+//! wrongly.
 
 fn field<'a>(request: &'a str, name: &str) -> &'a str {
     request.split(&format!("\"{name}\":")).nth(1).and_then(|rest| rest.split([',', '}']).next()).unwrap_or("null")

@@ -100,7 +100,7 @@ mod tests {
 -        if forced {
 -            flush()
          }
-     } else if broken {
++    } else if broken {
 -        panic(1)
      }
  }

@@ -249,3 +249,12 @@ fn a_strict_finding_is_a_warning_directly_above_the_closing_line() {
     let expected = "9; Maelstrom ignores this, but --strict would fail the test Everything looks good!";
     assert!(unwrapped(warning).contains(expected), "{text}");
 }
+
+#[test]
+fn source_text_that_does_not_fit_beside_its_place_gets_its_own_line() {
+    let step = |source: &str| format!("           n0 ended at node.py:3    {source}");
+    assert_eq!(wrap_step(Screen::Redirected, &step("exit(1)")), step("exit(1)"));
+    let long = format!("exit({})", ["1"; 30].join(", "));
+    let expected = format!("           n0 ended at node.py:3\n               {long}");
+    assert_eq!(wrap_step(Screen::Redirected, &step(&long)), expected);
+}

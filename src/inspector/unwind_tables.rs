@@ -1,0 +1,57 @@
+//! Reads the call frame information in `.eh_frame` and `.debug_frame`.
+
+use gimli::{
+    BaseAddresses, CieOrFde, DebugFrame, EhFrame, EndianRcSlice, FrameDescriptionEntry, NativeEndian, UnwindContext,
+    UnwindSection, UnwindTableRow,
+};
+
+/// The contents of one section of an ELF file.
+pub(crate) type Section = EndianRcSlice<NativeEndian>;
+
+/// One section of call frame information.
+struct Table<S> {
+    section: S,
+    bases: BaseAddresses,
+    /// The description of each function, in order of their addresses.
+    functions: Vec<FrameDescriptionEntry<Section>>,
+}
+
+impl<S: UnwindSection<Section>> Table<S> {
+    fn new(section: S, bases: BaseAddresses) -> Self {
+        let mut functions = Vec::new();
+        let mut entries = section.entries(&bases);
+        while let Ok(Some(entry)) = entries.next() {
+            if let CieOrFde::Fde(partial) = entry {
+                functions.extend(partial.parse(S::cie_from_offset));
+            }
+        }
+        functions.sort_by_key(FrameDescriptionEntry::initial_address);
+        Self { section, bases, functions }
+    }
+
+    fn row(&self, address: u64) -> Option<UnwindTableRow<usize>> {
+        let index = self.functions.partition_point(|function| function.initial_address() <= address).checked_sub(1)?;
+        let mut context = UnwindContext::new();
+        self.functions[index].unwind_info_for_address(&self.section, &self.bases, &mut context, address).ok().cloned()
+    }
+}
+
+/// The call frame information of one image.
+pub(crate) struct UnwindTables {
+    eh_frame: Table<EhFrame<Section>>,
+    debug_frame: Table<DebugFrame<Section>>,
+}
+
+impl UnwindTables {
+    pub(crate) fn new((eh_frame_address, eh_frame): (u64, Section), debug_frame: Section) -> Self {
+        Self {
+            eh_frame: Table::new(eh_frame.into(), BaseAddresses::default().set_eh_frame(eh_frame_address)),
+            debug_frame: Table::new(debug_frame.into(), BaseAddresses::default()),
+        }
+    }
+
+    /// Returns the rules for finding the caller of the code at `address`.
+    pub(crate) fn row(&self, address: u64) -> Option<UnwindTableRow<usize>> {
+        self.eh_frame.row(address).or_else(|| self.debug_frame.row(address))
+    }
+}
