@@ -114,8 +114,8 @@ impl Go {
         self.layout.is_own(frame)
     }
 
-    pub(crate) fn stack(&self, process: &Process, images: &mut Images, registers: Registers) -> Stack {
-        let mut frames = unwind::frames(process, images, registers);
+    pub(crate) fn stack(&self, process: &Process, images: &mut Images, registers: &Registers) -> Stack {
+        let mut frames = unwind::frames(process, images, *registers);
         frames.retain(|frame| self.is_own(frame));
         frames
     }
@@ -132,7 +132,7 @@ impl Go {
                 _ => continue,
             };
             let registers = Registers::of_caller(process.word(goroutine, pc)?, process.word(goroutine, sp)?);
-            stacks.push(self.stack(process, images, registers));
+            stacks.push(self.stack(process, images, &registers));
         }
         Ok(stacks)
     }

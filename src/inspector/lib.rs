@@ -120,9 +120,9 @@ impl Inspector {
     pub fn stack(&mut self, pid: i32, registers: &[u64]) -> Result<Stack, Missing> {
         let (process, registers) = (Process::open(pid)?, Registers::from_ptrace(registers));
         Ok(match self.runtime(&process)? {
-            Runtime::Go(go) => go.stack(&process, &mut self.images, registers),
+            Runtime::Go(go) => go.stack(&process, &mut self.images, &registers),
             Runtime::Python(python) => python.stack(&process, registers.stack_pointer())?,
-            Runtime::Native => native::stack(&process, &mut self.images, registers),
+            Runtime::Native => native::stack(&process, &mut self.images, &registers),
         })
     }
 
@@ -142,7 +142,7 @@ impl Inspector {
                 .collect(),
             Runtime::Native => {
                 let stack =
-                    |thread: &Vec<u64>| native::stack(&process, &mut self.images, Registers::from_ptrace(thread));
+                    |thread: &Vec<u64>| native::stack(&process, &mut self.images, &Registers::from_ptrace(thread));
                 of_kind(TaskKind::Thread, threads.iter().map(stack).collect()).collect()
             }
         })

@@ -22,8 +22,8 @@ pub(crate) fn is_own_frame(frame: &Frame) -> bool {
     is_own(&frame.file) && !frame.function.contains("gossip_gloomers_runtime::")
 }
 
-pub(crate) fn stack(process: &Process, images: &mut Images, registers: Registers) -> Stack {
-    let mut frames = unwind::frames(process, images, registers);
+pub(crate) fn stack(process: &Process, images: &mut Images, registers: &Registers) -> Stack {
+    let mut frames = unwind::frames(process, images, *registers);
     frames.retain(is_own_frame);
     frames
 }

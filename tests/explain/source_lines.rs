@@ -98,7 +98,9 @@ fn tools(variable: &str, default: &str) -> Vec<String> {
 #[test]
 fn hangs_wrong_replies_floods_and_crashes_in_python_lead_to_their_line() {
     for program in tools("PYTHONS", "python3").iter().filter_map(|python| Program::python("node.py", python)) {
-        ["hangs", "lies", "floods", "crashes", "prints"].into_iter().for_each(|bug| program.assert_finds(bug));
+        for bug in ["hangs", "lies", "floods", "crashes", "prints"] {
+            program.assert_finds(bug);
+        }
     }
 }
 
@@ -214,7 +216,9 @@ fn an_endless_loop_leads_to_its_line() {
 #[test]
 fn hangs_wrong_replies_floods_and_crashes_in_go_lead_to_their_line() {
     for program in tools("GOS", "go").iter().filter_map(|go| Program::go(go)) {
-        ["hangs", "lies", "floods", "crashes", "exits"].into_iter().for_each(|bug| program.assert_finds(bug));
+        for bug in ["hangs", "lies", "floods", "crashes", "exits"] {
+            program.assert_finds(bug);
+        }
     }
 }
 
@@ -223,7 +227,9 @@ fn hangs_and_wrong_replies_in_c_cpp_and_rust_lead_to_their_line() {
     let cpp = Program::build("node.c", "c++", r#"c++ -x c++ -g -O2 -pthread -o node "$SOURCE""#);
     let rust = Program::build("node.rs", "rustc", r#"rustc -g --edition 2021 -o node "$SOURCE""#);
     for program in [Program::c(), cpp, rust].iter().flatten() {
-        ["hangs", "lies"].into_iter().for_each(|bug| program.assert_finds(bug));
+        for bug in ["hangs", "lies"] {
+            program.assert_finds(bug);
+        }
     }
 }
 

@@ -62,9 +62,12 @@ pub(super) fn messages(folder: &Path) -> Result<(RunInfo, Journal), RunError> {
 
 /// Returns the test that repeats the run in `folder`.
 pub(super) fn test(folder: &Path) -> Result<TestConfig, RunError> {
-    let arguments = stored_test::arguments(folder).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => RunError::NotReplayable,
-        _ => RunError::UnusableTest(format!("{}: {error}", stored_test::FILE_NAME)),
+    let arguments = stored_test::arguments(folder).map_err(|error| {
+        if error.kind() == io::ErrorKind::NotFound {
+            RunError::NotReplayable
+        } else {
+            RunError::UnusableTest(format!("{}: {error}", stored_test::FILE_NAME))
+        }
     })?;
     let config = match TestOptions::parse(arguments.into_iter().map(OsString::from)) {
         Ok(options) if options.config.virtual_time && options.config.subject.program().is_some() => options.config,

@@ -20,7 +20,9 @@ impl CauseSearch<'_> {
         // Jitter comes last, because the other faults may have no effect without it.
         for fault in MachineFault::ALL.into_iter().rev() {
             let mut without = tests.clone();
-            without.iter_mut().for_each(|test| fault.remove_from(test));
+            for test in &mut without {
+                fault.remove_from(test);
+            }
             if without == tests {
                 continue;
             }

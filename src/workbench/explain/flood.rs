@@ -45,17 +45,14 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
         }
     };
     let at_least = if evidence.truncated_at().is_some() { "in the recorded part of the test, " } else { "" };
-    let (hops, route) = match cycle(&messages) {
-        Some(hops) => {
-            let nodes: Vec<&str> = hops.iter().chain(&hops[..1]).map(|hop| &*hop.src).collect();
-            (hops, format!(". They went around {}", nodes.join(" → ")))
-        }
-        None => {
-            // The first copies may be legitimate, so show two from the middle of the flood.
-            let later = &messages[messages.len() / 2..];
-            let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
-            (on_one_link.copied().take(2).collect(), String::new())
-        }
+    let (hops, route) = if let Some(hops) = cycle(&messages) {
+        let nodes: Vec<&str> = hops.iter().chain(&hops[..1]).map(|hop| &*hop.src).collect();
+        (hops, format!(". They went around {}", nodes.join(" → ")))
+    } else {
+        // The first copies may be legitimate, so show two from the middle of the flood.
+        let later = &messages[messages.len() / 2..];
+        let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
+        (on_one_link.copied().take(2).collect(), String::new())
     };
     let steps = hops.iter().map(|hop| message_step(evidence, hop, "")).collect();
     Some(Explanation::new(Topic::Flood, format!("{at_least}the nodes sent {what}{route}"), steps))

@@ -52,14 +52,10 @@ pub(super) struct Recorder {
 }
 
 impl Recorder {
-    /// Creates a recorder of the lines that are written at the moments `writing`, and of the tasks that wait just
-    /// before the moments `waiting`.
-    pub(super) fn new(writing: BTreeSet<Moment>, waiting: BTreeSet<Moment>) -> Self {
-        Self {
-            lines: writing.into_iter().map(|moment| (moment, (0, Vec::new()))).collect(),
-            due: waiting,
-            ..Self::default()
-        }
+    /// Creates a recorder of the lines that are written at the moments `sends`, and of the tasks that wait just
+    /// before the moments `due`.
+    pub(super) fn new(sends: BTreeSet<Moment>, due: BTreeSet<Moment>) -> Self {
+        Self { lines: sends.into_iter().map(|moment| (moment, (0, Vec::new()))).collect(), due, ..Self::default() }
     }
 
     /// Creates a recorder of the tasks of one node that wait at the end of a test that could not start.

@@ -48,5 +48,5 @@ threading.Thread(target=tick, daemon=True).start()
 for number, line in enumerate(sys.stdin):
     if number == 3 and bug == "crashes":
         raise KeyError(number)  # crashes
-    while number == 3 and bug == "spins": pass  # noqa: E701 # spins
+    while number == 3 and bug == "spins": pass  # spins
     threading.Thread(target=handle, args=(json.loads(line), number), daemon=True).start()
