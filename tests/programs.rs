@@ -11,6 +11,7 @@ mod overlap;
 mod pages;
 mod races;
 mod scenario;
+mod sealing;
 mod sockets;
 mod swarm;
 mod systems;
@@ -57,8 +58,20 @@ const TRACING_FORBIDDEN: &str = "this system does not allow tracing processes";
 /// Runs `gloomers test` with `options` in a temporary folder. `arguments` are passed to `program`.
 fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
     let folder = tempfile::tempdir().expect("create a temporary folder");
-    let output = crate::binary::command()
-        .current_dir(folder.path())
+    run_with(crate::binary::command(), folder.path(), program, seed, options, arguments)
+}
+
+/// Like [`run`], in `folder` and with the given command in place of `gloomers`.
+fn run_with(
+    mut gloomers: Command,
+    folder: &Path,
+    program: &Path,
+    seed: u64,
+    options: &str,
+    arguments: &[&Path],
+) -> Run {
+    let output = gloomers
+        .current_dir(folder)
         .args(["test", "--quiet", "--virtual-time", "--bin"])
         .arg(program)
         .args(["--seed", &seed.to_string()])
@@ -68,7 +81,7 @@ fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
         .output()
         .expect("run gloomers");
     let workload = options.split_whitespace().nth(1).expect("the options start with -w WORKLOAD");
-    let files = folder.path().join("store").join(workload).join("latest");
+    let files = folder.join("store").join(workload).join("latest");
     let read = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
     Run {
         status: output.status.code().expect("gloomers is not killed by a signal"),
@@ -374,7 +387,8 @@ fn a_spinning_thread_does_not_starve_a_thread_that_it_woke() {
 
 #[test]
 fn a_call_that_blocks_in_real_time_stalls_only_its_node_and_is_reported() {
-    let file = tempfile::NamedTempFile::new().expect("create a temporary file");
+    // The run would have its own view of a file in /tmp, with its own locks.
+    let file = tempfile::NamedTempFile::new_in("/var/tmp").expect("create a temporary file");
     file.as_file().lock().expect("lock the file");
     let Some(run) = run_trouble("locks", &[file.path()]) else { return };
     assert_eq!(run.status, 255);
@@ -551,8 +565,8 @@ fn the_determinism_check_passes_or_shows_the_first_difference() {
     assert_eq!(repeated.status, 0, "{}", repeated.stdout);
     assert!(repeated.reports("a second run was identical, byte for byte"), "{}", repeated.stdout);
     let script = folder.path().join("node.sh");
-    let reply = r#"{"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1,"x":"'$uuid'"}}"#;
-    let node = format!("#!/bin/sh\nread line\nread uuid < /proc/sys/kernel/random/uuid\necho '{reply}'\nread line\n");
+    let reply = r#"{"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1,"x":"'$used'"}}"#;
+    let node = format!("#!/bin/sh\nread line\nread used < /proc/self/schedstat\necho '{reply}'\nread line\n");
     std::fs::write(&script, node).expect("write the file");
     std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("chmod");
     let other = run(&script, 1, "-w echo --node-count 1 --time-limit 1 --check-determinism", &[]);

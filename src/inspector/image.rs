@@ -184,7 +184,7 @@ impl Images {
         let start = process.mappings.iter().rfind(is_start).filter(|start| start.is_file());
         let start = start.ok_or_else(|| unexpected("the code is not part of a file"))?;
         if !self.0.contains_key(&start.path) {
-            self.0.insert(start.path.clone(), Rc::new(Image::read(&start.path)?));
+            self.0.insert(start.path.clone(), Rc::new(Image::read(&process.file(&start.path))?));
         }
         let image = Rc::clone(&self.0[&start.path]);
         Ok(Loaded { bias: start.addresses.start.wrapping_sub(image.base), image })

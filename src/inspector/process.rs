@@ -52,6 +52,11 @@ pub(crate) struct Process {
 }
 
 impl Process {
+    /// Returns the path at which we find a file of the process, which may have its own mounts.
+    pub(crate) fn file(&self, path: &str) -> String {
+        format!("/proc/{}/root{path}", self.pid)
+    }
+
     pub(crate) fn open(pid: i32) -> io::Result<Self> {
         let maps = fs::read(format!("/proc/{pid}/maps"))?;
         let mappings = String::from_utf8_lossy(&maps).lines().filter_map(Mapping::parse).collect();

@@ -6,9 +6,10 @@
 //! does not interpret the programs' messages; the caller owns their stdin and stdout.
 //! `docs/programs-in-virtual-time.md` in the repository describes what is deterministic and what is not.
 //!
-//! This is the only gossip-gloomers crate with unsafe code, all of which is in `ptrace/system.rs`.
+//! This is the only gossip-gloomers crate with unsafe code, all of which is in the module `ptrace::system`.
 
 pub mod clock;
+pub mod folders;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 mod kernel;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
@@ -24,3 +25,16 @@ mod skip;
 pub use network::{DelaySampler, Links, Transfer, TransferOutcome};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use ptrace::{Pace, Status, Tracer, block_sigchld, explain_refusal};
+
+/// A fault of the disk that holds a node's folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DiskFault {
+    /// Reads, writes and syncs fail with `EIO`.
+    Error,
+    /// Creating or extending a file fails with `ENOSPC`.
+    Full,
+    /// Syncs fail with `EIO`.
+    SyncError,
+    /// Writes and syncs block until the fault ends.
+    Stall,
+}

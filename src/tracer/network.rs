@@ -16,12 +16,11 @@ mod stream;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::OwnedFd;
 
 use chacha20::ChaCha8Rng;
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
-use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, getsockname, listen, socket_with};
 
@@ -32,7 +31,7 @@ use paths::Paths;
 use ports::Ports;
 use stream::{Segment, StreamEvent};
 
-pub(crate) use address::{Family, MAX_ADDRESS_BYTES};
+pub(crate) use address::{Family, MAX_ADDRESS_BYTES, of_node as address_of_node};
 pub(crate) use connection::SEND_BUFFER_BYTES;
 pub(crate) use datagrams::decode_sender;
 pub(crate) use socket::{ConnectionId, Cookie, Socket, SocketLocation};
@@ -145,16 +144,11 @@ pub(crate) struct Network {
     listener_name: SocketAddrUnix,
     chunk: Vec<u8>,
     transfers: Vec<Transfer>,
-    /// The in-memory file that programs get when they open `/etc/hosts`.
-    hosts: OwnedFd,
 }
 
 impl Network {
     /// Creates a network for the named nodes.
     pub(crate) fn new(names: &[String], rng: &mut ChaCha8Rng) -> io::Result<Self> {
-        let hosts = memfd_create("hosts", MemfdFlags::CLOEXEC)?;
-        let machine = rustix::system::uname();
-        rustix::io::pwrite(&hosts, address::hosts(names, &machine.nodename().to_string_lossy()).as_bytes(), 0)?;
         let listener = local_socket(SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
         let listener_name = name(&listener)?;
         listen(&listener, 1)?;
@@ -174,7 +168,6 @@ impl Network {
             listener_name,
             chunk: vec![0; CHUNK],
             transfers: Vec::new(),
-            hosts,
         })
     }
 
@@ -191,11 +184,6 @@ impl Network {
     /// Samples the time that a packet spends in the network stacks.
     pub(crate) fn sample_packet_delay(&mut self) -> Duration {
         (self.paths.stack_delay)()
-    }
-
-    /// Returns the path of the simulated `/etc/hosts`.
-    pub(crate) fn hosts_file(&self) -> String {
-        format!("/proc/{}/fd/{}", std::process::id(), self.hosts.as_raw_fd())
     }
 
     /// Returns the time of the next event.

@@ -8,29 +8,40 @@
 mod budget;
 mod classes;
 mod clocks;
+mod contents;
 mod cores;
 mod decide;
+mod disk;
 mod disks;
 mod elf;
 mod events;
+mod file_calls;
+mod file_status;
 mod filter;
 mod futex;
+mod identity;
 mod inspection;
+mod interfaces;
 mod memory;
+mod names;
 mod nodes;
 mod pace;
+mod path_calls;
 mod paths;
 mod pids;
 mod process;
+mod procfs;
 mod program;
 mod random_device;
 mod random_instructions;
 mod reads;
 mod registers;
 mod returns;
+mod sandbox;
 mod siginfo;
 mod signals;
 mod sockets;
+mod spins;
 mod stalls;
 mod switches;
 mod system;
@@ -47,6 +58,7 @@ pub use system::block_sigchld;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
@@ -61,16 +73,17 @@ use crate::kernel::timers::Timers;
 use crate::network::Network;
 use crate::observer::Observer;
 use cores::Core;
-use disks::Disk;
+use disk::Disk;
 use elf::FileCache;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use pace::CallPace;
 use process::{Deadline, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
 use program::RandomSites;
 use random_device::Device;
+use sandbox::Sandbox;
 use stalls::Nondeterminism;
 use switches::Switches;
-use system::{Ticks, Until};
+use system::{IpcNamespace, Ticks, Until};
 use work::Work;
 
 /// How often the tracer checks on a running thread that has not stopped, in milliseconds of real time.
@@ -116,8 +129,11 @@ struct NodeState {
     yields: u32,
     /// Threads that would be ready if the node were not paused.
     held: Vec<ThreadId>,
-    /// The node's disk, if power failures are simulated.
-    disk: Option<Disk>,
+    disk: Disk,
+    /// The node's System V IPC objects, once the node has run in namespaces.
+    ipc: Option<IpcNamespace>,
+    /// The unanswered netlink requests by socket cookie, once the node has opened a netlink socket.
+    netlink: Option<HashMap<u64, interfaces::Request>>,
 }
 
 /// The upper bound of each node's random wall-clock offset, in nanoseconds. Without an offset, programs that seed a
@@ -155,7 +171,9 @@ impl NodeState {
             busy_steps: 0,
             yields: 0,
             held: Vec::new(),
-            disk: None,
+            disk: Disk::default(),
+            ipc: None,
+            netlink: None,
         }
     }
 }
@@ -181,6 +199,9 @@ pub struct Tracer {
     nondeterminism: Nondeterminism,
     names: Vec<String>,
     network: Network,
+    sandbox: Sandbox,
+    /// The wall-clock time in nanoseconds of the last write to each private file whose status has not been read since.
+    write_times: HashMap<PathBuf, u64>,
     /// Whether time was advanced while a thread was still ready.
     preempted: bool,
     switches: Switches,
@@ -237,10 +258,13 @@ impl Tracer {
     /// Creates a tracer for the named nodes, without starting any of them. Each thread of a process may have its own
     /// tracer, but a tracer must stay on the thread that created it.
     ///
+    /// The tracer creates `folder` for the [files of the run](crate::folders), and the caller must remove it after the
+    /// tracer is dropped. `program` is the executable that the nodes will run.
+    ///
     /// # Errors
     ///
-    /// Fails if the system cannot create the tracer's timer or sockets.
-    pub fn new(names: Vec<String>, seed: u64) -> io::Result<Self> {
+    /// Fails if the system cannot create the tracer's timer, sockets or folder.
+    pub fn new(names: Vec<String>, seed: u64, folder: &Path, program: &Path) -> io::Result<Self> {
         let mut rng = stream(seed, Purpose::Order, 0);
         let first_slot = rng.random_range(0..PID_SLOTS);
         Ok(Self {
@@ -259,6 +283,8 @@ impl Tracer {
             ended: Vec::new(),
             nondeterminism: Nondeterminism::default(),
             network: Network::new(&names, &mut stream(seed, Purpose::Ports, 0))?,
+            sandbox: Sandbox::create(folder, &names, program)?,
+            write_times: HashMap::new(),
             names,
             preempted: false,
             switches: Switches::new(seed),
@@ -368,7 +394,8 @@ impl Tracer {
     /// Resumes a stopped thread. If the thread has been killed, a later wait reports its exit.
     fn resume(&self, thread: ThreadId, resume: Resume) -> io::Result<()> {
         let Thread { tid, at_exit, entered, delay, .. } = self.threads[thread];
-        let until = if at_exit.is_some() || delay.is_some() { Until::CallEnd } else { Until::NextEvent };
+        let has_work_at_exit = at_exit.is_some() || delay.is_some() || self.threads[thread].file_call.is_some();
+        let until = if has_work_at_exit { Until::CallEnd } else { Until::NextEvent };
         let resumed = match resume {
             Resume::Continue => system::resume(tid, until, 0),
             Resume::Signal(signal) => system::resume(tid, until, signal),

@@ -405,8 +405,9 @@ fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
 
 /// Runs a test and shows its progress. The nodes' logs and data go into the run folder.
 fn run_in_folder(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
-    let (logs, data) = (Some(store.node_logs()), Some(store.path("data")));
-    let host = HostResources { logs, data, log_stderr: options.log_stderr, interrupts: Some(interrupts), probe: None };
+    let (logs, data, files) = (Some(store.node_logs()), Some(store.path("data")), Some(store.path("files")));
+    let host =
+        HostResources { logs, data, files, log_stderr: options.log_stderr, interrupts: Some(interrupts), probe: None };
     let mut progress = TestProgress::new(options).until(interrupts.catch());
     if options.config.virtual_time {
         progress = progress.in_virtual_time();

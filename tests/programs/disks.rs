@@ -1,5 +1,6 @@
 //! Checks how kills and power failures affect a node's data folder.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::swarm::shell;
@@ -36,4 +37,24 @@ fn a_swarm_with_power_failures_tolerates_no_data_loss() {
     let swarm = "gloomers swarm -w broadcast --node-count 1 --nemesis kill --first-seed 2 --seeds 1 --time-limit 10";
     let status = |option| shell(folder.path(), &format!("{swarm} --bin '{}' {option}", node.display())).status.code();
     assert_eq!((status(""), status("--power-loss")), (Some(0), Some(1)));
+}
+
+/// Writes a scenario to `folder`, and returns the options of an echo test that uses it.
+fn echo_with(folder: &Path, steps: &[(&str, &str)]) -> String {
+    let file = folder.join("scenario.toml");
+    let steps: Vec<_> = steps.iter().map(|(at, action)| format!("[[step]]\nat = '{at}'\ndo = '{action}'\n")).collect();
+    std::fs::write(&file, steps.concat()).expect("write the file");
+    format!("-w echo --node-count 1 --time-limit 5 --rate 1 --scenario {}", file.display())
+}
+
+#[test]
+fn a_power_failure_can_undo_exactly_the_changes_that_were_not_synced() {
+    let Some((folder, node)) = program("power.c") else { return };
+    let options = echo_with(folder.path(), &[("1s", "kill n0"), ("1.1s", "start")]) + " --power-loss";
+    let logs: Vec<_> = (1..=12).map(|seed| run(&node, seed, &options, &[]).log).collect();
+    let seen: BTreeSet<_> = logs.iter().flat_map(|log| log.lines()).collect();
+    let either = ["grown", "dsync", "mapped", "renamed"].map(|name| [format!("{name} old"), format!("{name} new")]);
+    let others = ["removed old", "removed missing", "unnamed old", "unnamed missing"];
+    let certain = ["patched new", "truncated zeros", "msynced new", "named old"];
+    assert_eq!(seen, either.iter().flatten().map(String::as_str).chain(others).chain(certain).collect());
 }

@@ -12,6 +12,7 @@ int main(int count, char **arguments) {
     if (count < 2 || chdir(folder)) return 1;
     fprintf(stderr, "%s\n", folder);
     int file = open("counter", O_RDWR | O_CREAT | (strcmp(arguments[1], "O_SYNC") ? 0 : O_SYNC), 0600);
+    if (fsync(open(".", O_RDONLY))) return 1;
     long id = 0;
     if (read(file, &id, sizeof id) < 0) return 1;
     char *unrelated = mmap(0, 4096, PROT_READ, MAP_SHARED | MAP_ANONYMOUS, -1, 0);

@@ -96,13 +96,6 @@ pub(crate) fn node_at(ip: IpAddr, nodes: usize) -> Option<usize> {
     (0..nodes).find(|node| of_node(*node) == ip)
 }
 
-/// Returns the contents of an `/etc/hosts` that lists the nodes and this machine.
-pub(crate) fn hosts(names: &[String], machine: &str) -> String {
-    let nodes = names.iter().enumerate().map(|(node, name)| format!("{} {name}\n", of_node(node)));
-    let own = format!("127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n127.0.1.1 {machine}\n");
-    [own].into_iter().chain(nodes).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -136,6 +129,5 @@ mod tests {
             assert_eq!(node_at(of_node(node), 1001), Some(node));
         }
         assert_eq!(node_at(of_node(3), 3), None);
-        assert!(hosts(&["n0".into(), "n1".into()], "here").ends_with("127.0.1.1 here\n10.0.0.1 n0\n10.0.0.2 n1\n"));
     }
 }

@@ -14,8 +14,12 @@ pub(super) enum Class {
     Time,
     /// The call returns random bytes, or may read them from a device.
     Random,
-    /// The call takes or returns PIDs or TIDs, or takes a path that may contain them.
+    /// The call takes or returns PIDs or TIDs.
     Pids,
+    /// The call opens, describes, lists, resizes or names a file.
+    Files,
+    /// The call would use the host's files or System V IPC objects. It is trapped only on a system without namespaces.
+    Shared,
     /// The call concerns a part of the machine that is simulated, such as the CPUs or the network.
     Machine,
     /// The call may block in the kernel, but is not trapped because it rarely blocks for long.
@@ -30,7 +34,7 @@ pub(super) enum Class {
 
 /// The system calls in each class, across all architectures.
 #[rustfmt::skip]
-const CLASSES: [(Class, &str); 9] = [
+const CLASSES: [(Class, &str); 11] = [
     (Class::Waits, "\
         futex read readv recvfrom recvmsg accept accept4 epoll_wait epoll_pwait epoll_pwait2 poll ppoll select \
         pselect6 nanosleep clock_nanosleep sched_yield wait4 waitid pause rt_sigsuspend rt_sigtimedwait \
@@ -43,14 +47,21 @@ const CLASSES: [(Class, &str); 9] = [
         getrandom pread64 preadv preadv2"),
     (Class::Pids, "\
         getpid gettid getppid getpgrp getpgid getsid setpgid setsid set_tid_address kill tkill tgkill \
-        rt_sigqueueinfo rt_tgsigqueueinfo pidfd_send_signal pidfd_open prlimit64 open openat openat2 fcntl \
-        getpriority setpriority ioprio_get ioprio_set sched_getparam sched_setparam sched_getscheduler \
-        sched_setscheduler sched_rr_get_interval sched_getattr sched_setattr process_vm_readv process_vm_writev \
-        get_robust_list move_pages migrate_pages stat lstat newfstatat statx access faccessat faccessat2 readlink \
-        readlinkat"),
+        rt_sigqueueinfo rt_tgsigqueueinfo pidfd_send_signal pidfd_open prlimit64 fcntl getpriority setpriority \
+        ioprio_get ioprio_set sched_getparam sched_setparam sched_getscheduler sched_setscheduler \
+        sched_rr_get_interval sched_getattr sched_setattr process_vm_readv process_vm_writev get_robust_list \
+        move_pages migrate_pages capget capset"),
+    (Class::Files, "\
+        open openat openat2 stat lstat newfstatat statx access faccessat faccessat2 readlink readlinkat fstat statfs \
+        fstatfs getdents64 creat mkdir mkdirat mknod mknodat link linkat symlink symlinkat unlink unlinkat rmdir \
+        rename renameat renameat2 truncate ftruncate fallocate"),
+    (Class::Shared, "\
+        execve execveat getcwd chdir chmod fchmodat fchmodat2 chown lchown fchownat utime utimes futimesat utimensat \
+        setxattr lsetxattr getxattr lgetxattr listxattr llistxattr removexattr lremovexattr inotify_add_watch shmget \
+        semget msgget"),
     (Class::Machine, "\
         getcpu sched_getaffinity sched_setaffinity ptrace io_uring_setup socket bind getsockname getpeername \
-        getsockopt setsockopt sendmsg sendmmsg shutdown"),
+        getsockopt setsockopt sendmsg sendmmsg shutdown uname sethostname"),
     (Class::Untrapped, "\
         sendto sendfile splice tee vmsplice copy_file_range flock sync_file_range msgsnd msgrcv semop semtimedop \
         mq_timedsend mq_timedreceive io_getevents io_pgetevents"),
@@ -60,28 +71,23 @@ const CLASSES: [(Class, &str); 9] = [
         rseq futex_waitv futex_wake futex_wait futex_requeue io_uring_enter io_uring_register perf_event_open \
         kcmp recvmmsg"),
     (Class::Harmless, "\
-        close fstat lseek mmap mprotect munmap brk rt_sigaction rt_sigprocmask rt_sigreturn ioctl pipe mremap \
-        mincore madvise shmget shmat shmctl dup dup2 socketpair clone fork vfork execve exit uname semget semctl \
-        shmdt msgget msgctl truncate ftruncate getdents getcwd chdir fchdir rename mkdir rmdir creat link unlink \
-        symlink chmod fchmod chown fchown lchown umask getrlimit getuid syslog getgid setuid setgid geteuid \
-        getegid setreuid setregid getgroups setgroups setresuid getresuid setresgid getresgid setfsuid setfsgid \
-        capget capset rt_sigpending sigaltstack utime mknod uselib personality ustat statfs fstatfs sysfs \
-        sched_get_priority_max sched_get_priority_min mlock munlock mlockall munlockall vhangup modify_ldt \
-        pivot_root _sysctl prctl arch_prctl setrlimit chroot acct mount umount2 swapon swapoff reboot sethostname \
-        setdomainname iopl ioperm create_module init_module delete_module get_kernel_syms query_module quotactl \
-        nfsservctl getpmsg putpmsg afs_syscall tuxcall security readahead setxattr lsetxattr fsetxattr getxattr \
-        lgetxattr fgetxattr listxattr llistxattr flistxattr removexattr lremovexattr fremovexattr set_thread_area \
-        io_setup io_destroy io_submit io_cancel get_thread_area lookup_dcookie epoll_create epoll_ctl_old \
-        epoll_wait_old remap_file_pages getdents64 fadvise64 clock_getres exit_group epoll_ctl utimes vserver \
-        mbind set_mempolicy get_mempolicy mq_open mq_unlink mq_notify mq_getsetattr kexec_load add_key \
-        request_key keyctl inotify_init inotify_add_watch inotify_rm_watch mkdirat mknodat fchownat futimesat \
-        unlinkat renameat linkat symlinkat fchmodat unshare set_robust_list utimensat timerfd_create eventfd \
-        fallocate eventfd2 epoll_create1 dup3 pipe2 inotify_init1 fanotify_init fanotify_mark name_to_handle_at \
-        open_by_handle_at setns finit_module renameat2 seccomp memfd_create kexec_file_load bpf execveat \
-        userfaultfd membarrier mlock2 pkey_mprotect pkey_alloc pkey_free open_tree move_mount fsopen fsconfig \
-        fsmount fspick clone3 close_range pidfd_getfd process_madvise mount_setattr quotactl_fd \
-        landlock_create_ruleset landlock_add_rule landlock_restrict_self memfd_secret process_mrelease \
-        set_mempolicy_home_node cachestat fchmodat2 map_shadow_stack statmount listmount lsm_get_self_attr \
+        close lseek mmap mprotect munmap brk rt_sigaction rt_sigprocmask rt_sigreturn ioctl pipe mremap mincore \
+        madvise shmat shmctl dup dup2 socketpair clone fork vfork exit semctl shmdt msgctl getdents fchdir fchmod \
+        fchown umask getrlimit getuid syslog getgid setuid setgid geteuid getegid setreuid setregid getgroups \
+        setgroups setresuid getresuid setresgid getresgid setfsuid setfsgid rt_sigpending sigaltstack uselib \
+        personality ustat sysfs sched_get_priority_max sched_get_priority_min mlock munlock mlockall munlockall \
+        vhangup modify_ldt pivot_root _sysctl prctl arch_prctl setrlimit chroot acct mount umount2 swapon swapoff \
+        reboot setdomainname iopl ioperm create_module init_module delete_module get_kernel_syms query_module \
+        quotactl nfsservctl getpmsg putpmsg afs_syscall tuxcall security readahead fsetxattr fgetxattr flistxattr \
+        fremovexattr set_thread_area io_setup io_destroy io_submit io_cancel get_thread_area lookup_dcookie \
+        epoll_create epoll_ctl_old epoll_wait_old remap_file_pages fadvise64 clock_getres exit_group epoll_ctl \
+        vserver mbind set_mempolicy get_mempolicy mq_open mq_unlink mq_notify mq_getsetattr kexec_load add_key \
+        request_key keyctl inotify_init inotify_rm_watch unshare set_robust_list timerfd_create eventfd eventfd2 \
+        epoll_create1 dup3 pipe2 inotify_init1 fanotify_init fanotify_mark name_to_handle_at open_by_handle_at setns \
+        finit_module seccomp memfd_create kexec_file_load bpf userfaultfd membarrier mlock2 pkey_mprotect pkey_alloc \
+        pkey_free open_tree move_mount fsopen fsconfig fsmount fspick clone3 close_range pidfd_getfd process_madvise \
+        mount_setattr quotactl_fd landlock_create_ruleset landlock_add_rule landlock_restrict_self memfd_secret \
+        process_mrelease set_mempolicy_home_node cachestat map_shadow_stack statmount listmount lsm_get_self_attr \
         lsm_set_self_attr lsm_list_modules mseal setxattrat getxattrat listxattrat removexattrat open_tree_attr \
         file_getattr file_setattr uretprobe"),
 ];

@@ -29,7 +29,7 @@ impl Tracer {
     }
 
     /// Returns the simulated CPU time of a process: one millisecond plus the time since it started.
-    fn cpu_time_ns(&self, process: ProcessId) -> u64 {
+    pub(super) fn cpu_time_ns(&self, process: ProcessId) -> u64 {
         let state = self.now.since(self.processes[process].started_at);
         u64::try_from(state.as_nanos()).unwrap_or(u64::MAX).saturating_add(1_000_000)
     }

@@ -2,9 +2,10 @@
 
 use std::io;
 
-use super::Tracer;
+use super::interfaces::INTERFACE_REQUESTS;
 use super::process::{Decision, OnTimeout, Parked, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls};
+use super::{Tracer, path_calls};
 use crate::kernel::descriptors::WakeReason;
 use crate::kernel::polling::{FREE_POLLS, FREE_READS, Polling};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -20,6 +21,9 @@ impl Tracer {
     #[expect(clippy::too_many_lines, reason = "one dispatch table for all system calls")]
     pub(super) fn decide(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
+        if let Some(decision) = self.machine_call(thread, call)? {
+            return Ok(decision);
+        }
         Ok(match call.number {
             libc::SYS_futex => return self.futex(thread, call),
             libc::SYS_read
@@ -98,16 +102,6 @@ impl Tracer {
             | libc::SYS_rt_sigqueueinfo
             | libc::SYS_rt_tgsigqueueinfo
             | libc::SYS_pidfd_send_signal => return self.kill_call(thread, call),
-            calls::SYS_open | calls::SYS_stat | calls::SYS_lstat | calls::SYS_access | calls::SYS_readlink => {
-                return self.path_call(thread, call, 0);
-            }
-            libc::SYS_openat
-            | libc::SYS_openat2
-            | libc::SYS_newfstatat
-            | libc::SYS_statx
-            | libc::SYS_faccessat
-            | libc::SYS_faccessat2
-            | libc::SYS_readlinkat => return self.path_call(thread, call, 1),
             libc::SYS_write | libc::SYS_writev | libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2 => {
                 return self.write_call(thread, call);
             }
@@ -126,6 +120,50 @@ impl Tracer {
             }
             _ => self.pid_call(thread, call),
         })
+    }
+
+    /// Handles the system calls that concern the node's own files, name and interfaces. Returns `None` for others.
+    fn machine_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
+        if let Some((paths, effect)) = path_calls::of(call.number) {
+            return self.path_call(thread, call, paths, effect).map(Some);
+        }
+        Ok(Some(match call.number {
+            libc::SYS_fstat | libc::SYS_fstatfs => self.descriptor_status_call(thread, call),
+            libc::SYS_getcwd => self.getcwd_call(thread, call)?,
+            libc::SYS_getdents64 => self.list_call(thread, call)?,
+            libc::SYS_ftruncate | libc::SYS_fallocate => self.resize_call(thread, call)?,
+            libc::SYS_mmap => self.map_call(thread, call)?,
+            libc::SYS_uname => self.uname_call(thread, call)?,
+            libc::SYS_sethostname => Decision::Return(-i64::from(libc::EPERM)),
+            libc::SYS_ioctl if INTERFACE_REQUESTS.contains(&(call.arguments[1] as u32)) => {
+                self.interface_call(thread, call)?
+            }
+            libc::SYS_capget | libc::SYS_capset => self.capability_call(thread, call)?,
+            libc::SYS_shmget | libc::SYS_semget | libc::SYS_msgget => {
+                self.nondeterminism.shares_ipc(&self.names[self.threads[thread].node]);
+                Decision::Pass
+            }
+            libc::SYS_bind | libc::SYS_connect if !self.sandbox.has_namespaces() => {
+                return self.redirect_socket_path(thread, call).map(|()| None);
+            }
+            libc::SYS_readv | libc::SYS_pread64 | libc::SYS_preadv | libc::SYS_preadv2 => {
+                return self.failed_read(thread, call);
+            }
+            libc::SYS_read => {
+                return self
+                    .failed_read(thread, call)?
+                    .map_or_else(|| self.netlink_call(thread, call), |it| Ok(Some(it)));
+            }
+            libc::SYS_socket
+            | libc::SYS_write
+            | libc::SYS_sendto
+            | libc::SYS_sendmsg
+            | libc::SYS_recvfrom
+            | libc::SYS_recvmsg => {
+                return self.netlink_call(thread, call);
+            }
+            _ => return Ok(None),
+        }))
     }
 
     /// Handles `restart_syscall`, which resumes a call that a signal interrupted.

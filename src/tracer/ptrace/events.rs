@@ -36,7 +36,7 @@ impl Tracer {
         }
         let handled = match (libc::WSTOPSIG(status), status >> 16) {
             (libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP) => self.on_call(thread),
-            (SYSCALL_EXIT_STOP, 0) => self.on_call_end(thread).map(|resume| self.hold_for_delay(thread, resume?)),
+            (SYSCALL_EXIT_STOP, 0) => self.on_call_exit(thread),
             (
                 libc::SIGTRAP,
                 event @ (libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK),
@@ -49,6 +49,11 @@ impl Tracer {
         };
         // ptrace requests fail for a thread that was killed while stopped. A later wait reports its exit.
         handled.or_else(|error| ignore_no_such_thread(error).map(|()| Some(Resume::Continue)))
+    }
+
+    fn on_call_exit(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
+        let Some(resume) = self.on_call_end(thread)? else { return Ok(None) };
+        Ok(self.finish_file_call(thread, resume)?.and_then(|resume| self.hold_for_delay(thread, resume)))
     }
 
     fn on_call(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
@@ -127,6 +132,7 @@ impl Tracer {
             state: ThreadState::Running,
             interrupted: None,
             at_exit: None,
+            file_call: None,
             entered: None,
             delay: None,
             replaced: None,
@@ -231,6 +237,7 @@ impl Tracer {
         }
         self.processes[process].threads.push(thread);
         self.threads[thread].virtual_tid = self.processes[process].virtual_pid;
+        self.threads[thread].file_call = None;
         self.timers.forget_posix(process);
         self.on_program(process)?;
         self.resume_vfork_caller(process)?;

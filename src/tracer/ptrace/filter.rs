@@ -5,11 +5,13 @@ use std::sync::OnceLock;
 use libc::sock_filter;
 
 use super::classes::{self, Class};
-use super::{pids, registers};
+use super::interfaces::INTERFACE_REQUESTS;
+use super::{pids, registers, system};
 
 /// Offsets in `seccomp_data`.
 const NUMBER: u32 = 0;
 const ARCHITECTURE: u32 = 4;
+const ADDRESS: u32 = 8;
 /// The offset of the first argument. Each argument takes two 32-bit words, the low one first.
 const ARGUMENTS: u32 = 16;
 
@@ -32,13 +34,14 @@ pub(super) enum Base {
     Pace,
 }
 
-/// Returns a filter. If `is_observed` is set, it also traps all remaining writes to stdout.
-pub(super) fn of(base: Base, is_observed: bool) -> &'static [sock_filter] {
-    static FILTERS: [[OnceLock<Vec<sock_filter>>; 2]; 3] = [const { [const { OnceLock::new() }; 2] }; 3];
-    FILTERS[base as usize][usize::from(is_observed)].get_or_init(|| {
+/// Returns a filter. If `is_observed` is set, it also traps all remaining writes to stdout. If `shares_host` is set, it
+/// also traps the calls in [`Class::Shared`].
+pub(super) fn of(base: Base, is_observed: bool, shares_host: bool) -> &'static [sock_filter] {
+    static FILTERS: [OnceLock<Vec<sock_filter>>; 12] = [const { OnceLock::new() }; 12];
+    FILTERS[4 * base as usize + 2 * usize::from(is_observed) + usize::from(shares_host)].get_or_init(|| {
         let observed =
             |calls: &[libc::c_long]| calls.iter().copied().filter(|_| is_observed).flat_map(observed_rule).collect();
-        let (exceptions, action): (Vec<_>, fn(Class) -> u32) = match base {
+        let (mut exceptions, action): (Vec<_>, fn(Class) -> u32) = match base {
             Base::Plain => (observed(&WRITES), action),
             Base::Disk => (Vec::new(), action_with_disk),
             Base::Pace => {
@@ -46,7 +49,10 @@ pub(super) fn of(base: Base, is_observed: bool) -> &'static [sock_filter] {
                 ([observed(&[libc::SYS_write]), other_files].concat(), action_with_disk)
             }
         };
-        filter(&exceptions, action)
+        exceptions.extend(shares_host.then(execve_rule).unwrap_or_default());
+        filter(&exceptions, &|class| {
+            if class == Class::Shared && shares_host { libc::SECCOMP_RET_TRACE } else { action(class) }
+        })
     })
 }
 
@@ -57,13 +63,13 @@ fn observed_rule(call: libc::c_long) -> [sock_filter; 5] {
 }
 
 /// Builds a filter that checks `exceptions` first and handles all other calls by class.
-fn filter(exceptions: &[sock_filter], action: fn(Class) -> u32) -> Vec<sock_filter> {
+fn filter(exceptions: &[sock_filter], action: &dyn Fn(Class) -> u32) -> Vec<sock_filter> {
     let mut filter = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, 1, 0), end(MISSING), load(NUMBER)];
     filter.extend(exceptions);
     filter.extend(sendto_rule());
     filter.extend(fcntl_rule());
-    filter.extend(stat_rule(libc::SYS_newfstatat, 3));
-    filter.extend(stat_rule(libc::SYS_statx, 2));
+    filter.extend(mmap_rule());
+    filter.extend(ioctl_rule());
     filter.extend(choose(&ranges(action)));
     filter
 }
@@ -91,11 +97,30 @@ fn fcntl_rule() -> Vec<sock_filter> {
     by_arguments(libc::SYS_fcntl, &tests)
 }
 
-/// Traps a `stat` call unless it has a file descriptor and passes `AT_EMPTY_PATH` in the argument with index `flags`. C
-/// libraries implement `fstat` that way, and such a call has no path to translate.
-fn stat_rule(call: libc::c_long, flags: u32) -> Vec<sock_filter> {
-    let has_flag = instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 1, 0, libc::AT_EMPTY_PATH.cast_unsigned());
-    by_arguments(call, &[load(argument(0)), is(libc::AT_FDCWD.cast_unsigned(), 2, 0), load(argument(flags)), has_flag])
+/// Traps `mmap` only if the mapping is shared and writable.
+fn mmap_rule() -> Vec<sock_filter> {
+    let has =
+        |flag: i32, if_not| instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 0, if_not, flag.cast_unsigned());
+    by_arguments(
+        libc::SYS_mmap,
+        &[load(argument(3)), has(libc::MAP_SHARED, 3), load(argument(2)), has(libc::PROT_WRITE, 1)],
+    )
+}
+
+/// Traps `ioctl` only for the requests that concern network interfaces.
+fn ioctl_rule() -> Vec<sock_filter> {
+    let (first, last) = INTERFACE_REQUESTS.into_inner();
+    by_arguments(libc::SYS_ioctl, &[load(argument(1)), is_at_least(first, 0, 2), is_at_least(last + 1, 1, 0)])
+}
+
+/// Traps `execve`, except for the call with which the node's own program is started. That call comes before the tracer
+/// can handle traps. It is recognized by its address, which is in this process's C library.
+fn execve_rule() -> Vec<sock_filter> {
+    const MAX_DISTANCE: u32 = 1 << 16;
+    let (high, low) = ((system::execve_address() >> 32) as u32, system::execve_address() as u32);
+    let (first, end) = (low.saturating_sub(MAX_DISTANCE), low.saturating_add(MAX_DISTANCE));
+    let tests = [load(ADDRESS + 4), is(high, 0, 3), load(ADDRESS), is_at_least(first, 0, 1), is_at_least(end, 0, 1)];
+    by_arguments(libc::SYS_execve, &tests)
 }
 
 const fn argument(index: u32) -> u32 {
@@ -106,11 +131,17 @@ fn is(value: u32, if_true: u8, if_false: u8) -> sock_filter {
     instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, if_true, if_false, value)
 }
 
+fn is_at_least(value: u32, if_true: u8, if_false: u8) -> sock_filter {
+    instruction(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, if_true, if_false, value)
+}
+
 /// Returns the filter action for a class.
 fn action(class: Class) -> u32 {
     match class {
-        Class::Waits | Class::Time | Class::Random | Class::Pids | Class::Machine => libc::SECCOMP_RET_TRACE,
-        Class::Untrapped | Class::Disk | Class::Harmless => libc::SECCOMP_RET_ALLOW,
+        Class::Waits | Class::Time | Class::Random | Class::Pids | Class::Files | Class::Machine => {
+            libc::SECCOMP_RET_TRACE
+        }
+        Class::Untrapped | Class::Disk | Class::Shared | Class::Harmless => libc::SECCOMP_RET_ALLOW,
         Class::Missing => MISSING,
     }
 }
@@ -121,7 +152,7 @@ fn action_with_disk(class: Class) -> u32 {
 }
 
 /// Returns the ranges of system call numbers that share an action, as pairs of the first number and the action.
-fn ranges(action: fn(Class) -> u32) -> Vec<(u32, u32)> {
+fn ranges(action: &dyn Fn(Class) -> u32) -> Vec<(u32, u32)> {
     let mut ranges = vec![(0, MISSING)];
     let mut expected = 0;
     for (number, class) in classes::all() {
@@ -154,10 +185,7 @@ fn choose(ranges: &[(u32, u32)]) -> Vec<sock_filter> {
     let (low, high) = (choose(low), choose(high));
     // Conditional jumps have only 8-bit offsets, so an unconditional jump covers the distance.
     let far = u32::try_from(low.len()).expect("a filter has few instructions");
-    let jumps = [
-        instruction(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, 0, 1, above),
-        instruction(libc::BPF_JMP | libc::BPF_JA, 0, 0, far),
-    ];
+    let jumps = [is_at_least(above, 0, 1), instruction(libc::BPF_JMP | libc::BPF_JA, 0, 0, far)];
     jumps.into_iter().chain(low).chain(high).collect()
 }
 
@@ -179,7 +207,7 @@ mod tests {
 
     /// Interprets the default filter as the kernel would, and returns its action.
     fn run(architecture: u32, number: u32, arguments: [i64; 6]) -> u32 {
-        run_filter(of(Base::Plain, false), architecture, number, arguments)
+        run_filter(of(Base::Plain, false, false), architecture, number, arguments)
     }
 
     #[expect(clippy::cast_sign_loss, reason = "BPF loads arguments as unsigned 32-bit halves")]
@@ -227,7 +255,7 @@ mod tests {
         let write = u32::try_from(libc::SYS_write).expect("the value is small");
         for (base, expected) in [(Base::Plain, [false; 3]), (Base::Disk, [true; 3]), (Base::Pace, [false, true, true])]
         {
-            let filter = of(base, false);
+            let filter = of(base, false, false);
             let action = |descriptor| run_filter(filter, registers::ARCHITECTURE, write, [descriptor, 0, 0, 0, 0, 0]);
             assert_eq!([1, 2, 3].map(|descriptor| action(descriptor) == libc::SECCOMP_RET_TRACE), expected);
         }
@@ -238,7 +266,7 @@ mod tests {
         for base in [Base::Plain, Base::Disk, Base::Pace] {
             for (call, descriptor) in (0..500).flat_map(|call| [(call, 1), (call, 2)]) {
                 let [usual, observed] = [false, true].map(|is_observed| {
-                    run_filter(of(base, is_observed), registers::ARCHITECTURE, call, [descriptor, 0, 0, 0, 0, 0])
+                    run_filter(of(base, is_observed, false), registers::ARCHITECTURE, call, [descriptor, 0, 0, 0, 0, 0])
                 });
                 let is_added = WRITES.contains(&call.into()) && descriptor == 1 && usual == libc::SECCOMP_RET_ALLOW;
                 assert_eq!(observed, if is_added { libc::SECCOMP_RET_TRACE | OBSERVED_ONLY } else { usual }, "{call}");
@@ -259,10 +287,13 @@ mod tests {
         for (address, expected) in [(0, false), (8, true), (1 << 32, true)] {
             assert_eq!(stops(libc::SYS_sendto, [3, 0, 0, 0, address, 0]), expected, "address {address}");
         }
-        let (empty, here) = (libc::AT_EMPTY_PATH.into(), libc::AT_FDCWD.into());
-        for (folder, flags, expected) in [(3, empty, false), (3, 0, true), (here, empty, true), (here, 0, true)] {
-            assert_eq!(stops(libc::SYS_newfstatat, [folder, 0, 0, flags, 0, 0]), expected, "{folder} {flags}");
-            assert_eq!(stops(libc::SYS_statx, [folder, 0, flags, 0, 0, 0]), expected, "{folder} {flags}");
+        let (shared, private) = (libc::MAP_SHARED.into(), libc::MAP_PRIVATE.into());
+        for (access, kind, expected) in [(3, shared, true), (1, shared, false), (3, private, false)] {
+            assert_eq!(stops(libc::SYS_mmap, [0, 1, access, kind, 3, 0]), expected, "{access} {kind}");
+        }
+        let (first, last) = INTERFACE_REQUESTS.into_inner();
+        for (request, expected) in [(first - 1, false), (first, true), (last, true), (last + 1, false)] {
+            assert_eq!(stops(libc::SYS_ioctl, [3, request.into(), 0, 0, 0, 0]), expected, "{request}");
         }
     }
 }

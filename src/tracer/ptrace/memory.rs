@@ -1,11 +1,16 @@
 //! Reads and writes the memory of a tracee.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, OsStr};
 use std::fs::File;
 use std::io;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
 
 use libc::pid_t;
+
+/// The number of bytes of a path that are read at first. Most paths are shorter.
+const USUAL_PATH_BYTES: usize = 256;
 
 /// A tracee's memory, accessed through `/proc/PID/mem`, which can also write to read-only pages.
 pub(super) struct Memory(File);
@@ -26,10 +31,16 @@ impl Memory {
         self.0.read_exact_at(bytes, address)
     }
 
-    /// Reads the C string at `address`. Returns `None` if it does not fit into `bytes` or is not UTF-8.
-    pub(super) fn read_string<'b>(&self, address: u64, bytes: &'b mut [u8]) -> io::Result<Option<&'b str>> {
-        let length = self.0.read_at(bytes, address)?;
-        Ok(CStr::from_bytes_until_nul(&bytes[..length]).ok().and_then(|string| string.to_str().ok()))
+    /// Reads the C string at `address` as a path.
+    pub(super) fn read_path(&self, address: u64) -> io::Result<PathBuf> {
+        let mut bytes = [0; libc::PATH_MAX as usize];
+        for limit in [USUAL_PATH_BYTES, bytes.len()] {
+            let length = self.0.read_at(&mut bytes[..limit], address)?;
+            if let Ok(path) = CStr::from_bytes_until_nul(&bytes[..length]) {
+                return Ok(OsStr::from_bytes(path.to_bytes()).into());
+            }
+        }
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 
     pub(super) fn write(&self, address: u64, bytes: &[u8]) -> io::Result<()> {

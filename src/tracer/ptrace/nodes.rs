@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitStatus};
 
 use super::filter::Base;
 use super::process::{ProcessState, Resume};
-use super::system::{self, Waited};
+use super::system::{self, IpcNamespace, Waited};
 use super::{Tracer, filter, signals};
 use crate::kernel::descriptors::WakeReason;
 use crate::network::{Links, Transfer};
@@ -33,20 +33,22 @@ const DISABLED_DOTNET_FEATURES: [&str; 3] =
 
 impl Tracer {
     /// Returns a function that sets up a node's command so that its process stops before its first instruction, ready
-    /// for [`Tracer::start`]. Call this after [`Tracer::power_on`] and [`Tracer::set_pace`], which need more system
-    /// calls to be trapped.
-    pub fn prepare(&self, node: usize) -> impl Fn(&mut Command) + use<> {
-        let base = match (self.nodes[node].disk.is_some(), self.pace.is_some()) {
-            (true, _) => Base::Disk,
-            (false, true) => Base::Pace,
-            (false, false) => Base::Plain,
-        };
-        let filter = filter::of(base, self.observer.is_some());
-        move |command| {
+    /// for [`Tracer::start`]. Call this after [`Tracer::simulate_power_failures`] and [`Tracer::set_pace`], which need
+    /// more system calls to be trapped.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node's folders cannot be created.
+    pub fn prepare(&self, node: usize) -> io::Result<impl Fn(&mut Command) + use<>> {
+        let base = if self.nodes[node].disk.cache.is_some() { Base::Disk } else { Base::Pace };
+        let filter = filter::of(base, self.observer.is_some(), !self.sandbox.has_namespaces());
+        let enter_sandbox = self.sandbox.prepare(node, self.nodes[node].ipc.as_ref())?;
+        Ok(move |command: &mut Command| {
             let unset = DISABLED_DOTNET_FEATURES.into_iter().filter(|name| std::env::var_os(name).is_none());
             command.envs(unset.map(|name| (name, "0")));
+            enter_sandbox(command);
             system::trace_on_spawn(command, filter);
-        }
+        })
     }
 
     /// Starts tracing a node's program. The current thread must have just spawned it from a [prepared](Tracer::prepare)
@@ -67,6 +69,8 @@ impl Tracer {
         let process = self.threads[thread].process;
         self.nodes[node].root = Some(process);
         self.nodes[node].is_starting = true;
+        self.nodes[node].disk.has_failed = false;
+        self.nodes[node].ipc = self.sandbox.has_namespaces().then(|| IpcNamespace::of(pid)).transpose()?;
         self.processes[process].descriptor(0).map_err(explain_refusal)?;
         self.nondeterminism.addresses_vary |= !system::has_fixed_addresses(pid);
         self.on_program(process)?;

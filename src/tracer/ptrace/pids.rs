@@ -103,6 +103,22 @@ impl Tracer {
         })
     }
 
+    /// Handles `capget` and `capset`, whose header holds a version and a TID.
+    pub(super) fn capability_call(&self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let Thread { process, node, .. } = self.threads[thread];
+        let (memory, address) = (&self.processes[process].memory, call.arguments[0].wrapping_add(4));
+        let number = memory.read_u32(address)?.cast_signed();
+        if number <= 0 {
+            return Ok(Decision::Pass);
+        }
+        let Some(real) = self.real_id(node, number) else {
+            let error = if call.number == libc::SYS_capset { libc::EPERM } else { libc::ESRCH };
+            return Ok(Decision::Return(-i64::from(error)));
+        };
+        memory.write(address, &real.to_ne_bytes())?;
+        Ok(Decision::PassUntilExit(AtExit::TranslatePid(PidLocation::Memory(address)), None))
+    }
+
     /// Translates a virtual PID or TID on a node to the real one.
     pub(super) fn real_id(&self, node: usize, number: pid_t) -> Option<pid_t> {
         let process = self.process_by_virtual_pid(node, number).map(|process| self.processes[process].pid);
@@ -114,7 +130,7 @@ impl Tracer {
 
     /// Translates a real PID or TID on a node to the virtual one. A negative ID denotes a process group. Unknown IDs
     /// are returned unchanged.
-    fn virtual_id(&self, node: usize, number: pid_t) -> pid_t {
+    pub(super) fn virtual_id(&self, node: usize, number: pid_t) -> pid_t {
         let real = number.saturating_abs();
         let process = self.process_by_pid(node, real).map(|process| self.processes[process].virtual_pid);
         let thread = || self.by_tid.get(&real).map(|thread| &self.threads[*thread]).filter(|found| found.node == node);

@@ -2,12 +2,14 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 
 use libc::pid_t;
 use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
+use super::file_calls::FileCall;
 use super::memory::Memory;
 use super::program::{Breakpoint, Functions, RandomSites, Watched};
 use super::registers::{ArgumentChange, Call};
@@ -90,6 +92,13 @@ impl Process {
         })
     }
 
+    /// Returns the path of one of the process's file descriptors, or of its working directory for `AT_FDCWD`. Returns
+    /// `None` for a descriptor without a path, such as a pipe.
+    pub(super) fn path_of(&self, fd: i32) -> Option<PathBuf> {
+        let link = if fd == libc::AT_FDCWD { "cwd".to_owned() } else { format!("fd/{fd}") };
+        std::fs::read_link(format!("/proc/{}/{link}", self.pid)).ok().filter(|path| path.is_absolute())
+    }
+
     /// Duplicates one of the process's file descriptors. Returns `None` if it is not open.
     ///
     /// # Errors
@@ -138,6 +147,8 @@ pub(super) struct Thread {
     pub(super) interrupted: Option<Parked>,
     /// The action to take and the argument to restore when the current system call returns.
     pub(super) at_exit: Option<(AtExit, ArgumentChange)>,
+    /// The current system call, if it concerns files and needs attention when it returns.
+    pub(super) file_call: Option<FileCall>,
     /// How long to hold the thread when the current system call returns.
     pub(super) delay: Option<Duration>,
     /// The system call at whose entry the thread last stopped.

@@ -63,11 +63,11 @@ impl Call {
         system::set_registers(tid, &registers)
     }
 
-    /// Rewinds the thread so that it makes this call again. The thread must be stopped at the exit of the substitute
-    /// call.
+    /// Rewinds the thread so that it makes this call again. The thread must be stopped at the entry of the call, or at the exit
+    /// of a substitute call.
     pub(super) fn restart(&self, tid: pid_t) -> io::Result<()> {
         let mut registers = self.registers;
-        registers[arch::INSTRUCTION_POINTER] -= arch::CALL_LENGTH;
+        registers[arch::INSTRUCTION_POINTER] -= arch::SYSTEM_CALL.len() as u64;
         registers[arch::REQUESTED_NUMBER] = self.number.cast_unsigned();
         arch::set_number(tid, &mut registers, NO_CALL)?;
         system::set_registers(tid, &registers)
@@ -93,6 +93,15 @@ impl Call {
         system::set_registers(tid, &registers)
     }
 
+    /// At the call's exit, restores all arguments except one that shares its register with the result.
+    pub(super) fn restore(&self, tid: pid_t, arguments: [u64; 6]) -> io::Result<()> {
+        let mut registers = self.registers;
+        for (index, argument) in arch::ARGUMENTS.into_iter().zip(arguments).filter(|it| it.0 != arch::RESULT) {
+            registers[index] = argument;
+        }
+        system::set_registers(tid, &registers)
+    }
+
     /// Reads the registers of a thread that is stopped outside of a system call.
     pub(super) fn none(tid: pid_t) -> io::Result<Self> {
         Ok(Self { number: NO_CALL, ..Self::of(tid)? })
@@ -108,6 +117,16 @@ impl Call {
     /// Returns whether the next instruction can safely be single-stepped.
     pub(super) fn can_step(&self, memory: &Memory) -> bool {
         arch::can_step(&self.registers, memory)
+    }
+
+    /// Like [`Call::can_step`], but also excludes system calls and breakpoints.
+    pub(super) fn is_at_plain_instruction(&self, memory: &Memory) -> bool {
+        let is_special = |bytes: [u8; 4]| bytes.starts_with(&arch::SYSTEM_CALL) || bytes.starts_with(&BREAKPOINT);
+        self.can_step(memory) && memory.read(self.position()).is_ok_and(|bytes| !is_special(bytes))
+    }
+
+    pub(super) const fn registers(&self) -> &Registers {
+        &self.registers
     }
 
     /// Returns the instruction pointer.

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::Path;
 use std::time::Instant;
 
 use libc::pid_t;
@@ -10,13 +11,18 @@ use rustix::net::SocketAddrAny;
 
 use super::classes;
 use super::process::{Resume, Thread, ThreadId, ThreadState};
+use super::spins::{Activity, INTERRUPTED};
 use super::system::{self, Waited};
 use super::{Tracer, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
 use gossip_gloomers_runtime::time::Duration;
 
-/// The CPU time after which a thread that makes no trapped system call is preempted.
+/// The CPU time after which a thread that makes no trapped system call is first examined, and preempted if it spins.
+/// The time until the next examination doubles.
 const SPIN_CPU: Duration = Duration::from_millis(100);
+/// The CPU time after which a thread is preempted even if it seems to make progress, because it may be counting while it
+/// spins. Once a run has had a preemption, it is inexact anyway, and [`SPIN_CPU`] applies instead.
+const MAX_COMPUTATION: Duration = Duration::from_secs(4);
 /// The virtual time that passes on each preemption, because the thread may be waiting for the clock to advance.
 const SPIN_STEP: Duration = Duration::from_millis(10);
 /// A node is also preempted after this many ptrace stops at one instant, which take about 200 ms of real time.
@@ -63,6 +69,16 @@ pub(super) struct Nondeterminism {
     listening: BTreeMap<(String, SocketAddrAny), bool>,
     /// Descriptions of the operations that were denied to programs.
     refused: BTreeSet<String>,
+    /// The first case of each way in which the run was not sealed off from the host.
+    unsealed: BTreeMap<Gap, String>,
+}
+
+/// A way in which a run is not sealed off from the host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Gap {
+    Leak,
+    Inheritance,
+    Ipc,
 }
 
 impl Nondeterminism {
@@ -96,12 +112,39 @@ impl Nondeterminism {
         self.refused.insert(format!("{node} {what}; if this matters, run it without --virtual-time"));
     }
 
+    /// Records that a node has changed a file of the host.
+    pub(super) fn leaked(&mut self, node: &str, path: &Path) {
+        let path = path.display();
+        self.unsealed.entry(Gap::Leak).or_insert_with(|| {
+            format!("{node} wrote to {path}, which is not private to this test, so one test can affect the next")
+        });
+    }
+
+    /// Records that a node has changed its copy of a file that it found in the host's `/tmp`.
+    pub(super) fn inherited(&mut self, node: &str, path: &Path) {
+        let path = path.display();
+        self.unsealed.entry(Gap::Inheritance).or_insert_with(|| {
+            format!("{node} wrote to its copy of {path}, which existed before this test and may have affected it")
+        });
+    }
+
+    /// Records that a node has used the host's System V IPC.
+    pub(super) fn shares_ipc(&mut self, node: &str) {
+        self.unsealed.entry(Gap::Ipc).or_insert_with(|| {
+            format!(
+                "{node} used System V IPC. This system does not grant namespaces, so all nodes and tests share those \
+                 objects, and they outlive the test; `ipcs` lists them"
+            )
+        });
+    }
+
     /// Returns the warnings to show to the user.
     pub(super) fn warnings(&self) -> Vec<String> {
         let times = |count: u64| if count == 1 { "once".to_owned() } else { format!("{count} times") };
         let mut sentences = Vec::new();
         if self.interrupted > 0 {
-            sentences.push(format!("a thread was interrupted {} after computing for 100 ms", times(self.interrupted)));
+            let times = times(self.interrupted);
+            sentences.push(format!("a thread that may have been spinning was interrupted {times}"));
         }
         if self.untrapped > 0 {
             let call = self.call.map_or_else(|| "unknown".into(), classes::name);
@@ -122,7 +165,12 @@ impl Nondeterminism {
         });
         let addresses = self.addresses_vary.then(|| ADDRESSES_VARY.to_owned());
         let randomness = self.has_hardware_randomness.then(|| HARDWARE_RANDOMNESS.to_owned());
-        inexact.into_iter().chain(addresses).chain(randomness).chain(self.refused.iter().cloned()).collect()
+        inexact
+            .into_iter()
+            .chain(addresses)
+            .chain(randomness)
+            .chain(self.refused.iter().chain(self.unsealed.values()).cloned())
+            .collect()
     }
 }
 
@@ -131,7 +179,7 @@ impl Tracer {
     /// running, for example because it blocked in an untrapped call.
     pub(super) fn wait_for(&mut self, thread: ThreadId) -> io::Result<Option<i32>> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let (mut since, mut asleep, mut device) = (None, 0, None);
+        let (mut since, mut asleep, mut device, mut next_examination) = (None, 0, None, SPIN_CPU);
         loop {
             match system::wait(tid, true)? {
                 Waited::Changed(_, status) => return Ok(Some(status)),
@@ -171,10 +219,36 @@ impl Tracer {
                     return Err(self.stuck(thread, "has been waiting for a device", MAX_DEVICE_WAIT.as_secs()));
                 }
             }
-            let since = *since.get_or_insert(used);
-            if used.saturating_sub(since) >= SPIN_CPU {
-                system::signal_thread(pid, tid, libc::SIGSTOP).or_else(ignore_no_such_thread)?;
+            let computed = used.saturating_sub(*since.get_or_insert(used));
+            if computed < next_examination {
+                continue;
             }
+            let patience = self.patience(thread);
+            match self.examine(thread, computed < patience)? {
+                Activity::Stopped(status) => return Ok(Some(status)),
+                Activity::Gone => {}
+                Activity::Computes if computed < patience => self.resume(thread, Resume::Continue)?,
+                Activity::Spins | Activity::Computes => {
+                    // The preemption itself counts as one step.
+                    let steps = (next_examination.as_millis() / SPIN_CPU.as_millis()) as u32 - 1;
+                    self.nodes[self.threads[thread].node].busy_steps += steps;
+                    return Ok(Some(INTERRUPTED));
+                }
+            }
+            next_examination = patience.min(2 * next_examination);
+        }
+    }
+
+    /// Returns how long a thread that seems to make progress may compute before it is preempted.
+    fn patience(&self, thread: ThreadId) -> Duration {
+        let node = self.threads[thread].node;
+        if self.nondeterminism.interrupted > 0 {
+            SPIN_CPU
+        } else if self.threads_of(node).len() > 1 || self.timers.next(|other| other == node).is_some() {
+            MAX_COMPUTATION
+        } else {
+            // There is nothing that the thread could be waiting for.
+            SPIN_CPU * MAX_BUSY_STEPS
         }
     }
 

@@ -1,10 +1,12 @@
 //! Wrappers for the system calls that no safe library provides, such as ptrace, seccomp and waiting for any thread.
 //!
-//! This is the only file in the crate with unsafe code. Every function is safe to call: pointers passed to the kernel
+//! This is the only module in the crate with unsafe code. Every function is safe to call: pointers passed to the kernel
 //! come from references that outlive the call, and ptrace requests fail with `ESRCH` for threads that the caller does
 //! not trace.
 
 #![expect(unsafe_code, reason = "ptrace, seccomp and the setup between fork and exec have no safe API")]
+
+mod namespaces;
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -12,6 +14,8 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use libc::{c_int, c_long, c_ulong, iovec, pid_t, sock_filter, sock_fprog};
+
+pub(super) use namespaces::{IpcNamespace, Namespaces};
 
 /// The number of registers in `user_regs_struct`. On ARM64 they are x0 to x30, sp, pc and pstate.
 const REGISTERS: usize = if cfg!(target_arch = "x86_64") { 27 } else { 34 };
@@ -96,6 +100,11 @@ fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
         check(libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program))?;
     }
     Ok(())
+}
+
+/// Returns the address of the C library's `execve`, from which a spawned process executes its program.
+pub(super) fn execve_address() -> u64 {
+    libc::execve as *const () as u64
 }
 
 /// Returns whether address randomization is disabled for a process.

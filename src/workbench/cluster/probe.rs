@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::ffi::OsString;
 use std::fmt::Debug;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use gossip_gloomers_runtime::time::Time;
@@ -16,6 +17,11 @@ pub trait Probe: Observer + Debug {
     /// Returns variables to add to the environment of the nodes.
     fn environment(&self) -> Vec<(&'static str, OsString)> {
         Vec::new()
+    }
+
+    /// Returns the folder in which to keep the files that the nodes write, if they are needed.
+    fn kept_files(&self) -> Option<PathBuf> {
+        None
     }
 
     /// Called with the bytes that were read from a node's stdout.

@@ -2,13 +2,14 @@
 
 pub(crate) mod executable;
 mod folders;
+pub(super) mod kept_files;
 pub(super) mod log;
 pub(super) mod output;
 pub(super) mod stderr_capture;
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{self, Command, Stdio};
 
 use executable::{ExecMode, spawn, spawn_prepared};
@@ -17,11 +18,12 @@ use stderr_capture::StderrCapture;
 
 pub use executable::executable;
 pub use folders::Folders;
+pub use gossip_gloomers_tracer::folders::file_name;
 
 /// The settings for starting a node's process.
 #[derive(Debug)]
 pub struct Launch {
-    /// The executable, as returned by [`executable`]. Its working directory is the system's temporary directory.
+    /// The executable, as returned by [`executable`].
     pub program: PathBuf,
     /// The arguments, which are the same for every node.
     pub arguments: Vec<String>,
@@ -33,43 +35,53 @@ pub struct Launch {
     pub folders: Folders,
     /// Whether each node also receives its data folder as `--data-dir`.
     pub durable: bool,
+    /// The folder that receives the other files that the nodes have written in virtual time; `None` to discard them.
+    pub files: Option<PathBuf>,
 }
 
 impl Launch {
     /// Returns settings for nodes that leave no files behind.
     pub fn new(program: PathBuf, arguments: Vec<String>) -> Self {
-        Self { program, arguments, logs: None, log_stderr: false, folders: Folders::temporary(), durable: false }
+        Self {
+            program,
+            arguments,
+            logs: None,
+            log_stderr: false,
+            folders: Folders::temporary(),
+            durable: false,
+            files: None,
+        }
     }
 
-    /// Starts a node with piped standard streams, in its own process group so that its subprocesses can be killed with
-    /// it.
+    /// Starts a node in the system's temporary directory. It has piped standard streams, and its own process group so
+    /// that its subprocesses can be killed with it.
     pub(in crate::cluster) fn spawn(&self, name: &str) -> io::Result<(process::Child, ExecMode)> {
-        spawn(&self.program, |command| self.prepare(name, command))
+        let folder = self.folders.of(name);
+        // Ignore errors: most nodes never use the folder, and those that do will report the problem themselves.
+        std::fs::create_dir_all(&folder).ok();
+        spawn(&self.program, |command| self.prepare(&folder, command.current_dir(std::env::temp_dir())))
     }
 
-    /// Like [`spawn`](Self::spawn), but `prepare` may add a hook that runs in the child process before `exec`.
+    /// Like [`spawn`](Self::spawn), for a node that knows its data folder as `folder`. `prepare` must set the
+    /// working directory, and may add hooks that run in the child process before `exec`.
     pub(in crate::cluster) fn spawn_prepared(
         &self,
-        name: &str,
+        folder: &Path,
         prepare: impl Fn(&mut Command),
     ) -> io::Result<(process::Child, ExecMode)> {
         spawn_prepared(&self.program, |command| {
-            self.prepare(name, command);
+            self.prepare(folder, command);
             prepare(command);
         })
     }
 
-    fn prepare(&self, name: &str, command: &mut Command) {
-        let folder = self.folders.of(name);
-        // Ignore errors: most nodes never use the folder, and those that do will report the problem themselves.
-        std::fs::create_dir_all(&folder).ok();
+    fn prepare(&self, folder: &Path, command: &mut Command) {
         command.args(&self.arguments);
         if self.durable {
-            command.arg("--data-dir").arg(&folder);
+            command.arg("--data-dir").arg(folder);
         }
         command
             .env(folders::DATA_DIR_VARIABLE, folder)
-            .current_dir(std::env::temp_dir())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -82,9 +94,4 @@ impl Launch {
         let file = self.logs.as_ref().map_or_else(LogFile::discard, open);
         Log { file, capture: StderrCapture::new(name, self.log_stderr) }
     }
-}
-
-/// Converts a node ID to a file name.
-pub fn file_name(node: &str) -> String {
-    node.replace('/', "_")
 }

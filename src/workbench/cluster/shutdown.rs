@@ -1,6 +1,7 @@
 //! Tracks the files that matter if the process has to exit in the middle of its work.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -49,7 +50,17 @@ pub fn unmark(path: &Path) {
 pub fn remove_marked() {
     let leftovers = lock(&LEFTOVERS);
     for path in leftovers.iter() {
-        fs::remove_file(path).or_else(|_| fs::remove_dir_all(path)).ok();
+        remove_tree(path);
     }
     std::mem::forget(leftovers);
+}
+
+/// Removes a file or a folder as far as possible, including subfolders whose permissions would prevent that.
+pub fn remove_tree(path: &Path) {
+    let is_gone = fs::remove_file(path).or_else(|_| fs::remove_dir_all(path)).is_ok();
+    if !is_gone && fs::symlink_metadata(path).is_ok_and(|found| found.is_dir()) {
+        fs::set_permissions(path, fs::Permissions::from_mode(0o700)).ok();
+        fs::read_dir(path).into_iter().flatten().flatten().for_each(|entry| remove_tree(&entry.path()));
+        fs::remove_dir(path).ok();
+    }
 }

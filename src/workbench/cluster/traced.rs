@@ -6,18 +6,20 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::path::Path;
 use std::process::Command;
 
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
 use crate::cluster::program::executable::ExecMode;
+use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
 use crate::cluster::{Cluster, Flooded, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{Fate, LineSplitter, SocketLinks, Stderr, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
-use gossip_gloomers_tracer::{self as tracer, Tracer, explain_refusal};
+use gossip_gloomers_tracer::{self as tracer, Tracer, explain_refusal, folders};
 use mio::unix::pipe::{Receiver, Sender};
 
 #[cfg(feature = "command")]
@@ -44,6 +46,8 @@ const VOLATILE_VARIABLES: [&str; 4] = ["_", "OLDPWD", "PWD", "SHLVL"];
 /// A cluster of programs in virtual time. They are killed when it is dropped, or by the kernel if this process exits.
 pub struct TracedCluster {
     tracer: Tracer,
+    /// This field follows `tracer`, so that the files are moved only after all programs have ended.
+    _files: RunFiles,
     /// The source of the nodes' wake-up delays and stalls.
     delays: Delays,
     launch: Launch,
@@ -55,9 +59,6 @@ pub struct TracedCluster {
     /// The total size of all lines delivered to the nodes or read from their stdout, in bytes.
     piped_bytes: u64,
     chunk: Vec<u8>,
-    /// The files that have lost writes in a simulated power failure, each labeled with its node. `None` if kills do not
-    /// simulate power failures.
-    torn: Option<Vec<String>>,
     probe: Option<SharedProbe>,
 }
 
@@ -112,12 +113,16 @@ impl TracedCluster {
     ///
     /// # Errors
     ///
-    /// Fails if the operating system cannot create a timer.
+    /// Fails if the operating system cannot create a timer or a temporary folder.
     pub fn new(launch: Launch, names: Vec<String>, seed: u64) -> io::Result<Self> {
         let zero = Duration::ZERO;
         let host = || NodeIo { pipes: None, log: None, by: ExecMode::System, lag: zero, waking: zero };
+        let files = RunFiles::of(&launch);
+        let explain =
+            |error| io::Error::other(format!("cannot set up virtual time in {}: {error}", files.path().display()));
         Ok(Self {
-            tracer: Tracer::new(names.clone(), seed)?,
+            tracer: Tracer::new(names.clone(), seed, files.path(), &launch.program).map_err(explain)?,
+            _files: files,
             delays: Delays::default(),
             launch,
             hosts: names.iter().map(|_| host()).collect(),
@@ -126,7 +131,6 @@ impl TracedCluster {
             lines: (Time::ZERO, 0),
             piped_bytes: 0,
             chunk: vec![0; PIPE_CAPACITY],
-            torn: None,
             probe: None,
         })
     }
@@ -246,12 +250,8 @@ impl Cluster for TracedCluster {
 
     fn start(&mut self, node: usize) -> io::Result<()> {
         self.kill(node);
-        let name = &self.names[node];
-        if let Some(torn) = &mut self.torn {
-            let files = self.tracer.power_on(node, &self.launch.folders.of(name))?;
-            torn.extend(files.iter().map(|file| format!("{} of {name}", file.to_string_lossy().escape_debug())));
-        }
-        let trace = self.tracer.prepare(node);
+        let folder = Path::new(folders::TMP).join(folders::NODES).join(folders::file_name(&self.names[node]));
+        let trace = self.tracer.prepare(node)?;
         let environment = self.probe.as_ref().map(|probe| probe.borrow().environment()).unwrap_or_default();
         let prepare = |command: &mut Command| {
             for variable in VOLATILE_VARIABLES {
@@ -259,7 +259,7 @@ impl Cluster for TracedCluster {
             }
             trace(command.envs(environment.iter().cloned()));
         };
-        let (mut process, by) = self.launch.spawn_prepared(name, prepare).map_err(explain_refusal)?;
+        let (mut process, by) = self.launch.spawn_prepared(&folder, prepare).map_err(explain_refusal)?;
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];
         host.by = by;
@@ -387,7 +387,7 @@ impl Cluster for TracedCluster {
     }
 
     fn lose_power_at_kills(&mut self) {
-        self.torn = Some(Vec::new());
+        self.tracer.simulate_power_failures();
     }
 
     fn delay(&mut self, delays: Delays) {
@@ -467,14 +467,6 @@ impl Cluster for TracedCluster {
         let logs = self.names.iter().zip(&self.hosts);
         let mut remarks = incomplete_logs(logs.filter_map(|(name, host)| Some((name.as_str(), host.log.as_ref()?))));
         remarks.extend(self.tracer.warnings());
-        if let Some([first, later @ ..]) = self.torn.as_deref() {
-            let more = if later.is_empty() {
-                String::new()
-            } else {
-                format!(" (the first of {} such losses)", later.len() + 1)
-            };
-            remarks.push(format!("a simulated power failure discarded unsynced writes to {first}{more}"));
-        }
         remarks
     }
 }

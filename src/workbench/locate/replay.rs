@@ -23,9 +23,10 @@ impl Watch for UntilDone {
     }
 }
 
-/// Runs a test with a probe, without writing any files.
+/// Runs a test with a probe, without writing a run folder.
 pub(super) fn run(config: &TestConfig, probe: SharedProbe) -> Result<Outcome, TestError> {
-    let host = HostResources { probe: Some(Rc::clone(&probe)), ..HostResources::default() };
+    let files = probe.borrow().kept_files();
+    let host = HostResources { files, probe: Some(Rc::clone(&probe)), ..HostResources::default() };
     execute(config, &host, &mut UntilDone(probe))
 }
 

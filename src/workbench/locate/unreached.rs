@@ -107,7 +107,7 @@ struct Watcher {
     inspector: Inspector,
     /// The lines of each watched instruction, and whether the instruction ran. The index is the tracer's label.
     lines: Vec<(Stack, bool)>,
-    /// The folder that holds the hook for Python, and the logs that the hook writes.
+    /// The folder that holds the hook for Python, and that receives the files of the replay with the hook's logs.
     hook: Option<PathBuf>,
 }
 
@@ -116,9 +116,9 @@ impl Watcher {
     fn files(&self) -> io::Result<BTreeMap<Rc<str>, Lines>> {
         let each = self.lines.iter().flat_map(|(frames, has_run)| frames.iter().map(|frame| (frame.clone(), *has_run)));
         let mut all: Vec<_> = each.collect();
-        for entry in self.hook.as_ref().map(fs::read_dir).transpose()?.into_iter().flatten() {
+        for entry in self.hook.iter().flat_map(|hook| fs::read_dir(hook.join("tmp"))).flatten() {
             let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == "log") {
+            if path.extension().is_some_and(|extension| extension == "gloomers-lines") {
                 all.extend(String::from_utf8_lossy(&fs::read(path)?).lines().filter_map(logged_line));
             }
         }
@@ -154,6 +154,10 @@ impl Observer for Watcher {
 }
 
 impl Probe for Watcher {
+    fn kept_files(&self) -> Option<PathBuf> {
+        self.hook.clone()
+    }
+
     fn environment(&self) -> Vec<(&'static str, OsString)> {
         let Some(mut folders) = self.hook.clone().map(PathBuf::into_os_string) else { return Vec::new() };
         if let Some(others) = env::var_os("PYTHONPATH") {

@@ -74,6 +74,8 @@ pub struct HostResources<'a> {
     pub logs: Option<PathBuf>,
     /// The folder in which durable nodes keep their data after the test.
     pub data: Option<PathBuf>,
+    /// The folder that receives the other files that programs write in virtual time.
+    pub files: Option<PathBuf>,
     /// Whether to copy the nodes' stderr to our own.
     pub log_stderr: bool,
     /// The signal handlers, which are required to run processes in real time.
@@ -158,7 +160,14 @@ impl TestConfig {
             Some(data) => Folders::Kept(std::path::absolute(data).unwrap_or_else(|_| data.clone())),
             None => Folders::temporary(),
         };
-        let (logs, log_stderr) = (host.logs.clone(), host.log_stderr);
-        Ok(Launch { logs, log_stderr, folders, durable: self.durable, ..Launch::new(self.executable()?, arguments) })
+        let (logs, files, log_stderr) = (host.logs.clone(), host.files.clone(), host.log_stderr);
+        Ok(Launch {
+            logs,
+            files,
+            log_stderr,
+            folders,
+            durable: self.durable,
+            ..Launch::new(self.executable()?, arguments)
+        })
     }
 }

@@ -31,6 +31,22 @@ pub(in crate::ptrace) mod calls {
     pub(in crate::ptrace) const SYS_lstat: c_long = -11;
     pub(in crate::ptrace) const SYS_readlink: c_long = -12;
     pub(in crate::ptrace) const SYS_stat: c_long = -13;
+    pub(in crate::ptrace) const SYS_creat: c_long = -14;
+    pub(in crate::ptrace) const SYS_mkdir: c_long = -15;
+    pub(in crate::ptrace) const SYS_mknod: c_long = -16;
+    pub(in crate::ptrace) const SYS_link: c_long = -17;
+    pub(in crate::ptrace) const SYS_symlink: c_long = -18;
+    pub(in crate::ptrace) const SYS_unlink: c_long = -19;
+    pub(in crate::ptrace) const SYS_rmdir: c_long = -20;
+    pub(in crate::ptrace) const SYS_rename: c_long = -21;
+    pub(in crate::ptrace) const SYS_chmod: c_long = -22;
+    pub(in crate::ptrace) const SYS_chown: c_long = -23;
+    pub(in crate::ptrace) const SYS_lchown: c_long = -24;
+    pub(in crate::ptrace) const SYS_utime: c_long = -25;
+    pub(in crate::ptrace) const SYS_utimes: c_long = -26;
+    pub(in crate::ptrace) const SYS_futimesat: c_long = -27;
+    /// This call exists, but not every C library has a name for it.
+    pub(in crate::ptrace) const SYS_renameat: c_long = 38;
 }
 
 /// The register indices of the system call number, arguments and result, and of the instruction pointer.
@@ -44,8 +60,8 @@ const CALL_NUMBER: usize = 0x404;
 
 /// The register in which a program passes the system call number.
 pub(super) const REQUESTED_NUMBER: usize = NUMBER;
-/// The length of the `svc` instruction in bytes.
-pub(super) const CALL_LENGTH: u64 = 4;
+/// The instruction `svc #0`.
+pub(super) const SYSTEM_CALL: [u8; 4] = 0xd400_0001_u32.to_le_bytes();
 
 /// Changes the system call that the kernel is about to execute. Writing x8 would have no effect at this point.
 pub(super) fn set_number(tid: pid_t, _: &mut Registers, number: i64) -> io::Result<()> {

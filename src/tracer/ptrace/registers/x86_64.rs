@@ -36,8 +36,8 @@ pub(super) const INSTRUCTION_POINTER: usize = RIP;
 
 /// The register in which a program passes the system call number.
 pub(super) const REQUESTED_NUMBER: usize = RAX;
-/// The length of the `syscall` instruction in bytes.
-pub(super) const CALL_LENGTH: u64 = 2;
+/// The `syscall` instruction.
+pub(super) const SYSTEM_CALL: [u8; 2] = [0x0f, 0x05];
 
 /// Changes the system call that the kernel is about to execute. The caller must write `registers` back.
 #[expect(clippy::unnecessary_wraps, reason = "the ARM64 version can fail")]

@@ -1,6 +1,6 @@
 //! The nodes' data folders, whose contents survive a kill and restart.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::cluster::shutdown;
 
@@ -17,8 +17,7 @@ pub enum Folders {
 }
 
 impl Folders {
-    /// Picks a new temporary path. All such paths have the same length, because the path is passed to the program and
-    /// its length affects the program's memory layout.
+    /// Picks a new temporary path.
     pub fn temporary() -> Self {
         let name = format!("gloomers-{:016x}", rand::random::<u64>());
         let root = std::env::temp_dir().join(name);
@@ -26,16 +25,20 @@ impl Folders {
         Self::Temporary(root)
     }
 
-    pub(crate) fn of(&self, node: &str) -> PathBuf {
+    pub(crate) fn root(&self) -> &Path {
         let (Self::Kept(root) | Self::Temporary(root)) = self;
-        root.join(super::file_name(node))
+        root
+    }
+
+    pub(crate) fn of(&self, node: &str) -> PathBuf {
+        self.root().join(super::file_name(node))
     }
 }
 
 impl Drop for Folders {
     fn drop(&mut self) {
         if let Self::Temporary(root) = self {
-            std::fs::remove_dir_all(&*root).ok();
+            shutdown::remove_tree(root);
             shutdown::unmark(root);
         }
     }

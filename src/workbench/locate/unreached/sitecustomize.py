@@ -1,4 +1,4 @@
-"""Records which lines of a Python program run, in a log beside this file.
+"""Records which lines of a Python program run, in a log in the run's private /tmp.
 
 Each record is a line of the form `has|ran LINE FUNCTION FILE`. The log is mapped into memory, because a system call for
 each record would change the schedule of the replay.
@@ -27,7 +27,7 @@ def open_log() -> None:
     number = 0
     while True:
         try:
-            with open(os.path.join(os.path.dirname(__file__), f"{number}.log"), "x+b") as file:
+            with open(f"/tmp/{number}.gloomers-lines", "x+b") as file:
                 file.truncate(LOG_BYTES)
                 logs.append(mmap.mmap(file.fileno(), LOG_BYTES))
                 return

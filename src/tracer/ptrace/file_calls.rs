@@ -1,0 +1,30 @@
+//! The work that remains to be done when a system call on files returns.
+
+use std::path::PathBuf;
+
+use super::names::NameChange;
+
+/// A system call on files that is running in the kernel.
+pub(super) struct FileCall {
+    /// The program's own arguments, if the tracer has changed them.
+    pub(super) original: Option<[u64; 6]>,
+    pub(super) follow_up: Option<FollowUp>,
+}
+
+/// The action that the tracer takes when a [`FileCall`] returns.
+pub(super) enum FollowUp {
+    /// Remove the generated file that the call has opened.
+    Remove(PathBuf),
+    /// Correct the times in the status of a private file, which the call has written to `buffer`.
+    DescribeFile { private: PathBuf, buffer: u64, is_statx: bool },
+    /// Correct the `struct statfs` at this address.
+    DescribeVolume(u64),
+    /// Report that the node has changed this file of the host.
+    ReportLeak(PathBuf),
+    /// Report that the node has changed its copy of this file, which was in the host's `/tmp` before the run.
+    ReportInherited(PathBuf),
+    /// Record a change that a power failure can undo.
+    RecordName(NameChange),
+    /// Hold the thread until the disk of its node stops stalling.
+    Stall,
+}

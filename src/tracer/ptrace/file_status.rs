@@ -1,0 +1,133 @@
+//! Corrects the results of system calls on files: the times of the run's files, and the free space on the disk.
+//!
+//! The kernel stamps a changed file with the real time. When a program next asks for the file's status, the tracer
+//! replaces that stamp with the virtual time of the last write, or with the current virtual time if the change was not
+//! a write. A real stamp therefore always means that the file has changed since the tracer last looked.
+
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
+
+use super::Tracer;
+use super::file_calls::{FileCall, FollowUp};
+use super::process::{Decision, Resume, Thread, ThreadId, ThreadState};
+use super::registers::Call;
+use crate::DiskFault;
+
+/// The size of every simulated file system, and its free space, in bytes.
+const VOLUME_BYTES: u64 = 256 << 30;
+const FREE_BYTES: u64 = 128 << 30;
+/// The number of inodes of every simulated file system, half of which are free.
+const INODES: u64 = 1 << 24;
+
+/// The offsets of the access, modification and change times in `struct stat`.
+const STAT_TIMES: [u64; 3] = [72, 88, 104];
+/// The same offsets in `struct statx`, and the offset of the creation time.
+const STATX_TIMES: [u64; 3] = [64, 112, 96];
+const STATX_CREATED: u64 = 80;
+
+impl Tracer {
+    /// Handles `fstat` and `fstatfs`.
+    pub(super) fn descriptor_status_call(&mut self, thread: ThreadId, call: &Call) -> Decision {
+        let Thread { process, node, .. } = self.threads[thread];
+        let follow_up = if call.number == libc::SYS_fstatfs {
+            Some(FollowUp::DescribeVolume(call.arguments[1]))
+        } else {
+            let path = self.processes[process].path_of(call.arguments[0] as i32);
+            self.describe_file(call, 1, path.and_then(|path| self.sandbox.private(node, &path)).as_deref())
+        };
+        self.follow_up(thread, follow_up)
+    }
+
+    /// Lets a call run unchanged, and takes an action when it returns.
+    pub(super) fn follow_up(&mut self, thread: ThreadId, follow_up: Option<FollowUp>) -> Decision {
+        self.threads[thread].file_call = follow_up.map(|it| FileCall { original: None, follow_up: Some(it) });
+        Decision::Pass
+    }
+
+    /// Returns how to correct the status that a call writes to the buffer in the argument with index `buffer`.
+    pub(super) fn describe_file(&self, call: &Call, buffer: usize, private: Option<&Path>) -> Option<FollowUp> {
+        // The kernel marks the path of a removed file, which the run has most likely created itself.
+        let is_removed = |private: &Path| private.as_os_str().as_encoded_bytes().ends_with(b" (deleted)");
+        let private = private.filter(|private| self.sandbox.is_written(private) || is_removed(private))?.to_owned();
+        Some(FollowUp::DescribeFile {
+            private,
+            buffer: call.arguments[buffer],
+            is_statx: call.number == libc::SYS_statx,
+        })
+    }
+
+    /// Records that a node is writing to a private file.
+    pub(super) fn record_write_time(&mut self, node: usize, private: PathBuf) {
+        self.write_times.insert(private, self.clocks.real_ns(node, self.now));
+    }
+
+    /// Finishes the call on files from which a thread is returning, if any. Returns `None` if the thread has to wait.
+    pub(super) fn finish_file_call(&mut self, thread: ThreadId, resume: Resume) -> io::Result<Option<Resume>> {
+        let Thread { tid, node, .. } = self.threads[thread];
+        let Some(FileCall { original, follow_up }) = self.threads[thread].file_call.take() else {
+            return Ok(Some(resume));
+        };
+        let call = Call::of(tid)?;
+        if let Some(original) = original {
+            call.restore(tid, original)?;
+        }
+        match follow_up {
+            Some(FollowUp::Remove(file)) => std::fs::remove_file(file)?,
+            Some(FollowUp::Stall) => {
+                (self.threads[thread].state, self.threads[thread].delay) = (ThreadState::Ready(resume), None);
+                self.nodes[node].disk.stalled.push(thread);
+                return Ok(None);
+            }
+            _ if call.result() < 0 => {}
+            Some(FollowUp::DescribeFile { private, buffer, is_statx }) => {
+                self.correct_times(thread, &private, buffer, is_statx)?;
+            }
+            Some(FollowUp::DescribeVolume(buffer)) => self.correct_volume(thread, buffer)?,
+            Some(FollowUp::ReportLeak(path)) => self.nondeterminism.leaked(&self.names[node], &path),
+            Some(FollowUp::ReportInherited(path)) => self.nondeterminism.inherited(&self.names[node], &path),
+            Some(FollowUp::RecordName(change)) => self.record_name_change(node, change),
+            None => {}
+        }
+        Ok(Some(resume))
+    }
+
+    /// Replaces the real times in the status of a private file. The change and creation times, which a program cannot
+    /// set, are reported as equal to the modification time.
+    fn correct_times(&mut self, thread: ThreadId, private: &Path, buffer: u64, is_statx: bool) -> io::Result<()> {
+        let Thread { process, node, .. } = self.threads[thread];
+        let memory = &self.processes[process].memory;
+        let offsets = if is_statx { STATX_TIMES } else { STAT_TIMES };
+        let [accessed, modified, changed] = offsets.map(|offset| memory.read_pair(buffer + offset));
+        let (accessed, mut modified, changed) = (accessed?, modified?, changed?);
+        if (self.sandbox.began..=changed).contains(&modified) {
+            let nanos = self.write_times.remove(private).unwrap_or_else(|| self.clocks.real_ns(node, self.now));
+            modified = ((nanos / 1_000_000_000).cast_signed(), (nanos % 1_000_000_000).cast_signed());
+            if let Some(file) = self.sandbox.open_written(private) {
+                let time = Timespec { tv_sec: modified.0, tv_nsec: modified.1 };
+                let times = Timestamps { last_access: time, last_modification: time };
+                utimensat(CWD, format!("/proc/self/fd/{}", file.as_raw_fd()), &times, AtFlags::empty()).ok();
+            }
+        }
+        let accessed = if accessed >= self.sandbox.began { modified } else { accessed };
+        let created = is_statx.then_some((STATX_CREATED, modified));
+        let mut times = offsets.into_iter().zip([accessed, modified, modified]).chain(created);
+        times.try_for_each(|(offset, time)| memory.write_pair(buffer + offset, time))
+    }
+
+    /// Replaces the sizes in a `struct statfs`, unless the file system has no size, like `/proc`.
+    fn correct_volume(&self, thread: ThreadId, buffer: u64) -> io::Result<()> {
+        let Thread { process, node, .. } = self.threads[thread];
+        let memory = &self.processes[process].memory;
+        let (block_bytes, blocks) = (memory.read_u64(buffer + 8)?.max(1), memory.read_u64(buffer + 16)?);
+        if blocks == 0 {
+            return Ok(());
+        }
+        let free = if self.nodes[node].disk.fault == Some(DiskFault::Full) { 0 } else { FREE_BYTES / block_bytes };
+        // The fields from `f_blocks` to `f_fsid`.
+        let fields = [VOLUME_BYTES / block_bytes, free, free, INODES, INODES / 2, 0];
+        memory.write(buffer + 16, fields.map(u64::to_ne_bytes).as_flattened())
+    }
+}

@@ -1,0 +1,164 @@
+//! The private files of a run: its `/tmp`, its working directory, and each node's folder and `/dev/shm`.
+//!
+//! All of them are one tree, which programs see as `/tmp`, so that files can be renamed between them. A *private path*
+//! is relative to that tree. Where the system grants namespaces, the tree is mounted over the host's `/tmp`. Elsewhere
+//! the tracer redirects each path to it, unless the path leads into something that the host has in its own `/tmp`.
+
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+
+use super::system::{IpcNamespace, Namespaces};
+use crate::folders::{self, MEMORY, NODES, SYSTEM, TMP, TREE, WORK};
+
+const SHARED_MEMORY: &str = "/dev/shm";
+/// The mode of a folder in which every user can create files, like `/tmp`.
+const PUBLIC: u32 = 0o1777;
+
+/// The private files of a run.
+pub(super) struct Sandbox {
+    /// The real folder that holds the files that the run has written.
+    tree: PathBuf,
+    tree_handle: File,
+    namespaces: Option<Namespaces>,
+    /// The name of each node's folders.
+    names: Vec<String>,
+    /// Whether the nodes have their own `/dev/shm`.
+    seals_memory: bool,
+    /// The real time at which the run began, by the clock that the kernel uses for files.
+    pub(super) began: (i64, i64),
+    /// The number of files that [`Sandbox::new_system_path`] has named.
+    system_files: u64,
+}
+
+impl Sandbox {
+    /// Creates the files of a run in the new folder `folder`. If `program` lies in `/dev/shm`, that folder is not
+    /// replaced, because the program could then not be started.
+    pub(super) fn create(folder: &Path, nodes: &[String], program: &Path) -> io::Result<Self> {
+        // A program that root has started may switch to another user, who must still reach the folder.
+        let mode = if rustix::process::geteuid().is_root() { 0o711 } else { 0o700 };
+        DirBuilder::new().mode(mode).create(folder)?;
+        let folder = folder.canonicalize()?;
+        let tree = folder.join(TREE);
+        for path in [folder.join("overlay"), tree.join(WORK), tree.join(SYSTEM), tree.join(NODES), tree.join(MEMORY)] {
+            fs::create_dir_all(path)?;
+        }
+        for path in [tree.clone(), tree.join(WORK)] {
+            fs::set_permissions(path, Permissions::from_mode(PUBLIC))?;
+        }
+        let began = fs::metadata(folder.join("overlay")).map(|first| (first.mtime(), first.mtime_nsec()))?;
+        Ok(Self {
+            tree_handle: File::open(&tree)?,
+            tree,
+            namespaces: Namespaces::create(&folder).ok(),
+            names: nodes.iter().map(|node| folders::file_name(node)).collect(),
+            seals_memory: !program.starts_with(SHARED_MEMORY) && Path::new(SHARED_MEMORY).is_dir(),
+            began,
+            system_files: 0,
+        })
+    }
+
+    pub(super) const fn has_namespaces(&self) -> bool {
+        self.namespaces.is_some()
+    }
+
+    /// Returns the private path of a node's folder.
+    pub(super) fn folder_of(&self, node: usize) -> PathBuf {
+        Path::new(NODES).join(&self.names[node])
+    }
+
+    fn memory_of(&self, node: usize) -> PathBuf {
+        Path::new(MEMORY).join(&self.names[node])
+    }
+
+    /// Returns a private path for a file of the tracer's own, which no earlier call has returned.
+    pub(super) fn new_system_path(&mut self) -> PathBuf {
+        self.system_files += 1;
+        Path::new(SYSTEM).join(self.system_files.to_string())
+    }
+
+    /// Creates a node's folders if necessary, and returns a function that makes a command run in the sandbox.
+    pub(super) fn prepare(&self, node: usize, ipc: Option<&IpcNamespace>) -> io::Result<impl Fn(&mut Command) + use<>> {
+        let memory = self.memory_of(node);
+        fs::create_dir_all(self.for_tracer(&self.folder_of(node)))?;
+        fs::create_dir_all(self.for_tracer(&memory))?;
+        fs::set_permissions(self.for_tracer(&memory), Permissions::from_mode(PUBLIC))?;
+        let (work, memory) = (self.for_program(WORK.as_ref()), self.seals_memory.then(|| self.for_program(&memory)));
+        let enter = self.namespaces.as_ref().map(|namespaces| namespaces.enter(&work, memory.as_deref(), ipc));
+        let is_sealed = |folder: &OsStr| self.has_namespaces() && Path::new(folder).starts_with(TMP);
+        let replaces_tmpdir = std::env::var_os("TMPDIR").is_some_and(|folder| !is_sealed(&folder));
+        Ok(move |command: &mut Command| {
+            if replaces_tmpdir {
+                command.env("TMPDIR", TMP);
+            }
+            match &enter {
+                Some(enter) => enter(command),
+                None => drop(command.current_dir(&work)),
+            }
+        })
+    }
+
+    /// Empties a node's `/dev/shm`.
+    pub(super) fn clear_memory(&self, node: usize) {
+        fs::remove_dir_all(self.for_tracer(&self.memory_of(node))).ok();
+    }
+
+    /// Converts an absolute path, as a node or the kernel names it, to a private path. Returns `None` for a path on the
+    /// host.
+    pub(super) fn private(&self, node: usize, path: &Path) -> Option<PathBuf> {
+        if let Some(private) = path.strip_prefix(&self.tree).ok().filter(|_| !self.has_namespaces()) {
+            return Some(private.to_owned());
+        }
+        if let Some(rest) = path.strip_prefix(SHARED_MEMORY).ok().filter(|_| self.seals_memory) {
+            return Some(self.memory_of(node).join(rest));
+        }
+        let private = path.strip_prefix(TMP).ok()?;
+        let is_new = |first: &OsStr| self.is_written(first.as_ref()) || !exists(&Path::new(TMP).join(first));
+        (self.has_namespaces() || private.iter().next().is_some_and(is_new)).then(|| private.to_owned())
+    }
+
+    /// Returns the path under which a node knows a private file.
+    pub(super) fn visible(&self, node: usize, private: &Path) -> PathBuf {
+        let in_memory = private.strip_prefix(self.memory_of(node));
+        let path = in_memory.map_or_else(|_| Path::new(TMP).join(private), |rest| Path::new(SHARED_MEMORY).join(rest));
+        path.components().collect()
+    }
+
+    /// Returns the path at which the kernel finds a private file on behalf of a program.
+    pub(super) fn for_program(&self, private: &Path) -> PathBuf {
+        if self.has_namespaces() { Path::new(TMP) } else { &self.tree }.join(private)
+    }
+
+    /// Returns the path at which the tracer finds a private file.
+    pub(super) fn for_tracer(&self, private: &Path) -> PathBuf {
+        self.namespaces.as_ref().map_or_else(|| self.tree.clone(), Namespaces::tmp).join(private)
+    }
+
+    /// Returns the path to pass to the kernel in place of the absolute path `path`, if that has to be redirected.
+    pub(super) fn redirected(&self, node: usize, path: &Path) -> Option<PathBuf> {
+        let is_needed = !self.has_namespaces() && !path.starts_with(&self.tree);
+        is_needed.then(|| self.private(node, path)).flatten().map(|private| self.for_program(&private))
+    }
+
+    /// Returns whether the run has created or changed a private file, as opposed to seeing the host's.
+    pub(super) fn is_written(&self, private: &Path) -> bool {
+        exists(&self.tree.join(private))
+    }
+
+    /// Returns a handle to a file that the run has written. It fails if a symbolic link leads out of the run's files.
+    pub(super) fn open_written(&self, private: &Path) -> Option<OwnedFd> {
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        openat2(&self.tree_handle, Path::new(".").join(private), flags, Mode::empty(), ResolveFlags::BENEATH).ok()
+    }
+}
+
+/// Returns whether a name exists, even if it is a dangling symbolic link.
+pub(super) fn exists(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok()
+}

@@ -1,0 +1,151 @@
+//! Gives a run its own `/tmp`, and each node its own `/dev/shm` and System V IPC, with Linux namespaces.
+//!
+//! The run's mount namespace has an overlay on `/tmp`: the host's files stay readable, and all changes go to a folder
+//! of the run. Each node gets a copy of that namespace. An ordinary user also needs a user namespace, in which the user
+//! keeps the same IDs. The code that runs between fork and exec only makes system calls; it neither allocates nor locks.
+
+use std::ffi::{CStr, CString};
+use std::fs::File;
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::net::UnixDatagram;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use libc::{c_int, pid_t};
+use rustix::fs::{Mode, OFlags, open};
+use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind, mount_change};
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
+    recvmsg, sendmsg,
+};
+use rustix::process::{getegid, geteuid};
+
+use super::check;
+
+/// The options of the overlay, whose folders are relative to the run's folder. `volatile` keeps the kernel from syncing
+/// the whole disk when the overlay is unmounted.
+const OVERLAY: &CStr = c"lowerdir=/tmp,upperdir=tmp,workdir=overlay,volatile";
+/// The same options for an ordinary user, who cannot write the extended attributes that the overlay uses by default.
+const UNPRIVILEGED_OVERLAY: &CStr = c"lowerdir=/tmp,upperdir=tmp,workdir=overlay,volatile,userxattr";
+/// The files through which the tracer holds on to the namespaces and to the overlay.
+const HANDLES: [&CStr; 3] = [c"/proc/self/ns/user", c"/proc/self/ns/mnt", c"/tmp"];
+
+/// The namespaces of a run.
+pub(in crate::ptrace) struct Namespaces {
+    /// The user namespace. Root needs none.
+    user: Option<OwnedFd>,
+    mounts: OwnedFd,
+    overlay: OwnedFd,
+}
+
+/// The System V IPC objects of a node, which exist for as long as this value or one of the node's processes does.
+pub(in crate::ptrace) struct IpcNamespace(File);
+
+impl IpcNamespace {
+    pub(in crate::ptrace) fn of(pid: pid_t) -> io::Result<Self> {
+        File::open(format!("/proc/{pid}/ns/ipc")).map(Self)
+    }
+}
+
+impl Namespaces {
+    /// Creates the namespaces in a child process, which sends them back and exits. `folder` must contain the folders
+    /// that [`OVERLAY`] names.
+    pub(in crate::ptrace) fn create(folder: &Path) -> io::Result<Self> {
+        let (ours, theirs) = UnixDatagram::pair()?;
+        let identity = |id| format!("{id} {id} 1");
+        let maps = (!geteuid().is_root()).then(|| [geteuid().as_raw(), getegid().as_raw()].map(identity));
+        let needs_user = maps.is_some();
+        let mut command = Command::new("/");
+        command.current_dir(folder);
+        // SAFETY: see the module's comment.
+        unsafe { command.pre_exec(move || set_up_run(maps.as_ref(), &theirs)) };
+        let failure = command.spawn().expect_err("the child ends before it executes a program");
+
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(HANDLES.len()))];
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
+        recvmsg(&ours, &mut [IoSliceMut::new(&mut [0])], &mut control, flags).map_err(|_| failure)?;
+        let handles = match control.drain().next() {
+            Some(RecvAncillaryMessage::ScmRights(handles)) => handles.collect(),
+            _ => Vec::new(),
+        };
+        let [user, mounts, overlay] = handles.try_into().map_err(|_| io::Error::from_raw_os_error(libc::EMFILE))?;
+        Ok(Self { user: needs_user.then_some(user), mounts, overlay })
+    }
+
+    /// Returns the path through which the tracer reaches the run's `/tmp`.
+    pub(in crate::ptrace) fn tmp(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.overlay.as_raw_fd()).into()
+    }
+
+    /// Returns a function that makes a command run in these namespaces, in the folder `work`, with the folder `memory`
+    /// as its `/dev/shm`. Without `ipc`, the command gets a new IPC namespace. The command must be spawned while `self`
+    /// and `ipc` exist.
+    pub(in crate::ptrace) fn enter(
+        &self,
+        work: &Path,
+        memory: Option<&Path>,
+        ipc: Option<&IpcNamespace>,
+    ) -> impl Fn(&mut Command) + use<> {
+        let c_path = |path: &Path| CString::new(path.as_os_str().as_bytes()).expect("our paths contain no zero byte");
+        let (work, memory) = (c_path(work), memory.map(c_path));
+        let user = self.user.as_ref().map(OwnedFd::as_raw_fd);
+        let existing = [user, Some(self.mounts.as_raw_fd()), ipc.map(|ipc| ipc.0.as_raw_fd())];
+        let new = libc::CLONE_NEWNS | if ipc.is_none() { libc::CLONE_NEWIPC } else { 0 };
+        move |command| {
+            let (work, memory) = (work.clone(), memory.clone());
+            // SAFETY: see the module's comment.
+            unsafe { command.pre_exec(move || set_up_node(existing, new, &work, memory.as_deref())) };
+        }
+    }
+}
+
+fn unshare(namespaces: c_int) -> io::Result<()> {
+    // SAFETY: no pointers, and the flags do not affect file descriptors or memory.
+    check(unsafe { libc::unshare(namespaces) }.into()).map(drop)
+}
+
+/// Creates the run's namespaces and sends [`HANDLES`] to the tracer. `maps` are the user's and the group's mappings.
+/// This function always fails, so that the child exits.
+fn set_up_run(maps: Option<&[String; 2]>, tracer: &UnixDatagram) -> io::Result<()> {
+    unshare(libc::CLONE_NEWNS | libc::CLONE_NEWIPC | if maps.is_some() { libc::CLONE_NEWUSER } else { 0 })?;
+    if let Some([user, group]) = maps {
+        for (file, text) in
+            [(c"/proc/self/setgroups", "deny"), (c"/proc/self/uid_map", user), (c"/proc/self/gid_map", group)]
+        {
+            rustix::io::write(open(file, OFlags::WRONLY, Mode::empty())?, text.as_bytes())?;
+        }
+    }
+    // Without this, the mounts could propagate to the host.
+    mount_change(c"/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
+    let options = if maps.is_some() { UNPRIVILEGED_OVERLAY } else { OVERLAY };
+    mount(c"overlay", c"/tmp", c"overlay", MountFlags::empty(), options)?;
+    // If the kernel cannot use the run's folder, it mounts the overlay read-only.
+    rustix::fs::access(c"/tmp", rustix::fs::Access::WRITE_OK)?;
+
+    let [user, mounts, overlay] = HANDLES.map(|file| open(file, OFlags::RDONLY, Mode::empty()));
+    let handles = [user?, mounts?, overlay?];
+    let handles = handles.each_ref().map(OwnedFd::as_fd);
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(HANDLES.len()))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(&handles));
+    sendmsg(tracer, &[IoSlice::new(&[0])], &mut control, SendFlags::empty())?;
+    Err(io::Error::from_raw_os_error(libc::ECANCELED))
+}
+
+/// Enters the `existing` namespaces, and creates the `new` ones.
+fn set_up_node(existing: [Option<c_int>; 3], new: c_int, work: &CStr, memory: Option<&CStr>) -> io::Result<()> {
+    for namespace in existing.into_iter().flatten() {
+        // SAFETY: no pointers.
+        check(unsafe { libc::setns(namespace, 0) }.into())?;
+    }
+    unshare(new)?;
+    if let Some(memory) = memory {
+        mount_bind(memory, c"/dev/shm")?;
+    }
+    Ok(rustix::process::chdir(work)?)
+}
