@@ -54,7 +54,43 @@ type Server struct {
 }
 
 // Clients of a test wait for a second.
-var client = http.Client{Timeout: 900 * time.Millisecond, Transport: &http.Transport{MaxIdleConnsPerHost: 32}}
+var client = http.Client{
+	Timeout:   900 * time.Millisecond,
+	Transport: &http.Transport{MaxIdleConnsPerHost: 32},
+	// Post follows redirects itself. After 301 or 302, net/http would send a GET, whose success would pass for the
+	// success of the POST.
+	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+}
+
+const maxRedirects = 10
+
+// send posts body to url and follows redirects. It sends the body again only if the server has not processed it.
+func send(url string, body []byte) (*http.Response, error) {
+	wasProcessed := false
+	for redirects := 0; redirects <= maxRedirects; redirects++ {
+		var response *http.Response
+		var err error
+		if !wasProcessed {
+			response, err = client.Post(url, "application/json", bytes.NewReader(body))
+		} else if response, err = client.Get(url); err != nil {
+			// Not wrapped, because a refused connection no longer means that nothing has happened.
+			err = fmt.Errorf("cannot fetch the result: %v", err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		// Servers use 302 both for "send it there" and for "done, see there", so only a GET can follow it.
+		status := response.StatusCode
+		isRedirect := status == 301 || status == 303 || status == 307 || status == 308 || status == 302 && wasProcessed
+		location, err := response.Location()
+		if !isRedirect || err != nil {
+			return response, nil
+		}
+		response.Body.Close()
+		url, wasProcessed = location.String(), wasProcessed || status == http.StatusSeeOther
+	}
+	return nil, fmt.Errorf("more than %d redirects", maxRedirects)
+}
 
 // Post sends JSON to a server, and reads its JSON into answer.
 func Post(url string, body, answer any) error {
@@ -62,7 +98,7 @@ func Post(url string, body, answer any) error {
 	if err != nil {
 		return err
 	}
-	response, err := client.Post(url, "application/json", bytes.NewReader(text))
+	response, err := send(url, text)
 	if err != nil {
 		return err
 	}
@@ -70,8 +106,12 @@ func Post(url string, body, answer any) error {
 	if text, err = io.ReadAll(response.Body); err != nil {
 		return err
 	}
-	if response.StatusCode != http.StatusOK {
+	// 202 means that the server has not performed the request yet.
+	if response.StatusCode/100 != 2 || response.StatusCode == http.StatusAccepted {
 		return fmt.Errorf("%s: %.200s", response.Status, text)
+	}
+	if len(text) == 0 && response.StatusCode != http.StatusOK {
+		return nil
 	}
 	return json.Unmarshal(text, answer)
 }
@@ -109,15 +149,14 @@ func (server Server) start() {
 	}
 	// One that was killed need not find the others at once: until it does, its operations fail.
 	if _, err := os.Stat("was-healthy"); err != nil && server.Healthy != nil {
-		reported := ""
 		for err := server.Healthy(); err != nil; err = server.Healthy() {
-			if err.Error() != reported {
-				reported = err.Error()
-				fmt.Fprintln(os.Stderr, "not healthy yet:", reported)
-			}
+			// Printed every time, because a failed start shows only the end of the log, which the server writes too.
+			fmt.Fprintln(os.Stderr, "not healthy yet:", err)
 			time.Sleep(100 * time.Millisecond)
 		}
 		must(os.WriteFile("was-healthy", nil, 0o600))
+		// A power failure must not undo the server's setup or this marker.
+		syscall.Sync()
 	}
 }
 

@@ -66,23 +66,27 @@ class Described(adapter.Server):
         peers = ",".join(peer.safe_substitute(NODE=name) for name in self.names)
         return ["env", f"NODE={self.name}", f"PEERS={peers}", "sh", "-c", DESCRIBED["command"]]
 
-    def send(self, request):
+    def send(self, request, is_read):
         """Returns the answer as text."""
         if DESCRIBED["protocol"] == "http":
             method, path, *body = request.split(maxsplit=2)
-            return "%d %s" % self.request(DESCRIBED["port"], method, path, "".join(body))
+            return "%d %s" % self.request(DESCRIBED["port"], method, path, "".join(body), is_read)
         try:
             return json.dumps(adapter.Connection(DESCRIBED["port"], self.patience, self.host).call(*shlex.split(request)))
-        except RuntimeError as error:
-            return f"-{error}"
+        except adapter.ErrorReply as error:
+            if error.reply is error:
+                return f"-{error}"
+            return json.dumps(error.reply, default=lambda nested: {"error": str(nested)})
 
     def perform(self, name, **values):
         """Returns how the answer matches `ok`, or None if it matches `fail`."""
         if DESCRIBED.get("base64"):
             values = {key: base64.b64encode(str(value).encode()).decode() for key, value in values.items()}
         operation = DESCRIBED[name]
-        answer = self.send(string.Template(operation["send"]).substitute(values))
+        answer = self.send(string.Template(operation["send"]).substitute(values), name in ("healthy", "read"))
         found = operation["ok"].search(answer)
+        if not found and name == "healthy":
+            raise RuntimeError(f"healthy.ok does not match the reply: {answer[:200]}")
         if not found and not operation["fail"].search(answer):
             raise RuntimeError(answer[:200])
         return found

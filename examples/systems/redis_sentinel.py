@@ -41,9 +41,11 @@ class Redis(adapter.Server):
     def call(self, *words):
         """Asks the master, which this node's Sentinel names. Each thread keeps its connection until that fails."""
         connection = self.kept.__dict__.pop("connection", None)
-        if connection is None:
+        if connection is None or connection.peek() == b"":
             sentinel = Connection(self.port(SENTINELS), self.patience)
             connection = Connection(int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", MASTER)[1]), self.patience)
+            # Sentinel disconnects the clients of a demoted master, so that they ask for the new one.
+            connection.reconnects = False
         answer = connection.call(*words)
         self.kept.connection = connection
         return answer

@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use super::{Run, can_trace, program, run};
 use crate::skip::skip;
 
-const SYSTEMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/systems");
+pub(super) const SYSTEMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/systems");
 const FAULTS: &str = "--rate 10 --nemesis partition,kill,pause --nemesis-interval 5 --experiments 0";
 
 /// Returns the path of the adapter `name` if its server is installed. The environment variable `variable` overrides the
@@ -131,7 +131,7 @@ fn etcd_survives_power_failures_with_the_toml_and_go_adapters() {
 }
 
 /// Returns whether Python has `tomllib`, which `described.py` needs, and prints a skip notice if it does not.
-fn has_tomllib() -> bool {
+pub(super) fn has_tomllib() -> bool {
     let reads = Command::new("python3").args(["-c", "import tomllib"]).output().is_ok_and(|ran| ran.status.success());
     if !reads {
         skip("descriptions of servers", "python3-tomllib");
