@@ -13,6 +13,7 @@ mod pages;
 mod races;
 mod scenario;
 mod sealing;
+mod servers;
 mod sockets;
 mod swarm;
 mod systems;
