@@ -90,6 +90,20 @@ pub struct Skew {
     pub ahead: Duration,
 }
 
+/// A way in which a node's disk fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DiskFault {
+    /// Reads and writes in the node's folder fail with `EIO`.
+    Error,
+    /// Writes in the node's folder fail with `ENOSPC`.
+    Full,
+    /// `fsync` fails with `EIO`.
+    SyncError,
+    /// Writes and syncs block until the fault ends.
+    Stall,
+}
+
 /// A set of nodes and a clock.
 pub trait Cluster {
     /// Returns the current time, measured from an arbitrary origin. The clock must be monotonic.
@@ -131,6 +145,26 @@ pub trait Cluster {
 
     /// Changes a node's clock. Ignored in real time.
     fn skew(&mut self, _node: usize, _skew: Skew) {}
+
+    /// Sets a node's wall clock back by this much. Its monotonic clock is unaffected. Ignored in real time.
+    fn set_clock_back(&mut self, _node: usize, _back: Duration) {}
+
+    /// Announces, before any node starts, that the test may call [`Cluster::set_disk_fault`]. Ignored in real time.
+    fn expect_disk_faults(&mut self) {}
+
+    /// Makes a node's disk fail in this way from now on, or work again with `None`. Ignored in real time.
+    fn set_disk_fault(&mut self, _node: usize, _fault: Option<DiskFault>) {}
+
+    /// Returns whether the node's current process, or its last one if it is down, was given an injected disk error.
+    fn has_seen_disk_error(&self, _node: usize) -> bool {
+        false
+    }
+
+    /// Simulates a power failure on a node that was just killed. Returns a short phrase for each change that the
+    /// failure undid, such as `3 writes to wal/1.log`. The phrases contain file names that the node chose.
+    fn cut_power(&mut self, _node: usize) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Sets the number of CPUs that programs see and are scheduled on. Ignored in real time.
     fn set_processors(&mut self, _processors: u32) {}

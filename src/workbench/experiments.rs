@@ -169,7 +169,7 @@ fn fewest_faults(
 fn without_faults(config: &TestConfig) -> TestConfig {
     let requests = config.scenario.steps().iter().filter(|step| !faults::is_fault(step)).cloned();
     let scenario = Scenario::of(requests);
-    TestConfig { nemesis: Vec::new(), loss: 0.0, duplication: 0.0, scenario, ..config.clone() }
+    TestConfig { nemesis: Vec::new(), warm_up: Duration::ZERO, loss: 0.0, duplication: 0.0, scenario, ..config.clone() }
 }
 
 /// The state of the search for a cause. `base` is the test without faults, which the search may shorten or shrink.

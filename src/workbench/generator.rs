@@ -65,6 +65,13 @@ impl MainPhase {
         Self { clients, nemesis: vec![Stagger::new(nemesis.1); nemesis.0], limit, began }
     }
 
+    /// Makes the first operation of every nemesis stream due at `until`.
+    pub fn postpone_nemesis(&mut self, until: Time) {
+        for stream in &mut self.nemesis {
+            stream.due = until;
+        }
+    }
+
     /// Returns the next step at `now`. `rng` must be the nemesis's own random number generator, so that the clients'
     /// random choices do not depend on whether there is a nemesis.
     ///

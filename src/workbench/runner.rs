@@ -17,6 +17,7 @@ mod lateness;
 mod observer;
 mod operation_errors;
 mod outcome;
+mod overrides;
 mod recorder;
 mod remark;
 mod request_log;
@@ -54,6 +55,7 @@ pub use lateness::Lateness;
 pub use observer::{Phase, Unwatched, Watch};
 pub use operation_errors::OperationErrors;
 pub use outcome::{Crash, ExtendedResults, Outcome, TestError};
+pub use overrides::{Concurrency, DELIVERIES, Overrides, SHAPES};
 pub use remark::{OverlapRemedy, Remark};
 pub use request_log::{RequestLog, RequestRecord, RequestResult};
 pub use staleness::StaleReader;
@@ -187,7 +189,9 @@ impl Test<'_> {
     fn run_main_phase(&mut self) -> Result<(), TestError> {
         self.router.watch.on_phase(Phase::Main);
         let nemesis = (self.nemesis.streams(), self.config.nemesis_interval);
-        let mut phase = MainPhase::new(self.config.rate, nemesis, self.config.time_limit, self.router.cluster.now());
+        let start = self.router.cluster.now();
+        let mut phase = MainPhase::new(self.config.rate, nemesis, self.config.time_limit, start);
+        phase.postpone_nemesis(start + self.config.warm_up);
         loop {
             self.handle_replies()?;
             let now = self.router.cluster.now();

@@ -68,7 +68,12 @@ impl FaultKind {
         match self {
             Self::Loss => config.loss = 0.0,
             Self::Duplication => config.duplication = 0.0,
-            Self::Nemesis(fault) => config.nemesis.retain(|other| *other != fault),
+            Self::Nemesis(fault) => {
+                config.nemesis.retain(|other| *other != fault);
+                if config.nemesis.is_empty() {
+                    config.warm_up = Duration::ZERO;
+                }
+            }
         }
     }
 }
@@ -211,7 +216,7 @@ impl Variants<'_> {
         for count in smaller_numbers(from.nodes.len() as u64, min_nodes as u64) {
             self.add(SEEDS, |config| resize(config, count as usize));
         }
-        for seconds in smaller_numbers(from.time_limit.as_secs(), 1) {
+        for seconds in smaller_numbers(from.time_limit.as_secs(), from.warm_up.as_secs() + 1) {
             self.add(SEEDS, |config| config.time_limit = Duration::from_secs(seconds));
         }
         for rate in smaller_numbers(from.rate as u64, 1) {
@@ -223,9 +228,9 @@ impl Variants<'_> {
     }
 }
 
-/// Truncates the cluster to `count` nodes, keeping the number of client threads per node.
+/// Truncates the cluster to `count` nodes, keeping the number of client threads per node and adding no threads.
 fn resize(config: &mut TestConfig, count: usize) {
-    config.concurrency = (config.concurrency / config.nodes.len()).max(1) * count;
+    config.concurrency = ((config.concurrency / config.nodes.len()).max(1) * count).min(config.concurrency);
     config.nodes.truncate(count);
 }
 
@@ -295,6 +300,18 @@ mod tests {
             ..TestConfig::default()
         };
         assert_eq!((config, is_minimal), (minimal, true));
+    }
+
+    #[test]
+    fn the_warm_up_is_kept_for_as_long_as_the_test_needs_a_fault() {
+        let warm_up = Duration::from_secs(6);
+        for (needs_kill, expected) in [(true, (warm_up, 7)), (false, (Duration::ZERO, 1))] {
+            let try_variant =
+                |variant: &TestConfig, _| Ok((fails_if(!needs_kill || variant.nemesis.contains(&Fault::Kill)), 0));
+            let mut trials = Trials::new(&try_variant, Limits { runs: MAX_RUNS, work: None, threads: 1 });
+            let config = shrink(TestConfig { warm_up, ..large() }, Scope::All { min_nodes: 2 }, &mut trials).config;
+            assert_eq!((config.warm_up, config.time_limit.as_secs()), expected);
+        }
     }
 
     #[test]

@@ -35,7 +35,7 @@ use gossip_gloomers_runtime::{Handle, Handler, Served};
 
 pub use crate::check::{Availability, Verdict};
 pub use crate::cluster::simulated::SimulatedCluster;
-pub use crate::cluster::{Cluster, Halt, OutputTail, Skew, Status};
+pub use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
 pub use crate::edn::Value;
 pub use crate::history::{History, Op, OpKind, Process};
 pub use crate::nemesis::Fault;
@@ -253,6 +253,20 @@ impl Simulation {
         self.config.nemesis = faults.to_vec();
         self.config.nemesis_interval = interval;
         self.with_call(format_args!("faults(&{faults:?}, {interval:?})"))
+    }
+
+    /// Sets how much of the main phase passes before the nemesis injects its first fault. The default is zero.
+    #[must_use]
+    pub fn warm_up(mut self, time: Duration) -> Self {
+        self.config.warm_up = time;
+        self.with_call(format_args!("warm_up({time:?})"))
+    }
+
+    /// Sets how long a client waits for a reply. The default is 5 s, or at least 1 s in the lin-kv workload.
+    #[must_use]
+    pub fn client_timeout(mut self, timeout: Duration) -> Self {
+        self.config.client_timeout = Some(timeout);
+        self.with_call(format_args!("client_timeout({timeout:?})"))
     }
 
     /// Alternately partitions and heals the network, with this mean time between changes.

@@ -14,9 +14,10 @@ use std::ops::RangeInclusive;
 
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
-use crate::runner::NodeSource;
+use crate::runner::{NodeSource, Overrides};
 use crate::workers::{IsCanceled, parallel_map};
 use crate::workload::WorkloadKind;
+use gossip_gloomers_runtime::time::Duration;
 
 pub(crate) use case::print_command_on_panic;
 use case::{run_case, shrink_case};
@@ -70,6 +71,10 @@ pub struct Swarm {
     pub power_loss: bool,
     /// The number of CPUs that a program sees.
     pub processors: Option<u32>,
+    /// The options of `gloomers test` that apply to every seed.
+    pub overrides: Overrides,
+    /// The real time that the checkers may spend on each test. With `None`, they stop after a fixed number of steps.
+    pub check_timeout: Option<Duration>,
 }
 
 impl Swarm {
@@ -90,6 +95,8 @@ impl Swarm {
             durable: false,
             power_loss: false,
             processors: None,
+            overrides: Overrides::default(),
+            check_timeout: None,
         }
     }
 
@@ -112,6 +119,10 @@ impl Swarm {
         option("--jitter", self.jitter.map(|jitter| jitter.name().to_owned()));
         option("--durable", durable.then(String::new));
         option("--power-loss", self.power_loss.then(String::new));
+        for (name, value) in self.overrides.texts() {
+            option(name, value);
+        }
+        option("--check-timeout", self.check_timeout.map(|timeout| timeout.as_secs_f64().to_string()));
         // Use only the file name, because the program may be in a different folder on each machine.
         option("--bin", self.subject.program().and_then(|bin| Some(bin.file_name()?.display().to_string())));
         option("--", (!arguments.is_empty()).then(|| arguments.join(" ")));
@@ -132,7 +143,7 @@ impl Swarm {
         let is_over = || should_stop(SwarmPhase::Tests) || is_canceled();
         let outcomes = parallel_map(self.jobs, self.seeds.iter(), &is_over, |seed| {
             let config = self.config(seed);
-            let outcome = run_case(&config, is_canceled)?;
+            let outcome = run_case(&config, self.check_timeout, is_canceled)?;
             on_outcome(outcome.failure.as_ref().map(|failure| FailedCase::of(&config, failure)).as_ref());
             Some((seed, outcome))
         });

@@ -58,6 +58,16 @@ pub fn run_and_judge(
     max_work: Option<u64>,
     is_canceled: &IsCanceled<'_>,
 ) -> Result<JudgedRun, Unfinished> {
+    run_and_judge_within(config, max_work, || SearchBudget::Steps, is_canceled)
+}
+
+/// Like [`run_and_judge`]. If `max_work` is not set, `budget` creates the checkers' budget once the test has run.
+pub fn run_and_judge_within(
+    config: &TestConfig,
+    max_work: Option<u64>,
+    budget: impl FnOnce() -> SearchBudget,
+    is_canceled: &IsCanceled<'_>,
+) -> Result<JudgedRun, Unfinished> {
     let mut outcome = match execute(config, &HostResources::default(), &mut Limited { is_canceled, max_work }) {
         _ if is_canceled() => return Err(Unfinished::Canceled),
         Err(TestError::Halt(Halt::Stopped)) => return Err(Unfinished::OverBudget),
@@ -68,7 +78,7 @@ pub fn run_and_judge(
         Ok(outcome) => outcome,
     };
     let work = Rc::new(Cell::new(outcome.work));
-    let budget = max_work.map_or(SearchBudget::Steps, |max_work| {
+    let budget = max_work.map_or_else(budget, |max_work| {
         let work = Rc::clone(&work);
         SearchBudget::until(move || work.replace(work.get() + WORK_PER_CHECKER_POLL) > max_work)
     });

@@ -22,6 +22,8 @@ struct NodeClocks {
     clock: Clock,
     /// How far the wall clock has been set forward.
     ahead: Duration,
+    /// How far the wall clock has been set back.
+    back: Duration,
     /// How late timers fire because of an injected slowdown.
     lag: Duration,
     /// How late timers fire because of simulated wake-up latency.
@@ -40,7 +42,7 @@ impl Clocks {
     /// Creates accurate clocks for `nodes` nodes.
     pub(crate) fn new(nodes: usize) -> Self {
         let zero = Duration::ZERO;
-        let accurate = NodeClocks { clock: Clock::ACCURATE, ahead: zero, lag: zero, wake_latency: zero };
+        let accurate = NodeClocks { clock: Clock::ACCURATE, ahead: zero, back: zero, lag: zero, wake_latency: zero };
         Self { nodes: vec![accurate; nodes], stalled: Box::new(|_, at| at) }
     }
 
@@ -73,7 +75,8 @@ impl Clocks {
 
     /// Returns the node's `CLOCK_REALTIME` in nanoseconds since the Unix epoch.
     pub(crate) fn real_ns(&self, node: usize, now: Time) -> u64 {
-        EPOCH_US * 1_000 + (self.time(node, now) + self.nodes[node].ahead).as_nanos()
+        let NodeClocks { ahead, back, .. } = self.nodes[node];
+        (Time::from_nanos(EPOCH_US * 1_000) + self.time(node, now).since(Time::ZERO) + ahead - back).as_nanos()
     }
 
     /// Reads the node's clock with the ID `clock`, in nanoseconds. Returns `None` for CPU-time clocks and unknown IDs.
@@ -95,6 +98,13 @@ impl Clocks {
     pub(crate) fn skew(&mut self, node: usize, now: Time, faster_ppm: i32, ahead: Duration) {
         self.nodes[node].clock.set_drift(now, faster_ppm);
         self.nodes[node].ahead += ahead;
+    }
+
+    /// Sets a node's wall clock back by `back`, but not to before the Unix epoch. Returns how far the clock moved.
+    pub(crate) fn set_back(&mut self, node: usize, now: Time, back: Duration) -> Duration {
+        let back = back.min(Duration::from_nanos(self.real_ns(node, now)));
+        self.nodes[node].back += back;
+        back
     }
 
     /// Sets the delay that an injected slowdown adds to each of the node's wake-ups.
@@ -128,6 +138,17 @@ mod tests {
         assert_eq!((clocks.real_ns(1, now), clocks.monotonic_ns(1, now)), (before.0 + 1_000_000_000, before.1));
         assert_eq!(clocks.reading(0, now, libc::CLOCK_REALTIME), Some(before.0));
         assert_eq!(clocks.reading(0, now, libc::CLOCK_THREAD_CPUTIME_ID), None);
+    }
+
+    #[test]
+    fn a_wall_clock_goes_back_no_further_than_the_epoch() {
+        let (now, second) = (Time::from_millis(500), Duration::from_secs(1));
+        let mut clocks = Clocks::new(1);
+        let before = (clocks.real_ns(0, now), clocks.monotonic_ns(0, now));
+        assert_eq!(clocks.set_back(0, now, second), second);
+        assert_eq!((clocks.real_ns(0, now), clocks.monotonic_ns(0, now)), (before.0 - 1_000_000_000, before.1));
+        clocks.set_back(0, now, Duration::MAX);
+        assert_eq!((clocks.real_ns(0, now), clocks.real_ns(0, now + second)), (0, 1_000_000_000));
     }
 
     #[test]

@@ -207,11 +207,11 @@ impl Timers {
         timer.overrun
     }
 
-    /// Adjusts absolute timers for a forward jump of a node's wall clock. The caller must then reschedule the node's
-    /// timers.
-    pub(crate) fn set_forward(&mut self, node: usize, ahead: Duration) {
+    /// Applies `moved` to the expirations of a node's absolute wall-clock timers, after that clock has jumped. The
+    /// caller must then reschedule the node's timers.
+    pub(crate) fn follow_wall_clock(&mut self, node: usize, moved: impl Fn(Time) -> Time) {
         for timer in self.all.values_mut().filter(|timer| timer.follows_wall_clock && timer.node == node) {
-            timer.due = timer.due.map(|due| due - ahead);
+            timer.due = timer.due.map(&moved);
         }
     }
 
@@ -275,7 +275,7 @@ mod tests {
             let mut timers = Timers::default();
             let set = wall_timer.set(Some(Time::from_millis(1_000)), Duration::ZERO, is_absolute);
             timers.arm(WHICH, set, &Clocks::new(1));
-            timers.set_forward(0, second);
+            timers.follow_wall_clock(0, |due| due - second);
             assert_eq!(timers.get(WHICH).and_then(|timer| timer.due), Some(Time::from_millis(moved)));
         }
     }

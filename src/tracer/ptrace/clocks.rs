@@ -52,14 +52,28 @@ impl Tracer {
     /// Adjusts absolute waits and timers for a forward jump of a node's wall clock. The caller must then reschedule
     /// them.
     pub(super) fn set_forward(&mut self, node: usize, ahead: Duration) {
+        self.follow_wall_clock(node, |due| due - ahead);
+    }
+
+    /// Sets a node's wall clock back. Waits and timers that end at an absolute wall-clock time last that much longer.
+    pub fn set_clock_back(&mut self, node: usize, back: Duration) {
+        let back = self.clocks.set_back(node, self.now, back);
+        let node_time = self.node_time(node);
+        // A deadline that has passed stays passed, even if its thread has not woken up yet.
+        self.follow_wall_clock(node, |due| if due > node_time { due + back } else { due });
+        self.reschedule(node);
+    }
+
+    /// Applies `moved` to the deadlines of a node's waits and timers that end at an absolute wall-clock time.
+    fn follow_wall_clock(&mut self, node: usize, moved: impl Fn(Time) -> Time) {
         for thread in self.threads_of(node) {
             if let ThreadState::Parked(Parked { call, due: Some(due), .. }) = &mut self.threads[thread].state
                 && has_wall_clock_deadline(call)
             {
-                due.node_time = due.node_time - ahead;
+                due.node_time = moved(due.node_time);
             }
         }
-        self.timers.set_forward(node, ahead);
+        self.timers.follow_wall_clock(node, moved);
     }
 
     /// Handles the system calls that read the time. A delayed call returns the time at which its thread wakes up.

@@ -126,7 +126,8 @@ impl CheckPlan {
             (Ok((availability, consistency_models, report)), Ok(workload), Ok(initial_value), None) => {
                 let options =
                     check::CheckerOptions { availability, consistency_models, initial_value, ..Default::default() };
-                let rules = StoredRules { is_strict: arguments.judgement.strict, ignores_stats: arguments.no_stats };
+                let rules =
+                    StoredRules { is_strict: arguments.judgement.checks.strict, ignores_stats: arguments.no_stats };
                 Ok(Self { workload, unused: unused_options(arguments, workload, &options), options, rules, report })
             }
             (judgement, workload, initial, repeated) => {
@@ -251,13 +252,14 @@ fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &
         ("--initial-value", arguments.initial_value.is_some() && !matches!(data, Data::Registers | Data::Versions)),
         (
             "--check-timeout",
-            given.check_timeout.is_some() && !matches!(data, Data::Registers | Data::Lists | Data::Versions),
+            given.checks.check_timeout.is_some() && !matches!(data, Data::Registers | Data::Lists | Data::Versions),
         ),
-        ("--strict", given.strict && matches!(data, Data::Nothing | Data::Ids)),
+        ("--strict", given.checks.strict && matches!(data, Data::Nothing | Data::Ids)),
     ];
     let unused =
         unused.into_iter().filter(|(_, is_unused)| *is_unused).map(|(name, _)| Note::UnusedOption(name, workload));
-    let models = given.consistency_models.first().and_then(|_| workload.unused_models(&options.consistency_models));
+    let models =
+        given.checks.consistency_models.first().and_then(|_| workload.unused_models(&options.consistency_models));
     models.map(Note::NotChecked).into_iter().chain(unused).collect()
 }
 

@@ -9,11 +9,11 @@ use std::io;
 use std::path::PathBuf;
 use std::thread;
 
-use clap::{ArgAction, Args, Subcommand, value_parser};
+use clap::{Arg, ArgAction, Args, Subcommand, value_parser};
 
 use super::options::{
-    ArgumentError, Rejection, ValueError, check_builtin_arguments, durability_error, faults, jitter, probability,
-    workload_named,
+    ArgumentError, CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, Rejection, SharedArguments,
+    ValueError, check_builtin_arguments, durability_error, faults, jitter, overrides, probability, workload_named,
 };
 use super::output::warn;
 use super::{Output, reject};
@@ -44,6 +44,7 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(disable_help_flag = true, next_help_heading = "What to test")]
+#[command(mut_args = with_swarm_default)]
 #[expect(clippy::struct_excessive_bools, reason = "each field is a command-line flag")]
 pub(super) struct SwarmArguments {
     #[command(subcommand)]
@@ -57,12 +58,18 @@ pub(super) struct SwarmArguments {
     /// Number of nodes in each test, or a range such as 3-5 [default: random, 2 to 10 and occasionally 25]
     #[arg(long, value_name = "N")]
     node_count: Option<String>,
-    /// Duration of each test's main phase in seconds [default: random, 5 to 25]
+    /// Duration of each test's main phase in seconds [default: the warm-up plus a random 5 to 25]
     #[arg(long, value_name = "S", value_parser = value_parser!(u32).range(1..))]
     time_limit: Option<u32>,
+    #[command(flatten)]
+    load: LoadArguments,
+    #[command(flatten)]
+    network: NetworkArguments,
     /// Faults to choose from, as in `gloomers test`, or `none` [default: all faults that apply to the workload]
     #[arg(long, value_name = "F,...")]
     nemesis: Option<String>,
+    #[command(flatten)]
+    timing: NemesisArguments,
     /// Probability that a message between servers is dropped [default: random, 0 to 0.2]
     #[arg(long, value_name = "P")]
     loss: Option<String>,
@@ -83,6 +90,8 @@ pub(super) struct SwarmArguments {
     /// 4]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64))]
     processors: Option<u32>,
+    #[command(flatten, next_help_heading = "Verdict")]
+    checks: CheckerArguments,
     #[command(flatten, next_help_heading = "Seeds and limits")]
     selection: SeedArguments,
     #[command(flatten, next_help_heading = "Output")]
@@ -93,9 +102,32 @@ pub(super) struct SwarmArguments {
     /// Has no effect, because a swarm always runs in virtual time
     #[arg(long, hide = true)]
     virtual_time: bool,
+    /// Has no effect, because a swarm always excuses what its faults can cause
+    #[arg(long, hide = true)]
+    excuse_faults: bool,
+    /// Has no effect, because a swarm always checks progress
+    #[arg(long, hide = true)]
+    check_progress: bool,
     /// Arguments for the nodes
     #[arg(value_name = "ARGUMENTS", last = true, help_heading = None::<&str>)]
     arguments: Vec<String>,
+}
+
+/// Replaces the default in the help text of an option that has another default in `gloomers test`.
+fn with_swarm_default(argument: Arg) -> Arg {
+    let default = match argument.get_id().as_str() {
+        "rate" => "random, 5 to 80",
+        "latency" => "random, 0 to 200",
+        "latency_dist" | "delivery" => "random",
+        "nemesis_interval" => "random, 1 to 4",
+        "consistency_models" => "strict-serializable, or read-committed with -w txn-rw-register",
+        "check_timeout" => "a fixed number of steps, which gives the same verdict on every machine",
+        "strict" => "always on",
+        _ => return argument,
+    };
+    let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    let description = help.split(" [default: ").next().unwrap_or_default();
+    argument.help(format!("{description} [default: {default}]"))
 }
 
 /// The seeds to run and the conditions for stopping early.
@@ -170,7 +202,20 @@ fn read(arguments: SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let duplication = value("duplication", arguments.duplication.as_deref(), probability)?;
     let jitter = value("jitter", arguments.jitter.as_deref(), jitter)?;
     let SwarmArguments {
-        workload, bin, node_count, time_limit, nemesis, durable, processors, selection, report, ..
+        workload,
+        bin,
+        node_count,
+        time_limit,
+        nemesis,
+        durable,
+        processors,
+        selection,
+        report,
+        load,
+        network,
+        timing,
+        checks,
+        ..
     } = arguments;
     let SeedArguments { seeds, first_seed, corpus, time_budget, until_failure, shard, jobs } = selection;
     let (quiet, power_loss, arguments) = (arguments.quiet, arguments.power_loss, arguments.arguments);
@@ -202,6 +247,10 @@ fn read(arguments: SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let subject = NodeSource::from_bin(bin.as_ref());
     let swarm = Swarm { subject, arguments, seeds, jobs, time_limit, nodes, faults, ..Swarm::of(workload) };
     let swarm = Swarm { loss, duplication, jitter, durable, power_loss, processors, ..swarm };
+    let shared = SharedArguments { load: &load, network: &network, timing: &timing, checks: &checks };
+    let (overrides, check_timeout) =
+        overrides(shared, |overrides| Swarm { overrides: overrides.clone(), ..swarm.clone() }.problems())?;
+    let swarm = Swarm { overrides, check_timeout, ..swarm };
     Ok(SwarmPlan { swarm, ends: StopConditions { budget, at_failure: until_failure }, quiet, corpus, report })
 }
 
@@ -401,6 +450,34 @@ mod tests {
     }
 
     #[test]
+    fn the_options_of_a_test_apply_to_every_seed_as_they_do_to_a_test() {
+        let line = "-w txn-list-append --concurrency 3n --rate 7 --init-timeout 30 --client-timeout 0.5 --latency 3 \
+                    --latency-dist uniform --delivery free --topology line --nemesis-interval 6 --warm-up 30.5 \
+                    --availability 0.5 --consistency-models serializable --key-count 2 --max-txn-length 3 \
+                    --max-writes-per-key 9 --strict --excuse-faults --check-progress --check-timeout 4";
+        let (swarm, plain) = (swarm(line).expect("valid input"), swarm("-w txn-list-append").expect("valid input"));
+        assert!(swarm.overrides.texts().iter().all(|(_, value)| value.is_some()));
+        assert_eq!(swarm.check_timeout, Some(Duration::from_secs(4)));
+        for seed in 0..20 {
+            let (config, random) = (swarm.config(seed), plain.config(seed));
+            let limit = random.time_limit.as_secs() + 31;
+            let random = crate::runner::TestConfig { time_limit: Duration::from_secs(limit), ..random };
+            let arguments = random.to_arguments(None).into_iter().chain(line.split_whitespace().map(str::to_owned));
+            let test = crate::cli::options::TestOptions::parse(arguments.map(Into::into)).expect("valid input").config;
+            let warm_up = if test.nemesis.is_empty() { Duration::ZERO } else { test.warm_up };
+            assert_eq!(config, crate::runner::TestConfig { warm_up, ..test });
+        }
+    }
+
+    #[test]
+    fn a_fixed_latency_or_distribution_never_conflicts_with_a_random_one() {
+        for line in ["-w echo --latency 0", "-w echo --latency-dist exponential"] {
+            let swarm = swarm(line).expect("valid input");
+            assert!((0..50).all(|seed| swarm.config(seed).workload_problems().is_empty()), "{line}");
+        }
+    }
+
+    #[test]
     fn bad_arguments_are_rejected() {
         for line in [
             "",
@@ -408,7 +485,14 @@ mod tests {
             "-w echo --seeds 0",
             "-w echo --jobs none",
             "-w echo --time-limit 0",
-            "-w echo --rate 5",
+            "-w echo --test-count 5",
+            "-w echo --rate -1",
+            "-w echo --rate 1e9",
+            "-w echo --client-timeout 0",
+            "-w echo --latency 0 --latency-dist uniform",
+            "-w echo --warm-up 5 --time-limit 5",
+            "-w lin-kv --concurrency 6",
+            "-w txn-list-append --consistency-models serialisable",
             "-w echo --node-count 0",
             "-w echo --node-count 5-3",
             "-w echo --nemesis kil",

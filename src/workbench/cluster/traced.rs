@@ -378,6 +378,10 @@ impl Cluster for TracedCluster {
         self.tracer.set_lag(node, lag);
     }
 
+    fn set_clock_back(&mut self, node: usize, back: Duration) {
+        self.tracer.set_clock_back(node, back);
+    }
+
     fn skew(&mut self, node: usize, skew: Skew) {
         self.tracer.skew(node, skew.faster_ppm, skew.ahead);
     }

@@ -20,7 +20,7 @@ const MIN_TIMEOUTS: usize = 2;
 /// requests on a slow network.
 const MIN_FAILURES: usize = 6;
 
-/// The minimum duration of a stall, equal to the longest client timeout.
+/// The minimum duration of a stall, equal to the longest default client timeout.
 const MIN_DURATION: Duration = Duration::from_secs(5);
 
 /// The time within which most clusters elect a leader after a fault heals.

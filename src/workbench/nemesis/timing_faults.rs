@@ -8,7 +8,7 @@ use crate::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 
 /// The range of a slow node's lag, in milliseconds. The built-in nodes reply within 4 s, so even a slow node's reply
-/// arrives before the client timeout of 5 s.
+/// arrives before the default client timeout of 5 s.
 const LAG_MS: std::ops::RangeInclusive<u64> = 10..=500;
 
 /// The maximum error of a clock's rate in either direction, in parts per million: far worse than any quartz clock.

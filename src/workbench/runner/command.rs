@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use super::TestConfig;
-use crate::check::{Availability, txn};
+use super::overrides::{DELIVERIES, SHAPES, availability_text, name_in, seconds};
+use crate::check::txn;
 use crate::nemesis::Fault;
 use crate::network::{Delivery, Shape};
 use crate::quote::shell_word;
 use crate::workload::topology::Topology;
-use gossip_gloomers_runtime::time::Duration;
 
 impl TestConfig {
     /// Returns the `gloomers test` command, quoted for a shell. `scenario` is the path of the test's scenario file, if
@@ -36,18 +36,16 @@ impl TestConfig {
         words.option("rate", Some(self.rate.to_string()));
         words.option("time-limit", Some(self.time_limit.as_secs().to_string()));
         words.option("init-timeout", changed(&self.init_timeout, &default.init_timeout, seconds));
+        words.option("client-timeout", self.client_timeout.as_ref().map(seconds));
         self.add_network(&mut words);
         if !self.nemesis.is_empty() {
             words.option("nemesis", Some(Fault::list(&self.nemesis)));
             words.option("nemesis-interval", Some(seconds(&self.nemesis_interval)));
         }
+        words.option("warm-up", changed(&self.warm_up, &default.warm_up, seconds));
         words.option("jitter", changed(&self.jitter, &self.default_jitter(), |jitter| jitter.name().to_owned()));
         words.option("processors", changed(&self.processors, &1, u32::to_string));
-        let availability = self.availability.map(|availability| match availability {
-            Availability::Total => "total".to_owned(),
-            Availability::AtLeast(share) => share.to_string(),
-        });
-        words.option("availability", availability);
+        words.option("availability", self.availability.map(availability_text));
         let models = (self.consistency_models != [txn::DEFAULT_MODEL]).then(|| self.consistency_models.join(","));
         words.option("consistency-models", models);
         words.option("key-count", changed(&self.key_count, &default.key_count, u64::to_string));
@@ -89,17 +87,9 @@ impl TestConfig {
 
     fn add_network(&self, words: &mut Arguments) {
         words.option("latency", changed(&self.latency.mean_ms, &0, u64::to_string));
-        let shape = match self.latency.shape {
-            Shape::Constant => None,
-            Shape::Uniform => Some("uniform"),
-            Shape::Exponential => Some("exponential"),
-        };
-        words.option("latency-dist", shape.map(str::to_owned));
-        words.option("delivery", (self.delivery == Delivery::Free).then(|| "free".to_owned()));
-        let name = |wanted: &Topology| {
-            let named = Topology::ALL.into_iter().find(|(_, topology)| topology == wanted);
-            named.expect("every topology has a name").0.to_owned()
-        };
+        words.option("latency-dist", changed(&self.latency.shape, &Shape::Constant, |shape| name_in(&SHAPES, shape)));
+        words.option("delivery", changed(&self.delivery, &Delivery::Held, |delivery| name_in(&DELIVERIES, delivery)));
+        let name = |topology: &Topology| name_in(&Topology::ALL, topology);
         words.option("topology", changed(&self.topology, &Self::default().topology, name));
         words.option("loss", changed(&self.loss, &0.0, f64::to_string));
         words.option("duplication", changed(&self.duplication, &0.0, f64::to_string));
@@ -122,10 +112,6 @@ impl Arguments {
             None => {}
         }
     }
-}
-
-fn seconds(time: &Duration) -> String {
-    time.as_secs_f64().to_string()
 }
 
 /// Formats a value, or returns `None` if it equals the default.

@@ -35,6 +35,8 @@ const MAX_TXN_LENGTH: u64 = 10_000;
 const MAX_PROCESSORS: u32 = 64;
 /// The valid nemesis intervals. Below a millisecond, the test would do nothing but inject faults.
 const NEMESIS_INTERVALS: Range<Duration> = Duration::from_millis(1)..MAX_DURATION;
+/// The valid client timeouts. Below a millisecond, even a local reply arrives too late on a real machine.
+const CLIENT_TIMEOUTS: Range<Duration> = Duration::from_millis(1)..MAX_DURATION;
 
 /// The configuration of one test. The defaults are Maelstrom's, in real time. Use [`problems`] to validate it.
 ///
@@ -57,6 +59,8 @@ pub struct TestConfig {
     pub time_limit: Duration,
     /// How long a node may take to reply to `init`.
     pub init_timeout: Duration,
+    /// How long a client waits for a reply; `None` for the workload's own timeout.
+    pub client_timeout: Option<Duration>,
     /// Latency between servers.
     pub latency: Latency,
     /// The delivery model of the network.
@@ -71,6 +75,8 @@ pub struct TestConfig {
     pub nemesis: Vec<Fault>,
     /// The mean time between nemesis operations.
     pub nemesis_interval: Duration,
+    /// The part of the main phase that passes before the first nemesis operation.
+    pub warm_up: Duration,
     /// Scripted faults and requests, in addition to those of the nemesis and the workload.
     pub scenario: Scenario,
     /// The fraction of operations that must succeed; `None` if availability is not checked.
@@ -123,6 +129,7 @@ impl Default for TestConfig {
             rate: 5.0,
             time_limit: Duration::from_secs(60),
             init_timeout: INIT_TIMEOUT,
+            client_timeout: None,
             latency: Latency { shape: Shape::Constant, mean_ms: 0 },
             delivery: Delivery::Held,
             loss: 0.0,
@@ -130,6 +137,7 @@ impl Default for TestConfig {
             topology: Topology::Grid,
             nemesis: Vec::new(),
             nemesis_interval: Duration::from_secs(10),
+            warm_up: Duration::ZERO,
             scenario: Scenario::default(),
             availability: None,
             consistency_models: vec![txn::DEFAULT_MODEL.to_owned()],
@@ -176,6 +184,8 @@ fn must(option: &str) -> String {
         "rate" => "be a non-negative number".to_owned(),
         "time-limit" => positive(MAX_DURATION.as_secs()),
         "init-timeout" => "be a positive number of seconds".to_owned(),
+        "client-timeout" => "be a number of seconds, at least 0.001 and less than one billion".to_owned(),
+        "warm-up" => "be a number of seconds, at least 0 and less than one billion".to_owned(),
         "latency" => format!("be an integer from 0 to {}, in milliseconds", u32::MAX),
         "nemesis-interval" => "be a number of seconds, at least 0.001 and less than one billion".to_owned(),
         "availability" => "be total, or a number from 0 to 1".to_owned(),
@@ -216,6 +226,12 @@ impl TestConfig {
         self.subject == NodeSource::Builtin && self.nemesis.contains(&Fault::Kill) && self.workload.node().stores()
     }
 
+    /// Returns the timeout of a request that the workbench makes for itself, such as `topology`, given its `default`.
+    /// `--client-timeout` can only lengthen it, because a timeout of such a request ends or fails the test.
+    pub(super) fn own_request_timeout(&self, default: Duration) -> Duration {
+        default.max(self.client_timeout.unwrap_or_default())
+    }
+
     /// Returns the settings of the simulated network.
     pub(super) const fn conditions(&self) -> Conditions {
         let Self { latency, delivery, loss, duplication, .. } = *self;
@@ -236,6 +252,8 @@ impl TestConfig {
             ("rate", self.rate.is_finite() && self.rate >= 0.0),
             ("time-limit", (shortest..=MAX_DURATION).contains(&self.time_limit)),
             ("init-timeout", (shortest..MAX_DURATION).contains(&self.init_timeout)),
+            ("client-timeout", self.client_timeout.is_none_or(|timeout| CLIENT_TIMEOUTS.contains(&timeout))),
+            ("warm-up", self.warm_up < MAX_DURATION),
             ("latency", u32::try_from(self.latency.mean_ms).is_ok()),
             ("nemesis-interval", NEMESIS_INTERVALS.contains(&self.nemesis_interval)),
             ("availability", available),
@@ -293,6 +311,10 @@ impl TestConfig {
                 continue;
             };
             conflicts.push(format!("--scenario: \"{}\" at {} {why}", step.text, format_duration(step.at)));
+        }
+        if !self.nemesis.is_empty() && !self.warm_up.is_zero() && self.warm_up >= self.time_limit {
+            let [warm_up, limit] = [self.warm_up, self.time_limit].map(|time| time.as_secs_f64());
+            conflicts.push(format!("--warm-up {warm_up} leaves no time for faults within --time-limit {limit}"));
         }
         let operations = self.rate * self.time_limit.as_secs_f64();
         if self.virtual_time && operations > MAX_VIRTUAL_OPERATIONS {

@@ -12,7 +12,7 @@ use crate::edn::Value;
 use crate::history::Op;
 use crate::quote::truncate_chars;
 use crate::workload::ConvergenceProbe;
-use crate::workload::client::ErrorPolicy;
+use crate::workload::client::{ErrorPolicy, Request};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The maximum number of differing values that are listed for each of two replicas.
@@ -156,7 +156,7 @@ impl Test<'_> {
         loop {
             for replica in unprobed.by_ref().take(if silent.is_none() { MAX_CONCURRENT_PROBES - busy } else { 0 }) {
                 replicas[replica].sent = self.elapsed();
-                self.router.send_request(replicas[replica].client, &probes[0].request(&[]));
+                self.send_probe(replicas[replica].client, probes[0].request(&[]));
                 busy += 1;
             }
             if busy == 0 {
@@ -200,12 +200,17 @@ impl Test<'_> {
                 }
                 // Once a node has failed, wait for the outstanding requests but send no more.
                 match probes.get(replies.len()).filter(|_| silent.is_none()) {
-                    Some(probe) => self.router.send_request(*client, &probe.request(received)),
+                    Some(probe) => self.send_probe(*client, probe.request(received)),
                     None => busy -= 1,
                 }
             }
         }
         Ok(silent.or_else(|| self.first_difference(probes, &replicas)))
+    }
+
+    fn send_probe(&mut self, client: usize, mut request: Request) {
+        request.timeout = self.config.own_request_timeout(request.timeout);
+        self.router.send_request(client, &request);
     }
 
     fn first_difference(&self, probes: &[Box<dyn ConvergenceProbe>], replicas: &[ReplicaReader]) -> Option<Divergence> {

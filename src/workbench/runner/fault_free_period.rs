@@ -13,7 +13,7 @@ use crate::generator::Stagger;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen
-/// so that a batch outlasts the client timeout of 5 s.
+/// so that a batch outlasts the default client timeout of 5 s.
 const ROUNDS_PER_BATCH: u32 = 6;
 
 /// The maximum number of batches. Another batch runs as long as the latest request of any operation type failed on any

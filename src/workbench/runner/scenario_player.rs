@@ -3,11 +3,8 @@
 use super::{Test, TestError};
 use crate::nemesis::{Fault, FaultTransition};
 use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
-use crate::workload::client::{ClientReply, Request, Schema};
+use crate::workload::client::{ClientReply, Request, Schema, TIMEOUT};
 use gossip_gloomers_runtime::time::Duration;
-
-/// The timeout of a request that a scenario sends.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A placeholder schema: the replies to a scenario's requests are not validated.
 const ANY_REPLY: Schema = Schema { kind: "", fields: &[] };
@@ -96,7 +93,8 @@ impl Test<'_> {
                 ScenarioAction::Send { node, body } => {
                     let client = self.router.open_client(node, node);
                     self.scenario.waiting.push(client);
-                    self.router.send_request(client, &Request { body, reply: ANY_REPLY, timeout: REQUEST_TIMEOUT });
+                    let timeout = self.config.client_timeout.unwrap_or(TIMEOUT);
+                    self.router.send_request(client, &Request { body, reply: ANY_REPLY, timeout });
                 }
             }
         }

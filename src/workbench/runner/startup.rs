@@ -98,7 +98,8 @@ impl Test<'_> {
         self.router.watch.on_phase(Phase::SettingUp);
         let clients: Vec<usize> =
             (0..self.config.nodes.len()).map(|node| self.router.open_client(node, node)).collect();
-        let Some(request) = self.workload.set_up(&self.config.nodes) else { return Ok(()) };
+        let Some(mut request) = self.workload.set_up(&self.config.nodes) else { return Ok(()) };
+        request.timeout = self.config.own_request_timeout(request.timeout);
         let request_type = request.reply.kind.trim_end_matches("_ok");
         let start = self.router.cluster.now();
         let mut round = RequestRound::new(clients.len(), start, || self.delays.setting_up());

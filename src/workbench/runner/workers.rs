@@ -36,10 +36,12 @@ impl Workers {
 impl Test<'_> {
     /// Invokes an operation on a free thread.
     pub(super) fn begin(&mut self, thread: usize, invocation: Invocation) {
+        let tolerates_late_replies = self.tolerates_late_replies();
         let worker = &mut self.workers.workers[thread];
         assert!(worker.pending.is_none(), "thread {thread} already has an outstanding request");
         if std::mem::take(&mut worker.needs_new_client)
             && let Some(client) = worker.client.take()
+            && !tolerates_late_replies
         {
             self.router.close_client(client);
         }
@@ -54,6 +56,12 @@ impl Test<'_> {
         self.workers.threads.begin(thread);
         let action = self.workload.begin(thread, &invocation);
         self.perform(thread, invocation, action);
+    }
+
+    /// Returns whether a client stays open after it is replaced, so that a late reply to it does not mute the node.
+    /// Nodes are written for Maelstrom's timeouts, and cannot know that `--client-timeout` has changed them.
+    fn tolerates_late_replies(&self) -> bool {
+        self.config.client_timeout.is_some()
     }
 
     /// Handles the result of a thread's request.
@@ -84,7 +92,8 @@ impl Test<'_> {
     /// Performs the next action that the workload chose for a thread.
     fn perform(&mut self, thread: usize, mut invocation: Invocation, action: ClientAction) {
         let (kind, value) = match action {
-            ClientAction::Send(request) => {
+            ClientAction::Send(mut request) => {
+                request.timeout = self.config.client_timeout.unwrap_or(request.timeout);
                 let sent = self.elapsed();
                 let worker = &mut self.workers.workers[thread];
                 worker.pending = Some((invocation, request.reply, sent));

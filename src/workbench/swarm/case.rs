@@ -3,15 +3,17 @@
 use std::cell::RefCell;
 use std::io::Write as _;
 
-use crate::check::Verdict;
+use crate::check::{SearchBudget, Verdict};
 use crate::history::OpKind;
 use crate::judge::Failure;
 use crate::quote::one_line;
+use crate::report::finish::time_limit;
 use crate::runner::TestConfig;
 use crate::shrink::{FaultKind, Scope, shrink};
 use crate::terminal;
-use crate::trials::{JudgedRun, Limits, OriginalFailure, Trials, run_and_judge};
+use crate::trials::{JudgedRun, Limits, OriginalFailure, Trials, run_and_judge_within};
 use crate::workers::IsCanceled;
+use gossip_gloomers_runtime::time::Duration;
 
 /// The maximum number of runs used to shrink one failure of the built-in nodes.
 pub const MAX_TRIES: usize = 300;
@@ -74,11 +76,16 @@ pub(crate) fn print_command_on_panic() {
     }));
 }
 
-/// Runs and checks a test. Returns `None` if the test was canceled.
+/// Runs a test and checks it, within `check_timeout` if there is one. Returns `None` if the test was canceled.
 #[must_use]
-pub fn run_case(config: &TestConfig, is_canceled: &IsCanceled<'_>) -> Option<CaseOutcome> {
+pub fn run_case(
+    config: &TestConfig,
+    check_timeout: Option<Duration>,
+    is_canceled: &IsCanceled<'_>,
+) -> Option<CaseOutcome> {
     COMMAND.replace(config.command(None));
-    let JudgedRun { outcome, judgement } = run_and_judge(config, None, is_canceled).ok()?;
+    let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
+    let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, is_canceled).ok()?;
     let results = judgement.assessment().map(|assessment| &assessment.results);
     let measured = results.filter(|_| judgement.verdict() == Verdict::True);
     Some(CaseOutcome {

@@ -2,6 +2,8 @@
 //!
 //! Corpora store only seeds, so the order of calls to the random number generator must not change.
 
+use std::ops::RangeInclusive;
+
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
@@ -10,7 +12,7 @@ use super::Swarm;
 use crate::nemesis::Fault;
 use crate::network::jitter::{Jitter, stream};
 use crate::network::{Delivery, Latency, Shape};
-use crate::runner::{Rules, TestConfig};
+use crate::runner::{ConfigProblem, Rules, TestConfig};
 use crate::workload::SwarmRules;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -20,6 +22,9 @@ const STREAM: u64 = 16;
 /// One in this many clusters is large, if the workload supports large clusters.
 const LARGE_ONE_IN: u32 = 25;
 const LARGE_CLUSTER: usize = 25;
+
+/// The lengths of the main phase in seconds, not counting the warm-up.
+const SECONDS: RangeInclusive<u64> = 5..=25;
 
 const RATES: [f64; 5] = [5.0, 10.0, 20.0, 40.0, 80.0];
 const LATENCIES_MS: [u64; 8] = [0, 0, 1, 5, 20, 50, 100, 200];
@@ -44,7 +49,8 @@ impl Swarm {
             &self.workload.descriptor().swarm;
         let is_large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
         let nodes = if is_large { LARGE_CLUSTER } else { rng.random_range(2..=max_nodes) };
-        let nodes = self.nodes.as_ref().map_or(nodes, |range| range.start() + nodes % range.clone().count());
+        let nodes = self.cluster_size(nodes);
+        let warm_up = self.overrides.warm_up.unwrap_or_default();
         let (mean_ms, shape) = (one_of(&LATENCIES_MS, rng), one_of(&SHAPES, rng));
         let is_allowed = |fault: &Fault| self.faults.as_ref().is_none_or(|allowed| allowed.contains(fault));
         let default = TestConfig::default();
@@ -54,9 +60,9 @@ impl Swarm {
             arguments: self.arguments.clone(),
             nodes: TestConfig::numbered_nodes(nodes),
             concurrency: threads * nodes,
-            latency: Latency { shape: if mean_ms > 0 { shape } else { Shape::Constant }, mean_ms },
+            latency: Latency { shape, mean_ms },
             rate: one_of(&RATES, rng),
-            time_limit: Duration::from_secs(self.time_limit.unwrap_or(rng.random_range(5..=25))),
+            time_limit: self.main_phase(warm_up, rng.random_range(SECONDS)),
             delivery: one_of(&DELIVERIES, rng),
             loss: self.loss.unwrap_or(probability(rng)),
             duplication: self.duplication.unwrap_or(if duplication { probability(rng) } else { 0.0 }),
@@ -73,7 +79,56 @@ impl Swarm {
         config.jitter = self.jitter.or(one_of(&JITTERS, rng)).unwrap_or(config.default_jitter());
         let processors = one_of(&PROCESSORS, rng);
         config.processors = self.processors.unwrap_or(if self.subject.program().is_some() { processors } else { 1 });
+        self.apply_overrides(&mut config);
         config
+    }
+
+    /// Maps a random cluster size into the range that `--node-count` allows.
+    fn cluster_size(&self, random: usize) -> usize {
+        self.nodes.as_ref().map_or(random, |range| range.start() + random % range.clone().count())
+    }
+
+    /// Returns the length of the main phase. A random length comes on top of the warm-up, in whole seconds.
+    fn main_phase(&self, warm_up: Duration, random_seconds: u64) -> Duration {
+        let warm_up = warm_up.as_secs().saturating_add((warm_up.subsec_nanos() > 0).into());
+        Duration::from_secs(self.time_limit.unwrap_or(warm_up.saturating_add(random_seconds)))
+    }
+
+    /// Applies the user's options, and adapts the random values that would conflict with them.
+    fn apply_overrides(&self, config: &mut TestConfig) {
+        self.overrides.apply(config);
+        // Only a constant latency can have a mean of zero.
+        if config.latency.mean_ms == 0 && config.latency.shape != Shape::Constant {
+            match (self.overrides.latency_shape, self.overrides.latency_ms) {
+                (None, _) => config.latency.shape = Shape::Constant,
+                (Some(_), None) => config.latency.mean_ms = 1,
+                (Some(_), Some(_)) => {}
+            }
+        }
+        if config.nemesis.is_empty() {
+            config.warm_up = Duration::ZERO;
+        }
+    }
+
+    /// Returns the reasons why some seed would generate an invalid test. It validates the longest and busiest test of
+    /// each cluster size.
+    pub fn problems(&self) -> Vec<ConfigProblem> {
+        let rules = &self.workload.descriptor().swarm;
+        let sizes = (2..=rules.max_nodes).chain(rules.large_clusters.then_some(LARGE_CLUSTER));
+        let problems = sizes.map(|size| self.cluster_size(size)).map(|nodes| {
+            let mut config = TestConfig {
+                nodes: TestConfig::numbered_nodes(nodes),
+                concurrency: rules.threads * nodes,
+                rate: RATES[RATES.len() - 1],
+                time_limit: self.main_phase(self.overrides.warm_up.unwrap_or_default(), *SECONDS.end()),
+                nemesis: self.faults.clone().unwrap_or_else(|| rules.faults.to_vec()),
+                ..self.config(0)
+            };
+            self.apply_overrides(&mut config);
+            let problems = config.problems();
+            if problems.is_empty() { config.workload_problems() } else { problems }
+        });
+        problems.into_iter().find(|problems| !problems.is_empty()).unwrap_or_default()
     }
 }
 

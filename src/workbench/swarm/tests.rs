@@ -22,7 +22,7 @@ fn report(swarm: &Swarm) -> SwarmReport {
 }
 
 fn failure(config: &TestConfig) -> Option<Failure> {
-    run_case(config, &|| false).expect("the test is never canceled").failure
+    run_case(config, None, &|| false).expect("the test is never canceled").failure
 }
 
 /// Generates the test for a seed with the given cluster size and no latency, loss or duplication.

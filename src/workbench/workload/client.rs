@@ -17,7 +17,7 @@ pub use reason::{FailureReason, Mismatch, PartialLine, StrayMessage, TimeoutHint
 
 /// The timeout for `init_ok`, unless `--init-timeout` is given.
 pub const INIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for all other replies, unless the workload sets its own.
+/// The timeout for all other replies, unless the workload or `--client-timeout` sets another.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A field of a reply, and the predicate that its value must satisfy.

@@ -4,14 +4,15 @@
 use clap::{ArgAction, Args, Parser};
 
 use super::help::workloads;
+use super::shared::{CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments};
 
 /// The help heading for options that control output.
 const OUTPUT: &str = "Output";
 
-const AFTER_HELP: &str = "Options that Maelstrom does not have: --init-timeout, --seed, --scenario, --until, \
-    --interactive, --delivery, --loss, --duplication, --jitter, --processors, --durable, --power-loss, \
-    --virtual-time, --experiments, --check-determinism, --strict, --excuse-faults, --check-progress, --quiet, \
-    --verbose, --json, --junit, --markdown, --check-timeout.\n\n\
+const AFTER_HELP: &str = "Options that Maelstrom does not have: --init-timeout, --client-timeout, --warm-up, --seed, \
+    --scenario, --until, --interactive, --delivery, --loss, --duplication, --jitter, --processors, --durable, \
+    --power-loss, --virtual-time, --experiments, --check-determinism, --strict, --excuse-faults, --check-progress, \
+    --quiet, --verbose, --json, --junit, --markdown, --check-timeout.\n\n\
     Exit status: 0 if every test was valid, 1 if a test was invalid, 2 if a test was undecided or stopped early, 3 if \
     --check-determinism found a difference, 254 for invalid arguments, 255 if a test was aborted, 130 after Ctrl-C.";
 
@@ -49,30 +50,17 @@ pub(super) struct SubjectArguments {
     /// The node executable, which runs in the system's temporary folder [default: the built-in node]
     #[arg(long, value_name = "FILE")]
     pub(super) bin: Option<String>,
-    /// Operations per second, across all clients [default: 5]
-    #[arg(long, value_name = "R")]
-    pub(super) rate: Option<String>,
     /// Duration of the main phase in seconds [default: 60]
     #[arg(long, value_name = "S")]
     pub(super) time_limit: Option<String>,
-    /// Number of client threads; 4n means four per node [default: 1n, or 2n with -w lin-kv]
-    #[arg(long, value_name = "C")]
-    pub(super) concurrency: Option<String>,
     /// Seed for all random choices [default: random]
     #[arg(long, value_name = "N")]
     pub(super) seed: Option<String>,
     /// Number of tests to run, stopping at the first test that is not valid [default: 1]
     #[arg(long, value_name = "N")]
     pub(super) test_count: Option<String>,
-    /// Number of keys in use at a time, for transaction and log workloads [default: 10]
-    #[arg(long, value_name = "N")]
-    pub(super) key_count: Option<String>,
-    /// Maximum number of operations per transaction [default: 4]
-    #[arg(long, value_name = "N")]
-    pub(super) max_txn_length: Option<String>,
-    /// Number of writes to a key before it is retired [default: 16]
-    #[arg(long, value_name = "N")]
-    pub(super) max_writes_per_key: Option<String>,
+    #[command(flatten)]
+    pub(super) load: LoadArguments,
 }
 
 /// The nodes and the network between them.
@@ -90,21 +78,8 @@ pub(super) struct ClusterArguments {
     /// Add a node with this ID; may be repeated
     #[arg(short, long, value_name = "ID")]
     pub(super) node: Vec<String>,
-    /// Topology sent to the nodes: line, grid, tree, tree2, tree3, tree4 or total [default: grid]
-    #[arg(long, value_name = "T")]
-    pub(super) topology: Option<String>,
-    /// Mean one-way latency between servers in milliseconds [default: 0]
-    #[arg(long, value_name = "MS")]
-    pub(super) latency: Option<String>,
-    /// Latency distribution: constant, uniform or exponential [default: constant]
-    #[arg(long, value_name = "D")]
-    pub(super) latency_dist: Option<String>,
-    /// Delivery mode: held (as in Maelstrom) or free (each message arrives as soon as it is due) [default: held]
-    #[arg(long, value_name = "D")]
-    pub(super) delivery: Option<String>,
-    /// Seconds to wait for the nodes to reply to init [default: 10]
-    #[arg(long, value_name = "S")]
-    pub(super) init_timeout: Option<String>,
+    #[command(flatten)]
+    pub(super) network: NetworkArguments,
     /// Give each node a data folder (--data-dir) that survives when the node is killed [default: true if built-in nodes
     /// are killed]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
@@ -117,9 +92,8 @@ pub(super) struct FaultArguments {
     /// Faults to inject: partition, one-way, kill, pause; in virtual time also slow (nodes) and skew (clocks)
     #[arg(long, value_name = "F,...")]
     pub(super) nemesis: Option<String>,
-    /// Mean number of seconds between nemesis operations [default: 10]
-    #[arg(long, value_name = "S")]
-    pub(super) nemesis_interval: Option<String>,
+    #[command(flatten)]
+    pub(super) timing: NemesisArguments,
     /// Probability that a message between servers is dropped, until the final heal [default: 0]
     #[arg(long, value_name = "P")]
     pub(super) loss: Option<String>,
@@ -165,18 +139,8 @@ pub(super) struct TimeArguments {
 /// Options for checking and reporting a history, shared by `test` and `check`.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct JudgementArguments {
-    /// Required availability: total, or a fraction from 0 to 1
-    #[arg(long, value_name = "A")]
-    pub(super) availability: Option<String>,
-    /// Comma-separated consistency models to check [default: strict-serializable]
-    #[arg(long, value_name = "M")]
-    pub(in crate::cli) consistency_models: Vec<String>,
-    /// Seconds to search for a valid order of operations before the verdict becomes unknown [default: 60]
-    #[arg(long, value_name = "S")]
-    pub(in crate::cli) check_timeout: Option<String>,
-    /// Also fail on problems that Maelstrom does not detect: stalled nodes, diverged replicas, malformed output
-    #[arg(long)]
-    pub(in crate::cli) strict: bool,
+    #[command(flatten)]
+    pub(in crate::cli) checks: CheckerArguments,
     /// Print only the results, as one line of JSON per test
     #[arg(long, help_heading = OUTPUT)]
     pub(super) json: bool,

@@ -4,15 +4,17 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::arguments::{JudgementArguments, TestArguments};
+use super::shared::SharedArguments;
 use super::{ArgumentError, Rejection, TestOptions, ValueError, did_you_mean};
 use crate::check::{Availability, txn};
 use crate::cluster::can_trace;
 use crate::experiments::MAX_RUNS;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
-use crate::network::{Delivery, Shape};
 use crate::report::finish::ReportOptions;
-use crate::runner::{ConfigProblem, MAX_NODES, NodeSource, Rules, TestConfig};
+use crate::runner::{
+    Concurrency, ConfigProblem, DELIVERIES, MAX_NODES, NodeSource, Overrides, Rules, SHAPES, TestConfig,
+};
 use crate::scenario::{self, Scenario};
 use crate::text_file;
 use crate::workload::WorkloadKind;
@@ -38,8 +40,20 @@ struct OptionReader<'a> {
 }
 
 impl<'a> OptionReader<'a> {
-    /// Converts `text` with `read` and stores the value in `slot`, or records the error. Does nothing if the option is
-    /// absent.
+    /// Converts `text` with `read`. Returns `None` if the option is absent, or after recording an error.
+    fn optional<T>(
+        &mut self,
+        option: &'static str,
+        text: Option<&'a String>,
+        read: impl FnOnce(&str) -> Result<T, ValueError>,
+    ) -> Option<T> {
+        let text = text?;
+        let value = read(text).map_err(|reason| self.errors.push(invalid(option, text, reason))).ok()?;
+        self.given.push((option, text));
+        Some(value)
+    }
+
+    /// Like [`Self::optional`], but stores the value in `slot`.
     fn set<T>(
         &mut self,
         slot: &mut T,
@@ -47,17 +61,22 @@ impl<'a> OptionReader<'a> {
         text: Option<&'a String>,
         read: impl FnOnce(&str) -> Result<T, ValueError>,
     ) {
-        let Some(text) = text else { return };
-        match read(text) {
-            Ok(value) => {
-                *slot = value;
-                self.given.push((option, text));
-            }
-            Err(reason) => self.errors.push(invalid(option, text, reason)),
+        if let Some(value) = self.optional(option, text, read) {
+            *slot = value;
         }
     }
 
-    /// Sets a numeric option. Its range is checked later, with the rest of the configuration.
+    /// Converts a numeric option. Its range is checked later, with the rest of the configuration.
+    fn optional_number<T>(
+        &mut self,
+        option: &'static str,
+        text: Option<&'a String>,
+        read: impl FnOnce(&str) -> Option<T>,
+    ) -> Option<T> {
+        self.optional(option, text, |text| read(text).ok_or(ValueError::Number(option)))
+    }
+
+    /// Like [`Self::optional_number`], but stores the value in `slot`.
     fn number<T>(
         &mut self,
         slot: &mut T,
@@ -68,22 +87,21 @@ impl<'a> OptionReader<'a> {
         self.set(slot, option, text, |text| read(text).ok_or(ValueError::Number(option)));
     }
 
-    /// Sets an option that has a fixed set of values. `expected` lists them for the error message.
+    /// Converts an option that has a fixed set of values. `expected` lists them for the error message.
     fn choice<T: Copy>(
         &mut self,
-        slot: &mut T,
         option: &'static str,
         text: Option<&'a String>,
         choices: &[(&'static str, T)],
         expected: &str,
-    ) {
-        self.set(slot, option, text, |text| {
+    ) -> Option<T> {
+        self.optional(option, text, |text| {
             let choice = choices.iter().find(|(name, _)| *name == text);
             choice.map(|(_, choice)| *choice).ok_or_else(|| {
                 let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
                 ValueError::Choice { choices: expected.to_owned(), hint: did_you_mean(text, &names) }
             })
-        });
+        })
     }
 
     /// Returns the error message for a problem found in the complete configuration.
@@ -127,17 +145,54 @@ fn split_list(list: &str) -> impl Iterator<Item = &str> {
     list.trim_end_matches([',', ' ']).split(',').map(str::trim)
 }
 
-/// Reads the network options: latency, delivery mode, loss and duplication.
-fn read_network<'a>(arguments: &'a TestArguments, config: &mut TestConfig, reader: &mut OptionReader<'a>) {
-    let TestArguments { cluster, faults, .. } = arguments;
-    let shapes = [("constant", Shape::Constant), ("uniform", Shape::Uniform), ("exponential", Shape::Exponential)];
-    let expected = "constant, uniform, or exponential";
-    reader.choice(&mut config.latency.shape, "latency-dist", cluster.latency_dist.as_ref(), &shapes, expected);
-    reader.number(&mut config.latency.mean_ms, "latency", cluster.latency.as_ref(), |text| text.parse().ok());
-    let deliveries = [("held", Delivery::Held), ("free", Delivery::Free)];
-    reader.choice(&mut config.delivery, "delivery", cluster.delivery.as_ref(), &deliveries, "held or free");
-    reader.number(&mut config.loss, "loss", faults.loss.as_ref(), number);
-    reader.number(&mut config.duplication, "duplication", faults.duplication.as_ref(), number);
+/// Reads the options that `test` and `swarm` share. Returns them together with the value of `--check-timeout`.
+fn read_shared<'a>(arguments: SharedArguments<'a>, reader: &mut OptionReader<'a>) -> (Overrides, Option<Duration>) {
+    let SharedArguments { load, network, timing, checks } = arguments;
+    let integer = |text: &str| text.parse().ok();
+    let topologies = format!("one of {}", Topology::ALL.map(|(name, _)| name).join(", "));
+    let shapes = "constant, uniform, or exponential";
+    let overrides = Overrides {
+        concurrency: reader.optional_number("concurrency", load.concurrency.as_ref(), concurrency),
+        rate: reader.optional_number("rate", load.rate.as_ref(), number),
+        init_timeout: reader.optional_number("init-timeout", network.init_timeout.as_ref(), duration),
+        client_timeout: reader.optional_number("client-timeout", load.client_timeout.as_ref(), duration),
+        latency_shape: reader.choice("latency-dist", network.latency_dist.as_ref(), &SHAPES, shapes),
+        latency_ms: reader.optional_number("latency", network.latency.as_ref(), integer),
+        delivery: reader.choice("delivery", network.delivery.as_ref(), &DELIVERIES, "held or free"),
+        topology: reader.choice("topology", network.topology.as_ref(), &Topology::ALL, &topologies),
+        nemesis_interval: reader.optional_number("nemesis-interval", timing.nemesis_interval.as_ref(), duration),
+        warm_up: reader.optional_number("warm-up", timing.warm_up.as_ref(), duration),
+        availability: reader.optional_number("availability", checks.availability.as_ref(), availability),
+        consistency_models: reader.optional("consistency-models", checks.consistency_models.last(), consistency_models),
+        key_count: reader.optional_number("key-count", load.key_count.as_ref(), integer),
+        max_txn_length: reader.optional_number("max-txn-length", load.max_txn_length.as_ref(), integer),
+        max_writes_per_key: reader.optional_number("max-writes-per-key", load.max_writes_per_key.as_ref(), integer),
+    };
+    (overrides, reader.optional("check-timeout", checks.check_timeout.as_ref(), check_timeout))
+}
+
+/// Converts the shared options of a swarm and the value of its `--check-timeout`, or returns all errors. `problems`
+/// validates the tests that the swarm would generate with these options.
+pub(in crate::cli) fn overrides(
+    arguments: SharedArguments<'_>,
+    problems: impl FnOnce(&Overrides) -> Vec<ConfigProblem>,
+) -> Result<(Overrides, Option<Duration>), Rejection> {
+    let mut reader = OptionReader::default();
+    let (overrides, check_timeout) = read_shared(arguments, &mut reader);
+    let problems: Vec<_> = problems(&overrides).into_iter().map(|problem| reader.describe(problem)).collect();
+    reader.errors.extend(problems);
+    if reader.errors.is_empty() { Ok((overrides, check_timeout)) } else { Err(Rejection::Errors(reader.errors)) }
+}
+
+/// Reads the faults of the nemesis and the network.
+fn read_faults<'a>(arguments: &'a TestArguments, config: &mut TestConfig, reader: &mut OptionReader<'a>) {
+    let given = &arguments.faults;
+    reader.number(&mut config.loss, "loss", given.loss.as_ref(), number);
+    reader.number(&mut config.duplication, "duplication", given.duplication.as_ref(), number);
+    reader.set(&mut config.nemesis, "nemesis", given.nemesis.as_ref(), faults);
+    if config.nemesis.is_empty() && !config.warm_up.is_zero() {
+        reader.notes.push("--warm-up has no effect without --nemesis".to_owned());
+    }
 }
 
 /// Reads `--durable`. Returns a note if the option is absent and defaults to true.
@@ -168,34 +223,20 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     // `gloomers test` remains an error, as in Maelstrom.
     let fits = |threads| config.workload.begin(&config.workload_options()).fits(count, threads).is_ok();
     config.concurrency = if subject.workload.is_none() || fits(count) { count } else { 2 * count };
-    reader.number(&mut config.concurrency, "concurrency", subject.concurrency.as_ref(), |text| {
-        let (digits, each) = text.strip_suffix('n').map_or((text, 1), |digits| (digits, count));
-        let threads = digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse::<usize>().ok())??;
-        threads.checked_mul(each)
-    });
-    reader.number(&mut config.rate, "rate", subject.rate.as_ref(), number);
+    let shared = SharedArguments {
+        load: &subject.load,
+        network: &cluster.network,
+        timing: &arguments.faults.timing,
+        checks: &arguments.judgement.checks,
+    };
+    let (overrides, check_timeout) = read_shared(shared, &mut reader);
+    overrides.apply(&mut config);
+    let report = report_options(&arguments.judgement, check_timeout);
     let seconds = |text: &str| text.parse().ok().map(Duration::from_secs);
     reader.number(&mut config.time_limit, "time-limit", subject.time_limit.as_ref(), seconds);
-    reader.number(&mut config.init_timeout, "init-timeout", cluster.init_timeout.as_ref(), duration);
-    read_network(arguments, &mut config, &mut reader);
-    let expected = format!("one of {}", Topology::ALL.map(|(name, _)| name).join(", "));
-    reader.choice(&mut config.topology, "topology", cluster.topology.as_ref(), &Topology::ALL, &expected);
-    reader.set(&mut config.nemesis, "nemesis", arguments.faults.nemesis.as_ref(), faults);
+    read_faults(arguments, &mut config, &mut reader);
     let disks = read_disks(arguments, &mut config);
-    reader.number(
-        &mut config.nemesis_interval,
-        "nemesis-interval",
-        arguments.faults.nemesis_interval.as_ref(),
-        duration,
-    );
-    let (availability, models, report) =
-        read_judgement(&arguments.judgement, arguments.judgement.consistency_models.last(), &mut reader);
-    (config.availability, config.consistency_models) = (availability, models);
     let positive = |text: &str| text.parse().ok();
-    reader.number(&mut config.key_count, "key-count", subject.key_count.as_ref(), positive);
-    reader.number(&mut config.max_txn_length, "max-txn-length", subject.max_txn_length.as_ref(), positive);
-    let writes = &mut config.max_writes_per_key;
-    reader.number(writes, "max-writes-per-key", subject.max_writes_per_key.as_ref(), positive);
     let mut test_count = 1;
     reader.number(&mut test_count, "test-count", subject.test_count.as_ref(), |text| {
         positive(text).filter(|count| *count > 0)
@@ -251,7 +292,11 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
 }
 
 const fn rules(TestArguments { judgement, rules, .. }: &TestArguments) -> Rules {
-    Rules { is_strict: judgement.strict, excuses_faults: rules.excuse_faults, checks_progress: rules.check_progress }
+    Rules {
+        is_strict: judgement.checks.strict,
+        excuses_faults: rules.excuse_faults,
+        checks_progress: rules.check_progress,
+    }
 }
 
 /// Reads the options for the machine that is simulated in virtual time.
@@ -334,32 +379,43 @@ pub(in crate::cli) fn judgement(
     arguments: &JudgementArguments,
 ) -> Result<(Option<Availability>, Vec<String>, ReportOptions), Vec<String>> {
     // `check` combines repeated --consistency-models options. In `test` the last one wins, as in Maelstrom.
-    let models = (!arguments.consistency_models.is_empty()).then(|| arguments.consistency_models.join(","));
+    let checks = &arguments.checks;
+    let models = (!checks.consistency_models.is_empty()).then(|| checks.consistency_models.join(","));
     let mut reader = OptionReader::default();
-    let read_judgement = read_judgement(arguments, models.as_ref(), &mut reader);
-    if reader.errors.is_empty() { Ok(read_judgement) } else { Err(reader.errors) }
+    let availability = reader.optional_number("availability", checks.availability.as_ref(), availability);
+    let models = reader.optional("consistency-models", models.as_ref(), consistency_models);
+    let models = models.unwrap_or_else(|| vec![txn::DEFAULT_MODEL.to_owned()]);
+    let timeout = reader.optional("check-timeout", checks.check_timeout.as_ref(), check_timeout);
+    if reader.errors.is_empty() {
+        Ok((availability, models, report_options(arguments, timeout)))
+    } else {
+        Err(reader.errors)
+    }
 }
 
-fn read_judgement<'a>(
-    arguments: &'a JudgementArguments,
-    given_models: Option<&'a String>,
-    reader: &mut OptionReader<'a>,
-) -> (Option<Availability>, Vec<String>, ReportOptions) {
-    let mut availability = None;
-    reader.number(&mut availability, "availability", arguments.availability.as_ref(), |text| {
-        if text == "total" {
-            return Some(Some(Availability::Total));
-        }
-        number(text).filter(|share| (0.0..=1.0).contains(share)).map(|share| Some(Availability::AtLeast(share)))
-    });
-    let mut models = vec![txn::DEFAULT_MODEL.to_owned()];
-    reader.set(&mut models, "consistency-models", given_models, consistency_models);
-    let mut report = ReportOptions { json: arguments.json, verbose: arguments.verbose, ..ReportOptions::default() };
-    reader.set(&mut report.check_timeout, "check-timeout", arguments.check_timeout.as_ref(), |text| {
-        let seconds = number(text).filter(|seconds| CHECK_TIMEOUT_RANGE.contains(seconds));
-        seconds.map(Duration::from_secs_f64).ok_or(ValueError::Timeout)
-    });
-    (availability, models, report)
+fn report_options(arguments: &JudgementArguments, check_timeout: Option<Duration>) -> ReportOptions {
+    let default = ReportOptions::default();
+    let check_timeout = check_timeout.unwrap_or(default.check_timeout);
+    ReportOptions { json: arguments.json, verbose: arguments.verbose, check_timeout, ..default }
+}
+
+fn availability(text: &str) -> Option<Availability> {
+    if text == "total" {
+        return Some(Availability::Total);
+    }
+    number(text).filter(|share| (0.0..=1.0).contains(share)).map(Availability::AtLeast)
+}
+
+fn check_timeout(text: &str) -> Result<Duration, ValueError> {
+    let seconds = number(text).filter(|seconds| CHECK_TIMEOUT_RANGE.contains(seconds));
+    seconds.map(Duration::from_secs_f64).ok_or(ValueError::Timeout)
+}
+
+/// Parses a number of client threads, such as `10` or `4n`.
+fn concurrency(text: &str) -> Option<Concurrency> {
+    let count = |digits: &str| digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
+    text.strip_suffix('n')
+        .map_or_else(|| count(text).map(Concurrency::Total), |each| count(each).map(Concurrency::PerNode))
 }
 
 fn finite(text: &str) -> Option<f64> {

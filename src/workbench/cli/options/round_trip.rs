@@ -52,6 +52,8 @@ prop_compose! {
         rate in prop_oneof![Just(0.0), 0.0..2000.0],
         seconds in 2_u64..1000,
         init_timeout in prop_oneof![Just(10_000_000_000), 1_u64..100_000_000_000],
+        client_timeout in proptest::option::of(1_000_000_u64..100_000_000_000),
+        warm_up in prop_oneof![Just(0), 1_u64..2_000_000_000],
         keys in (1_u64..12, 1_u64..6, 15_u64..18),
         seed: u64,
     ) -> TestConfig {
@@ -65,6 +67,8 @@ prop_compose! {
             rate,
             time_limit: Duration::from_secs(seconds),
             init_timeout: Duration::from_nanos(init_timeout),
+            client_timeout: client_timeout.map(Duration::from_nanos),
+            warm_up: Duration::from_nanos(warm_up),
             key_count: keys.0,
             max_txn_length: keys.1,
             max_writes_per_key: keys.2,

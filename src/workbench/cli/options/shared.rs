@@ -1,0 +1,84 @@
+//! The groups of arguments that `gloomers test` shares with `gloomers swarm`. Both commands convert them to
+//! [`Overrides`](crate::runner::Overrides) with the same function, so they accept the same values.
+
+use clap::Args;
+
+/// The requests that the clients send.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct LoadArguments {
+    /// Operations per second, across all clients [default: 5]
+    #[arg(long, value_name = "R")]
+    pub(super) rate: Option<String>,
+    /// Number of client threads; 4n means four per node [default: 1n, or 2n with -w lin-kv]
+    #[arg(long, value_name = "C")]
+    pub(super) concurrency: Option<String>,
+    /// Seconds that a client waits for a reply; a later reply is ignored [default: 5, or 1 with -w lin-kv]
+    #[arg(long, value_name = "S")]
+    pub(super) client_timeout: Option<String>,
+    /// Number of keys in use at a time, for transaction and log workloads [default: 10]
+    #[arg(long, value_name = "N")]
+    pub(super) key_count: Option<String>,
+    /// Maximum number of operations per transaction [default: 4]
+    #[arg(long, value_name = "N")]
+    pub(super) max_txn_length: Option<String>,
+    /// Number of writes to a key before it is retired [default: 16]
+    #[arg(long, value_name = "N")]
+    pub(super) max_writes_per_key: Option<String>,
+}
+
+/// The network between the nodes, and their startup.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct NetworkArguments {
+    /// Topology sent to the nodes: line, grid, tree, tree2, tree3, tree4 or total [default: grid]
+    #[arg(long, value_name = "T")]
+    pub(super) topology: Option<String>,
+    /// Mean one-way latency between servers in milliseconds [default: 0]
+    #[arg(long, value_name = "MS")]
+    pub(super) latency: Option<String>,
+    /// Latency distribution: constant, uniform or exponential [default: constant]
+    #[arg(long, value_name = "D")]
+    pub(super) latency_dist: Option<String>,
+    /// Delivery mode: held (as in Maelstrom) or free (each message arrives as soon as it is due) [default: held]
+    #[arg(long, value_name = "D")]
+    pub(super) delivery: Option<String>,
+    /// Seconds to wait for the nodes to reply to init [default: 10]
+    #[arg(long, value_name = "S")]
+    pub(super) init_timeout: Option<String>,
+}
+
+/// The timing of the nemesis.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct NemesisArguments {
+    /// Mean number of seconds between nemesis operations [default: 10]
+    #[arg(long, value_name = "S")]
+    pub(super) nemesis_interval: Option<String>,
+    /// Seconds of the main phase that pass before the nemesis injects its first fault [default: 0]
+    #[arg(long, value_name = "S")]
+    pub(super) warm_up: Option<String>,
+}
+
+/// The requirements that the checkers apply. `gloomers check` has these arguments too.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct CheckerArguments {
+    /// Required availability: total, or a fraction from 0 to 1
+    #[arg(long, value_name = "A")]
+    pub(super) availability: Option<String>,
+    /// Comma-separated consistency models to check [default: strict-serializable]
+    #[arg(long, value_name = "M")]
+    pub(in crate::cli) consistency_models: Vec<String>,
+    /// Seconds to search for a valid order of operations before the verdict becomes unknown [default: 60]
+    #[arg(long, value_name = "S")]
+    pub(in crate::cli) check_timeout: Option<String>,
+    /// Also fail on problems that Maelstrom does not detect: stalled nodes, diverged replicas, malformed output
+    #[arg(long)]
+    pub(in crate::cli) strict: bool,
+}
+
+/// All shared groups of one command line.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::cli) struct SharedArguments<'a> {
+    pub(in crate::cli) load: &'a LoadArguments,
+    pub(in crate::cli) network: &'a NetworkArguments,
+    pub(in crate::cli) timing: &'a NemesisArguments,
+    pub(in crate::cli) checks: &'a CheckerArguments,
+}
