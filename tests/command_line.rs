@@ -4,6 +4,7 @@ mod action;
 pub(crate) mod cause;
 mod check;
 mod earlier;
+mod faults;
 mod layout;
 mod scenario;
 mod schema;

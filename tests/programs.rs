@@ -6,6 +6,7 @@
 
 mod challenges;
 mod clients;
+mod clock_back;
 mod disks;
 mod kernel;
 mod overlap;

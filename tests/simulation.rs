@@ -7,6 +7,7 @@ mod client_history;
 mod faults;
 mod fixture;
 mod handlers;
+mod host_faults;
 mod incarnations;
 mod kit;
 mod propagation;

@@ -22,6 +22,7 @@ mod faults;
 pub mod file;
 mod flood;
 mod hints;
+mod hosts;
 mod ids;
 mod journey;
 mod logs;
@@ -161,7 +162,7 @@ pub enum Claim {
     Had,
     /// After the step's time, no message carrying the value was sent or delivered to the node.
     NotSent,
-    /// The node was killed or paused at the step's time.
+    /// The node was killed or paused, or exited after a disk error, at the step's time.
     Outage,
     /// A fact about the run as a whole.
     Remark {
@@ -247,8 +248,14 @@ impl ExplanationStep {
 
     fn outage(evidence: &Evidence<'_>, outage: &Outage) -> Self {
         let is_power_failure = evidence.setting.has_power_loss && outage.stop == OutageKind::Killed;
-        let power =
-            if is_power_failure { " The kill was a power failure, which can undo unsynced writes." } else { "" };
+        let power = match &outage.undone[..] {
+            [] if !is_power_failure || outage.is_fail_stop => String::new(),
+            [] => " The kill was a power failure, which can undo unsynced writes.".to_owned(),
+            [only] => format!(" The kill was a power failure, which undid {only}."),
+            [first @ .., last] => {
+                format!(" The kill was a power failure, which undid {} and {last}.", first.join(", "))
+            }
+        };
         Self::of(Claim::Outage, format!("{}.{power}", outage.describe_from_start())).at(outage.from_us).on(&outage.node)
     }
 
@@ -453,6 +460,7 @@ impl ExplainedAnomalies {
         for explanation in &mut cases.explanations {
             explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
             sockets::add_context(evidence, &mut explanation.steps);
+            hosts::add_context(evidence, &mut explanation.steps);
         }
         let uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, others] = requests::failures(evidence);

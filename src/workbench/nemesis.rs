@@ -1,8 +1,8 @@
 //! The nemesis, which decides when to inject and heal faults (protocol §11).
 //!
 //! Each kind of fault is a stream of operations that alternately start and stop it. Kills and pauses share one stream,
-//! which picks one of the two at random each time. The nemesis only makes decisions: the runner applies each
-//! [`FaultEffect`] and records the result.
+//! which picks one of the two at random each time, and so do the two kinds of partition and the disk faults. The
+//! nemesis only makes decisions: the runner applies each [`FaultEffect`] and records the result.
 
 mod partition;
 mod target;
@@ -11,13 +11,20 @@ mod timing_faults;
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 
-use crate::cluster::Skew;
+use crate::cluster::{DiskFault, Skew};
 use crate::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 
 pub use partition::{Grudges, Partition};
 pub use target::Target;
-pub(super) use timing_faults::{lag_value, skew_value};
+pub(super) use timing_faults::{back_value, lag_value, skew_back_value, skew_value};
+
+/// The name in the history of the event in which a node exits after an injected disk error.
+pub const FAIL_STOP: &str = "fail-stop";
+/// The name in the history of the operation that restarts such nodes.
+pub const RESTART: &str = "restart";
+/// The key under which a kill in the history lists, for each node, the changes that the power failure undid.
+pub const UNDONE: &str = "undone";
 
 /// The effect of a nemesis operation on the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +49,16 @@ pub enum FaultEffect {
     Skew(Vec<(usize, Skew)>),
     /// All clocks return to their true rate. No clock is set back.
     EndSkew,
+    /// One node's clock changes its rate, and its wall clock is set back for good. Only a scenario has this effect.
+    SkewBack { node: usize, faster_ppm: i32, back: Duration },
+    /// These nodes' wall clocks are set back, each by the given time.
+    ClockBack(Vec<(usize, Duration)>),
+    /// The wall clocks that [`FaultEffect::ClockBack`] set back jump forward by the same time.
+    EndClockBack,
+    /// These nodes' disks fail in this way, in place of any earlier disk fault.
+    Disk(DiskFault, Vec<usize>),
+    /// The disks that fail in this way work again.
+    EndDisk(DiskFault),
 }
 
 /// One nemesis operation.
@@ -70,6 +87,10 @@ pub enum Fault {
     Slow,
     /// Clocks run at a wrong rate, or wall clocks jump forward.
     Skew,
+    /// Wall clocks jump back, and forward again when the fault ends.
+    ClockBack,
+    /// Disks fail.
+    Disk(DiskFault),
 }
 
 impl Fault {
@@ -79,7 +100,27 @@ impl Fault {
     }
 
     /// All kinds of fault, in the order in which they are healed at the end of a test.
-    pub const ALL: [Self; 6] = [Self::Partition, Self::OneWay, Self::Pause, Self::Kill, Self::Slow, Self::Skew];
+    pub const ALL: [Self; 11] = {
+        let [partition, one_way, pause, kill, slow, skew] = Self::STANDARD;
+        let [error, full, sync_error, stall] = Self::OF_DISKS;
+        [partition, one_way, pause, kill, slow, skew, Self::ClockBack, error, full, sync_error, stall]
+    };
+
+    /// The faults that a swarm draws even if `--nemesis` does not name them. Stored seeds depend on this list.
+    pub const STANDARD: [Self; 6] = [Self::Partition, Self::OneWay, Self::Pause, Self::Kill, Self::Slow, Self::Skew];
+
+    /// The disk faults.
+    pub const OF_DISKS: [Self; 4] = [
+        Self::Disk(DiskFault::Error),
+        Self::Disk(DiskFault::Full),
+        Self::Disk(DiskFault::SyncError),
+        Self::Disk(DiskFault::Stall),
+    ];
+
+    /// Looks up a fault by its name on the command line.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|fault| fault.name() == name)
+    }
 
     /// Returns the name used on the command line.
     #[must_use]
@@ -91,6 +132,11 @@ impl Fault {
             Self::Kill => "kill",
             Self::Slow => "slow",
             Self::Skew => "skew",
+            Self::ClockBack => "clock-back",
+            Self::Disk(DiskFault::Error) => "disk-error",
+            Self::Disk(DiskFault::Full) => "disk-full",
+            Self::Disk(DiskFault::SyncError) => "fsync-error",
+            Self::Disk(DiskFault::Stall) => "disk-stall",
         }
     }
 
@@ -104,13 +150,23 @@ impl Fault {
             Self::Kill => ("kill", "start"),
             Self::Slow => ("start-slow", "stop-slow"),
             Self::Skew => ("start-skew", "stop-skew"),
+            Self::ClockBack => ("start-clock-back", "stop-clock-back"),
+            Self::Disk(DiskFault::Error) => ("start-disk-error", "stop-disk-error"),
+            Self::Disk(DiskFault::Full) => ("start-disk-full", "stop-disk-full"),
+            Self::Disk(DiskFault::SyncError) => ("start-fsync-error", "stop-fsync-error"),
+            Self::Disk(DiskFault::Stall) => ("start-disk-stall", "stop-disk-stall"),
         }
     }
 
     /// Returns whether this fault requires virtual time.
     #[must_use]
     pub const fn is_virtual(self) -> bool {
-        matches!(self, Self::Slow | Self::Skew)
+        matches!(self, Self::Slow | Self::Skew | Self::ClockBack | Self::Disk(_))
+    }
+
+    /// Returns whether this fault makes disks fail.
+    pub const fn is_of_disks(self) -> bool {
+        matches!(self, Self::Disk(_))
     }
 
     /// Returns whether this fault partitions the network. Only one partition is active at a time, since a new partition
@@ -172,8 +228,14 @@ impl Nemesis {
             let wanted = shared.iter().filter(|fault| faults.contains(fault));
             wanted.map(|fault| FaultState { fault: *fault, active: false }).collect()
         };
-        let shared: [&[Fault]; 4] =
-            [&[Fault::Partition, Fault::OneWay], &[Fault::Pause, Fault::Kill], &[Fault::Slow], &[Fault::Skew]];
+        let shared: [&[Fault]; 6] = [
+            &[Fault::Partition, Fault::OneWay],
+            &[Fault::Pause, Fault::Kill],
+            &[Fault::Slow],
+            &[Fault::Skew],
+            &[Fault::ClockBack],
+            &Fault::OF_DISKS,
+        ];
         let mut streams = shared.map(stream).to_vec();
         streams.retain(|states| !states.is_empty());
         Self { streams }
@@ -188,7 +250,9 @@ impl Nemesis {
     pub fn next_action(&mut self, stream: usize, count: usize, rng: &mut ChaCha8Rng) -> NemesisAction {
         let states = &mut self.streams[stream];
         let chosen = rng.random_range(0..states.len());
-        let chosen = states.iter().position(|state| state.active && state.fault.cuts()).unwrap_or(chosen);
+        // A new partition or disk fault would replace the active one, so the active one ends first.
+        let must_end = |state: &FaultState| state.active && (state.fault.cuts() || state.fault.is_of_disks());
+        let chosen = states.iter().position(must_end).unwrap_or(chosen);
         let FaultState { fault, active } = &mut states[chosen];
         *active = !*active;
         if *active { fault.begin(count, rng) } else { fault.end() }
@@ -217,6 +281,8 @@ impl Fault {
         let effect = match self {
             Self::Slow => FaultEffect::Slow(timing_faults::lags(victims, rng)),
             Self::Skew => FaultEffect::Skew(timing_faults::skews(victims, rng)),
+            Self::ClockBack => FaultEffect::ClockBack(timing_faults::jumps_back(victims, rng)),
+            Self::Disk(fault) => FaultEffect::Disk(fault, victims),
             Self::Kill => FaultEffect::Kill(victims),
             Self::Pause => FaultEffect::Pause(victims),
             Self::Partition | Self::OneWay => unreachable!("partitions are handled above"),
@@ -234,6 +300,8 @@ impl Fault {
             Self::Kill => FaultEffect::Restart,
             Self::Slow => FaultEffect::EndSlow,
             Self::Skew => FaultEffect::EndSkew,
+            Self::ClockBack => FaultEffect::EndClockBack,
+            Self::Disk(fault) => FaultEffect::EndDisk(fault),
         };
         NemesisAction {
             transition: turn,
@@ -325,6 +393,15 @@ mod tests {
     }
 
     #[test]
+    fn only_one_disk_fault_is_active_at_a_time() {
+        let actions = actions(&Fault::OF_DISKS, 0);
+        for action in actions.chunks(2) {
+            assert_eq!(action[1].transition, FaultTransition::Ends(action[0].transition.fault()));
+        }
+        assert!(Fault::OF_DISKS.iter().all(|fault| names(&actions).contains(&fault.operations().0)));
+    }
+
+    #[test]
     fn slow_and_skew_faults_have_separate_streams() {
         for action in actions(&[Fault::Slow, Fault::Pause], 1).chunks(2) {
             assert_eq!(names(action), ["start-slow", "stop-slow"]);
@@ -345,7 +422,7 @@ mod tests {
     #[test]
     fn faults_that_exclude_each_other_share_a_stream() {
         let streams = |faults: &[Fault]| Nemesis::new(faults).streams();
-        assert_eq!((streams(&[]), streams(&[Fault::Partition]), streams(&Fault::ALL)), (0, 1, 4));
+        assert_eq!((streams(&[]), streams(&[Fault::Partition]), streams(&Fault::ALL)), (0, 1, 6));
         assert_eq!(streams(&[Fault::Kill, Fault::Partition, Fault::Pause]), 2);
         let nemesis = Nemesis::new(&[Fault::Kill]);
         assert!(nemesis.has(Fault::Kill) && !nemesis.has(Fault::Pause));

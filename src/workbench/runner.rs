@@ -9,6 +9,7 @@ mod breakpoint;
 mod command;
 mod config;
 mod convergence;
+mod disks;
 mod fault_free_period;
 mod fault_timeline;
 mod faults;
@@ -40,7 +41,8 @@ use crate::network::jitter::{Delays, stream};
 use crate::services::Services;
 use crate::workload::{FinalStep, Workload};
 use breakpoint::Breakpoint;
-use faults::PendingRestart;
+use disks::Disks;
+use faults::{NodeClock, PendingRestart};
 use flood::FloodDetector;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use recorder::Recorder;
@@ -99,6 +101,11 @@ fn run_until_aborted(
     if config.power_loss {
         cluster.lose_power_at_kills();
     }
+    // The user can inject any fault at a breakpoint.
+    let first_stop = watch.first_stop();
+    if config.has_disk_faults() || first_stop.is_some() {
+        cluster.expect_disk_faults();
+    }
     let (sent, received) = watch.follows_messages();
     network.log(sent, received);
     let services = Services::new(stream(config.seed, 3));
@@ -111,7 +118,7 @@ fn run_until_aborted(
     let throughput = Throughput::requested(config.rate, config.time_limit, config.concurrency);
     let restart = PendingRestart::default();
     let scenario = ScenarioPlayer::new(config.scenario.clone());
-    let breakpoint = Breakpoint::new(router.watch.first_stop());
+    let breakpoint = Breakpoint::new(first_stop);
     let delays = delays(6);
     let mut test = Test {
         config,
@@ -123,6 +130,8 @@ fn run_until_aborted(
         workers,
         nemesis,
         restart,
+        disks: Disks::new(config.nodes.len()),
+        clocks: vec![NodeClock::default(); config.nodes.len()],
         scenario,
         breakpoint,
         throughput,
@@ -152,6 +161,8 @@ struct Test<'a> {
     workers: Workers,
     nemesis: Nemesis,
     restart: PendingRestart,
+    disks: Disks,
+    clocks: Vec<NodeClock>,
     scenario: ScenarioPlayer,
     breakpoint: Breakpoint,
     throughput: Throughput,
@@ -290,10 +301,12 @@ impl Test<'_> {
     /// numbers with and without them.
     fn turn(&mut self, until: Option<Time>) -> Result<(), TestError> {
         loop {
+            self.restart_stopped_nodes()?;
             self.run_due_steps()?;
             self.stop_at_breakpoint()?;
             let break_at = self.next_break();
             self.router.turn(until.into_iter().chain(break_at).min())?;
+            self.record_fail_stops();
             if self.router.have_all_crashed() {
                 return Err(TestError::Deserted);
             }

@@ -38,8 +38,15 @@ pause A B              pause these nodes
 resume                 resume all paused nodes
 slow A 200ms           delay this node's input and timers (virtual time only)
 end-slow               end all slowdowns
-skew A 1.05 +60s       run this node's clock at this rate and set its wall clock ahead (virtual time only)
+skew A 1.05 +60s       run this node's clock at this rate and move its wall clock, + or - (virtual time only)
 end-skew               run all clocks at their normal rate
+clock-back A 1s        set this node's wall clock back (virtual time only)
+end-clock-back         set those clocks forward again
+disk-error A B         fail reads and writes of these nodes' files with EIO (virtual time only)
+disk-full A B          fail their writes with ENOSPC (virtual time only)
+fsync-error A B        fail their syncs with EIO (virtual time only)
+disk-stall A B         block their writes and syncs (virtual time only)
+end-disk-error         end that fault; likewise end-disk-full, end-fsync-error and end-disk-stall
 lose A > B 59          drop the 59th message from A to B, or the next one if the number is omitted
 repeat A > B 59        deliver that message twice
 delay A > B 59 by 1s   deliver that message with this latency
@@ -48,6 +55,9 @@ send A {\"type\": ...}   send this request from an extra client and show the rep
 
 /// The maximum deviation of a clock's rate, in parts per million. It allows rates from 0.5 to 1.5.
 const MAX_PPM: f64 = 500_000.0;
+
+/// The longest backward jump of a wall clock: a year, which keeps the clock far from the Unix epoch.
+const MAX_BACK: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The version of the scenario file format.
 const VERSION: u64 = 1;
@@ -192,10 +202,11 @@ impl ScenarioAction {
             }
             "skew" => {
                 let (node, how) = node_and(rest, nodes, "skew", "1.05")?;
-                let (rate, ahead) = how.split_once('+').unwrap_or((how, "0s"));
-                let ahead = parse_duration(ahead)?;
-                let skew = Skew { faster_ppm: deviation(rate.trim())?, ahead };
-                begins(Fault::Skew, FaultEffect::Skew(vec![(node, skew)]))
+                begins(Fault::Skew, skew(node, how)?)
+            }
+            "clock-back" => {
+                let (node, back) = node_and(rest, nodes, "clock-back", "1s")?;
+                begins(Fault::ClockBack, FaultEffect::ClockBack(vec![(node, jump_back(back)?)]))
             }
             "heal" => ends(Fault::Partition)?,
             "start" => ends(Fault::Kill)?,
@@ -217,7 +228,12 @@ impl ScenarioAction {
                 let (node, body) = node_and(rest, nodes, "send", "{\"type\": \"read\"}")?;
                 return Ok(Self::Send { node, body: request(body)? });
             }
-            _ => return Err(ActionError::UnknownCommand(word.to_owned())),
+            "end-clock-back" => ends(Fault::ClockBack)?,
+            _ => match (Fault::named(word), word.strip_prefix("end-").and_then(Fault::named)) {
+                (Some(fault @ Fault::Disk(disk)), _) => begins(fault, FaultEffect::Disk(disk, some()?)),
+                (_, Some(fault @ Fault::Disk(_))) => ends(fault)?,
+                _ => return Err(ActionError::UnknownCommand(word.to_owned())),
+            },
         };
         Ok(Self::Fault(fault))
     }
@@ -305,6 +321,23 @@ fn cut(sides: &str, nodes: &[String]) -> Result<(Fault, Grudges), ActionError> {
         }
     }
     Ok((fault, grudges))
+}
+
+/// Parses the change to a node's clock: a rate, optionally followed by a jump such as `+60s` or `-1s`.
+fn skew(node: usize, how: &str) -> Result<FaultEffect, ActionError> {
+    // A minus sign may also belong to the rate or to its exponent.
+    if let Some((rate, back)) = how.split_once('-').filter(|(rate, _)| rate.trim().parse::<f64>().is_ok()) {
+        return Ok(FaultEffect::SkewBack { node, faster_ppm: deviation(rate.trim())?, back: jump_back(back)? });
+    }
+    let (rate, ahead) = how.split_once('+').unwrap_or((how, "0s"));
+    let ahead = parse_duration(ahead)?;
+    Ok(FaultEffect::Skew(vec![(node, Skew { faster_ppm: deviation(rate.trim())?, ahead })]))
+}
+
+/// Parses the time by which a wall clock is set back.
+fn jump_back(text: &str) -> Result<Duration, ActionError> {
+    let back = parse_duration(text)?;
+    if back <= MAX_BACK { Ok(back) } else { Err(ActionError::JumpBack(text.trim().to_owned())) }
 }
 
 /// Parses a clock rate and returns its deviation from 1, in parts per million.

@@ -20,6 +20,7 @@
 //! # Ok::<(), gossip_gloomers::simulation::TestError>(())
 //! ```
 
+mod faults;
 mod report;
 
 use std::any::{type_name, type_name_of_val};
@@ -27,6 +28,7 @@ use std::fmt;
 use std::path::Path;
 
 use crate::cluster::builtin::factory;
+use crate::nemesis;
 use crate::runner::{ConfigProblem, HostResources, NodeSource, TestConfig, run};
 use gossip_gloomers_runtime::node::{Node, Options as _};
 use gossip_gloomers_runtime::time::Duration;
@@ -38,13 +40,13 @@ pub use crate::cluster::simulated::SimulatedCluster;
 pub use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
 pub use crate::edn::Value;
 pub use crate::history::{History, Op, OpKind, Process};
-pub use crate::nemesis::Fault;
 pub use crate::network::jitter::Jitter;
 pub use crate::network::{Counts, Delivery, Muted, Shape, Stderr, Traffic};
 pub use crate::runner::{Phase, TestError, Unwatched, Watch};
 pub use crate::services::Services;
 pub use crate::workload::WorkloadKind as Workload;
 pub use crate::workload::topology::Topology;
+pub use faults::{Fault, HostFault};
 pub use report::Report;
 
 /// The former name of [`TestError`].
@@ -80,6 +82,25 @@ impl Simulation {
     {
         let calls = format!("Simulation::of::<{}>()", as_imported(type_name::<N>()));
         Self::with_defaults(NodeSource::engines(factory::<N>), calls)
+    }
+
+    /// Simulates a cluster of nodes of type `N`, each with a simulated disk that survives restarts.
+    #[must_use]
+    pub fn of_durable<N>() -> Self
+    where
+        N: Node + 'static,
+        N::Options: Clone,
+    {
+        let calls = format!("Simulation::of_durable::<{}>()", as_imported(type_name::<N>()));
+        let factory = |count, seed, arguments: &[String]| {
+            if !N::STORES {
+                return Err(format!("of_durable: {} stores nothing", as_imported(type_name::<N>())));
+            }
+            Ok(SimulatedCluster::durable::<N>(count, seed, &N::Options::parse(&mut arguments.iter().cloned())?))
+        };
+        let mut simulation = Self::with_defaults(NodeSource::engines(factory), calls);
+        simulation.config.durable = true;
+        simulation
     }
 
     /// Simulates a cluster in which each node runs [`serve`](gossip_gloomers_runtime::serve) with a clone of this
@@ -250,9 +271,20 @@ impl Simulation {
     /// Sets the faults that the nemesis injects, and the mean time between its actions.
     #[must_use]
     pub fn faults(mut self, faults: &[Fault], interval: Duration) -> Self {
-        self.config.nemesis = faults.to_vec();
+        self.config.nemesis.retain(|fault| !nemesis::Fault::STANDARD.contains(fault));
+        self.config.nemesis.extend(faults.iter().map(|fault| fault.of_nemesis()));
         self.config.nemesis_interval = interval;
         self.with_call(format_args!("faults(&{faults:?}, {interval:?})"))
+    }
+
+    /// Sets the clock and disk faults that the nemesis injects in addition to [`Simulation::faults`], and the mean time
+    /// between all of its actions. Disk faults need a program, or nodes from [`Simulation::of_durable`].
+    #[must_use]
+    pub fn host_faults(mut self, faults: &[HostFault], interval: Duration) -> Self {
+        self.config.nemesis.retain(|fault| nemesis::Fault::STANDARD.contains(fault));
+        self.config.nemesis.extend(faults.iter().map(|fault| fault.of_nemesis()));
+        self.config.nemesis_interval = interval;
+        self.with_call(format_args!("host_faults(&{faults:?}, {interval:?})"))
     }
 
     /// Sets how much of the main phase passes before the nemesis injects its first fault. The default is zero.
@@ -325,6 +357,10 @@ impl Simulation {
     /// Fails if the configuration is invalid ([`TestError::InvalidConfig`]) or a node does not start.
     pub fn run(&self, workload: Workload) -> Result<Report, TestError> {
         let config = self.config(workload)?;
+        if config.has_disk_faults() && !config.durable && config.subject.program().is_none() {
+            let why = "host_faults: a disk fault needs nodes with disks; use Simulation::of_durable";
+            return Err(TestError::InvalidConfig(why.to_owned()));
+        }
         self.run_config(&config, &mut *config.cluster(&HostResources::default())?, &mut Unwatched)
     }
 
@@ -413,7 +449,7 @@ mod tests {
             concurrency: 3,
             rate: 100.0,
             time_limit: Duration::from_secs(5),
-            nemesis: vec![Fault::Partition, Fault::Kill],
+            nemesis: vec![nemesis::Fault::Partition, nemesis::Fault::Kill],
             nemesis_interval: Duration::from_secs(1),
             seed: 3,
             ..TestConfig::default()

@@ -57,7 +57,7 @@ pub struct Swarm {
     pub time_limit: Option<u64>,
     /// The allowed cluster sizes.
     pub nodes: Option<RangeInclusive<usize>>,
-    /// The faults to choose from, or `None` for all faults that apply to the workload.
+    /// The faults to choose from, or `None` for the standard faults that apply to the workload.
     pub faults: Option<Vec<Fault>>,
     /// The probability that a message between servers is dropped.
     pub loss: Option<f64>,

@@ -247,8 +247,9 @@ impl Oracle {
             "outage" => {
                 let (node, at) = (node.expect("a node"), at.expect("a time"));
                 let named = format!("\"{node}\" :");
-                let is_outage =
-                    |op: &&Op| op.us == at && ["kill", "pause"].contains(&&*op.f) && op.value.contains(&named);
+                let is_outage = |op: &&Op| {
+                    op.us == at && ["kill", "pause", "fail-stop"].contains(&&*op.f) && op.value.contains(&named)
+                };
                 assert!(self.ops.iter().any(|op| is_outage(&op)), "{step}");
             }
             "remark" if UNCHECKABLE.contains(&step["fact"].text("type")) => return false,

@@ -13,8 +13,8 @@ pub(super) use arguments::{JudgementArguments, TestArguments};
 pub(super) use error::{ArgumentError, ValueError};
 pub(super) use help::{heading, workloads};
 pub(super) use read::{
-    check_builtin_arguments, durability_error, faults, jitter, judgement, options as read, overrides, probability,
-    workload_named,
+    check_builtin_arguments, clock_note, durability_error, faults, jitter, judgement, options as read, overrides,
+    probability, workload_named,
 };
 pub(super) use shared::{CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, SharedArguments};
 pub use typo::Rejection;
@@ -80,7 +80,7 @@ impl Simulation {
         let options = TestOptions::parse(words.map(Into::into));
         let mut config = options.map_err(|rejection| TestError::InvalidConfig(rejection.to_string()))?.config;
         // Unlike the command, the test kit gives killed nodes a disk only on request.
-        config.durable &= line.split_whitespace().any(|word| word.starts_with("--durable"));
+        config.durable &= config.has_disk_faults() || line.split_whitespace().any(|word| word.starts_with("--durable"));
         Ok(Self::configured(config, format!("Simulation::command({line:?})?")))
     }
 }

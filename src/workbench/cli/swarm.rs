@@ -13,7 +13,8 @@ use clap::{Arg, ArgAction, Args, Subcommand, value_parser};
 
 use super::options::{
     ArgumentError, CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, Rejection, SharedArguments,
-    ValueError, check_builtin_arguments, durability_error, faults, jitter, overrides, probability, workload_named,
+    ValueError, check_builtin_arguments, clock_note, durability_error, faults, jitter, overrides, probability,
+    workload_named,
 };
 use super::output::warn;
 use super::{Output, reject};
@@ -22,7 +23,7 @@ use crate::cluster::processes::{SignalHandlers, interrupts};
 use crate::cluster::traced::block_sigchld;
 use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
-use crate::runner::{HostResources, MAX_NODES, NodeSource, TestError};
+use crate::runner::{HostResources, MAX_NODES, NodeSource, TestConfig, TestError};
 use crate::swarm::{DEFAULT_SEEDS, FailedCase, Seeds, Shard, Swarm, SwarmPhase, SwarmReport, print_command_on_panic};
 use gossip_gloomers_runtime::time::Duration;
 use progress::SwarmProgress;
@@ -65,7 +66,8 @@ pub(super) struct SwarmArguments {
     load: LoadArguments,
     #[command(flatten)]
     network: NetworkArguments,
-    /// Faults to choose from, as in `gloomers test`, or `none` [default: all faults that apply to the workload]
+    /// Faults to choose from, as in `gloomers test`, or `none` [default: those of partition, one-way, kill, pause,
+    /// slow and skew that apply to the workload]
     #[arg(long, value_name = "F,...")]
     nemesis: Option<String>,
     #[command(flatten)]
@@ -80,7 +82,7 @@ pub(super) struct SwarmArguments {
     #[arg(long, value_name = "J")]
     jitter: Option<String>,
     /// Give each node a data folder that survives when the node is killed, and require that no acknowledged write is
-    /// lost
+    /// lost [default: on if built-in nodes have disk faults]
     #[arg(long)]
     durable: bool,
     /// Treat each kill as a power failure: a program may lose writes to its data folder that it has not synced
@@ -245,11 +247,12 @@ fn read(arguments: SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let count = seeds.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
     let seeds = Seeds { first: first_seed, count, corpus: known, shard };
     let subject = NodeSource::from_bin(bin.as_ref());
+    let durable = durable || bin.is_none() && faults.iter().flatten().any(|fault| fault.is_of_disks());
     let swarm = Swarm { subject, arguments, seeds, jobs, time_limit, nodes, faults, ..Swarm::of(workload) };
     let swarm = Swarm { loss, duplication, jitter, durable, power_loss, processors, ..swarm };
-    let shared = SharedArguments { load: &load, network: &network, timing: &timing, checks: &checks };
+    let groups = SharedArguments { load: &load, network: &network, timing: &timing, checks: &checks };
     let (overrides, check_timeout) =
-        overrides(shared, |overrides| Swarm { overrides: overrides.clone(), ..swarm.clone() }.problems())?;
+        overrides(groups, |overrides| Swarm { overrides: overrides.clone(), ..swarm.clone() }.problems())?;
     let swarm = Swarm { overrides, check_timeout, ..swarm };
     Ok(SwarmPlan { swarm, ends: StopConditions { budget, at_failure: until_failure }, quiet, corpus, report })
 }
@@ -289,6 +292,10 @@ pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::R
         Ok(plan) => plan,
         Err(rejection) => return reject(&rejection, output),
     };
+    let nemesis = plan.swarm.faults.clone().unwrap_or_default();
+    if let Some(note) = clock_note(&TestConfig { nemesis, ..plan.swarm.config(0) }) {
+        warn(format_args!("{note}"));
+    }
     if plan.swarm.subject == NodeSource::Builtin {
         print_command_on_panic();
     } else if let Err(error) = try_program(&plan.swarm) {
@@ -442,10 +449,7 @@ mod tests {
             ["", "--loss 0 --duplication 0"].map(|line| swarm(&format!("-w g-set {line}")).expect("valid input"));
         assert!((0..20).any(|seed| all.config(seed) != without.config(seed)));
         for seed in 0..20 {
-            assert_eq!(
-                without.config(seed),
-                crate::runner::TestConfig { loss: 0.0, duplication: 0.0, ..all.config(seed) }
-            );
+            assert_eq!(without.config(seed), TestConfig { loss: 0.0, duplication: 0.0, ..all.config(seed) });
         }
     }
 
@@ -461,11 +465,11 @@ mod tests {
         for seed in 0..20 {
             let (config, random) = (swarm.config(seed), plain.config(seed));
             let limit = random.time_limit.as_secs() + 31;
-            let random = crate::runner::TestConfig { time_limit: Duration::from_secs(limit), ..random };
+            let random = TestConfig { time_limit: Duration::from_secs(limit), ..random };
             let arguments = random.to_arguments(None).into_iter().chain(line.split_whitespace().map(str::to_owned));
             let test = crate::cli::options::TestOptions::parse(arguments.map(Into::into)).expect("valid input").config;
             let warm_up = if test.nemesis.is_empty() { Duration::ZERO } else { test.warm_up };
-            assert_eq!(config, crate::runner::TestConfig { warm_up, ..test });
+            assert_eq!(config, TestConfig { warm_up, ..test });
         }
     }
 
@@ -496,6 +500,7 @@ mod tests {
             "-w echo --node-count 0",
             "-w echo --node-count 5-3",
             "-w echo --nemesis kil",
+            "-w echo --nemesis disk-full",
             "-w echo --loss 1.5",
             "-w echo --duplication often",
             "-w echo --jitter loud",

@@ -9,7 +9,7 @@ use std::io;
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 
-use crate::cluster::{Cluster, Halt, OutputTail, Skew, Status};
+use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::{Delays, stream};
 use gossip_gloomers_runtime::engine::{Engine, EngineConfig, StateMachine};
 use gossip_gloomers_runtime::node::Node;
@@ -55,6 +55,10 @@ pub struct SimulatedCluster {
     wake_ups: BTreeSet<(Time, usize)>,
     /// The nodes with output that has not been forwarded yet, in the order in which they produced it.
     with_output: Vec<usize>,
+    /// The nodes that have exited after an injected disk error and have not been reported yet.
+    exited: VecDeque<usize>,
+    /// Whether a node without a disk was given a disk fault.
+    has_ignored_disk_fault: bool,
 }
 
 /// The simulated machine that a node runs on, which persists across restarts.
@@ -62,12 +66,17 @@ struct NodeHost {
     clock: Clock,
     /// How far the wall clock has jumped forward. A process reads the wall clock only when it starts.
     wall_clock_offset: Duration,
+    /// How far the wall clock has been set back.
+    wall_clock_back: Duration,
     /// The lag with which lines and timers are handled.
     lag: Duration,
     /// The simulated delay of the next wake-up.
     wake_up_delay: Duration,
     /// The disk, which survives restarts; `None` if the nodes have no disks.
     disk: Option<MemoryLog>,
+    disk_fault: Option<DiskFault>,
+    /// Whether a write of the current process, or of the last one, failed because of `disk_fault`.
+    has_seen_disk_error: bool,
     process: Option<NodeProcess>,
 }
 
@@ -80,6 +89,8 @@ struct NodeProcess {
     state: ProcessState,
     /// The unread lines, each with the time at which it will be read unless the process is paused.
     pipe: VecDeque<(Time, Vec<u8>)>,
+    /// If a write is waiting for a stalled disk, the position in the output from which lines depend on that write.
+    held_from: Option<usize>,
 }
 
 /// The state of a simulated process.
@@ -91,14 +102,14 @@ enum ProcessState {
     Paused,
     /// The process will be killed in the middle of its next wake-up, or will find its disk full at that point.
     KillPending,
-    /// The disk is full. The process exits as soon as its error replies have been sent.
-    DiskFull,
+    /// A write has failed. The process exits as soon as its error replies have been sent.
+    WriteFailed,
 }
 
 impl ProcessState {
     /// Returns whether the process has not been killed.
     const fn is_alive(self) -> bool {
-        !matches!(self, Self::KillPending | Self::DiskFull)
+        !matches!(self, Self::KillPending | Self::WriteFailed)
     }
 }
 
@@ -183,9 +194,12 @@ impl SimulatedCluster {
         let host = || NodeHost {
             clock: Clock::ACCURATE,
             wall_clock_offset: zero,
+            wall_clock_back: zero,
             lag: zero,
             wake_up_delay: zero,
             disk: disk.cloned(),
+            disk_fault: None,
+            has_seen_disk_error: false,
             process: None,
         };
         Self {
@@ -197,14 +211,18 @@ impl SimulatedCluster {
             delays: Delays::default(),
             wake_ups: BTreeSet::new(),
             with_output: Vec::new(),
+            exited: VecDeque::new(),
+            has_ignored_disk_fault: false,
         }
     }
 
     /// Feeds a node the lines that are due, fires its timers, and schedules its next event.
     fn run_due(&mut self, node: usize) {
-        let NodeHost { clock, lag, wake_up_delay, disk, process: Some(process), .. } = &mut self.hosts[node] else {
+        let host = &mut self.hosts[node];
+        let NodeHost { clock, lag, wake_up_delay, disk, disk_fault, process: Some(process), .. } = host else { return };
+        if process.held_from.is_some() && *disk_fault == Some(DiskFault::Stall) {
             return;
-        };
+        }
         if matches!(process.state, ProcessState::Syncing(until) if until <= self.now) {
             process.state = ProcessState::Running;
         }
@@ -213,7 +231,7 @@ impl SimulatedCluster {
             let fires = process.next_timer(clock, *lag + *wake_up_delay).map(|due| self.delays.node(node, due));
             let fires = fires.is_some_and(|due| due <= self.now);
             let age = Time::ZERO + clock.at(self.now).since(process.started);
-            let start = process.machine.output().len();
+            let start = process.held_from.take().unwrap_or(process.machine.output().len());
             while process.next_read().is_some_and(|due| due <= self.now)
                 && let Some((_, mut line)) = process.pipe.pop_front()
             {
@@ -236,9 +254,19 @@ impl SimulatedCluster {
                     }
                     // Simulate a full disk instead of a kill.
                     process.machine.on_unstored(start);
-                    process.state = ProcessState::DiskFull;
+                    process.state = ProcessState::WriteFailed;
                 }
                 _ if is_killed => return self.end(node),
+                (Some(_), Some(_)) if *disk_fault == Some(DiskFault::Stall) => process.held_from = Some(start),
+                (Some(disk), Some(batch)) if disk_fault.is_some() => {
+                    // A full disk may take a part of the batch, and a failed sync may or may not have stored it.
+                    if *disk_fault != Some(DiskFault::Error) {
+                        disk.tear(batch, &mut self.kills);
+                    }
+                    process.machine.on_unstored(start);
+                    process.state = ProcessState::WriteFailed;
+                    host.has_seen_disk_error = true;
+                }
                 (Some(disk), Some(batch)) => {
                     disk.commit(batch);
                     let until = self.now + self.delays.syncing();
@@ -250,7 +278,7 @@ impl SimulatedCluster {
             }
             let has_more = match process.state {
                 ProcessState::Syncing(_) => false,
-                ProcessState::DiskFull => true,
+                ProcessState::WriteFailed => true,
                 ProcessState::Running | ProcessState::Paused | ProcessState::KillPending => {
                     !process.machine.output().is_empty()
                 }
@@ -267,11 +295,12 @@ impl SimulatedCluster {
         let NodeHost { clock, lag, wake_up_delay, process: Some(process), .. } = &mut self.hosts[node] else { return };
         let fires = process.next_timer(clock, *lag + *wake_up_delay).map(|due| self.delays.node(node, due));
         let next = match process.state {
+            _ if process.held_from.is_some() => None,
             ProcessState::Running | ProcessState::KillPending => {
                 [process.next_read(), fires].into_iter().flatten().min()
             }
             ProcessState::Syncing(until) => Some(until),
-            ProcessState::Paused | ProcessState::DiskFull => None,
+            ProcessState::Paused | ProcessState::WriteFailed => None,
         };
         if next == process.wake_up {
             return;
@@ -296,15 +325,17 @@ impl SimulatedCluster {
         for node in std::mem::take(&mut self.with_output) {
             let Some(process) = &mut self.hosts[node].process else { continue };
             let output = process.machine.output();
+            let ready = process.held_from.as_mut().map_or(output.len(), std::mem::take);
             let mut start = 0;
-            for end in memchr::memchr_iter(b'\n', output) {
+            for end in memchr::memchr_iter(b'\n', &output[..ready]) {
                 on_line(node, self.now, &output[start..end]);
                 start = end + 1;
             }
-            output.clear();
+            output.drain(..ready);
             output.shrink_to(OUTPUT_CAPACITY);
-            if process.state == ProcessState::DiskFull {
+            if process.state == ProcessState::WriteFailed {
                 self.end(node);
+                self.exited.extend(self.hosts[node].has_seen_disk_error.then_some(node));
             }
         }
     }
@@ -319,12 +350,15 @@ impl Cluster for SimulatedCluster {
         self.end(node);
         let host = &mut self.hosts[node];
         let started = host.clock.at(self.now);
-        let incarnation = EPOCH_US + (started + host.wall_clock_offset).as_nanos() / 1000;
+        let wall_clock = started + Duration::from_micros(EPOCH_US) + host.wall_clock_offset - host.wall_clock_back;
+        let incarnation = wall_clock.as_nanos() / 1000;
+        host.has_seen_disk_error = false;
         let seed = self.seed ^ (node as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ self.now.as_nanos();
         let stored = host.disk.as_mut().map(MemoryLog::stored);
         let machine = (self.factory)(StartParams { node, incarnation, seed, stored });
         let pipe = VecDeque::new();
-        host.process = Some(NodeProcess { machine, started, wake_up: None, state: ProcessState::Running, pipe });
+        host.process =
+            Some(NodeProcess { machine, started, wake_up: None, state: ProcessState::Running, pipe, held_from: None });
         Ok(())
     }
 
@@ -376,7 +410,7 @@ impl Cluster for SimulatedCluster {
         let NodeHost { disk: Some(_), process: Some(process), .. } = &mut self.hosts[node] else {
             return self.end(node);
         };
-        if process.state != ProcessState::Running || self.kills.random_bool(0.5) {
+        if process.state != ProcessState::Running || process.held_from.is_some() || self.kills.random_bool(0.5) {
             return self.end(node);
         }
         process.state = ProcessState::KillPending;
@@ -420,6 +454,33 @@ impl Cluster for SimulatedCluster {
         self.schedule(node);
     }
 
+    fn set_clock_back(&mut self, node: usize, back: Duration) {
+        self.hosts[node].wall_clock_back += back;
+    }
+
+    /// Changes a node's disk. A node only writes to its disk while it runs, and it exits when a write fails.
+    fn set_disk_fault(&mut self, node: usize, fault: Option<DiskFault>) {
+        let host = &mut self.hosts[node];
+        host.disk_fault = fault;
+        self.has_ignored_disk_fault |= fault.is_some() && host.disk.is_none();
+        if host.process.as_ref().is_some_and(|process| process.held_from.is_some()) {
+            self.run_due(node);
+        }
+    }
+
+    fn has_seen_disk_error(&self, node: usize) -> bool {
+        self.hosts[node].has_seen_disk_error
+    }
+
+    fn take_dead(&mut self) -> Option<usize> {
+        self.exited.pop_front()
+    }
+
+    fn remarks(&self) -> Vec<String> {
+        let remark = "the disk faults had no effect, because the nodes have no disks";
+        Vec::from_iter(self.has_ignored_disk_fault.then(|| remark.to_owned()))
+    }
+
     fn delay(&mut self, delays: Delays) {
         self.delays = delays;
         for host in &mut self.hosts {
@@ -429,7 +490,8 @@ impl Cluster for SimulatedCluster {
 
     fn status(&mut self, node: usize) -> Status {
         let is_alive = self.hosts[node].process.as_ref().is_some_and(|process| process.state.is_alive());
-        if is_alive { Status::Alive } else { Status::Dead("not running".into()) }
+        let why = if self.hosts[node].has_seen_disk_error { "a write failed" } else { "not running" };
+        if is_alive { Status::Alive } else { Status::Dead(why.into()) }
     }
 
     fn debug(&self, node: usize) -> Option<String> {

@@ -270,6 +270,12 @@ pub(super) fn whole_faults(config: &TestConfig, outcome: &Outcome, incidents: &[
                 open.push((fault, faults.len()));
                 faults.push(InjectedFault { at: first.at, steps, description: begins, kind: None });
             }
+            // A restart also starts the nodes that exited after a disk error, so it can matter without any kill.
+            FaultTransition::Ends(Fault::Kill)
+                if config.has_disk_faults() && open.iter().all(|(other, _)| *other != Fault::Kill) =>
+            {
+                faults.push(InjectedFault { at: first.at, steps, description: begins, kind: None });
+            }
             FaultTransition::Ends(fault) => {
                 for (_, index) in open.extract_if(.., |(other, _)| *other == fault || other.cuts() && fault.cuts()) {
                     let InjectedFault { description, .. } = &mut faults[index];

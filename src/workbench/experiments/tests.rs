@@ -21,7 +21,7 @@ fn config(seed: u64, nemesis: &[Fault], loss: f64) -> TestConfig {
         nemesis_interval: Duration::from_secs(1),
         loss,
         duplication: loss,
-        durable: nemesis.contains(&Fault::Kill),
+        durable: nemesis.iter().any(|fault| *fault == Fault::Kill || fault.is_of_disks()),
         virtual_time: true,
         seed,
         ..TestConfig::default()

@@ -1,11 +1,12 @@
-//! Reconstructs the partitions, kills and pauses of a run from the nemesis operations in its history.
+//! Reconstructs the partitions, outages, disk faults and clock jumps of a run from the nemesis operations in its history.
 
 use serde::Serialize;
 
+use crate::cluster::DiskFault;
 use crate::edn::Value;
 use crate::explain::words::seconds;
-use crate::history::{History, Process};
-use crate::nemesis::{Fault, FaultTransition};
+use crate::history::{History, Op, Process};
+use crate::nemesis::{FAIL_STOP, Fault, FaultTransition, RESTART, UNDONE};
 
 /// A network partition, possibly one-way, and its duration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -79,7 +80,7 @@ impl PartitionSpan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OutageKind {
-    /// The node was killed and lost its memory.
+    /// The node was killed, or exited after a disk error, and lost its memory.
     Killed,
     /// The node was paused.
     Paused,
@@ -96,9 +97,21 @@ pub struct Outage {
     pub from_us: i64,
     /// The time at which the node was restarted or resumed, if it was.
     pub to_us: Option<i64>,
+    /// Whether the node exited by itself after an injected disk error.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_fail_stop: bool,
+    /// The changes to the node's files that a power failure undid.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undone: Vec<String>,
 }
 
 impl Outage {
+    /// Creates an outage that has not ended.
+    #[must_use]
+    pub fn new(node: &str, stop: OutageKind, from_us: i64) -> Self {
+        Self { node: node.to_owned(), stop, from_us, to_us: None, is_fail_stop: false, undone: Vec::new() }
+    }
+
     /// Returns a description such as `n2 was killed at 3.10 s and restarted at 5.00 s`.
     #[must_use]
     pub fn describe(&self) -> String {
@@ -112,16 +125,42 @@ impl Outage {
 
     fn describe_with_start(&self, start: &str) -> String {
         let (stopped, resumed) = match self.stop {
-            OutageKind::Killed => ("killed", "restarted"),
-            OutageKind::Paused => ("paused", "resumed"),
+            OutageKind::Killed if self.is_fail_stop => ("exited after a disk error", "restarted"),
+            OutageKind::Killed => ("was killed", "restarted"),
+            OutageKind::Paused => ("was paused", "resumed"),
         };
+        let was = if self.is_fail_stop { "was " } else { "" };
         let end = self.to_us.map_or_else(
             || format!("not {resumed} before the history ended"),
             |to| format!("{resumed} at {}", seconds(to)),
         );
         let then = if start.is_empty() && self.to_us.is_some() { ", then" } else { " and" };
-        format!("{} was {stopped}{start}{then} {end}", self.node)
+        format!("{} {stopped}{start}{then} {was}{end}", self.node)
     }
+}
+
+/// An interval during which a node's disk failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DiskSpan {
+    /// The affected node.
+    pub node: String,
+    /// The way in which the disk failed.
+    pub fault: DiskFault,
+    /// The start time, in microseconds since the start of the history.
+    pub from_us: i64,
+    /// The time at which the disk worked again, if it did.
+    pub to_us: Option<i64>,
+}
+
+/// A backward jump of a node's wall clock.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClockJump {
+    /// The affected node.
+    pub node: String,
+    /// The time of the jump, in microseconds since the start of the history.
+    pub at_us: i64,
+    /// The length of the jump, in microseconds.
+    pub back_us: i64,
 }
 
 /// The faults that explanations take into account.
@@ -131,6 +170,10 @@ pub struct Faults {
     pub partitions: Vec<PartitionSpan>,
     /// The kills and pauses, ordered by start time.
     pub outages: Vec<Outage>,
+    /// The disk faults, ordered by start time.
+    pub disks: Vec<DiskSpan>,
+    /// The backward jumps of wall clocks, in time order.
+    pub jumps: Vec<ClockJump>,
 }
 
 impl Faults {
@@ -147,22 +190,14 @@ impl Faults {
                 {
                     faults.heal(us);
                 }
-                Some(
-                    FaultTransition::Begins(Fault::Kill | Fault::Pause)
-                    | FaultTransition::Ends(Fault::Kill | Fault::Pause),
-                ) => {
-                    for (node, what) in op.value.entries().unwrap_or_default() {
-                        let Some(node) = node.as_str() else { continue };
-                        match what.as_keyword() {
-                            Some("killed") => faults.stop(node, OutageKind::Killed, us),
-                            Some("paused") => faults.stop(node, OutageKind::Paused, us),
-                            Some("started") => faults.resume(node, OutageKind::Killed, us),
-                            Some("resumed") => faults.resume(node, OutageKind::Paused, us),
-                            _ => {}
-                        }
-                    }
-                }
-                _ => {}
+                Some(turn) => match turn.fault() {
+                    Fault::Kill | Fault::Pause => faults.stop_or_start(op, us),
+                    Fault::Disk(fault) => faults.change_disks(&op.value, fault, us),
+                    Fault::Skew | Fault::ClockBack => faults.jump(&op.value, us),
+                    Fault::Partition | Fault::OneWay | Fault::Slow => {}
+                },
+                None if op.f == FAIL_STOP || op.f == RESTART => faults.stop_or_start(op, us),
+                None => {}
             }
         }
         faults
@@ -195,7 +230,54 @@ impl Faults {
             self.resume(node, OutageKind::Paused, us);
         }
         if self.open(node, stop).is_none() {
-            self.outages.push(Outage { node: node.to_owned(), stop, from_us: us, to_us: None });
+            self.outages.push(Outage::new(node, stop, us));
+        }
+    }
+
+    /// Records the outcome of an operation that stops or starts nodes.
+    fn stop_or_start(&mut self, op: &Op, us: i64) {
+        for (node, what) in by_node(&op.value) {
+            match what.as_keyword() {
+                Some(how @ ("killed" | "exited")) => {
+                    self.stop(node, OutageKind::Killed, us);
+                    let outage = self.open(node, OutageKind::Killed).expect("the node has just stopped");
+                    (outage.is_fail_stop, outage.undone) = (how == "exited", undone(op, node));
+                }
+                Some("paused") => self.stop(node, OutageKind::Paused, us),
+                Some("started") => {
+                    self.resume(node, OutageKind::Killed, us);
+                    self.repair(node, us);
+                }
+                Some("resumed") => self.resume(node, OutageKind::Paused, us),
+                _ => {}
+            }
+        }
+    }
+
+    /// Records the outcome of an operation that starts or ends a disk fault.
+    fn change_disks(&mut self, value: &Value, fault: DiskFault, us: i64) {
+        for (node, what) in by_node(value) {
+            if matches!(what.as_keyword(), Some("failing" | "restored")) {
+                self.repair(node, us);
+            }
+            if what.as_keyword() == Some("failing") {
+                self.disks.push(DiskSpan { node: node.to_owned(), fault, from_us: us, to_us: None });
+            }
+        }
+    }
+
+    fn repair(&mut self, node: &str, us: i64) {
+        if let Some(span) = self.disks.iter_mut().rfind(|span| span.node == node) {
+            span.to_us.get_or_insert(us);
+        }
+    }
+
+    /// Records the backward jumps in the outcome of an operation that changes clocks.
+    fn jump(&mut self, value: &Value, at_us: i64) {
+        for (node, change) in by_node(value) {
+            if let Some(&Value::Int(back_us)) = field(change.entries().unwrap_or_default(), "back-us") {
+                self.jumps.push(ClockJump { node: node.to_owned(), at_us, back_us });
+            }
         }
     }
 
@@ -227,6 +309,22 @@ impl Faults {
         self.outages_of(node, from_us, to_us)
             .find(|outage| outage.stop == OutageKind::Killed && outage.from_us >= from_us)
     }
+}
+
+/// Returns the entries of a map from node IDs to values.
+fn by_node(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    value.entries().unwrap_or_default().iter().filter_map(|(node, what)| Some((node.as_str()?, what)))
+}
+
+fn field<'a>(entries: &'a [(Value, Value)], name: &str) -> Option<&'a Value> {
+    entries.iter().find(|(key, _)| key.as_keyword() == Some(name)).map(|(_, value)| value)
+}
+
+/// Returns the changes that a kill undid on a node.
+fn undone(kill: &Op, node: &str) -> Vec<String> {
+    let lists = field(&kill.extra, UNDONE).into_iter().flat_map(by_node).filter(|(name, _)| *name == node);
+    let changes = lists.flat_map(|(_, changes)| changes.items().into_iter().flatten());
+    changes.filter_map(|change| change.as_str().map(str::to_owned)).collect()
 }
 
 #[cfg(test)]
@@ -276,9 +374,8 @@ mod tests {
             (2_000, "pause", "{\"n2\" :paused, \"n1\" :not-running}"),
             (3_000, "start", "{\"n0\" :already-running, \"n1\" :started}"),
         ]);
-        let killed =
-            Outage { node: "n1".to_owned(), stop: OutageKind::Killed, from_us: 1_000_000, to_us: Some(3_000_000) };
-        let paused = Outage { node: "n2".to_owned(), stop: OutageKind::Paused, from_us: 2_000_000, to_us: None };
+        let killed = Outage { to_us: Some(3_000_000), ..Outage::new("n1", OutageKind::Killed, 1_000_000) };
+        let paused = Outage::new("n2", OutageKind::Paused, 2_000_000);
         assert_eq!(faults.outages, [killed, paused]);
         assert_eq!(faults.outages_of("n1", 0, 999_999).count(), 0);
         assert_eq!(faults.outages_of("n1", 3_000_000, 9_000_000).count(), 1);

@@ -71,7 +71,7 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
 pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) -> Option<Hint> {
     let end = subject.acknowledgment().filter(|_| subject.is_traceable && evidence.truncated_at().is_none())?;
     let (node, at) = (evidence.node_of(end), end.time / 1_000);
-    let death = evidence.faults().kill_of(node, at, i64::MAX)?;
+    let death = evidence.faults().kill_of(node, at, i64::MAX).filter(|outage| !outage.is_fail_stop)?;
     let is_out =
         |it: &&MessageRecord| &*it.src == node && it.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us);
     (!subject.journey.carriers.iter().any(is_out)).then(|| Hint::ReplyBeforeReplication {

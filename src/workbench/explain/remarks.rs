@@ -2,9 +2,11 @@
 
 use serde::Serialize;
 
+use crate::cluster::DiskFault;
 use crate::explain::facts::{MessageAt, MessageFrom, NodeAdds, OutcomeCount, QuotedOp, Transaction, TypeCount, facts};
 use crate::explain::words::{NodeList, counted, duration, list, seconds};
 use crate::explain::{Outage, PartitionSpan};
+use crate::nemesis::Fault;
 
 facts! {
     /// The fact behind a [remark](super::Claim::Remark). "The value" means the value being explained.
@@ -48,6 +50,28 @@ facts! {
                 ),
             }
         },
+
+        // Disks and clocks.
+
+        /// A node's disk had an injected fault from the step's time on.
+        DiskFault {
+            node: String,
+            #[serde(serialize_with = "disk_fault_name")] fault: DiskFault,
+            until_us: Option<i64>,
+        } =>
+            format!(
+                "{node}'s disk {} until {}.",
+                match fault {
+                    DiskFault::Error => "failed reads and writes with EIO",
+                    DiskFault::Full => "failed writes with ENOSPC",
+                    DiskFault::SyncError => "failed syncs with EIO",
+                    DiskFault::Stall => "blocked writes and syncs",
+                },
+                until_us.map_or_else(|| "the end of the history".to_owned(), seconds)
+            ),
+        /// A node's wall clock jumped back at the step's time.
+        ClockBack { node: String, back_us: i64 } =>
+            format!("{node}'s wall clock was set back by {}.", duration(*back_us)),
 
         // One operation.
 
@@ -330,6 +354,11 @@ impl BadWrite {
             }
         }
     }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
+fn disk_fault_name<S: serde::Serializer>(fault: &DiskFault, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(Fault::Disk(*fault).name())
 }
 
 /// Describes a cycle of transactions, such as `T1 → T2 → T1 is a dependency cycle`.

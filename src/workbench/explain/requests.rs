@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use crate::check::stats;
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::faults::Outage;
+use crate::explain::hosts;
 use crate::explain::words::{duration, seconds};
 use crate::explain::{
     Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic, sort_by_time,
@@ -131,6 +132,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     let has_arrived = is_kept && exchange.requests.iter().any(|request| request.has_arrived());
     let outages = evidence.faults().outages_of(node, from, until).filter(|_| has_arrived);
     steps.extend(outages.map(|outage| ExplanationStep::outage(evidence, outage)));
+    steps.extend(hosts::steps(evidence, |other| other == node, from..=until));
     let outcome = match end {
         None => format!("{what} never completed"),
         Some(end) => {
@@ -313,6 +315,7 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     }) {
         steps.push(Remark::CutOff { cut: cut.clone() }.step().at(cut.from_us).on(node));
     }
+    steps.extend(hosts::steps(evidence, |other| other == node, i64::MIN..=i64::MAX));
     for mute in evidence.journal.mutes().iter().filter(|mute| &*mute.node == node.as_str()) {
         let at = evidence.us(mute.at);
         steps.push(Remark::Muted { time_us: at, reason: mute.reason.clone() }.step().at(at).on(node));

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
-use crate::nemesis::{Fault, FaultTransition};
+use crate::nemesis::{FAIL_STOP, Fault, FaultTransition};
 use crate::runner::TestConfig;
 
 /// The nodes and the number of client threads, which together determine the node that an operation was sent to.
@@ -102,12 +102,13 @@ pub(super) fn until_total_state_loss(history: &History, layout: Layout<'_>) -> H
     history.ops().iter().enumerate().filter_map(truncate).collect()
 }
 
-/// Returns the nodes that a nemesis operation killed.
+/// Returns the nodes that a nemesis operation killed. A node that exited after a disk error counts as killed.
 fn victims(op: &Op) -> impl Iterator<Item = &str> {
-    let is_kill =
-        op.process == Process::Nemesis && FaultTransition::of(&op.f) == Some(FaultTransition::Begins(Fault::Kill));
+    let is_kill = op.process == Process::Nemesis
+        && (op.f == FAIL_STOP || FaultTransition::of(&op.f) == Some(FaultTransition::Begins(Fault::Kill)));
     let nodes = op.value.entries().filter(|_| is_kill).unwrap_or_default();
-    nodes.iter().filter_map(|(node, outcome)| node.as_str().filter(|_| outcome.as_keyword() == Some("killed")))
+    let is_down = |outcome: &Value| matches!(outcome.as_keyword(), Some("killed" | "exited"));
+    nodes.iter().filter_map(move |(node, outcome)| node.as_str().filter(|_| is_down(outcome)))
 }
 
 /// Maps each killed node to the history position of its last kill.

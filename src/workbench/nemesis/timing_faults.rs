@@ -1,4 +1,4 @@
-//! Slow nodes and skewed clocks. These faults require virtual time.
+//! Slow nodes, skewed clocks and clocks that are set back. These faults require virtual time.
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -14,9 +14,12 @@ const LAG_MS: std::ops::RangeInclusive<u64> = 10..=500;
 /// The maximum error of a clock's rate in either direction, in parts per million: far worse than any quartz clock.
 const MAX_PPM: i32 = 50_000;
 
-/// The maximum forward jump of a wall clock, in seconds. Clocks never jump back, because a node takes its incarnation
-/// number from the wall clock, and peers would ignore an incarnation that appears older than its predecessor.
+/// The maximum forward jump of a wall clock, in seconds.
 const MAX_JUMP_SECS: u64 = 4 * 3600;
+
+/// The ranges of a backward jump, in milliseconds, each as likely as the others. Most jumps are short, because a clock
+/// repeats a time that the node has already seen only if it stays within the test.
+const BACK_MS: [std::ops::RangeInclusive<u64>; 4] = [10..=1_000, 1_000..=3_000, 3_000..=10_000, 10_000..=3_600_000];
 
 /// Picks a random lag for each affected node.
 pub(super) fn lags(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Duration)> {
@@ -36,6 +39,29 @@ pub(super) fn skews(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Sk
         }
     };
     victims.into_iter().map(|victim| (victim, skew())).collect()
+}
+
+/// Picks a random backward jump for each affected node.
+pub(super) fn jumps_back(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Duration)> {
+    let mut jump = || {
+        let range = BACK_MS[rng.random_range(0..BACK_MS.len())].clone();
+        Duration::from_millis(rng.random_range(range))
+    };
+    victims.into_iter().map(|victim| (victim, jump())).collect()
+}
+
+/// Returns the history value for the time by which a wall clock jumps back.
+pub(crate) fn back_value(back: Duration) -> Value {
+    Value::record([back_field(back)])
+}
+
+/// Returns the history value for a skew that sets the wall clock back.
+pub(crate) fn skew_back_value(faster_ppm: i32, back: Duration) -> Value {
+    Value::record([("faster-ppm", Value::Int(faster_ppm.into())), back_field(back)])
+}
+
+fn back_field(back: Duration) -> (&'static str, Value) {
+    ("back-us", Value::Int(i64::try_from(back.as_micros()).unwrap_or(i64::MAX)))
 }
 
 /// Returns the history value for a lag.
@@ -62,6 +88,8 @@ mod tests {
             let lags = lags(vec![1, 3], &mut rng);
             assert_eq!(lags.iter().map(|(victim, _)| *victim).collect::<Vec<_>>(), [1, 3]);
             assert!(lags.iter().all(|(_, lag)| (10..=500).contains(&lag.as_millis())), "{lags:?}");
+            let jumps = jumps_back(vec![2], &mut rng);
+            assert!(matches!(jumps[..], [(2, back)] if (10..=3_600_000).contains(&back.as_millis())), "{jumps:?}");
             let skews = skews(vec![0, 2], &mut rng);
             assert!(skews.iter().all(|(_, skew)| *skew != Skew::default()), "{skews:?}");
             assert!(skews.iter().all(|(_, skew)| skew.faster_ppm.abs() <= 50_000), "{skews:?}");

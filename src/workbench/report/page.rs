@@ -263,12 +263,7 @@ pub(super) fn write(
 
 /// Returns an outage for each crashed node, so that the page draws it like a killed node.
 fn deaths(journal: &Journal) -> impl Iterator<Item = Outage> {
-    journal.crashes().iter().map(|CrashRecord { at, node, .. }| Outage {
-        node: node.to_string(),
-        stop: OutageKind::Killed,
-        from_us: journal.us(*at),
-        to_us: None,
-    })
+    journal.crashes().iter().map(|CrashRecord { at, node, .. }| Outage::new(node, OutageKind::Killed, journal.us(*at)))
 }
 
 fn drawn<'a>(operations: &'a Operations<'a>) -> OperationColumns<'a> {

@@ -184,10 +184,11 @@ fn must(option: &str) -> String {
         "rate" => "be a non-negative number".to_owned(),
         "time-limit" => positive(MAX_DURATION.as_secs()),
         "init-timeout" => "be a positive number of seconds".to_owned(),
-        "client-timeout" => "be a number of seconds, at least 0.001 and less than one billion".to_owned(),
         "warm-up" => "be a number of seconds, at least 0 and less than one billion".to_owned(),
         "latency" => format!("be an integer from 0 to {}, in milliseconds", u32::MAX),
-        "nemesis-interval" => "be a number of seconds, at least 0.001 and less than one billion".to_owned(),
+        "nemesis-interval" | "client-timeout" => {
+            "be a number of seconds, at least 0.001 and less than one billion".to_owned()
+        }
         "availability" => "be total, or a number from 0 to 1".to_owned(),
         "key-count" => positive(MAX_KEYS),
         "max-txn-length" => positive(MAX_TXN_LENGTH),
@@ -221,9 +222,21 @@ impl TestConfig {
     }
 
     /// Returns whether the nodes get disks unless `--durable=false` is given. The nemesis may kill all nodes at once,
-    /// and without disks the built-in nodes would then lose acknowledged writes.
+    /// and without disks the built-in nodes would then lose acknowledged writes. A disk fault needs a disk.
     pub fn has_disks_by_default(&self) -> bool {
-        self.subject == NodeSource::Builtin && self.nemesis.contains(&Fault::Kill) && self.workload.node().stores()
+        let needs_disks = self.nemesis.contains(&Fault::Kill) || self.has_disk_faults();
+        self.subject == NodeSource::Builtin && needs_disks && self.workload.node().stores()
+    }
+
+    /// Returns the kinds of fault that the nemesis or the scenario may inject. A kind may appear more than once.
+    pub fn planned_faults(&self) -> impl Iterator<Item = Fault> {
+        let scripted = self.scenario.steps().iter().filter_map(|step| step.action.fault());
+        self.nemesis.iter().copied().chain(scripted)
+    }
+
+    /// Returns whether the nemesis or the scenario has a disk fault.
+    pub fn has_disk_faults(&self) -> bool {
+        self.planned_faults().any(Fault::is_of_disks)
     }
 
     /// Returns the timeout of a request that the workbench makes for itself, such as `topology`, given its `default`.
@@ -311,6 +324,17 @@ impl TestConfig {
                 continue;
             };
             conflicts.push(format!("--scenario: \"{}\" at {} {why}", step.text, format_duration(step.at)));
+        }
+        if let Some(fault) = self.planned_faults().find(|fault| fault.is_of_disks())
+            && self.subject == NodeSource::Builtin
+        {
+            let (fault, workload) = (fault.name(), self.workload.name());
+            if !self.workload.node().stores() {
+                conflicts
+                    .push(format!("The {fault} fault needs a disk, but the built-in {workload} node stores nothing"));
+            } else if !self.durable {
+                conflicts.push(format!("The {fault} fault needs a disk, which --durable=false takes from the nodes"));
+            }
         }
         if !self.nemesis.is_empty() && !self.warm_up.is_zero() && self.warm_up >= self.time_limit {
             let [warm_up, limit] = [self.warm_up, self.time_limit].map(|time| time.as_secs_f64());

@@ -11,8 +11,8 @@ enum FaultSource {
     Nemesis(Fault),
     /// Random loss or duplication.
     Network,
-    /// A scenario step that affects a single message.
-    Message,
+    /// A fault without a duration.
+    Instant,
 }
 
 /// Tracks the periods of a test in which no fault is active.
@@ -38,10 +38,10 @@ impl FaultTimeline {
         self.set(FaultSource::Network, is_faulty, now);
     }
 
-    /// Records a fault that affects a single message.
-    pub fn on_message(&mut self, now: Duration) {
-        self.set(FaultSource::Message, true, now);
-        self.set(FaultSource::Message, false, now);
+    /// Records a fault without a duration: one that affects a single message, or the restart after a fail-stop.
+    pub fn on_instant(&mut self, now: Duration) {
+        self.set(FaultSource::Instant, true, now);
+        self.set(FaultSource::Instant, false, now);
     }
 
     fn set(&mut self, source: FaultSource, is_active: bool, now: Duration) {
@@ -81,7 +81,7 @@ mod tests {
         free.on_transition(FaultTransition::Ends(Fault::Partition), at(7));
         free.on_network(false, at(8));
         free.on_transition(FaultTransition::Ends(Fault::Kill), at(9));
-        free.on_message(at(30));
+        free.on_instant(at(30));
         free.on_transition(FaultTransition::Begins(Fault::Pause), at(50));
         let covers = |from, to| free.covers(at(from)..at(to), at(10));
         assert!(covers(0, 5) && covers(18, 30) && covers(40, 45));

@@ -3,7 +3,9 @@
 use super::{RECOVERY, Test, TestError};
 use crate::cluster::{Skew, Status};
 use crate::edn::Value;
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction, isolated, lag_value, skew_value};
+use crate::nemesis::{
+    Fault, FaultEffect, NemesisAction, RESTART, back_value, isolated, lag_value, skew_back_value, skew_value,
+};
 use crate::workload::client::ClientReply;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -12,8 +14,17 @@ use gossip_gloomers_runtime::time::Duration;
 pub(super) struct PendingRestart {
     /// The outstanding `init` requests, as pairs of client ID and node index.
     awaited: Vec<(usize, usize)>,
-    /// The value to record in the history when the restart completes.
-    done: Value,
+    /// The name and the value of the operation to record in the history when the restart completes.
+    done: (&'static str, Value),
+}
+
+/// The changes that faults have made to a node's clock and that are still in effect.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct NodeClock {
+    /// How much faster the clock runs, in parts per million.
+    faster_ppm: i32,
+    /// How far the `clock-back` fault has set the wall clock back.
+    behind: Duration,
 }
 
 impl PendingRestart {
@@ -31,9 +42,11 @@ impl Test<'_> {
     pub(super) fn inject(&mut self, action: NemesisAction) -> Result<(), TestError> {
         let NemesisAction { transition: turn, invocation_value: wanted, effect } = action;
         let f = turn.name();
+        self.record_fail_stops();
         self.record_nemesis(f, wanted);
         self.log.fault_free.on_transition(turn, self.elapsed());
         let everyone = 0..self.config.nodes.len();
+        let mut extra = Vec::new();
         let done = match effect {
             FaultEffect::Partition(grudges) => {
                 self.router.network.cut(&grudges);
@@ -45,17 +58,43 @@ impl Test<'_> {
             }
             FaultEffect::Pause(victims) => self.apply_to_nodes(victims, |test, node| Ok(test.pause(node)))?,
             FaultEffect::Resume => self.apply_to_nodes(everyone, |test, node| Ok(test.resume(node)))?,
-            FaultEffect::Kill(victims) => self.apply_to_nodes(victims, |test, node| Ok(test.kill(node)))?,
+            FaultEffect::Kill(victims) => {
+                let done = self.apply_to_nodes(victims, |test, node| Ok(test.kill(node)))?;
+                extra.extend(self.disks.take_undone());
+                done
+            }
             FaultEffect::Restart => self.apply_to_nodes(everyone, Self::restart_node)?,
             FaultEffect::Slow(lags) => self.apply_with_argument(lags, Self::slow),
             FaultEffect::EndSlow => self.apply_with_argument(everyone.map(|node| (node, Duration::ZERO)), Self::slow),
             FaultEffect::Skew(skews) => self.apply_with_argument(skews, Self::skew),
             FaultEffect::EndSkew => self.apply_with_argument(everyone.map(|node| (node, Skew::default())), Self::skew),
+            FaultEffect::SkewBack { node, faster_ppm, back } => {
+                self.apply_with_argument([(node, (faster_ppm, back))], Self::skew_back)
+            }
+            FaultEffect::ClockBack(jumps) => self.apply_with_argument(jumps, Self::set_clock_back),
+            FaultEffect::EndClockBack => self.apply_to_nodes(everyone, |test, node| Ok(test.restore_clock(node)))?,
+            FaultEffect::Disk(fault, victims) => {
+                self.apply_to_nodes(victims, |test, node| Ok(test.break_disk(node, fault)))?
+            }
+            FaultEffect::EndDisk(fault) => {
+                self.apply_to_nodes(everyone, |test, node| Ok(test.repair_disk(node, fault)))?
+            }
         };
         if self.restart.is_over() {
-            self.record_nemesis(f, done);
+            self.record_nemesis_with(f, done, extra);
         } else {
-            self.restart.done = done;
+            self.restart.done = (f, done);
+        }
+        self.restart_stopped_nodes()
+    }
+
+    /// Restarts the nodes that exited after a disk error and whose disks work again, unless the nemesis is busy.
+    pub(super) fn restart_stopped_nodes(&mut self) -> Result<(), TestError> {
+        let nodes = self.disks.restartable();
+        if !nodes.is_empty() && self.restart.is_over() {
+            self.record_nemesis(RESTART, Value::Nil);
+            self.log.fault_free.on_instant(self.elapsed());
+            self.restart.done = (RESTART, self.apply_to_nodes(nodes, Self::restart_node)?);
         }
         Ok(())
     }
@@ -76,7 +115,9 @@ impl Test<'_> {
         }
         self.router.network.end_random_faults();
         self.log.fault_free.on_network(false, self.elapsed());
-        self.idle_for(RECOVERY)
+        self.idle_for(RECOVERY)?;
+        // A node may exit long after its disk error, and is then restarted during the recovery period.
+        if self.restart.is_over() { Ok(()) } else { self.drain() }
     }
 
     /// Handles the result of a restarted node's `init`.
@@ -85,11 +126,12 @@ impl Test<'_> {
         let index = self.restart.awaited.iter().position(|(sender, _)| *sender == client);
         let (_, node) = self.restart.awaited.swap_remove(index.expect("the client sent `init` to a restarted node"));
         if let Some(what) = self.init_problem(node, reply) {
-            return Err(self.startup_error(node, format!("{what} (after it was killed and restarted)")));
+            let why = if self.restart.done.0 == RESTART { "exited on a disk error and was" } else { "was killed and" };
+            return Err(self.startup_error(node, format!("{what} (after it {why} restarted)")));
         }
         if self.restart.is_over() {
-            let done = std::mem::take(&mut self.restart.done);
-            self.record_nemesis(FaultTransition::Ends(Fault::Kill).name(), done);
+            let (f, done) = std::mem::take(&mut self.restart.done);
+            self.record_nemesis(f, done);
         }
         Ok(())
     }
@@ -126,11 +168,33 @@ impl Test<'_> {
 
     fn skew(&mut self, node: usize, skew: Skew) -> Value {
         self.router.cluster.skew(node, skew);
+        self.clocks[node].faster_ppm = skew.faster_ppm;
         skew_value(skew)
     }
 
+    fn skew_back(&mut self, node: usize, (faster_ppm, back): (i32, Duration)) -> Value {
+        self.skew(node, Skew { faster_ppm, ahead: Duration::ZERO });
+        self.router.cluster.set_clock_back(node, back);
+        skew_back_value(faster_ppm, back)
+    }
+
+    fn set_clock_back(&mut self, node: usize, back: Duration) -> Value {
+        self.router.cluster.set_clock_back(node, back);
+        self.clocks[node].behind += back;
+        back_value(back)
+    }
+
+    fn restore_clock(&mut self, node: usize) -> &'static str {
+        let ahead = std::mem::take(&mut self.clocks[node].behind);
+        if ahead.is_zero() {
+            return "unaffected";
+        }
+        self.router.cluster.skew(node, Skew { faster_ppm: self.clocks[node].faster_ppm, ahead });
+        "restored"
+    }
+
     /// Returns whether the nemesis can act on a node. A crashed node is left alone, to be reported at the end.
-    fn is_running(&mut self, node: usize) -> bool {
+    pub(super) fn is_running(&mut self, node: usize) -> bool {
         !self.router.down[node] && self.router.cluster.status(node) == Status::Alive
     }
 
@@ -158,6 +222,9 @@ impl Test<'_> {
         }
         self.router.cluster.kill(node);
         self.router.down[node] = true;
+        if self.config.power_loss {
+            self.cut_power(node);
+        }
         "killed"
     }
 
@@ -165,6 +232,7 @@ impl Test<'_> {
         if !self.router.down[node] {
             return Ok("already-running");
         }
+        self.reset_disk(node);
         self.router.network.restart(node, self.router.cluster.now());
         self.router.down[node] = false;
         self.router.paused[node] = false;

@@ -26,7 +26,12 @@ pub(super) fn op(kind: OpKind, process: Process, f: &'static str, value: Value, 
 impl Test<'_> {
     /// Records a nemesis operation.
     pub(super) fn record_nemesis(&mut self, f: &'static str, value: Value) {
-        self.record(op(OpKind::Info, Process::Nemesis, f, value, Vec::new()));
+        self.record_nemesis_with(f, value, Vec::new());
+    }
+
+    /// Records a nemesis operation with additional fields.
+    pub(super) fn record_nemesis_with(&mut self, f: &'static str, value: Value, extra: Vec<(Value, Value)>) {
+        self.record(op(OpKind::Info, Process::Nemesis, f, value, extra));
     }
 
     /// Appends an operation to the history, setting its index and time.

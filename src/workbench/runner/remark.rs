@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::check::Caveat;
+use gossip_gloomers_runtime::time::Duration;
 
 /// A remark on a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,8 +16,30 @@ pub enum Remark {
     NoOverlap(OverlapRemedy),
     /// A part of the requested property was not checked.
     NotChecked(Caveat),
+    /// Nodes exited after injected disk errors. Holds the first exits, each with its status, and the number of others.
+    FailStops(Vec<NodeEvent>, usize),
+    /// Power failures undid changes. Holds the first failures, each with its changes, and the number of others.
+    PowerFailures(Vec<NodeEvent>, usize),
     /// A preformatted message from the cluster, the network, the run's folder or the explanations.
     Reported(String),
+}
+
+/// Something that a fault did to a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeEvent {
+    /// The node's ID.
+    pub node: String,
+    /// The time, measured from the start of the history.
+    pub at: Duration,
+    /// Phrases that describe the event.
+    pub details: Vec<String>,
+}
+
+/// Formats events as `n0 at 1.20 s (details)`, followed by the number of other events.
+fn list(events: &[NodeEvent], more: usize) -> String {
+    let describe = |it: &NodeEvent| format!("{} at {:.2} s ({})", it.node, it.at.as_secs_f64(), it.details.join(", "));
+    let more = (more > 0).then(|| format!("and {more} more in history.edn"));
+    events.iter().map(describe).chain(more).collect::<Vec<_>>().join("; ")
 }
 
 /// The option to change so that operations overlap.
@@ -54,6 +77,12 @@ impl fmt::Display for Remark {
                 write!(f, "no two operations overlapped, so this test could not find a race between them; {remedy}")
             }
             Self::NotChecked(caveat) => caveat.fmt(f),
+            Self::FailStops(first, more) => {
+                write!(f, "nodes exited after injected disk errors, which is not a crash: {}", list(first, *more))
+            }
+            Self::PowerFailures(first, more) => {
+                write!(f, "simulated power failures undid unsynced changes on {}", list(first, *more))
+            }
             Self::Reported(sentence) => f.write_str(sentence),
         }
     }

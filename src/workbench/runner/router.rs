@@ -29,8 +29,11 @@ pub(super) struct Router<'a> {
     pub(super) cluster: &'a mut dyn Cluster,
     pub(super) watch: &'a mut dyn Watch,
     pub(super) lateness: Lateness,
-    /// For each node, whether the nemesis has killed it. Nothing is delivered to a killed node.
+    /// For each node, whether the nemesis has killed it or it has exited after an injected disk error. Nothing is
+    /// delivered to such a node.
     pub(super) down: Vec<bool>,
+    /// The exits after an injected disk error that are not in the history yet, each with its node and its exit status.
+    pub(super) fail_stops: Vec<(usize, String)>,
     /// For each node, whether the nemesis has paused it.
     pub(super) paused: Vec<bool>,
     /// For each node, when its crash was detected.
@@ -69,6 +72,7 @@ impl<'a> Router<'a> {
             watch,
             lateness: Lateness::default(),
             down: vec![false; nodes.len()],
+            fail_stops: Vec::new(),
             paused: vec![false; nodes.len()],
             crashed_at: vec![None; nodes.len()],
             clients: Vec::new(),
@@ -197,6 +201,15 @@ impl<'a> Router<'a> {
         while let Some(node) = self.cluster.take_dead() {
             if self.down[node] {
                 // The nemesis killed the node at the same moment and will restart it.
+                continue;
+            }
+            if self.cluster.has_seen_disk_error(node)
+                && let Status::Dead(status) = self.cluster.status(node)
+            {
+                // Exiting is a correct reaction to a disk error. The kill ends the processes that the node left behind.
+                self.cluster.kill(node);
+                self.down[node] = true;
+                self.fail_stops.push((node, status));
                 continue;
             }
             self.crashed_at[node] = Some(self.cluster.now());

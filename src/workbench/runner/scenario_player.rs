@@ -86,7 +86,7 @@ impl Test<'_> {
             match action {
                 ScenarioAction::Fault(action) => self.inject(action)?,
                 ScenarioAction::Message { ends, number, message_fault } => {
-                    self.log.fault_free.on_message(self.elapsed());
+                    self.log.fault_free.on_instant(self.elapsed());
                     self.router.network.plan(ends, number, message_fault);
                 }
                 ScenarioAction::Loss(share) => self.set_message_loss(share),

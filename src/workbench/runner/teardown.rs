@@ -10,12 +10,13 @@ use crate::nemesis::Fault;
 use crate::network::CrashRecord;
 
 impl Test<'_> {
-    /// Returns the nodes that are down although the nemesis did not kill them.
+    /// Returns the nodes that are down although the nemesis neither killed them nor gave them a disk error.
     pub(super) fn crashes(&mut self) -> Vec<Crash> {
         let mut crashes = Vec::new();
         for (node, name) in self.config.nodes.iter().enumerate() {
             if let Status::Dead(status) = self.router.cluster.status(node)
                 && !self.router.down[node]
+                && !self.router.cluster.has_seen_disk_error(node)
             {
                 let output_tail = self.router.cluster.output_tail(node);
                 let noticed = self.router.crashed_at[node].unwrap_or(self.router.cluster.now());
@@ -37,6 +38,7 @@ impl Test<'_> {
         let Router { cluster, network, .. } = &self.router;
         let reported = cluster.remarks().into_iter().chain(network.traces()).chain(network.spoofing_remarks());
         remarks.extend(reported.map(Remark::Reported));
+        remarks.extend(self.disks.remarks());
         let death = |Crash { node, status, after, output_tail }: &Crash| CrashRecord {
             at: self.recorder.zero + *after,
             node: node.as_str().into(),

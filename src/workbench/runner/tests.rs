@@ -1,6 +1,7 @@
 //! Runs complete tests in virtual time, on nodes implemented as closures.
 
 mod calibration;
+mod hosts;
 
 use std::cell::Cell;
 use std::collections::VecDeque;

@@ -59,9 +59,10 @@ impl Test<'_> {
     }
 
     /// Returns whether a client stays open after it is replaced, so that a late reply to it does not mute the node.
-    /// Nodes are written for Maelstrom's timeouts, and cannot know that `--client-timeout` has changed them.
+    /// Nodes are written for Maelstrom's timeouts, and cannot know that `--client-timeout` has changed them. Nor can a
+    /// node that waits for a stalled disk withdraw the replies that it has already prepared.
     fn tolerates_late_replies(&self) -> bool {
-        self.config.client_timeout.is_some()
+        self.config.client_timeout.is_some() || self.disks.has_stalled()
     }
 
     /// Handles the result of a thread's request.

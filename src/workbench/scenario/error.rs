@@ -46,6 +46,8 @@ pub enum ActionError {
     Probability(String),
     #[error("{0:?} is not a clock rate from 0.5 to 1.5")]
     ClockRate(String),
+    #[error("a clock cannot be set back by {0:?}; the limit is one year")]
+    JumpBack(String),
     #[error("{0:?} is not a message number; messages are counted from 1")]
     MessageNumber(String),
     #[error("{body} is not a JSON object: {error}")]

@@ -2,7 +2,7 @@
 
 use super::format_duration;
 use crate::cluster::Skew;
-use crate::nemesis::{FaultEffect, Grudges};
+use crate::nemesis::{Fault, FaultEffect, Grudges};
 
 /// Returns the scenario lines that have this effect on these nodes.
 pub fn lines(effect: &FaultEffect, nodes: &[String]) -> Vec<String> {
@@ -23,6 +23,17 @@ pub fn lines(effect: &FaultEffect, nodes: &[String]) -> Vec<String> {
             skews.iter().map(|(node, skew)| format!("skew {} {}", nodes[*node], rate(*skew))).collect()
         }
         FaultEffect::EndSkew => vec!["end-skew".to_owned()],
+        FaultEffect::SkewBack { node, faster_ppm, back } => {
+            let rate = rate(Skew { faster_ppm: *faster_ppm, ..Skew::default() });
+            vec![format!("skew {} {rate} -{}", nodes[*node], format_duration(*back))]
+        }
+        FaultEffect::ClockBack(jumps) => {
+            jumps.iter().map(|(node, back)| format!("clock-back {} {}", nodes[*node], format_duration(*back))).collect()
+        }
+        FaultEffect::EndClockBack => vec!["end-clock-back".to_owned()],
+        FaultEffect::Disk(_, victims) if victims.is_empty() => Vec::new(),
+        FaultEffect::Disk(fault, victims) => vec![format!("{} {}", Fault::Disk(*fault).name(), names(victims))],
+        FaultEffect::EndDisk(fault) => vec![format!("end-{}", Fault::Disk(*fault).name())],
     }
 }
 
@@ -66,7 +77,7 @@ mod tests {
     use rand::SeedableRng as _;
 
     use super::*;
-    use crate::nemesis::{Fault, Nemesis, NemesisAction};
+    use crate::nemesis::{Nemesis, NemesisAction};
     use crate::scenario::ScenarioAction;
 
     #[test]
@@ -101,6 +112,9 @@ mod tests {
                     }
                     (FaultEffect::Skew(skews), again) => {
                         skews.iter().map(|skew| FaultEffect::Skew(vec![*skew])).eq(again.iter().cloned())
+                    }
+                    (FaultEffect::ClockBack(jumps), again) => {
+                        jumps.iter().map(|jump| FaultEffect::ClockBack(vec![*jump])).eq(again.iter().cloned())
                     }
                     (effect, [again]) => effect == again,
                     (FaultEffect::Partition(grudges), _) => grudges.iter().all(Vec::is_empty),

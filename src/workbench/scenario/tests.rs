@@ -49,6 +49,16 @@ fn every_fault_can_be_started_and_ended() {
             FaultTransition::Begins(Fault::Skew),
             FaultEffect::Skew(vec![(3, Skew { faster_ppm: -50_000, ahead: Duration::ZERO })]),
         ),
+        (
+            "skew n0 1 -1s",
+            FaultTransition::Begins(Fault::Skew),
+            FaultEffect::SkewBack { node: 0, faster_ppm: 0, back: Duration::from_secs(1) },
+        ),
+        (
+            "clock-back n1 31536000s",
+            FaultTransition::Begins(Fault::ClockBack),
+            FaultEffect::ClockBack(vec![(1, MAX_BACK)]),
+        ),
         ("end-skew", FaultTransition::Ends(Fault::Skew), FaultEffect::EndSkew),
     ] {
         assert_eq!(effect(line), (turn, expected), "{line}");
@@ -94,6 +104,10 @@ fn an_invalid_action_gets_a_specific_error() {
         ("cut n0 > n1 > n2", "nodes on both sides"),
         ("slow n1", "expected a node and a value, such as `slow n0 200ms`"),
         ("slow n1 soon", "\"soon\" is not a time"),
+        ("skew n1 -1", "not a clock rate from 0.5 to 1.5"),
+        ("skew n1 1 -31536001s", "the limit is one year"),
+        ("disk-full", "expected one or more nodes, such as `disk-full n0`"),
+        ("end-disk-stall n0", "takes no arguments"),
         ("skew n1 3", "not a clock rate from 0.5 to 1.5"),
         ("cut n0 > n1, n2 | n3", "only one-way partitions in a list"),
         ("lose n0", "expected a sender, a receiver"),

@@ -23,7 +23,7 @@ pub const MAX_TRIES: usize = 300;
 pub const MAX_TRIES_FOR_PROGRAMS: usize = 100;
 
 /// The number of runs reserved for confirming that the shrunk test needs each of its faults: three seeds for each of
-/// the eight kinds of fault (six nemesis faults, loss and duplication).
+/// the eight kinds of fault (six standard faults, loss and duplication).
 const TRIES_FOR_FAULTS: usize = 24;
 
 /// The outcome of one test.

@@ -79,6 +79,9 @@ impl Swarm {
         config.jitter = self.jitter.or(one_of(&JITTERS, rng)).unwrap_or(config.default_jitter());
         let processors = one_of(&PROCESSORS, rng);
         config.processors = self.processors.unwrap_or(if self.subject.program().is_some() { processors } else { 1 });
+        let is_named = |fault: &Fault| self.faults.as_ref().is_some_and(|named| named.contains(fault));
+        let others = Fault::ALL.into_iter().filter(|fault| !Fault::STANDARD.contains(fault));
+        config.nemesis.extend(others.filter(|_| rng.random()).filter(is_named));
         self.apply_overrides(&mut config);
         config
     }
@@ -159,7 +162,7 @@ mod tests {
     #[test]
     fn each_fault_is_in_half_of_the_tests_and_few_clusters_are_large() {
         let generated: Vec<_> = (0..1000).map(|seed| Swarm::of(WorkloadKind::Broadcast).config(seed)).collect();
-        for fault in Fault::ALL {
+        for fault in Fault::STANDARD {
             let with_fault = generated.iter().filter(|config| config.nemesis.contains(&fault)).count();
             assert!((450..550).contains(&with_fault), "{fault:?}: {with_fault}");
         }
@@ -171,6 +174,21 @@ mod tests {
         let large = sizes.iter().filter(|size| **size == LARGE_CLUSTER).count();
         assert!((25..60).contains(&large), "{large}");
         assert!(sizes.iter().all(|size| (2..=10).contains(size) || *size == LARGE_CLUSTER));
+    }
+
+    #[test]
+    fn the_other_faults_are_drawn_only_if_they_are_named_and_change_nothing_else() {
+        let plain = Swarm::of(WorkloadKind::Broadcast);
+        let named = Swarm { faults: Some(Fault::ALL.to_vec()), ..plain.clone() };
+        for fault in Fault::ALL {
+            let with_fault = (0..200).filter(|seed| named.config(*seed).nemesis.contains(&fault)).count();
+            assert!((70..130).contains(&with_fault), "{fault:?}: {with_fault}");
+        }
+        for seed in 0..200 {
+            let mut config = named.config(seed);
+            config.nemesis.retain(|fault| Fault::STANDARD.contains(fault));
+            assert_eq!(config, plain.config(seed));
+        }
     }
 
     #[test]

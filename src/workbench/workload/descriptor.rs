@@ -86,7 +86,7 @@ pub struct SwarmRules {
     pub large_clusters: bool,
     /// Client threads per node.
     pub threads: usize,
-    /// The faults that the swarm may inject.
+    /// The standard faults that the swarm may inject.
     pub faults: &'static [Fault],
     /// Whether messages may be duplicated. A service executes a duplicated request twice, and no node can prevent that.
     pub duplication: bool,
@@ -99,12 +99,12 @@ pub struct SwarmRules {
 }
 
 impl SwarmRules {
-    /// Allows every fault and no data loss.
+    /// Allows every standard fault and no data loss.
     pub const DEFAULT: Self = Self {
         max_nodes: 10,
         large_clusters: false,
         threads: 1,
-        faults: &Fault::ALL,
+        faults: &Fault::STANDARD,
         duplication: true,
         model: None,
         loss: LossOnKill::Nothing,

@@ -89,6 +89,11 @@ impl Oracle {
                 is_listed && !self.messages.iter().any(|message| is_reply_to(message, request))
             }
             "cut-off" => self.ops.iter().any(|op| op.f.starts_with("start-") && fact["cut"]["from_us"] == op.us),
+            "disk-fault" => self.outages(fact.text("node"), "failing").any(|us| step["time_us"] == us),
+            "clock-back" => {
+                let jump = format!(":back-us {}}}", fact["back_us"]);
+                self.ops.iter().any(|op| step["time_us"] == op.us && op.value.contains(&jump))
+            }
             "traffic" => self.had_traffic(fact),
             "outcomes" => fact.list("counts").iter().all(|entry| self.had_outcome(fact.text("node"), entry)),
             "last-arrival" => self.arrived_last(fact, context)?,

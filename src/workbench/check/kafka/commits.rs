@@ -119,7 +119,7 @@ impl Commits {
         let mut nodes: HashMap<Process, i64> = HashMap::new();
         for (position, op) in history.ops().iter().enumerate() {
             match (&*op.f, op.kind, history.partner(position)) {
-                ("kill" | "start", ..) if !op.is_client() => commits.restarts.push(position),
+                ("kill" | "start" | "fail-stop" | "restart", ..) if !op.is_client() => commits.restarts.push(position),
                 ("assign", ..) => nodes.extend(node_of(op).map(|node| (op.process, node))),
                 ("poll", OpKind::Invoke, None) => drop(commits.first_unfinished.get_or_insert(position)),
                 ("poll", OpKind::Ok | OpKind::Fail | OpKind::Info, Some(begin)) => {

@@ -81,7 +81,7 @@ pub(super) struct ClusterArguments {
     #[command(flatten)]
     pub(super) network: NetworkArguments,
     /// Give each node a data folder (--data-dir) that survives when the node is killed [default: true if built-in nodes
-    /// are killed]
+    /// are killed or have disk faults]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(super) durable: Option<bool>,
 }
@@ -89,7 +89,8 @@ pub(super) struct ClusterArguments {
 /// The faults to inject and their timing.
 #[derive(Debug, Args)]
 pub(super) struct FaultArguments {
-    /// Faults to inject: partition, one-way, kill, pause; in virtual time also slow (nodes) and skew (clocks)
+    /// Faults to inject: partition, one-way, kill, pause; in virtual time also slow (nodes), skew and clock-back
+    /// (clocks), disk-error, disk-full, fsync-error and disk-stall
     #[arg(long, value_name = "F,...")]
     pub(super) nemesis: Option<String>,
     #[command(flatten)]

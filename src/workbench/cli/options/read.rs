@@ -200,7 +200,17 @@ fn read_disks(arguments: &TestArguments, config: &mut TestConfig) -> Option<Stri
     let (cluster, default) = (&arguments.cluster, config.has_disks_by_default());
     config.durable = cluster.durable.unwrap_or(default);
     let is_implied = default && cluster.durable.is_none();
-    is_implied.then(|| "--durable is on by default because this test kills built-in nodes".to_owned())
+    let why = if config.has_disk_faults() { "has disk faults" } else { "kills built-in nodes" };
+    is_implied.then(|| format!("--durable is on by default because this test {why}"))
+}
+
+/// Returns a note if the built-in nodes may restart with an earlier wall clock and no disk, which they do not support.
+pub(in crate::cli) fn clock_note(config: &TestConfig) -> Option<String> {
+    let has = |wanted| config.planned_faults().any(|fault| fault == wanted);
+    let is_unsupported = config.subject == NodeSource::Builtin && !config.durable && config.workload.node().stores();
+    let note =
+        "without --durable, a built-in node that restarts after its clock was set back may be ignored by its peers";
+    (is_unsupported && has(Fault::Kill) && has(Fault::ClockBack)).then(|| note.to_owned())
 }
 
 /// Converts arguments to options, or returns all errors.
@@ -235,7 +245,6 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let seconds = |text: &str| text.parse().ok().map(Duration::from_secs);
     reader.number(&mut config.time_limit, "time-limit", subject.time_limit.as_ref(), seconds);
     read_faults(arguments, &mut config, &mut reader);
-    let disks = read_disks(arguments, &mut config);
     let positive = |text: &str| text.parse().ok();
     let mut test_count = 1;
     reader.number(&mut test_count, "test-count", subject.test_count.as_ref(), |text| {
@@ -247,6 +256,8 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     read_machine(arguments, &mut config, &mut reader);
     let experiments = experiments(arguments, &mut reader);
     let until = read_stepping(arguments, &mut config, &mut reader);
+    let disks = read_disks(arguments, &mut config);
+    reader.notes.extend(clock_note(&config));
     let problems: Vec<_> = config.problems().into_iter().map(|problem| reader.describe(problem)).collect();
     reader.errors.extend(problems);
     if let Some(workload) = workload {
@@ -459,7 +470,7 @@ pub(in crate::cli) fn durability_error(workload: WorkloadKind) -> Option<String>
 pub(in crate::cli) fn faults(text: &str) -> Result<Vec<Fault>, ValueError> {
     let mut faults = Vec::new();
     for name in split_list(text).filter(|_| !text.trim().is_empty()) {
-        match Fault::ALL.into_iter().find(|fault| fault.name() == name) {
+        match Fault::named(name) {
             Some(fault) if faults.contains(&fault) => {}
             Some(fault) => faults.push(fault),
             None => {

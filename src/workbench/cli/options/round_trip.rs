@@ -99,7 +99,9 @@ prop_compose! {
         (virtual_time, jitter, processors) in (prop::bool::weighted(0.8), select(&Jitter::ALL[..]), 1_u32..3),
     ) -> TestConfig {
         let scenario = if has_scenario { "[[step]]\nat = \"1.5s\"\ndo = \"heal\"\n" } else { "" };
-        let nemesis: Vec<_> = nemesis.into_iter().filter(|fault| virtual_time || !fault.is_virtual()).collect();
+        let can_store = cluster.subject != NodeSource::Builtin || cluster.workload.node().stores();
+        let is_possible = |fault: &Fault| (virtual_time || !fault.is_virtual()) && (can_store || !fault.is_of_disks());
+        let nemesis: Vec<_> = nemesis.into_iter().filter(is_possible).collect();
         let nemesis_interval = if nemesis.is_empty() { cluster.nemesis_interval } else { Duration::from_nanos(gap) };
         TestConfig {
             latency: Latency { shape: if mean_ms == 0 { Shape::Constant } else { shape }, mean_ms },
@@ -108,12 +110,12 @@ prop_compose! {
             loss,
             duplication,
             nemesis_interval,
-            nemesis,
             scenario: Scenario::parse(scenario, &cluster.nodes).expect("a scenario").0,
             availability,
             consistency_models: models.into_iter().map(str::to_owned).collect(),
             rules: Rules { is_strict, excuses_faults, checks_progress },
-            durable: durable && (cluster.subject != NodeSource::Builtin || cluster.workload.node().stores()),
+            durable: can_store && (durable || nemesis.iter().any(|fault| fault.is_of_disks())),
+            nemesis,
             power_loss: power_loss && virtual_time,
             virtual_time,
             jitter: if virtual_time { jitter } else { Jitter::None },

@@ -180,3 +180,45 @@ fn a_restarted_node_loses_its_in_memory_state() {
         assert!(matches!(cluster.status(0), Status::Dead(_)));
     }
 }
+
+/// Returns a cluster whose only node has a disk with this fault, and has just been sent a value.
+fn broadcasting_with(fault: DiskFault) -> SimulatedCluster {
+    let mut cluster = SimulatedCluster::durable::<Broadcast>(1, 1, &<Broadcast as Node>::Options::default());
+    cluster.start(0).expect("the node starts");
+    cluster.deliver(0, INIT);
+    lines(&mut cluster, Time::from_millis(1));
+    cluster.set_disk_fault(0, Some(fault));
+    cluster.deliver(0, read("c2").replace(r#""read""#, r#""broadcast","message":7"#).as_bytes());
+    cluster
+}
+
+#[test]
+fn a_node_whose_write_fails_replies_with_an_error_and_exits() {
+    for fault in [DiskFault::Error, DiskFault::Full, DiskFault::SyncError] {
+        let mut cluster = broadcasting_with(fault);
+        let lines = lines(&mut cluster, Time::from_millis(2));
+        assert!(matches!(&lines[..], [line] if line.contains(r#""type":"error""#)), "{fault:?}: {lines:?}");
+        assert!(cluster.take_dead() == Some(0) && cluster.has_seen_disk_error(0), "{fault:?}");
+        cluster.start(0).expect("the node starts");
+        assert!(!cluster.has_seen_disk_error(0));
+    }
+}
+
+#[test]
+fn a_stalled_write_is_acknowledged_only_if_it_later_succeeds() {
+    for (next, reply) in [(None, "broadcast_ok"), (Some(DiskFault::Error), "error")] {
+        let mut cluster = broadcasting_with(DiskFault::Stall);
+        assert_eq!(lines(&mut cluster, Time::from_millis(2_000)), [""; 0]);
+        cluster.set_disk_fault(0, next);
+        let mut replies = lines(&mut cluster, Time::from_millis(2_001));
+        replies.retain(|line| line.contains(r#""dest":"c2""#));
+        assert!(matches!(&replies[..], [line] if line.contains(reply)), "{replies:?}");
+    }
+}
+
+#[test]
+fn a_disk_fault_on_a_node_without_a_disk_is_remarked() {
+    let mut cluster = started();
+    cluster.set_disk_fault(0, Some(DiskFault::Full));
+    assert!(cluster.remarks()[0].contains("no disks"));
+}
