@@ -1,13 +1,16 @@
 //! The simulated network between the programs of a run: TCP and UDP in virtual time.
 //!
-//! Each TCP socket that a program opens is really a Unix socket whose other end belongs to the tracer. A run therefore
-//! uses no real ports, sends nothing off the machine, and does not depend on the kernel's timers or background work.
-//! The data that a program has written to a socket by the time all threads block forms one segment, which crosses the
-//! [`Links`] and is then written to the receiver's socket.
+//! Each TCP or UDP socket that a program opens is really a Unix socket whose other end belongs to the tracer. A run
+//! therefore uses no real ports, sends nothing off the machine, and does not depend on the kernel's timers or background
+//! work. The tracer keeps each socket's state and emulates the calls on it. The Unix socket is kept in a matching state,
+//! so that the kernel's `poll` and `epoll` report the right events.
 
 mod address;
 mod connection;
 mod datagrams;
+mod handshake;
+mod mailbox;
+mod options;
 mod paths;
 mod ports;
 mod socket;
@@ -16,6 +19,7 @@ mod stream;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 
 use chacha20::ChaCha8Rng;
@@ -24,17 +28,17 @@ use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, getsockname, listen, socket_with};
 
-use connection::{Connection, SERVER};
-use datagrams::{Datagram, IS_DATAGRAM, Peers};
+use connection::{Connection, SERVER, WINDOW};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use paths::Paths;
 use ports::Ports;
+use socket::SocketState;
 use stream::{Segment, StreamEvent};
 
-pub(crate) use address::{Family, MAX_ADDRESS_BYTES, of_node as address_of_node};
-pub(crate) use connection::SEND_BUFFER_BYTES;
-pub(crate) use datagrams::decode_sender;
-pub(crate) use socket::{ConnectionId, Cookie, Socket, SocketLocation};
+pub(crate) use address::{Family, of_node as address_of_node};
+pub(crate) use mailbox::{Control, Datagram};
+pub(crate) use options::{LOW_WATER_MARK, MAX_OPTION_BYTES, RECEIVE_TIMEOUT, SEND_TIMEOUT, is_left_to_kernel};
+pub(crate) use socket::{ConnectionId, Cookie, Socket, SocketEntry, SocketId, SocketLocation, Underlying};
 
 /// Returns a new random delay on each call.
 pub type DelaySampler = Box<dyn FnMut() -> Duration>;
@@ -80,12 +84,6 @@ pub enum TransferOutcome {
 /// recorded.
 const MAX_TRANSFERS: usize = 200_000;
 
-/// The initial SYN retransmission timeout, which doubles on each retry.
-const SYN_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of SYN retransmissions (`tcp_syn_retries`). `connect` fails after about two minutes.
-const MAX_SYN_RETRIES: u32 = 6;
-/// The maximum number of bytes read from a socket at once.
-const CHUNK: usize = 64 << 10;
 /// The maximum number of events fetched by one `epoll_wait`.
 const MAX_EPOLL_EVENTS: usize = 256;
 
@@ -102,10 +100,12 @@ enum Event {
     Arrival(ConnectionId, usize, Segment),
     /// The given side retransmits its unacknowledged segments.
     Retry(ConnectionId, usize),
-    /// A datagram arrives.
-    Datagram(Datagram),
-    /// The given side's connection is reset, because its peer closed the socket or retransmission timed out.
-    Reset(ConnectionId, usize),
+    /// A datagram from the first node arrives at the second.
+    Datagram([usize; 2], Datagram),
+    /// This node learns that no socket accepted its datagram.
+    Refusal(usize, Datagram),
+    /// The given side's connection fails, because its peer reset it or retransmission timed out.
+    Reset(ConnectionId, usize, Errno),
 }
 
 /// The effects of one [`Network::exchange`].
@@ -113,8 +113,8 @@ enum Event {
 pub(crate) struct ExchangeEffects {
     /// The nodes on which a file descriptor may have become ready.
     pub(crate) nodes: BTreeSet<usize>,
-    /// The `connect` calls that have completed, as the node, the connection and the return value.
-    pub(crate) completed_connects: Vec<(usize, ConnectionId, i64)>,
+    /// The handshakes that have ended, as the client's socket, the connection and the outcome.
+    pub(crate) completed_connects: Vec<(SocketId, ConnectionId, Result<(), Errno>)>,
     /// Whether any data moved or any event was processed.
     pub(crate) any: bool,
 }
@@ -125,10 +125,19 @@ pub(crate) type FindSocket<'a> = &'a dyn Fn(&SocketLocation) -> Option<OwnedFd>;
 /// All sockets, connections and segments of a run.
 pub(crate) struct Network {
     paths: Paths,
-    sockets: HashMap<Cookie, Socket>,
-    ports: Ports,
-    datagram_ports: Ports,
-    peers: Peers,
+    nodes: usize,
+    sockets: BTreeMap<SocketId, Socket>,
+    by_cookie: HashMap<Cookie, SocketId>,
+    /// The most recently assigned socket ID.
+    last_socket: SocketId,
+    /// The sockets in accept queues, and the addresses of their peers.
+    unaccepted: BTreeMap<SocketId, SocketAddr>,
+    /// The ports of TCP and of UDP.
+    ports: [Ports; 2],
+    /// The UDP sockets that have an endpoint.
+    mailboxes: BTreeSet<SocketId>,
+    /// Closed sockets are next pruned from `mailboxes` when it reaches this size.
+    prune_at: usize,
     connections: BTreeMap<ConnectionId, Connection>,
     events: BTreeMap<(Time, u64), Event>,
     /// The most recently assigned connection ID.
@@ -137,11 +146,16 @@ pub(crate) struct Network {
     last_event: u64,
     /// The connection sides whose received data does not fit into the program's socket buffer.
     stuck: BTreeSet<(ConnectionId, usize)>,
+    /// The connection sides whose program has written data since the last exchange.
+    unsent: BTreeSet<(ConnectionId, usize)>,
+    /// The effects that the next exchange returns.
+    effects: ExchangeEffects,
     /// An epoll instance that watches the tracer's ends of all sockets for data from programs.
     epoll: OwnedFd,
     /// The listening socket through which a program's socket is connected to the tracer's end.
     listener: OwnedFd,
     listener_name: SocketAddrUnix,
+    /// The buffer for reads from Unix sockets.
     chunk: Vec<u8>,
     transfers: Vec<Transfer>,
 }
@@ -154,19 +168,25 @@ impl Network {
         listen(&listener, 1)?;
         Ok(Self {
             paths: Paths::new(names.len()),
-            sockets: HashMap::new(),
-            ports: Ports::of(names.len(), SocketType::STREAM).with_random_start(rng),
-            datagram_ports: Ports::of(names.len(), SocketType::DGRAM).with_random_start(rng),
-            peers: Peers::new(),
+            nodes: names.len(),
+            sockets: BTreeMap::new(),
+            by_cookie: HashMap::new(),
+            last_socket: 0,
+            unaccepted: BTreeMap::new(),
+            ports: [Ports::new(rng), Ports::new(rng)],
+            mailboxes: BTreeSet::new(),
+            prune_at: datagrams::PRUNE_THRESHOLD,
             connections: BTreeMap::new(),
             events: BTreeMap::new(),
             last_connection: 0,
             last_event: 0,
             stuck: BTreeSet::new(),
+            unsent: BTreeSet::new(),
+            effects: ExchangeEffects::default(),
             epoll: epoll::create(epoll::CreateFlags::CLOEXEC)?,
             listener,
             listener_name,
-            chunk: vec![0; CHUNK],
+            chunk: vec![0; WINDOW],
             transfers: Vec::new(),
         })
     }
@@ -196,53 +216,118 @@ impl Network {
         self.events.insert((at, self.last_event), event);
     }
 
-    /// Returns whether the network has no connections, pending events or UDP endpoints.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.connections.is_empty() && self.events.is_empty() && self.peers.is_empty()
+    /// Adds a socket.
+    pub(crate) fn insert(&mut self, socket: Socket) -> SocketId {
+        self.last_socket += 1;
+        self.sockets.insert(self.last_socket, socket);
+        self.last_socket
     }
 
-    /// Collects the data that programs have written, and delivers the data that has arrived by `now`.
-    pub(crate) fn exchange(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<ExchangeEffects> {
-        let mut effects = ExchangeEffects::default();
-        for (connection, side) in self.stuck.clone() {
-            self.deliver(connection, side, now, &mut effects);
+    /// Records where a program holds a socket.
+    pub(crate) fn place(&mut self, id: SocketId, location: SocketLocation) {
+        let former = self.socket_mut(id).location.replace(location).map(|former| former.cookie);
+        if former != Some(location.cookie) {
+            former.map(|cookie| self.by_cookie.remove(&cookie));
+            self.by_cookie.insert(location.cookie, id);
         }
-        self.deliver_waiting_datagrams(&mut effects);
+    }
+
+    /// Returns the simulated socket whose underlying Unix socket has this cookie.
+    pub(crate) fn by_cookie(&self, cookie: Cookie) -> Option<SocketId> {
+        self.by_cookie.get(&cookie).copied()
+    }
+
+    /// Returns the node of a socket, unless the socket has been removed.
+    pub(crate) fn node_of(&self, id: SocketId) -> Option<usize> {
+        self.sockets.get(&id).map(|socket| socket.node)
+    }
+
+    /// Returns the cookie of a socket that a program has open.
+    pub(crate) fn cookie(&self, id: SocketId) -> Cookie {
+        self.sockets[&id].location.expect("a program holds the socket").cookie
+    }
+
+    /// Returns a socket that a program has open.
+    pub(crate) fn socket(&self, id: SocketId) -> &Socket {
+        &self.sockets[&id]
+    }
+
+    pub(crate) fn socket_mut(&mut self, id: SocketId) -> &mut Socket {
+        self.sockets.get_mut(&id).expect("an open socket is registered")
+    }
+
+    /// Removes a socket that has been closed, unless it has been removed already.
+    fn remove(&mut self, id: SocketId) {
+        let Some(socket) = self.sockets.get(&id) else { return };
+        socket.location.map(|location| self.by_cookie.remove(&location.cookie));
+        self.release_port(id);
+        self.mailboxes.remove(&id);
+        self.unaccepted.remove(&id);
+        self.sockets.remove(&id);
+    }
+
+    /// Removes the sockets of a node whose processes have been killed. Connected sockets lose only their ports, because
+    /// the next exchange has to close their connections.
+    pub(crate) fn forget(&mut self, node: usize) {
+        let own: Vec<_> = self.sockets.iter().filter(|(_, socket)| socket.node == node).map(|(id, _)| *id).collect();
+        for id in own {
+            if matches!(self.sockets[&id].state, SocketState::Established(..)) {
+                self.release_port(id);
+            } else {
+                self.remove(id);
+            }
+        }
+    }
+
+    /// Returns whether an exchange would have nothing to do.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.connections.is_empty()
+            && self.events.is_empty()
+            && self.mailboxes.is_empty()
+            && self.effects.completed_connects.is_empty()
+    }
+
+    /// Sends the data that programs have written, and delivers the data that has arrived by `now`.
+    pub(crate) fn exchange(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<ExchangeEffects> {
+        for (connection, side) in self.stuck.clone() {
+            self.deliver(connection, side, now, find);
+        }
         // Delivering data opens the sender's window, so there may be more to collect.
         loop {
-            self.collect(now, &mut effects)?;
-            if !self.process_due_events(now, find, &mut effects) {
-                return Ok(effects);
+            self.collect(now, find)?;
+            if !self.process_due_events(now, find) {
+                return Ok(std::mem::take(&mut self.effects));
             }
         }
     }
 
     /// Processes the events that are due, and returns whether there were any.
-    fn process_due_events(&mut self, now: Time, find: FindSocket<'_>, effects: &mut ExchangeEffects) -> bool {
+    fn process_due_events(&mut self, now: Time, find: FindSocket<'_>) -> bool {
         let mut any = false;
         while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= now) {
             any = true;
             match entry.remove() {
                 Event::SendSyn(connection, retries) => self.send_syn(connection, retries, now),
                 Event::SynArrives(connection, retries) => self.on_syn(connection, retries, now),
-                Event::SynReply(connection, reply) => self.on_syn_reply(connection, reply, now, find, effects),
+                Event::SynReply(connection, reply) => self.on_syn_reply(connection, reply, now, find),
                 Event::Arrival(connection, side, segment) => {
                     if let Some(found) = self.connections.get_mut(&connection) {
                         found.sides[side].arrived.push_back(segment);
-                        self.deliver(connection, side, now, effects);
+                        self.deliver(connection, side, now, find);
                     }
                 }
-                Event::Datagram(datagram) => self.on_datagram(datagram, effects),
+                Event::Datagram(nodes, datagram) => self.on_datagram(nodes, Datagram { at: now, ..datagram }, find),
+                Event::Refusal(node, datagram) => self.on_refusal(node, datagram, find),
                 Event::Retry(connection, side) => self.transmit(connection, side, None, now),
-                Event::Reset(connection, side) => self.reset(connection, side, find, effects),
+                Event::Reset(connection, side, error) => self.reset(connection, side, error, find),
             }
         }
-        effects.any |= any;
+        self.effects.any |= any;
         any
     }
 
-    /// Reads and sends the data that programs have written.
-    fn collect(&mut self, now: Time, effects: &mut ExchangeEffects) -> io::Result<()> {
+    /// Sends the data that programs have written, and notices the sockets that they have closed.
+    fn collect(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<()> {
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
         loop {
             let mut ready = Vec::with_capacity(MAX_EPOLL_EVENTS);
@@ -250,12 +335,15 @@ impl Network {
             let (is_all, before) = (ready.len() < MAX_EPOLL_EVENTS, self.last_event);
             let mut ready: Vec<_> = ready.into_iter().map(|event| event.data.u64()).collect();
             ready.sort_unstable();
-            for which in ready {
-                if which & IS_DATAGRAM == 0 {
-                    self.read(which >> 1, usize::from(which & 1 == 1), now, effects);
-                } else {
-                    self.read_datagrams(which & !IS_DATAGRAM, now, effects);
+            for id in ready {
+                match self.sockets.get(&id).map(|socket| socket.is_datagram) {
+                    Some(true) => self.forward_datagrams(id, now),
+                    Some(false) => self.on_endpoint(id, now, find),
+                    None => {}
                 }
+            }
+            for (connection, side) in std::mem::take(&mut self.unsent) {
+                self.flush(connection, side, now);
             }
             // Sockets with a full window stay readable, so stop once a pass makes no progress.
             if is_all || self.last_event == before {
@@ -302,7 +390,7 @@ impl Network {
                 }
                 StreamEvent::Lost(bytes) => self.record_transfer([here, there], port, bytes, now, None),
                 StreamEvent::Retry(at) => self.schedule(at, Event::Retry(connection, from)),
-                StreamEvent::GiveUp => self.schedule(now, Event::Reset(connection, from)),
+                StreamEvent::GiveUp => self.schedule(now, Event::Reset(connection, from, Errno::TIMEDOUT)),
             }
         }
     }

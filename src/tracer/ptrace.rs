@@ -23,8 +23,10 @@ mod identity;
 mod inspection;
 mod interfaces;
 mod memory;
+mod messages;
 mod names;
 mod nodes;
+mod operations;
 mod pace;
 mod path_calls;
 mod paths;
@@ -371,6 +373,9 @@ impl Tracer {
         else {
             unreachable!("`next_ready` returns only ready threads");
         };
+        if !self.confirm_wake(thread)? {
+            return Ok(());
+        }
         let state = &mut self.nodes[self.threads[thread].node];
         state.wake_reason.add(WakeReason::Activity);
         state.wrote = true;

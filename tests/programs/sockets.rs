@@ -1,5 +1,6 @@
 //! Tests programs that communicate over their own sockets.
 
+use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
@@ -7,7 +8,12 @@ use super::{EXACT_ECHO, program, run, run_trouble};
 
 #[test]
 fn socket_calls_return_the_same_results_as_in_real_time() {
-    let Some((_folder, sockets)) = program("sockets.c") else { return };
+    assert_same_facts("sockets.c");
+}
+
+/// Checks that a C program prints the same in virtual time as on the real kernel.
+fn assert_same_facts(name: &str) {
+    let Some((_folder, sockets)) = program(name) else { return };
     let Some((_other, echo)) = program("node_echo.c") else { return };
     let real = Command::new(&sockets).output().expect("run the program");
     let real = String::from_utf8_lossy(&real.stderr).into_owned();
@@ -16,6 +22,62 @@ fn socket_calls_return_the_same_results_as_in_real_time() {
     let run = run(&sockets, 1, EXACT_ECHO, &[&echo]);
     assert_eq!(run.log, real);
     assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
+}
+
+/// The number of sequences per run of `socket_sequences.c`.
+const BATCH: usize = 200;
+/// How often a sequence that differs is run again on the real kernel, whose results now and then depend on scheduling
+/// or on its choice of ports.
+const RERUNS: usize = 5;
+
+/// Splits the output of `socket_sequences.c` into its sequences.
+fn sequences(log: &str) -> Vec<String> {
+    log.split("sequence ").skip(1).map(str::to_owned).collect()
+}
+
+/// Runs sequences of socket calls on the real kernel.
+fn on_linux(program: &Path, first: usize, count: usize) -> Vec<String> {
+    let output = Command::new(program).args([first.to_string(), count.to_string()]).output().expect("run the program");
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{log}");
+    sequences(&log)
+}
+
+/// Checks that the sequences with these seeds give the same results in virtual time as on the real kernel.
+fn assert_sequences_match(seeds: Range<usize>) {
+    let Some((_folder, program)) = program("socket_sequences.c") else { return };
+    let Some((_other, echo)) = super::program("node_echo.c") else { return };
+    let mut differences = Vec::new();
+    for first in seeds.step_by(BATCH) {
+        let arguments = [first.to_string(), BATCH.to_string()];
+        let run = run(&program, 1, EXACT_ECHO, &[arguments[0].as_ref(), arguments[1].as_ref(), &echo]);
+        assert!(run.status == 0 && run.is_deterministic(), "sequences from {first}: {}", run.stdout);
+        let (real, simulated) = (on_linux(&program, first, BATCH), sequences(&run.log));
+        assert_eq!((real.len(), simulated.len()), (BATCH, BATCH));
+        for (seed, (real, simulated)) in (first..).zip(real.iter().zip(&simulated)) {
+            if real != simulated && (0..RERUNS).all(|_| on_linux(&program, seed, 1)[0] != *simulated) {
+                let (real, simulated) = real.lines().zip(simulated.lines()).find(|(a, b)| a != b).unwrap_or_default();
+                differences.push(format!("sequence {seed}\n  Linux:        {real}\n  virtual time: {simulated}"));
+            }
+        }
+    }
+    assert!(differences.is_empty(), "{} sequences differ:\n{}", differences.len(), differences.join("\n"));
+}
+
+#[test]
+fn random_sequences_of_socket_calls_give_the_same_results_as_on_linux() {
+    assert_sequences_match(0..BATCH);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn ten_thousand_sequences_of_socket_calls_give_the_same_results_as_on_linux() {
+    assert_sequences_match(0..10_000);
+}
+
+#[test]
+fn calls_that_block_end_as_on_linux_and_leave_the_run_exact() {
+    assert_same_facts("socket_waits.c");
 }
 
 #[test]

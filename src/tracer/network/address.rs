@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use rustix::io::Errno;
 
 /// The size of `sockaddr_in6`, the largest supported address.
-pub(crate) const MAX_ADDRESS_BYTES: usize = 28;
+const MAX_ADDRESS_BYTES: usize = 28;
 /// The size of `sockaddr_in`.
 const V4_LENGTH: usize = 16;
 /// The size of the older `sockaddr_in6` without a scope ID, which is still accepted.
@@ -54,12 +54,8 @@ impl Family {
             // An IPv4 socket cannot represent an IPv6 address.
             (Self::V4, IpAddr::V6(_)) => bytes.extend([0; 4]),
             (Self::V6, ip) => {
-                let ip = match ip {
-                    IpAddr::V4(ip) => ip.to_ipv6_mapped(),
-                    IpAddr::V6(ip) => ip,
-                };
                 bytes.extend([0; 4]);
-                bytes.extend(ip.octets());
+                bytes.extend(as_v6(ip).octets());
             }
         }
         bytes.resize(if self == Self::V4 { V4_LENGTH } else { MAX_ADDRESS_BYTES }, 0);
@@ -68,20 +64,35 @@ impl Family {
 
     /// Decodes a `sockaddr` that a program passed for a socket of this family. IPv4-mapped addresses become IPv4.
     pub(crate) fn decode(self, bytes: &[u8]) -> Result<SocketAddr, Errno> {
-        let [low, high, port @ .., _, _, _, _] = bytes.first_chunk::<8>().ok_or(Errno::INVAL)?;
-        let port = u16::from_be_bytes([port[0], port[1]]);
-        let family = Self::of(u16::from_ne_bytes([*low, *high]).into()).ok_or(Errno::AFNOSUPPORT)?;
-        let ip = match (self, family) {
-            (_, Self::V4) if bytes.len() < V4_LENGTH => return Err(Errno::INVAL),
-            (Self::V4, Self::V4) => IpAddr::from([bytes[4], bytes[5], bytes[6], bytes[7]]),
-            (Self::V6, Self::V6) if bytes.len() >= V6_LENGTH => {
-                let octets: [u8; 16] = bytes[8..24].try_into().expect("the slice has 16 bytes");
-                IpAddr::from(octets).to_canonical()
-            }
-            (Self::V6, Self::V6) => return Err(Errno::INVAL),
-            (Self::V4, Self::V6) | (Self::V6, Self::V4) => return Err(Errno::AFNOSUPPORT),
+        if bytes.len() < if self == Self::V4 { V4_LENGTH } else { V6_LENGTH } {
+            return Err(Errno::INVAL);
+        }
+        if Self::number_in(bytes) != Some(self.number()) {
+            return Err(Errno::AFNOSUPPORT);
+        }
+        let ip = match self {
+            Self::V4 => IpAddr::from([bytes[4], bytes[5], bytes[6], bytes[7]]),
+            Self::V6 => IpAddr::from(<[u8; 16]>::try_from(&bytes[8..24]).expect("16 bytes")).to_canonical(),
         };
-        Ok(SocketAddr::new(ip, port))
+        Ok(SocketAddr::new(ip, u16::from_be_bytes([bytes[2], bytes[3]])))
+    }
+
+    /// Like [`Family::decode`], for the peer of a UDP socket. An IPv6 socket then also accepts a `sockaddr_in`.
+    pub(crate) fn decode_for_udp(self, bytes: &[u8]) -> Result<SocketAddr, Errno> {
+        if Self::number_in(bytes) == Some(libc::AF_INET) { Self::V4 } else { self }.decode(bytes)
+    }
+
+    /// Returns the `AF_*` constant at the start of a `sockaddr`.
+    pub(crate) fn number_in(bytes: &[u8]) -> Option<i32> {
+        bytes.first_chunk().map(|number| u16::from_ne_bytes(*number).into())
+    }
+}
+
+/// Returns an address as an IPv6 socket sees it.
+pub(super) const fn as_v6(ip: IpAddr) -> Ipv6Addr {
+    match ip {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+        IpAddr::V6(ip) => ip,
     }
 }
 
@@ -117,7 +128,7 @@ mod tests {
     #[test]
     fn invalid_addresses_fail_with_the_same_errors_as_in_the_kernel() {
         let v4 = Family::V4.encode("10.0.0.1:1".parse().expect("the address is valid"));
-        assert_eq!(Family::V6.decode(&v4), Err(Errno::AFNOSUPPORT));
+        assert_eq!(Family::V6.decode(&v4), Err(Errno::INVAL));
         assert_eq!(Family::V4.decode(&v4[..12]), Err(Errno::INVAL));
         assert_eq!(Family::V4.decode(&[]), Err(Errno::INVAL));
         assert_eq!(Family::V4.decode(&[0xff; 16]), Err(Errno::AFNOSUPPORT));

@@ -1,243 +1,217 @@
-//! Simulated UDP. A program's UDP socket is really a Unix datagram socket. For each IP address and port in use, the
-//! tracer owns a Unix socket whose name encodes that address, so the source address that the kernel reports to a
-//! program can be translated back.
+//! Simulated UDP. The tracer queues all datagrams itself. The program's Unix datagram socket only makes `poll` and
+//! `epoll` work: it holds one empty token while a datagram is queued, and has an error while the UDP socket has one.
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use rustix::event::epoll;
 use rustix::io::Errno;
+use rustix::net::sockopt::{set_socket_send_buffer_size, socket_error};
 use rustix::net::{
-    RecvFlags, SendFlags, SocketAddrUnix, SocketFlags, SocketType, bind, connect, connect_unspec, recvfrom, sendto,
+    RecvFlags, SendFlags, Shutdown, SocketFlags, SocketType, connect, connect_unspec, recv, send, shutdown,
 };
 
-use super::socket::{Cookie, SocketState};
+use super::mailbox::Datagram;
+use super::options::{MAX_BUFFER_BYTES, OptionName};
+use super::socket::{Socket, SocketId, SocketState};
 use super::stream::Delivery;
-use super::{Event, ExchangeEffects, Network, local_socket};
+use super::{Event, FindSocket, Network, local_socket, name};
 use gossip_gloomers_runtime::time::Time;
 
-/// The length of the prefix that makes socket names unique to a run.
-const TAG: usize = 5;
-/// The length of an encoded socket name: the address family, a zero byte, the run's prefix, an IPv4 address and a port.
-const NAME_LENGTH: usize = 2 + 1 + TAG + 6;
-/// The bit that marks datagram sockets in the epoll data read by [`Network::collect`].
-pub(super) const IS_DATAGRAM: u64 = 1 << 63;
-/// Unused endpoints are first pruned when the number of endpoints reaches this value. Each endpoint holds a file
-/// descriptor.
-const PRUNE_THRESHOLD: usize = 256;
-const DNS: u16 = 53;
-/// The maximum number of datagrams queued for programs that are not reading, in addition to the ten per socket that the
-/// kernel buffers. As in UDP, further datagrams are dropped.
-const MAX_WAITING: usize = 1_000;
+/// The endpoints of closed sockets are first pruned when the number of endpoints reaches this value. Each endpoint
+/// holds a file descriptor.
+pub(super) const PRUNE_THRESHOLD: usize = 64;
+/// The maximum size of a datagram's payload in IPv4 and in IPv6.
+const MAX_V4_PAYLOAD: usize = 65_507;
+const MAX_V6_PAYLOAD: usize = 65_527;
+/// The options that make a socket queue the refusals of its IPv4 and IPv6 datagrams.
+pub(super) const QUEUE_REFUSALS: [OptionName; 2] =
+    [(libc::IPPROTO_IP, libc::IP_RECVERR), (libc::IPPROTO_IPV6, libc::IPV6_RECVERR)];
 
-/// A datagram in flight.
-#[derive(Debug)]
-pub(super) struct Datagram {
-    node: usize,
-    from: SocketAddr,
-    to: SocketAddr,
-    bytes: Vec<u8>,
-}
-
-/// The tracer's datagram sockets, one per simulated address.
-#[derive(Debug)]
-pub(super) struct Peers {
-    tag: [u8; TAG],
-    endpoints: BTreeMap<u64, OwnedFd>,
-    /// Unused endpoints are next pruned when the number of endpoints reaches this value.
-    prune_at: usize,
-    /// Datagrams that did not fit into the receiver's socket buffer.
-    waiting: Vec<Datagram>,
-}
-
-/// Packs an address into an integer. Every IPv6 address is treated as the loopback address, which is the only IPv6
-/// address that nodes have.
-fn code(address: SocketAddr) -> u64 {
-    let ip = match address.ip() {
-        IpAddr::V4(ip) => ip.to_bits(),
-        IpAddr::V6(_) => 1,
-    };
-    u64::from(ip) << 16 | u64::from(address.port())
-}
-
-fn decode(code: u64) -> SocketAddr {
-    let [_, _, a, b, c, d, high, low] = code.to_be_bytes();
-    let ip = Ipv4Addr::new(a, b, c, d);
-    let ip = if ip.to_bits() == 1 { Ipv6Addr::LOCALHOST.into() } else { IpAddr::V4(ip) };
-    SocketAddr::new(ip, u16::from_be_bytes([high, low]))
-}
-
-/// Decodes the simulated source address from the `sockaddr_un` that the kernel returned to a program.
-pub(crate) fn decode_sender(name: &[u8]) -> Option<SocketAddr> {
-    let name = name.get(..NAME_LENGTH)?;
-    let mut code = [0; 8];
-    code[2..].copy_from_slice(&name[NAME_LENGTH - 6..]);
-    Some(decode(u64::from_be_bytes(code)))
-}
-
-impl Peers {
-    pub(super) fn new() -> Self {
-        static RUNS: AtomicU16 = AtomicU16::new(0);
-        let mut tag = [0; TAG];
-        tag[..3].copy_from_slice(&std::process::id().to_be_bytes()[1..]);
-        tag[3..].copy_from_slice(&RUNS.fetch_add(1, Ordering::Relaxed).to_be_bytes());
-        Self { tag, endpoints: BTreeMap::new(), prune_at: PRUNE_THRESHOLD, waiting: Vec::new() }
-    }
-
-    /// Returns whether there are no endpoints.
-    pub(super) fn is_empty(&self) -> bool {
-        self.endpoints.is_empty()
-    }
-
-    fn name(&self, address: SocketAddr) -> Result<SocketAddrUnix, Errno> {
-        SocketAddrUnix::new_abstract_name(&[&self.tag, &code(address).to_be_bytes()[2..]].concat())
-    }
-
-    /// Returns the socket that represents `address`. A new socket is registered with the epoll instance `epoll`.
-    fn endpoint(&mut self, address: SocketAddr, epoll: &OwnedFd) -> Result<&OwnedFd, Errno> {
-        let code = code(address);
-        if !self.endpoints.contains_key(&code) {
-            let endpoint = local_socket(SocketType::DGRAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
-            bind(&endpoint, &self.name(address)?)?;
-            epoll::add(epoll, &endpoint, epoll::EventData::new_u64(IS_DATAGRAM | code), epoll::EventFlags::IN)?;
-            self.endpoints.insert(code, endpoint);
+impl Socket {
+    /// Makes the underlying Unix socket report `POLLERR`. Linux gives a Unix datagram socket an error when its peer
+    /// disconnects with unread data.
+    fn show_error(&self, socket: &OwnedFd) {
+        if let (Some(endpoint), Some(name)) = (&self.endpoint, &self.name) {
+            send(socket, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
+            connect_unspec(endpoint).and_then(|()| connect(endpoint, name)).ok();
         }
-        Ok(&self.endpoints[&code])
+    }
+
+    /// Removes one token from the underlying Unix socket.
+    fn remove_token(&self, socket: &OwnedFd) {
+        let receive = || recv(socket, &mut [0; 0], RecvFlags::DONTWAIT);
+        // A pending error takes precedence over the token, and reporting it clears it.
+        if receive() == Err(Errno::CONNRESET) {
+            receive().ok();
+            self.show_error(socket);
+        }
+    }
+
+    /// Returns the next datagram, and removes it unless `peeks` is set.
+    pub(crate) fn receive_datagram(&mut self, socket: &OwnedFd, peeks: bool) -> Result<Datagram, Errno> {
+        if let Some(error) = self.take_error(socket) {
+            return Err(error);
+        }
+        let datagram = if peeks { self.mailbox.next().cloned() } else { self.mailbox.pop(false) };
+        if datagram.is_some() && self.mailbox.next().is_none() {
+            self.remove_token(socket);
+        }
+        datagram.ok_or(Errno::AGAIN)
+    }
+
+    /// Removes and returns the next refused datagram (`MSG_ERRQUEUE`).
+    pub(crate) fn receive_refusal(&mut self, socket: &OwnedFd) -> Result<Datagram, Errno> {
+        let datagram = self.mailbox.pop(true).ok_or(Errno::AGAIN)?;
+        self.error = self.mailbox.has_refusals().then_some(Errno::CONNREFUSED);
+        if self.error.is_none() {
+            socket_error(socket).ok();
+        }
+        Ok(datagram)
+    }
+
+    /// Empties the queue of refused datagrams.
+    pub(super) fn discard_refusals(&mut self, socket: &OwnedFd) {
+        while self.mailbox.pop(true).is_some() {}
+        if self.error.is_none() {
+            socket_error(socket).ok();
+        }
     }
 }
 
 impl Network {
-    /// Binds a datagram socket to an ephemeral port if it is unbound. Returns its node and local address.
-    fn ensure_bound(&mut self, cookie: Cookie, socket: &OwnedFd) -> Result<(usize, SocketAddr), Errno> {
-        let state = self.sockets.get(&cookie).ok_or(Errno::BADF)?;
-        let (node, anywhere) = (state.node, SocketAddr::new(state.family.unspecified(), 0));
-        if state.local.is_none() {
-            self.bind(cookie, socket, anywhere)?;
+    /// Prepares a UDP socket to receive: gives it a port and an endpoint unless it has them.
+    pub(crate) fn open_mailbox(&mut self, id: SocketId, socket: &OwnedFd) -> Result<(), Errno> {
+        if self.sockets[&id].endpoint.is_none() {
+            self.prune_endpoints();
+            self.socket_mut(id).ensure_named(socket)?;
+            let endpoint = local_socket(SocketType::DGRAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
+            connect(socket, &name(&endpoint)?)?;
+            connect(&endpoint, self.sockets[&id].name.as_ref().expect("the socket was named above"))?;
+            epoll::add(&self.epoll, &endpoint, epoll::EventData::new_u64(id), epoll::EventFlags::IN)?;
+            self.socket_mut(id).endpoint = Some(endpoint);
+            self.mailboxes.insert(id);
         }
-        Ok((node, self.sockets[&cookie].local.expect("the socket is bound")))
+        self.ensure_port(id).map_err(|_| Errno::AGAIN)?;
+        let Socket { node, local, .. } = self.sockets[&id];
+        self.ports(true).on_listen(node, local.port());
+        Ok(())
+    }
+
+    /// Removes the UDP sockets that have been closed, once enough endpoints have accumulated.
+    fn prune_endpoints(&mut self) {
+        if self.mailboxes.len() >= self.prune_at {
+            for id in self.mailboxes.clone() {
+                if !self.sockets[&id].is_open() {
+                    self.remove(id);
+                }
+            }
+            self.prune_at = PRUNE_THRESHOLD.max(2 * self.mailboxes.len());
+        }
     }
 
     /// Implements `connect` for UDP: sets the default destination, or clears it if `to` is `None`.
-    pub(crate) fn connect_datagrams(
-        &mut self,
-        cookie: Cookie,
-        socket: &OwnedFd,
-        to: Option<SocketAddr>,
-    ) -> Result<(), Errno> {
+    pub(crate) fn associate(&mut self, id: SocketId, to: Option<SocketAddr>) -> Result<(), Errno> {
         let Some(to) = to else {
-            if let Some(state) = self.sockets.get_mut(&cookie) {
-                state.state = SocketState::Idle;
-            }
-            return connect_unspec(socket);
+            self.release_ephemeral_port(id);
+            let state = self.socket_mut(id);
+            (state.state, state.local) = (SocketState::Idle, state.requested);
+            return Ok(());
         };
-        let (node, local) = self.ensure_bound(cookie, socket)?;
-        let (target, to) = self.datagram_ports.route(node, to).ok_or(Errno::NETUNREACH)?;
-        if to.port() == DNS && self.datagram_ports.listener(target, to).is_none() {
-            // No DNS server is listening, so the first query would be refused anyway. Failing now keeps resolvers from
-            // waiting seconds for a reply.
-            return Err(Errno::CONNREFUSED);
-        }
-        let name = self.peers.name(to)?;
-        self.peers.endpoint(to, &self.epoll)?;
-        connect(socket, &name)?;
-        if let Some(state) = self.sockets.get_mut(&cookie) {
-            state.state = SocketState::Connected(to);
-            state.local = Some(SocketAddr::new(super::socket::source(node, local, to), local.port()));
-        }
+        let route = self.route(id, to)?;
+        let state = self.socket_mut(id);
+        state.state = SocketState::Associated(route.to);
+        state.local.set_ip(route.source);
         Ok(())
     }
 
-    /// Sends a datagram to an explicit address.
+    /// Sends a datagram to `to`, or to the connected peer. The socket's [mailbox](Network::open_mailbox) must be open.
     pub(crate) fn send_datagram(
         &mut self,
-        cookie: Cookie,
-        socket: &OwnedFd,
-        to: SocketAddr,
+        id: SocketId,
+        socket: Option<&OwnedFd>,
+        to: Option<SocketAddr>,
         bytes: Vec<u8>,
         now: Time,
     ) -> Result<(), Errno> {
-        let (from, local) = self.ensure_bound(cookie, socket)?;
-        let (node, to) = self.datagram_ports.route(from, to).ok_or(Errno::NETUNREACH)?;
-        let source = SocketAddr::new(super::socket::source(from, local, to), local.port());
-        self.send_from(from, Datagram { node, from: source, to, bytes }, now);
-        Ok(())
-    }
-
-    fn send_from(&mut self, from: usize, datagram: Datagram, now: Time) {
-        self.prune_endpoints();
-        let arrival = match self.paths.cross(from, datagram.node, now) {
+        let to = to.or(self.peer(id)).ok_or(Errno::DESTADDRREQ)?;
+        let route = self.route(id, to)?;
+        if bytes.len() > if route.to.is_ipv4() { MAX_V4_PAYLOAD } else { MAX_V6_PAYLOAD } {
+            return Err(Errno::MSGSIZE);
+        }
+        let state = self.socket_mut(id);
+        if let Some(error) = socket.and_then(|socket| state.take_error(socket)) {
+            return Err(error);
+        }
+        if state.is_write_shut {
+            return Err(Errno::PIPE);
+        }
+        // On Linux, each datagram that leaves is a new `EPOLLOUT` event. So is setting the size of the buffer.
+        socket.map(|socket| set_socket_send_buffer_size(socket, MAX_BUFFER_BYTES as usize));
+        let (nodes, from) = ([state.node, route.node], SocketAddr::new(route.source, state.local.port()));
+        let arrival = match self.paths.cross(nodes[0], nodes[1], now) {
             Delivery::Arrives { after, .. } => Some(now + after),
             Delivery::Lost => None,
         };
-        self.record_transfer([from, datagram.node], datagram.to.port(), datagram.bytes.len(), now, arrival);
+        self.record_transfer(nodes, to.port(), bytes.len(), now, arrival);
         if let Some(at) = arrival {
-            self.schedule(at, Event::Datagram(datagram));
+            self.schedule(at, Event::Datagram(nodes, Datagram { from, to: route.to, bytes, at }));
         }
+        Ok(())
     }
 
-    /// Reads and forwards the datagrams that connected sockets have sent to the address packed in `code`.
-    pub(super) fn read_datagrams(&mut self, code: u64, now: Time, effects: &mut ExchangeEffects) {
-        let to = decode(code);
-        while let Some(endpoint) = self.peers.endpoints.get(&code)
-            && let Ok((length, _, Some(name))) = recvfrom(endpoint, &mut self.chunk[..], RecvFlags::DONTWAIT)
+    /// Sends the datagrams that a program has written to its Unix socket with a call that is not trapped.
+    pub(super) fn forward_datagrams(&mut self, id: SocketId, now: Time) {
+        while let Some(endpoint) = self.sockets.get(&id).and_then(|state| state.endpoint.as_ref())
+            && let Ok((length, _)) = recv(endpoint, &mut self.chunk[..], RecvFlags::DONTWAIT)
         {
-            effects.any = true;
-            let bytes = self.chunk[..length].to_vec();
-            let owner = SocketAddrUnix::try_from(name).ok().and_then(|name| self.datagram_ports.owner(&name));
-            let Some((from, cookie)) = owner else { continue };
-            let Some(source) = self.sockets.get(&cookie).and_then(|state| state.local) else { continue };
-            let Some((node, to)) = self.datagram_ports.route(from, to) else { continue };
-            self.send_from(from, Datagram { node, from: source, to, bytes }, now);
+            self.effects.any = true;
+            self.send_datagram(id, None, None, self.chunk[..length].to_vec(), now).ok();
         }
     }
 
-    /// Delivers a datagram, or drops it if no socket is bound to its destination.
-    pub(super) fn on_datagram(&mut self, datagram: Datagram, effects: &mut ExchangeEffects) {
-        let Datagram { node, from, to, ref bytes } = datagram;
-        let Some((_, name)) = self.datagram_ports.listener(node, to) else { return };
-        let Ok(endpoint) = self.peers.endpoint(from, &self.epoll) else { return };
-        match sendto(endpoint, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL, name) {
-            Err(Errno::AGAIN) if self.peers.waiting.len() < MAX_WAITING => self.peers.waiting.push(datagram),
-            // A connected socket accepts datagrams only from its peer.
-            Err(_) => {}
-            Ok(_) => {
-                effects.any = true;
-                effects.nodes.insert(node);
+    /// Queues a datagram that has arrived, or refuses it if no socket accepts it.
+    pub(super) fn on_datagram(&mut self, [from, to]: [usize; 2], datagram: Datagram, find: FindSocket<'_>) {
+        let Some(id) = self.receiver(true, to, [datagram.from, datagram.to]) else {
+            if let Delivery::Arrives { after, .. } = self.paths.cross(to, from, datagram.at) {
+                self.schedule(datagram.at + after, Event::Refusal(from, datagram));
             }
+            return;
+        };
+        self.effects.nodes.insert(to);
+        let state = self.socket_mut(id);
+        let had_token = state.mailbox.next().is_some();
+        if !state.mailbox.push(datagram, false, &state.options) {
+            return;
+        }
+        // Each datagram needs a new token, because it is a new event for an edge-triggered `epoll`.
+        if had_token || state.is_read_shut {
+            let Some(socket) = state.location.as_ref().and_then(find) else { return };
+            if state.is_read_shut {
+                // The socket takes no more tokens, but repeating the shutdown is an event too.
+                shutdown(&socket, Shutdown::Read).ok();
+                return;
+            }
+            state.remove_token(&socket);
+        }
+        if let Some(endpoint) = &state.endpoint {
+            send(endpoint, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
         }
     }
 
-    /// Closes the endpoints whose address is no longer bound, once enough have accumulated.
-    fn prune_endpoints(&mut self) {
-        if self.peers.endpoints.len() >= self.peers.prune_at {
-            let ports = &mut self.datagram_ports;
-            let mut is_used = |address| (0..ports.nodes()).any(|node| ports.listener(node, address).is_some());
-            self.peers.endpoints.retain(|code, _| is_used(decode(*code)));
-            self.peers.prune_at = PRUNE_THRESHOLD.max(2 * self.peers.endpoints.len());
+    /// Reports to the sender of a datagram that no socket accepted it (ICMP "port unreachable").
+    pub(super) fn on_refusal(&mut self, node: usize, datagram: Datagram, find: FindSocket<'_>) {
+        let Some(id) = self.receiver(true, node, [datagram.to, datagram.from]) else { return };
+        self.effects.nodes.insert(node);
+        let state = self.socket_mut(id);
+        if state.options.is_on(QUEUE_REFUSALS[usize::from(datagram.to.is_ipv6())]) {
+            state.mailbox.push(datagram, true, &state.options);
+        } else if state.is_idle() {
+            return;
         }
-    }
-
-    /// Retries the datagrams that did not fit into their receiver's socket buffer.
-    pub(super) fn deliver_waiting_datagrams(&mut self, effects: &mut ExchangeEffects) {
-        for datagram in std::mem::take(&mut self.peers.waiting) {
-            self.on_datagram(datagram, effects);
+        state.error = Some(Errno::CONNREFUSED);
+        if let Some(socket) = state.location.as_ref().and_then(find) {
+            state.show_error(&socket);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_socket_name_encodes_its_address() {
-        for address in ["10.0.0.3:53", "127.0.0.1:65535", "[::1]:1"] {
-            let address: SocketAddr = address.parse().expect("the address is valid");
-            let name = [&[1, 0, 0][..], &[7; TAG], &code(address).to_be_bytes()[2..]].concat();
-            assert_eq!((name.len(), decode_sender(&name)), (NAME_LENGTH, Some(address)));
-        }
-        assert_eq!(decode_sender(&[1, 0]), None, "a socket without a name");
     }
 }

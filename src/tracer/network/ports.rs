@@ -1,228 +1,295 @@
-//! The table of bound ports on each node, and the routing of addresses to nodes.
+//! The table of bound ports on each node, and the routing of addresses to nodes and sockets.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::fd::OwnedFd;
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 use rustix::io::Errno;
-use rustix::net::{SocketAddrUnix, SocketFlags, SocketType, bind};
 
-use super::socket::Cookie;
-use super::{address, local_socket, name};
+use super::options::{REUSE_ADDRESS, REUSE_PORT};
+use super::socket::{Socket, SocketId, SocketState};
+use super::{Family, Network, address};
 
 /// The range of ephemeral ports (`ip_local_port_range`).
 const FIRST_EPHEMERAL: u16 = 32_768;
 const LAST_EPHEMERAL: u16 = 60_999;
 
-/// A bound socket.
-#[derive(Debug)]
-struct Bound {
-    cookie: Cookie,
-    node: usize,
-    address: SocketAddr,
-    /// Whether `IPV6_V6ONLY` is set, so that the IPv6 wildcard does not match IPv4 addresses.
-    is_v6_only: bool,
-    listens: bool,
-    /// The name of the underlying Unix socket, which stays in use for as long as the socket is open.
-    name: SocketAddrUnix,
-}
-
-impl Bound {
-    /// Returns whether traffic to `address` on `node` reaches this socket.
-    fn is_at(&self, node: usize, address: SocketAddr) -> bool {
-        let covers = match (self.address.ip(), address.ip()) {
-            (IpAddr::V6(own), IpAddr::V4(_)) => own.is_unspecified() && !self.is_v6_only,
-            (own, other) => own == other || own.is_unspecified() && own.is_ipv4() == other.is_ipv4(),
-        };
-        self.node == node && self.address.port() == address.port() && covers
-    }
-
-    /// Returns whether the socket is still open, by testing whether its name is in use.
-    fn is_open(&self, kind: SocketType) -> bool {
-        let taken = local_socket(kind, SocketFlags::CLOEXEC).and_then(|probe| bind(probe, &self.name));
-        taken == Err(Errno::ADDRINUSE)
-    }
-}
-
-/// The ports of all nodes for one socket type.
+/// The ports of all nodes for one protocol.
 #[derive(Debug)]
 pub(super) struct Ports {
-    kind: SocketType,
-    nodes: usize,
-    bound: Vec<Bound>,
+    /// The ports in use, and the sockets that hold them.
+    held: BTreeSet<(u16, SocketId)>,
     /// The next ephemeral port. All nodes share the counter, so that clients on different nodes that reach a server
     /// through the loopback have different addresses.
     next: u16,
     /// Every node and port on which a socket has ever listened.
     own: BTreeSet<(usize, u16)>,
+    /// The number of times that a port has been taken.
+    bindings: u64,
 }
 
 impl Ports {
-    /// Creates an empty table for `nodes` nodes.
-    pub(super) fn of(nodes: usize, kind: SocketType) -> Self {
-        Self { kind, nodes, bound: Vec::new(), next: FIRST_EPHEMERAL, own: BTreeSet::new() }
+    /// Creates an empty table whose first ephemeral port is random.
+    pub(super) fn new(rng: &mut ChaCha8Rng) -> Self {
+        let next = rng.random_range(FIRST_EPHEMERAL..=LAST_EPHEMERAL);
+        Self { held: BTreeSet::new(), next, own: BTreeSet::new(), bindings: 0 }
     }
 
-    /// Picks the first ephemeral port at random.
-    pub(super) fn with_random_start(self, rng: &mut ChaCha8Rng) -> Self {
-        Self { next: rng.random_range(FIRST_EPHEMERAL..=LAST_EPHEMERAL), ..self }
+    /// Records that a node listens on a port.
+    pub(super) fn on_listen(&mut self, node: usize, port: u16) {
+        self.own.insert((node, port));
+    }
+}
+
+/// Returns whether traffic to `ip` reaches a socket.
+fn covers(socket: &Socket, ip: IpAddr) -> bool {
+    match (socket.local.ip(), ip) {
+        (IpAddr::V6(own), IpAddr::V4(_)) => own.is_unspecified() && !socket.is_v6_only(),
+        (own, other) => own == other || own.is_unspecified() && own.is_ipv4() == other.is_ipv4(),
+    }
+}
+
+/// Returns whether `socket` may not take a port that `other` holds.
+fn conflicts(socket: &Socket, other: &Socket) -> bool {
+    let both = |option| socket.options.is_on(option) && other.options.is_on(option);
+    let overlaps = covers(socket, other.local.ip()) || covers(other, socket.local.ip());
+    let shares = both(REUSE_PORT) || both(REUSE_ADDRESS) && !other.is_listening();
+    socket.node == other.node && overlaps && !shares
+}
+
+/// The way from a socket to a destination.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Route {
+    pub(super) node: usize,
+    pub(super) source: IpAddr,
+    pub(super) to: SocketAddr,
+}
+
+impl Network {
+    pub(super) fn ports(&mut self, is_datagram: bool) -> &mut Ports {
+        &mut self.ports[usize::from(is_datagram)]
     }
 
-    /// Returns the number of nodes.
-    pub(super) const fn nodes(&self) -> usize {
-        self.nodes
+    /// Returns the open sockets that hold a port and satisfy `is_wanted`. Closed sockets are removed on the way.
+    fn holders(&mut self, is_datagram: bool, port: u16, is_wanted: impl Fn(&Self, &Socket) -> bool) -> Vec<SocketId> {
+        let held = self.ports[usize::from(is_datagram)].held.range((port, 0)..=(port, SocketId::MAX));
+        let wanted = held.map(|(_, id)| *id).filter(|id| is_wanted(self, &self.sockets[id]));
+        // A connection outlives its socket until the tracer has sent the remaining data.
+        let is_connected = |socket: &Socket| matches!(socket.state, SocketState::Established(..));
+        let (open, closed): (Vec<_>, Vec<_>) =
+            wanted.partition(|id| is_connected(&self.sockets[id]) || self.sockets[id].is_open());
+        for id in closed {
+            self.remove(id);
+        }
+        open
     }
 
     /// Allocates an ephemeral port that is unused on all nodes, if there is one.
-    pub(super) fn free(&mut self) -> Option<u16> {
+    fn free_port(&mut self, is_datagram: bool) -> Option<u16> {
         (FIRST_EPHEMERAL..=LAST_EPHEMERAL).find_map(|_| {
-            let port = self.next;
-            self.next = if port == LAST_EPHEMERAL { FIRST_EPHEMERAL } else { port + 1 };
-            self.bound.retain(|bound| bound.address.port() != port || bound.is_open(self.kind));
-            self.bound.iter().all(|bound| bound.address.port() != port).then_some(port)
+            let ports = self.ports(is_datagram);
+            let port = ports.next;
+            ports.next = if port == LAST_EPHEMERAL { FIRST_EPHEMERAL } else { port + 1 };
+            self.holders(is_datagram, port, |_, _| true).is_empty().then_some(port)
         })
     }
 
-    /// Binds a socket to an address of its node, and returns the address with the port filled in.
-    pub(super) fn bind(
-        &mut self,
-        cookie: Cookie,
-        socket: &OwnedFd,
-        node: usize,
-        address: SocketAddr,
-        [is_v6_only, shares]: [bool; 2],
-    ) -> Result<SocketAddr, Errno> {
-        let ip = address.ip();
-        if !ip.is_unspecified() && !ip.is_loopback() && ip != address::of_node(node) {
-            return Err(Errno::ADDRNOTAVAIL);
-        }
-        let port = if address.port() == 0 { self.free().ok_or(Errno::ADDRINUSE)? } else { address.port() };
-        let address = SocketAddr::new(ip, port);
-        // A UDP socket receives datagrams as soon as it is bound.
-        let listens = self.kind == SocketType::DGRAM;
-        let mut bound = Bound { cookie, node, address, is_v6_only, listens, name: SocketAddrUnix::new_unnamed() };
-        let conflicts = |other: &Bound| other.is_at(node, address) || bound.is_at(other.node, other.address);
-        self.bound.retain(|other| !conflicts(other) || other.is_open(self.kind));
-        if !shares && self.bound.iter().any(conflicts) {
-            return Err(Errno::ADDRINUSE);
-        }
-        bound.name = name(socket)?;
-        self.bound.push(bound);
-        Ok(address)
-    }
-
-    /// Marks a bound socket as listening.
-    pub(super) fn listen(&mut self, cookie: Cookie) {
-        if let Some(bound) = self.bound.iter_mut().find(|bound| bound.cookie == cookie) {
-            bound.listens = true;
-            self.own.insert((bound.node, bound.address.port()));
-        }
-    }
-
-    /// Returns the cookie and Unix socket name of the open socket that listens at `address` on `node`.
-    pub(super) fn listener(&mut self, node: usize, address: SocketAddr) -> Option<(Cookie, &SocketAddrUnix)> {
-        self.bound.retain(|bound| !(bound.listens && bound.is_at(node, address)) || bound.is_open(self.kind));
-        let here = self.bound.iter().filter(|bound| bound.listens && bound.is_at(node, address));
-        // A specific address takes precedence over the wildcard.
-        let found = here.min_by_key(|bound| bound.address.ip().is_unspecified())?;
-        Some((found.cookie, &found.name))
-    }
-
-    /// Returns the node and cookie of the socket with this Unix socket name.
-    pub(super) fn owner(&self, name: &SocketAddrUnix) -> Option<(usize, Cookie)> {
-        self.bound.iter().find(|bound| bound.name == *name).map(|bound| (bound.node, bound.cookie))
-    }
-
-    /// Resolves a destination to a node and an address on that node.
-    ///
-    /// Traffic to a loopback address goes to another node if the sender has never listened on the destination port and
-    /// exactly one other node listens on it. This lets programs configured for a single machine find each other by
-    /// port.
-    pub(super) fn route(&mut self, from: usize, to: SocketAddr) -> Option<(usize, SocketAddr)> {
-        let ip = match to.ip() {
-            IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-            ip @ (IpAddr::V4(_) | IpAddr::V6(_)) => ip,
+    /// Returns whether another socket keeps this one from using `port`.
+    pub(super) fn is_port_taken(&mut self, id: SocketId, port: u16) -> bool {
+        let is_rival = |network: &Self, other: &Socket| {
+            let socket = &network.sockets[&id];
+            !std::ptr::eq(socket, other) && conflicts(socket, other)
         };
+        !self.holders(self.sockets[&id].is_datagram, port, is_rival).is_empty()
+    }
+
+    /// Makes a socket hold `port`, whether or not it is taken.
+    pub(super) fn hold_port(&mut self, id: SocketId, port: u16) {
+        let ports = self.ports(self.sockets[&id].is_datagram);
+        ports.held.insert((port, id));
+        ports.bindings += 1;
+        let binding = Some(ports.bindings);
+        let socket = self.socket_mut(id);
+        socket.binding = binding;
+        socket.local.set_port(port);
+    }
+
+    /// Gives a socket an ephemeral port unless it holds a port.
+    pub(super) fn ensure_port(&mut self, id: SocketId) -> Result<(), Errno> {
+        let Socket { binding: None, is_datagram, .. } = self.sockets[&id] else { return Ok(()) };
+        let port = self.free_port(is_datagram).ok_or(Errno::ADDRINUSE)?;
+        self.hold_port(id, port);
+        Ok(())
+    }
+
+    /// Frees a socket's port.
+    pub(super) fn release_port(&mut self, id: SocketId) {
+        let socket = self.socket_mut(id);
+        socket.binding = None;
+        let (is_datagram, port) = (socket.is_datagram, socket.local.port());
+        self.ports(is_datagram).held.remove(&(port, id));
+    }
+
+    /// Frees a socket's port unless the program chose it.
+    pub(super) fn release_ephemeral_port(&mut self, id: SocketId) {
+        if self.sockets[&id].requested.port() == 0 {
+            self.release_port(id);
+        }
+    }
+
+    /// Returns the open sockets of a node that listen at `to`. A UDP socket listens as soon as it is bound.
+    fn listeners(&mut self, is_datagram: bool, node: usize, to: SocketAddr) -> Vec<SocketId> {
+        self.holders(is_datagram, to.port(), |_, socket| {
+            socket.node == node && (is_datagram || socket.is_listening()) && covers(socket, to.ip())
+        })
+    }
+
+    /// Returns the socket that gets a SYN or a datagram. As in Linux, the most specific socket wins, and then the one
+    /// that was bound last. Sockets with `SO_REUSEPORT` share the senders among themselves.
+    pub(super) fn receiver(&mut self, is_datagram: bool, node: usize, [from, to]: [SocketAddr; 2]) -> Option<SocketId> {
+        let mut found = self.listeners(is_datagram, node, to);
+        let peer =
+            |id: &SocketId| if let SocketState::Associated(to) = self.sockets[id].state { Some(to) } else { None };
+        let rank = |id: &SocketId| {
+            let Socket { local, family, .. } = self.sockets[id];
+            (!local.ip().is_unspecified(), peer(id).is_some(), family == Family::V4)
+        };
+        found.retain(|id| peer(id).is_none_or(|peer| peer == from));
+        let best = *found.iter().max_by_key(|id| (rank(id), self.sockets[id].binding))?;
+        found.retain(|id| rank(id) == rank(&best) && self.sockets[id].options.is_on(REUSE_PORT));
+        Some(if found.contains(&best) { found[usize::from(from.port()) % found.len()] } else { best })
+    }
+
+    /// Returns whether an address belongs to a node of the run.
+    pub(crate) fn has_host(&self, ip: IpAddr) -> bool {
+        ip.is_loopback() || ip.is_unspecified() || address::node_at(ip, self.nodes).is_some()
+    }
+
+    /// Finds the way from a socket to a destination.
+    pub(super) fn route(&mut self, id: SocketId, to: SocketAddr) -> Result<Route, Errno> {
+        let socket = &self.sockets[&id];
+        let (from, own, is_datagram) = (socket.node, socket.local.ip(), socket.is_datagram);
+        let ip = match to.ip() {
+            ip if !ip.is_unspecified() => ip,
+            IpAddr::V4(_) if own.is_ipv4() && !own.is_unspecified() => own,
+            IpAddr::V6(_) if own.is_ipv6() => Ipv6Addr::LOCALHOST.into(),
+            IpAddr::V4(_) | IpAddr::V6(_) => Ipv4Addr::LOCALHOST.into(),
+        };
+        if ip.is_ipv4() && socket.is_v6_only() {
+            return Err(Errno::NETUNREACH);
+        }
+        if ip.is_ipv6() && own.is_ipv4() {
+            return Err(Errno::AFNOSUPPORT);
+        }
         let to = SocketAddr::new(ip, to.port());
-        if !ip.is_loopback() {
-            return Some((address::node_at(ip, self.nodes())?, to));
+        let node = if ip.is_loopback() {
+            self.loopback_node(is_datagram, from, to)
+        } else {
+            address::node_at(ip, self.nodes).ok_or(Errno::NETUNREACH)?
+        };
+        let source = match ip {
+            _ if own.is_loopback() && !ip.is_loopback() && node != from => return Err(Errno::INVAL),
+            _ if !own.is_unspecified() && own.is_ipv4() == ip.is_ipv4() => own,
+            IpAddr::V4(ip) if ip.is_loopback() => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V4(_) => address::of_node(from),
+            IpAddr::V6(_) => ip,
+        };
+        Ok(Route { node, source, to })
+    }
+
+    /// Returns the node that gets traffic to a loopback address.
+    ///
+    /// The traffic goes to another node if the sender has never listened on the destination port and exactly one other
+    /// node listens on it. This lets programs configured for a single machine find each other by port.
+    fn loopback_node(&mut self, is_datagram: bool, from: usize, to: SocketAddr) -> usize {
+        if self.ports(is_datagram).own.contains(&(from, to.port())) {
+            return from;
         }
-        if self.own.contains(&(from, to.port())) || self.listener(from, to).is_some() {
-            return Some((from, to));
-        }
-        let others: Vec<_> = (0..self.nodes()).filter(|node| self.listener(*node, to).is_some()).collect();
-        Some((if let [only] = others[..] { only } else { from }, to))
+        let others: Vec<_> =
+            (0..self.nodes).filter(|node| !self.listeners(is_datagram, *node, to).is_empty()).collect();
+        if let [only] = others[..] { only } else { from }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::fd::OwnedFd;
+
+    use rand::SeedableRng as _;
+    use rustix::net::{SocketFlags, SocketType};
+
+    use super::super::local_socket;
     use super::*;
 
     fn address(text: &str) -> SocketAddr {
         text.parse().expect("the address is valid")
     }
 
-    /// Creates a socket that listens at an address of a node.
-    fn listen(ports: &mut Ports, cookie: Cookie, node: usize, at: &str) -> Result<OwnedFd, Errno> {
-        let socket = local_socket(ports.kind, SocketFlags::CLOEXEC)?;
-        ports.bind(cookie, &socket, node, address(at), [false; 2])?;
-        rustix::net::listen(&socket, 1)?;
-        ports.listen(cookie);
-        Ok(socket)
+    fn network(nodes: usize) -> Network {
+        Network::new(&vec![String::new(); nodes], &mut ChaCha8Rng::seed_from_u64(1)).expect("create the network")
+    }
+
+    /// Creates a socket that listens at an address of a node, and returns its port.
+    fn listen(network: &mut Network, node: usize, at: &str) -> Result<(u16, OwnedFd), Errno> {
+        let socket = local_socket(SocketType::STREAM, SocketFlags::CLOEXEC)?;
+        let id = network.insert(Socket::new(node, Family::V4, false));
+        network.bind(id, &socket, address(at))?;
+        network.listen(id, &socket, 1)?;
+        Ok((network.socket(id).local.port(), socket))
+    }
+
+    /// Returns the node and the address that a new socket of the first node reaches.
+    fn route(network: &mut Network, to: &str) -> Option<(usize, SocketAddr)> {
+        let id = network.insert(Socket::new(0, Family::V6, false));
+        network.route(id, address(to)).ok().map(|route| (route.node, route.to))
     }
 
     #[test]
     fn only_nodes_can_be_reached() {
-        let mut ports = Ports::of(2, SocketType::STREAM);
-        assert_eq!(ports.route(0, address("10.0.0.2:80")), Some((1, address("10.0.0.2:80"))));
-        assert_eq!(ports.route(0, address("0.0.0.0:80")), Some((0, address("127.0.0.1:80"))));
+        let network = &mut network(2);
+        assert_eq!(route(network, "10.0.0.2:80"), Some((1, address("10.0.0.2:80"))));
+        assert_eq!(route(network, "0.0.0.0:80"), Some((0, address("127.0.0.1:80"))));
         for beyond in ["10.0.0.3:80", "192.0.2.1:80", "[2001:db8::1]:80"] {
-            assert_eq!(ports.route(0, address(beyond)), None, "{beyond}");
+            assert_eq!(route(network, beyond), None, "{beyond}");
         }
     }
 
     #[test]
     fn a_loopback_port_routes_to_the_only_other_node_that_listens_on_it() {
-        let mut ports = Ports::of(3, SocketType::STREAM);
-        let at = address("127.0.0.1:80");
-        let there = listen(&mut ports, 1, 1, "127.0.0.1:80").expect("the port is free");
-        assert_eq!(ports.route(0, at), Some((1, at)));
-        let _too = listen(&mut ports, 2, 2, "0.0.0.0:80").expect("each node has its own ports");
-        assert_eq!(ports.route(0, at), Some((0, at)), "two listeners are ambiguous");
+        let network = &mut network(3);
+        let node = |network: &mut Network| route(network, "127.0.0.1:80").map(|(node, _)| node);
+        let there = listen(network, 1, "127.0.0.1:80").expect("the port is free");
+        assert_eq!(node(network), Some(1));
+        let _too = listen(network, 2, "0.0.0.0:80").expect("each node has its own ports");
+        assert_eq!(node(network), Some(0), "two listeners are ambiguous");
         drop(there);
-        assert_eq!(ports.route(0, at), Some((2, at)), "only one listener remains");
-        let own = listen(&mut ports, 3, 0, "127.0.0.1:80").expect("the port is free");
-        assert_eq!(ports.route(0, at), Some((0, at)), "the node's own listener takes precedence");
+        assert_eq!(node(network), Some(2), "only one listener remains");
+        let own = listen(network, 0, "127.0.0.1:80").expect("the port is free");
+        assert_eq!(node(network), Some(0), "the node's own listener takes precedence");
         drop(own);
-        assert_eq!(ports.route(0, at), Some((0, at)), "no other node stands in for a server that has exited");
+        assert_eq!(node(network), Some(0), "no other node stands in for a server that has exited");
     }
 
     #[test]
     fn ephemeral_ports_are_distinct_and_reused_after_close() {
-        let mut ports = Ports::of(2, SocketType::DGRAM);
-        let bind = |ports: &mut Ports, node| {
-            let socket = local_socket(SocketType::DGRAM, SocketFlags::CLOEXEC)?;
-            Ok::<_, Errno>((ports.bind(1, &socket, node, address("127.0.0.1:0"), [false; 2])?.port(), socket))
-        };
-        let (first, kept) = bind(&mut ports, 0).expect("a port is free");
-        assert_eq!(bind(&mut ports, 1).map(|(port, _)| port), Ok(first + 1), "another node gets a different port");
-        ports.next = LAST_EPHEMERAL;
-        bind(&mut ports, 0).expect("a port is free");
-        assert_eq!(bind(&mut ports, 0).map(|(port, _)| port), Ok(first + 1), "the first is still open");
-        drop(kept);
+        let network = &mut network(2);
+        let port = |network: &mut Network, node| listen(network, node, "127.0.0.1:0").map(|(port, _)| port);
+        network.ports(false).next = FIRST_EPHEMERAL;
+        let (first, _kept) = listen(network, 0, "127.0.0.1:0").expect("a port is free");
+        assert_eq!(port(network, 1), Ok(first + 1), "another node gets a different port");
+        network.ports(false).next = LAST_EPHEMERAL;
+        assert_eq!(port(network, 0), Ok(LAST_EPHEMERAL));
+        assert_eq!(port(network, 0), Ok(first + 1), "the first is still open");
     }
 
     #[test]
     fn a_port_is_free_as_soon_as_its_socket_is_closed() {
-        let mut ports = Ports::of(1, SocketType::STREAM);
-        let first = listen(&mut ports, 1, 0, "0.0.0.0:80").expect("the port is free");
-        assert_eq!(listen(&mut ports, 2, 0, "127.0.0.1:80").err(), Some(Errno::ADDRINUSE));
+        let network = &mut network(1);
+        let first = listen(network, 0, "0.0.0.0:80").expect("the port is free");
+        assert_eq!(listen(network, 0, "127.0.0.1:80").err(), Some(Errno::ADDRINUSE));
         drop(first);
-        assert!(listen(&mut ports, 3, 0, "127.0.0.1:80").is_ok());
-        assert_eq!(listen(&mut ports, 4, 0, "10.0.0.9:80").err(), Some(Errno::ADDRNOTAVAIL));
+        assert!(listen(network, 0, "127.0.0.1:80").is_ok());
+        assert_eq!(listen(network, 0, "10.0.0.9:80").err(), Some(Errno::ADDRNOTAVAIL));
     }
 }

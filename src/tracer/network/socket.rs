@@ -1,15 +1,23 @@
 //! The state of a simulated TCP or UDP socket.
 
 use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
-use rustix::net::SocketType;
+use rustix::net::sockopt::socket_error;
+use rustix::net::{SocketAddrUnix, SocketFlags, SocketType, bind};
 
-use super::address::{self, Family};
+use super::address::Family;
+use super::mailbox::Mailbox;
+use super::options::{Options, V6_ONLY};
+use super::{local_socket, name};
 
 /// Identifies a connection. IDs are assigned in order, starting at 1.
 pub(crate) type ConnectionId = u64;
+
+/// Identifies a socket. IDs are assigned in order, so they are the same in every run of a seed.
+pub(crate) type SocketId = u64;
 
 /// The unique ID that the kernel assigns to a socket (`SO_COOKIE`).
 pub(crate) type Cookie = u64;
@@ -24,78 +32,165 @@ pub(crate) struct SocketLocation {
 
 /// An IP socket, as its program sees it.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag, as in the kernel")]
 pub(crate) struct Socket {
     pub(super) node: usize,
-    pub(super) family: Family,
-    pub(super) kind: SocketType,
-    /// The local address, once the socket is bound.
-    pub(super) local: Option<SocketAddr>,
-    /// Options that have no effect on a Unix socket, keyed by level and name.
-    pub(super) options: Vec<((i32, i32), Vec<u8>)>,
+    pub(crate) family: Family,
+    pub(crate) is_datagram: bool,
+    /// `None` while the socket waits in an accept queue.
+    pub(super) location: Option<SocketLocation>,
+    /// The name of the underlying Unix socket, which stays in use for as long as the socket is open.
+    pub(super) name: Option<SocketAddrUnix>,
+    /// The tracer's end of the underlying Unix socket.
+    pub(super) endpoint: Option<OwnedFd>,
+    pub(crate) underlying: Underlying,
+    /// The address that `getsockname` reports.
+    pub(crate) local: SocketAddr,
+    /// The address that the program passed to `bind`. Its specified parts survive a disconnect.
+    pub(super) requested: SocketAddr,
+    /// The socket's position in the order of binding, while it holds the port of `local`.
+    pub(super) binding: Option<u64>,
+    pub(crate) options: Options,
     pub(super) state: SocketState,
-    /// Whether the program has shut down the socket for writing.
-    pub(crate) has_shut_down: bool,
+    /// The error that the next call reports (`SO_ERROR`).
+    pub(super) error: Option<Errno>,
+    /// Whether reads no longer block, because of `shutdown`, a FIN or a reset.
+    pub(crate) is_read_shut: bool,
+    /// Whether writes fail, because of `shutdown` or a reset.
+    pub(super) is_write_shut: bool,
+    /// Whether the peer's FIN has arrived.
+    pub(super) has_seen_eof: bool,
+    /// Whether a `connect` has started a handshake and no `connect` has reported its outcome.
+    pub(super) is_connect_unreported: bool,
+    /// Whether `shutdown` was called when such a connection had already ended. Linux then refuses to connect again.
+    pub(super) is_disconnecting: bool,
+    /// The stream data that arrived after `shutdown(SHUT_RD)`, when the Unix socket accepts no more.
+    pub(super) late_data: VecDeque<u8>,
+    pub(super) mailbox: Mailbox,
 }
 
 #[derive(Debug)]
 pub(super) enum SocketState {
     /// The socket is neither listening nor connected.
     Idle,
-    /// The socket is listening, with this accept queue.
-    Listening(VecDeque<ConnectionId>),
+    /// The socket is listening. It ignores SYNs while its accept queue is longer than `backlog`.
+    Listening { queue: VecDeque<SocketId>, backlog: usize },
     /// The handshake is in progress.
     Connecting(ConnectionId),
-    /// The socket is connected to this address.
-    Connected(SocketAddr),
-    /// Connecting failed, and the program has not yet retrieved the error.
-    Failed(Errno),
+    /// The socket is this side of a TCP connection.
+    Established(ConnectionId, usize),
+    /// The UDP socket is connected to this address.
+    Associated(SocketAddr),
+    /// The connection has ended or failed.
+    Closed,
+}
+
+/// The state of the Unix socket that stands in for a TCP socket. A Unix socket can listen or connect only once, so the
+/// tracer replaces a spent one before the program listens or connects again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Underlying {
+    Usable,
+    Spent,
+    /// The replacement is open under this file descriptor.
+    Opened(i32),
+    /// The replacement is in place, and this file descriptor remains to be closed.
+    Replaced(i32),
 }
 
 impl Socket {
-    pub(crate) const fn new(node: usize, family: Family, kind: SocketType) -> Self {
-        Self { node, family, kind, local: None, options: Vec::new(), state: SocketState::Idle, has_shut_down: false }
+    pub(crate) fn new(node: usize, family: Family, is_datagram: bool) -> Self {
+        let anywhere = SocketAddr::new(family.unspecified(), 0);
+        Self {
+            node,
+            family,
+            is_datagram,
+            location: None,
+            name: None,
+            endpoint: None,
+            underlying: Underlying::Usable,
+            local: anywhere,
+            requested: anywhere,
+            binding: None,
+            options: Options::default(),
+            state: SocketState::Idle,
+            error: None,
+            is_read_shut: false,
+            is_write_shut: false,
+            has_seen_eof: false,
+            is_connect_unreported: false,
+            is_disconnecting: false,
+            late_data: VecDeque::new(),
+            mailbox: Mailbox::default(),
+        }
     }
 
-    pub(crate) const fn family(&self) -> Family {
-        self.family
+    pub(crate) const fn is_idle(&self) -> bool {
+        matches!(self.state, SocketState::Idle)
     }
 
-    /// Returns the stored value of the option with this level and name.
-    pub(crate) fn option(&self, which: (i32, i32)) -> Option<&[u8]> {
-        self.options.iter().find(|(other, _)| *other == which).map(|(_, value)| value.as_slice())
+    pub(crate) const fn is_listening(&self) -> bool {
+        matches!(self.state, SocketState::Listening { .. })
     }
 
-    /// Stores the value of the option with this level and name.
-    pub(crate) fn set_option(&mut self, which: (i32, i32), value: Vec<u8>) {
-        self.options.retain(|(other, _)| *other != which);
-        self.options.push((which, value));
+    /// Returns whether `accept` would return a connection.
+    pub(crate) fn can_accept(&self) -> bool {
+        matches!(&self.state, SocketState::Listening { queue, .. } if !queue.is_empty())
     }
 
-    pub(super) fn is_set(&self, which: (i32, i32)) -> bool {
-        self.option(which).is_some_and(|value| value.iter().any(|byte| *byte != 0))
+    pub(crate) const fn has_error(&self) -> bool {
+        self.error.is_some()
     }
 
-    /// Returns whether closing the socket resets its connection, because `SO_LINGER` is on with a time of zero.
-    pub(super) fn resets(&self) -> bool {
-        let linger = self.option((libc::SOL_SOCKET, libc::SO_LINGER)).and_then(|value| value.split_at_checked(4));
-        !self.has_shut_down && linger.is_some_and(|(is_on, seconds)| is_on != [0; 4] && seconds == [0; 4])
+    pub(super) fn is_v6_only(&self) -> bool {
+        self.options.is_on(V6_ONLY)
     }
 
-    /// Returns and clears the pending connection error, like `SO_ERROR`.
-    pub(crate) fn take_error(&mut self) -> Option<Errno> {
-        let SocketState::Failed(error) = self.state else { return None };
-        self.state = SocketState::Idle;
+    /// Returns and clears the pending error, like `SO_ERROR`. `socket` is the underlying Unix socket, which reports
+    /// `POLLERR` for as long as it has an error of its own.
+    pub(crate) fn take_error(&mut self, socket: &OwnedFd) -> Option<Errno> {
+        let error = self.error.take()?;
+        if !self.mailbox.has_refusals() {
+            socket_error(socket).ok();
+        }
         Some(error)
+    }
+
+    /// Gives the underlying Unix socket a name if it has none.
+    pub(super) fn ensure_named(&mut self, socket: &OwnedFd) -> Result<(), Errno> {
+        if self.name.is_none() {
+            self.name = Some(name(socket)?);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the program still has the socket open, by testing whether its name is in use. A socket without a
+    /// name belongs to a connection, whose endpoint reports when it is closed.
+    pub(super) fn is_open(&self) -> bool {
+        let kind = if self.is_datagram { SocketType::DGRAM } else { SocketType::STREAM };
+        let take = |name| local_socket(kind, SocketFlags::CLOEXEC).and_then(|probe| bind(probe, name));
+        self.name.as_ref().is_none_or(|name| take(name).is_err())
     }
 }
 
-/// Returns the source IP address for traffic to `to` from a socket bound to `local`.
-pub(super) fn source(node: usize, local: SocketAddr, to: SocketAddr) -> IpAddr {
-    if !local.ip().is_unspecified() {
-        local.ip()
-    } else if to.ip().is_loopback() {
-        to.ip()
-    } else {
-        address::of_node(node)
-    }
+/// An open socket, as a line of `/proc/net/tcp` or `/proc/net/udp` describes it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SocketEntry {
+    pub(crate) is_datagram: bool,
+    pub(crate) family: Family,
+    /// The local address. Its port is 0 if the socket holds no port.
+    pub(crate) local: SocketAddr,
+    pub(crate) peer: Option<SocketAddr>,
+    pub(crate) state: EntryState,
+    /// The inode number of the underlying Unix socket, which differs from run to run.
+    pub(crate) inode: u64,
+}
+
+/// The state of a [`SocketEntry`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EntryState {
+    Listening,
+    Connecting,
+    /// A TCP connection that is open in at least one direction, or a connected UDP socket.
+    Established,
+    Closed,
 }

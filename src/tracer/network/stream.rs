@@ -81,6 +81,11 @@ impl Stream {
         self.transmit(now, cross)
     }
 
+    /// Stops retransmitting, because the connection has been reset.
+    pub(super) fn abandon(&mut self) {
+        self.unacknowledged.clear();
+    }
+
     /// Returns the arrival time of the latest segment.
     pub(super) const fn last_arrival(&self) -> Time {
         self.last_arrival

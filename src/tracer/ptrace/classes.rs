@@ -24,7 +24,7 @@ pub(super) enum Class {
     Machine,
     /// The call may block in the kernel, but is not trapped because it rarely blocks for long.
     Untrapped,
-    /// The call writes or syncs. It is trapped only when power failures or system call delays are simulated.
+    /// The call writes or syncs. It is trapped, except for `write` to stdout unless power failures are simulated.
     Disk,
     /// The call needs no emulation, or is observed through ptrace events, like the calls that create or end a process.
     Harmless,
@@ -38,7 +38,7 @@ const CLASSES: [(Class, &str); 11] = [
     (Class::Waits, "\
         futex read readv recvfrom recvmsg accept accept4 epoll_wait epoll_pwait epoll_pwait2 poll ppoll select \
         pselect6 nanosleep clock_nanosleep sched_yield wait4 waitid pause rt_sigsuspend rt_sigtimedwait \
-        restart_syscall signalfd signalfd4 connect listen fsync fdatasync"),
+        restart_syscall signalfd signalfd4 connect listen fsync fdatasync recvmmsg"),
     (Class::Time, "\
         clock_gettime gettimeofday time times getrusage sysinfo clock_settime settimeofday adjtimex \
         clock_adjtime alarm setitimer getitimer timer_create timer_settime timer_gettime timer_getoverrun \
@@ -61,15 +61,15 @@ const CLASSES: [(Class, &str); 11] = [
         semget msgget"),
     (Class::Machine, "\
         getcpu sched_getaffinity sched_setaffinity ptrace io_uring_setup socket bind getsockname getpeername \
-        getsockopt setsockopt sendmsg sendmmsg shutdown uname sethostname"),
+        getsockopt setsockopt sendto sendmsg sendmmsg shutdown uname sethostname"),
     (Class::Untrapped, "\
-        sendto sendfile splice tee vmsplice copy_file_range flock sync_file_range msgsnd msgrcv semop semtimedop \
+        sendfile splice tee vmsplice copy_file_range flock sync_file_range msgsnd msgrcv semop semtimedop \
         mq_timedsend mq_timedreceive io_getevents io_pgetevents"),
     (Class::Disk, "\
         write writev pwrite64 pwritev pwritev2 sync syncfs msync"),
     (Class::Missing, "\
         rseq futex_waitv futex_wake futex_wait futex_requeue io_uring_enter io_uring_register perf_event_open \
-        kcmp recvmmsg"),
+        kcmp"),
     (Class::Harmless, "\
         close lseek mmap mprotect munmap brk rt_sigaction rt_sigprocmask rt_sigreturn ioctl pipe mremap mincore \
         madvise shmat shmctl dup dup2 socketpair clone fork vfork exit semctl shmdt msgctl getdents fchdir fchmod \

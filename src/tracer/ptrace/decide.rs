@@ -30,6 +30,7 @@ impl Tracer {
             | libc::SYS_readv
             | libc::SYS_recvfrom
             | libc::SYS_recvmsg
+            | libc::SYS_recvmmsg
             | libc::SYS_accept
             | libc::SYS_accept4 => return self.read_call(thread, call),
             calls::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2 => {
@@ -63,9 +64,10 @@ impl Tracer {
             | libc::SYS_getpeername
             | libc::SYS_getsockopt
             | libc::SYS_setsockopt
-            | libc::SYS_sendto
-            | libc::SYS_sendmsg
-            | libc::SYS_sendmmsg => return self.socket_call(thread, call),
+            | libc::SYS_ioctl => return self.socket_call(thread, call),
+            libc::SYS_write | libc::SYS_writev | libc::SYS_sendto | libc::SYS_sendmsg | libc::SYS_sendmmsg => {
+                return self.send_call(thread, call);
+            }
             libc::SYS_io_uring_setup => {
                 self.nodes[node].missed = Some("io_uring");
                 Decision::Return(-i64::from(libc::ENOSYS))
@@ -102,9 +104,7 @@ impl Tracer {
             | libc::SYS_rt_sigqueueinfo
             | libc::SYS_rt_tgsigqueueinfo
             | libc::SYS_pidfd_send_signal => return self.kill_call(thread, call),
-            libc::SYS_write | libc::SYS_writev | libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2 => {
-                return self.write_call(thread, call);
-            }
+            libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2 => return self.write_call(thread, call),
             libc::SYS_sync | libc::SYS_syncfs | libc::SYS_msync | libc::SYS_fsync | libc::SYS_fdatasync => {
                 return self.sync_call(thread, call);
             }

@@ -131,6 +131,7 @@ impl Tracer {
             node: self.processes[process].node,
             state: ThreadState::Running,
             interrupted: None,
+            woken: None,
             at_exit: None,
             file_call: None,
             entered: None,
@@ -320,6 +321,7 @@ impl Tracer {
 
     fn remove_thread(&mut self, thread: ThreadId) {
         self.stop_waiting(thread);
+        self.threads[thread].woken = None;
         self.threads[thread].state = ThreadState::Gone;
     }
 

@@ -26,33 +26,23 @@ pub(super) const OBSERVED_ONLY: u32 = 1;
 /// The calls that a filter traps in order to simulate them.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Base {
-    /// No writes are trapped.
-    Plain,
     /// All writes are trapped, so that they can be recorded for power failures.
     Disk,
-    /// Writes take virtual time, except for `write` to stdout, which is too frequent to trap.
-    Pace,
+    /// All writes are trapped except for `write` to stdout, which is too frequent.
+    Plain,
 }
 
 /// Returns a filter. If `is_observed` is set, it also traps all remaining writes to stdout. If `shares_host` is set, it
 /// also traps the calls in [`Class::Shared`].
 pub(super) fn of(base: Base, is_observed: bool, shares_host: bool) -> &'static [sock_filter] {
-    static FILTERS: [OnceLock<Vec<sock_filter>>; 12] = [const { OnceLock::new() }; 12];
+    static FILTERS: [OnceLock<Vec<sock_filter>>; 8] = [const { OnceLock::new() }; 8];
     FILTERS[4 * base as usize + 2 * usize::from(is_observed) + usize::from(shares_host)].get_or_init(|| {
-        let observed =
-            |calls: &[libc::c_long]| calls.iter().copied().filter(|_| is_observed).flat_map(observed_rule).collect();
-        let (mut exceptions, action): (Vec<_>, fn(Class) -> u32) = match base {
-            Base::Plain => (observed(&WRITES), action),
-            Base::Disk => (Vec::new(), action_with_disk),
-            Base::Pace => {
-                let other_files = by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 1, 0)]);
-                ([observed(&[libc::SYS_write]), other_files].concat(), action_with_disk)
-            }
-        };
-        exceptions.extend(shares_host.then(execve_rule).unwrap_or_default());
-        filter(&exceptions, &|class| {
-            if class == Class::Shared && shares_host { libc::SECCOMP_RET_TRACE } else { action(class) }
-        })
+        let mut exceptions = shares_host.then(execve_rule).unwrap_or_default();
+        if matches!(base, Base::Plain) {
+            exceptions.extend(is_observed.then(|| observed_rule(libc::SYS_write)).into_iter().flatten());
+            exceptions.extend(by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 1, 0)]));
+        }
+        filter(&exceptions, shares_host)
     })
 }
 
@@ -63,14 +53,13 @@ fn observed_rule(call: libc::c_long) -> [sock_filter; 5] {
 }
 
 /// Builds a filter that checks `exceptions` first and handles all other calls by class.
-fn filter(exceptions: &[sock_filter], action: &dyn Fn(Class) -> u32) -> Vec<sock_filter> {
+fn filter(exceptions: &[sock_filter], shares_host: bool) -> Vec<sock_filter> {
     let mut filter = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, 1, 0), end(MISSING), load(NUMBER)];
     filter.extend(exceptions);
-    filter.extend(sendto_rule());
+    filter.extend(ioctl_rule());
     filter.extend(fcntl_rule());
     filter.extend(mmap_rule());
-    filter.extend(ioctl_rule());
-    filter.extend(choose(&ranges(action)));
+    filter.extend(choose(&ranges(shares_host)));
     filter
 }
 
@@ -82,10 +71,13 @@ fn by_arguments(call: libc::c_long, tests: &[sock_filter]) -> Vec<sock_filter> {
     [&head, tests, &[end(libc::SECCOMP_RET_TRACE), end(libc::SECCOMP_RET_ALLOW)]].concat()
 }
 
-/// Traps `sendto` only if it has an address. C libraries implement `send`, which is called often, as `sendto` without
-/// an address.
-fn sendto_rule() -> Vec<sock_filter> {
-    by_arguments(libc::SYS_sendto, &[load(argument(4)), is(0, 0, 2), load(argument(4) + 4), is(0, 1, 0)])
+/// Traps `ioctl` only for the requests that ask how much data a socket has queued, or that concern network interfaces.
+fn ioctl_rule() -> Vec<sock_filter> {
+    let [input, output] = [libc::FIONREAD, libc::TIOCOUTQ].map(|request| request as u32);
+    let (first, last) = INTERFACE_REQUESTS.into_inner();
+    let tests =
+        [load(argument(1)), is(input, 3, 0), is(output, 2, 0), is_at_least(first, 0, 2), is_at_least(last + 1, 1, 0)];
+    by_arguments(libc::SYS_ioctl, &tests)
 }
 
 /// Traps `fcntl` only for the commands that involve a PID.
@@ -105,12 +97,6 @@ fn mmap_rule() -> Vec<sock_filter> {
         libc::SYS_mmap,
         &[load(argument(3)), has(libc::MAP_SHARED, 3), load(argument(2)), has(libc::PROT_WRITE, 1)],
     )
-}
-
-/// Traps `ioctl` only for the requests that concern network interfaces.
-fn ioctl_rule() -> Vec<sock_filter> {
-    let (first, last) = INTERFACE_REQUESTS.into_inner();
-    by_arguments(libc::SYS_ioctl, &[load(argument(1)), is_at_least(first, 0, 2), is_at_least(last + 1, 1, 0)])
 }
 
 /// Traps `execve`, except for the call with which the node's own program is started. That call comes before the tracer
@@ -136,23 +122,19 @@ fn is_at_least(value: u32, if_true: u8, if_false: u8) -> sock_filter {
 }
 
 /// Returns the filter action for a class.
-fn action(class: Class) -> u32 {
+fn action(class: Class, shares_host: bool) -> u32 {
     match class {
-        Class::Waits | Class::Time | Class::Random | Class::Pids | Class::Files | Class::Machine => {
+        Class::Shared if shares_host => libc::SECCOMP_RET_TRACE,
+        Class::Waits | Class::Time | Class::Random | Class::Pids | Class::Files | Class::Machine | Class::Disk => {
             libc::SECCOMP_RET_TRACE
         }
-        Class::Untrapped | Class::Disk | Class::Shared | Class::Harmless => libc::SECCOMP_RET_ALLOW,
+        Class::Untrapped | Class::Shared | Class::Harmless => libc::SECCOMP_RET_ALLOW,
         Class::Missing => MISSING,
     }
 }
 
-/// Like [`action`], but also traps writes and syncs.
-fn action_with_disk(class: Class) -> u32 {
-    if class == Class::Disk { libc::SECCOMP_RET_TRACE } else { action(class) }
-}
-
 /// Returns the ranges of system call numbers that share an action, as pairs of the first number and the action.
-fn ranges(action: &dyn Fn(Class) -> u32) -> Vec<(u32, u32)> {
+fn ranges(shares_host: bool) -> Vec<(u32, u32)> {
     let mut ranges = vec![(0, MISSING)];
     let mut expected = 0;
     for (number, class) in classes::all() {
@@ -160,7 +142,7 @@ fn ranges(action: &dyn Fn(Class) -> u32) -> Vec<(u32, u32)> {
         if number > expected {
             ranges.push((expected, MISSING));
         }
-        ranges.push((number, action(class)));
+        ranges.push((number, action(class, shares_host)));
         expected = number + 1;
     }
     ranges.push((expected, MISSING));
@@ -240,7 +222,7 @@ mod tests {
         let classes = classes::all();
         // System call numbers in the x32 ABI have bit 30 set.
         for number in (0..1_000).chain([0x4000_0000, 0x4000_0001, u32::MAX]) {
-            let expected = classes.get(&i64::from(number)).map_or(MISSING, |class| action(*class));
+            let expected = classes.get(&i64::from(number)).map_or(MISSING, |class| action(*class, false));
             assert_eq!(
                 run(registers::ARCHITECTURE, number, [0, libc::F_GETLK.into(), 0, 0, 0, 0]),
                 expected,
@@ -251,10 +233,9 @@ mod tests {
     }
 
     #[test]
-    fn the_disk_filter_traps_all_writes_and_the_pace_filter_all_but_stdout() {
+    fn the_disk_filter_traps_all_writes_and_the_plain_filter_all_but_stdout() {
         let write = u32::try_from(libc::SYS_write).expect("the value is small");
-        for (base, expected) in [(Base::Plain, [false; 3]), (Base::Disk, [true; 3]), (Base::Pace, [false, true, true])]
-        {
+        for (base, expected) in [(Base::Disk, [true; 3]), (Base::Plain, [false, true, true])] {
             let filter = of(base, false, false);
             let action = |descriptor| run_filter(filter, registers::ARCHITECTURE, write, [descriptor, 0, 0, 0, 0, 0]);
             assert_eq!([1, 2, 3].map(|descriptor| action(descriptor) == libc::SECCOMP_RET_TRACE), expected);
@@ -263,7 +244,7 @@ mod tests {
 
     #[test]
     fn observing_traps_every_write_to_stdout_and_marks_the_added_stops() {
-        for base in [Base::Plain, Base::Disk, Base::Pace] {
+        for base in [Base::Plain, Base::Disk] {
             for (call, descriptor) in (0..500).flat_map(|call| [(call, 1), (call, 2)]) {
                 let [usual, observed] = [false, true].map(|is_observed| {
                     run_filter(of(base, is_observed, false), registers::ARCHITECTURE, call, [descriptor, 0, 0, 0, 0, 0])
@@ -284,8 +265,8 @@ mod tests {
             let expected = pids::COMMANDS.contains(&command);
             assert_eq!(stops(libc::SYS_fcntl, [3, command.into(), 0, 0, 0, 0]), expected, "command {command}");
         }
-        for (address, expected) in [(0, false), (8, true), (1 << 32, true)] {
-            assert_eq!(stops(libc::SYS_sendto, [3, 0, 0, 0, address, 0]), expected, "address {address}");
+        for (request, expected) in [(libc::FIONREAD, true), (libc::TIOCOUTQ, true), (libc::TCGETS, false)] {
+            assert_eq!(stops(libc::SYS_ioctl, [3, (request as u32).into(), 0, 0, 0, 0]), expected, "request {request}");
         }
         let (shared, private) = (libc::MAP_SHARED.into(), libc::MAP_PRIVATE.into());
         for (access, kind, expected) in [(3, shared, true), (1, shared, false), (3, private, false)] {

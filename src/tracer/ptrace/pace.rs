@@ -4,8 +4,6 @@
 //! its calls. A delayed call executes immediately, and its thread is then held at the call's exit. The call has taken
 //! effect by then, so nothing that other threads do during the delay can make it block.
 
-use std::os::fd::OwnedFd;
-
 use super::Tracer;
 use super::process::{Resume, Thread, ThreadId, ThreadState};
 use super::registers::calls;
@@ -57,6 +55,7 @@ fn lets_others_run(call: i64) -> bool {
             | libc::SYS_pread64
             | libc::SYS_recvfrom
             | libc::SYS_recvmsg
+            | libc::SYS_recvmmsg
             | libc::SYS_write
             | libc::SYS_writev
             | libc::SYS_pwrite64
@@ -66,8 +65,7 @@ fn lets_others_run(call: i64) -> bool {
 }
 
 impl Tracer {
-    /// Makes packets and system calls take time from now on. By default they take no time. Writes take time only in
-    /// programs that are [prepared](Tracer::prepare) afterward, or that have a disk.
+    /// Makes packets and system calls take time from now on. By default they take no time.
     pub fn set_pace(&mut self, Pace { packet, sync, call }: Pace) {
         self.network.set_packet_delay(packet);
         self.pace = Some(CallPace { sync, call });
@@ -104,8 +102,8 @@ impl Tracer {
 
     /// Adds a packet delay to a read from a Unix socket that the program created itself. Such data bypasses the
     /// simulated network, which delays all other packets.
-    pub(super) fn sample_receive_delay(&mut self, thread: ThreadId, socket: &OwnedFd) {
-        if self.is_paced(thread) && self.simulated(socket).is_none() {
+    pub(super) fn sample_receive_delay(&mut self, thread: ThreadId) {
+        if self.is_paced(thread) {
             self.threads[thread].delay = Some(self.network.sample_packet_delay());
         }
     }

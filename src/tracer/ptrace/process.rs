@@ -11,6 +11,7 @@ use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 use super::file_calls::FileCall;
 use super::memory::Memory;
+use super::messages::Operation;
 use super::program::{Breakpoint, Functions, RandomSites, Watched};
 use super::registers::{ArgumentChange, Call};
 use super::siginfo::Layout;
@@ -20,7 +21,7 @@ use crate::kernel::descriptors::DescriptorKind;
 use crate::kernel::futexes::Waiter;
 use crate::kernel::polling::Polling;
 pub(super) use crate::kernel::{ProcessId, ThreadId};
-use crate::network::{ConnectionId, Cookie, Family};
+use crate::network::{ConnectionId, Family, SocketId};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// A traced process.
@@ -145,6 +146,8 @@ pub(super) struct Thread {
     pub(super) state: ThreadState,
     /// The call that a signal interrupted, which may be restarted.
     pub(super) interrupted: Option<Parked>,
+    /// The call that was woken because a file descriptor became ready, until the thread runs.
+    pub(super) woken: Option<Parked>,
     /// The action to take and the argument to restore when the current system call returns.
     pub(super) at_exit: Option<(AtExit, ArgumentChange)>,
     /// The current system call, if it concerns files and needs attention when it returns.
@@ -209,10 +212,9 @@ pub(super) enum AtExit {
     /// Register the Unix socket that was opened in place of an IP socket of this family.
     Opened(Family),
     /// Register an accepted connection. `place` holds the pointers for the peer's address and its length.
-    Accepted { listener: Cookie, place: [u64; 2] },
-    /// Translate a datagram's source address in the buffer of `capacity` bytes at `address`. `length` points to the
-    /// address length.
-    Received { family: Family, address: u64, length: u64, capacity: u32 },
+    Accepted { listener: SocketId, place: [u64; 2] },
+    /// Finish a step in replacing this socket's spent Unix socket.
+    Renewing(SocketId),
     /// Record that a real (not simulated) socket is listening.
     Listening { socket: i32 },
 }
@@ -243,6 +245,8 @@ pub(super) enum Waiting {
     Futex(Waiter),
     /// Any of these poll events. For reads, the second field is the kind of the file descriptor.
     Descriptors(Vec<(OwnedFd, PollFlags)>, DescriptorKind),
+    /// The progress of a send or a receive that the tracer carries out.
+    Operation(Box<Operation>),
     /// The completion of a TCP handshake.
     Connection(ConnectionId),
     /// The exit of the child with this real PID, or of any child.
@@ -279,4 +283,11 @@ pub(super) enum Decision {
     Park(Waiting, Option<Time>, OnTimeout, Option<u64>),
     /// Skip the call and reschedule the thread.
     Yield,
+}
+
+impl Decision {
+    /// Returns the decision that makes a call fail with `error`.
+    pub(super) fn failure(error: Errno) -> Self {
+        Self::Return(-i64::from(error.raw_os_error()))
+    }
 }

@@ -7,13 +7,15 @@ use std::os::fd::OwnedFd;
 use rand::Rng as _;
 use rustix::event::PollFlags;
 use rustix::fs::{FileType, OFlags, major, minor};
+use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, socket_timeout};
 
-use super::Tracer;
-use super::process::{Decision, OnTimeout, Parked, Thread, ThreadId, ThreadState, Waiting};
+use super::process::{Decision, OnTimeout, Parked, Resume, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
-use crate::kernel::descriptors::{self, Blocking, DescriptorKind};
-use gossip_gloomers_runtime::time::Time;
+use super::{Tracer, ignore_no_such_thread};
+use crate::kernel::descriptors::{self, Blocking, DescriptorKind, WakeReason};
+use crate::network::{RECEIVE_TIMEOUT, SocketId};
+use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// The flag that makes a single socket call nonblocking.
 const DONT_WAIT: u64 = libc::MSG_DONTWAIT as u64;
@@ -34,6 +36,15 @@ impl Tracer {
         let fd = call.arguments[0] as i32;
         let Some(descriptor) = self.processes[process].descriptor(fd)? else { return Ok(Decision::Pass) };
         let kind = self.kind_of(node, &descriptor);
+        let socket = if kind == DescriptorKind::Socket { self.locate(thread, call, &descriptor) } else { None };
+        if let Some(id) = socket {
+            let accepts = matches!(call.number, libc::SYS_accept | libc::SYS_accept4);
+            let handle = if accepts { Self::accept_call } else { Self::socket_operation };
+            return handle(self, thread, call, descriptor, id);
+        }
+        if call.number == libc::SYS_read && call.arguments[2] == 0 {
+            return Ok(Decision::Pass);
+        }
         if is_read(call) && kind == DescriptorKind::Random {
             return self.read_random(thread, call);
         }
@@ -53,10 +64,27 @@ impl Tracer {
         let is_ready = kind == DescriptorKind::File || self.is_ready(thread, &wanted)?;
         let blocking = if is_ready { Blocking::Never } else { blocking(call, &wanted[0].0, kind, now) };
         if kind == DescriptorKind::Socket && (is_ready || blocking != Blocking::Never) {
-            self.sample_receive_delay(thread, &wanted[0].0);
+            self.sample_receive_delay(thread);
         }
         let (waiting, on_timeout) = (Waiting::Descriptors(wanted, kind), OnTimeout::Return(-i64::from(libc::EAGAIN)));
         Ok(self.decide_wait(thread, descriptors::call(is_ready, blocking, now), waiting, on_timeout, None))
+    }
+
+    /// Handles `accept` on a simulated socket. The kernel runs the call once a connection is waiting.
+    fn accept_call(&mut self, thread: ThreadId, _: &Call, socket: OwnedFd, id: SocketId) -> io::Result<Decision> {
+        self.exchange_at_once()?;
+        let (state, now) = (self.network.socket(id), self.node_time(self.threads[thread].node));
+        if !state.is_listening() {
+            return Ok(Decision::failure(if state.is_datagram { Errno::OPNOTSUPP } else { Errno::INVAL }));
+        }
+        let blocking = match state.options.timeout(RECEIVE_TIMEOUT) {
+            _ if rustix::fs::fcntl_getfl(&socket)?.contains(OFlags::NONBLOCK) => Blocking::Never,
+            Some(Duration::ZERO) if !state.can_accept() => return Ok(Decision::failure(Errno::AGAIN)),
+            timeout => timeout.map_or(Blocking::Forever, |timeout| Blocking::Until(now + timeout)),
+        };
+        let outcome = descriptors::call(state.can_accept(), blocking, now);
+        let waiting = Waiting::Descriptors(vec![(socket, PollFlags::IN)], DescriptorKind::Socket);
+        Ok(self.decide_wait(thread, outcome, waiting, OnTimeout::Return(-i64::from(libc::EAGAIN)), None))
     }
 
     /// Classifies one of a node's file descriptors.
@@ -132,14 +160,33 @@ impl Tracer {
         {
             return self.run_again(thread);
         }
-        self.let_run(thread).map(drop)
+        self.threads[thread].woken = self.make_ready(thread, Resume::Continue);
+        Ok(())
+    }
+
+    /// Returns whether a thread that is about to run still can. If another thread has taken the event for which it was
+    /// woken, it is parked again, because it would block in the kernel.
+    pub(super) fn confirm_wake(&mut self, thread: ThreadId) -> io::Result<bool> {
+        let Some(parked) = self.threads[thread].woken.take() else { return Ok(true) };
+        if let Waiting::Descriptors(wanted, _) = &parked.waiting
+            && !self.is_ready(thread, wanted)?
+        {
+            // A signal may have been sent while the thread was not parked.
+            let state = &mut self.nodes[self.threads[thread].node];
+            state.signaled = true;
+            state.wake_reason.add(WakeReason::Activity);
+            self.park(thread, parked);
+            return Ok(false);
+        }
+        self.enter(thread, &parked.call, parked.due.map(|due| due.node_time)).or_else(ignore_no_such_thread)?;
+        Ok(true)
     }
 }
 
 /// Returns how long a read that starts at `now` may block.
 fn blocking(call: &Call, descriptor: &OwnedFd, kind: DescriptorKind, now: Time) -> Blocking {
     let flags = match call.number {
-        libc::SYS_recvfrom => call.arguments[3],
+        libc::SYS_recvfrom | libc::SYS_recvmmsg => call.arguments[3],
         libc::SYS_recvmsg => call.arguments[2],
         _ => 0,
     };

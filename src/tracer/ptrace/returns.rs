@@ -3,6 +3,7 @@
 use std::io;
 
 use libc::pid_t;
+use rustix::io::Errno;
 
 use super::Tracer;
 use super::process::{AtExit, Parked, PidLocation, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
@@ -41,10 +42,6 @@ impl Tracer {
                 Some(whole) => (AtExit::WriteRemaining { due: due.unwrap_or(whole) }, None),
                 None => return Ok(()),
             },
-            libc::SYS_recvfrom | libc::SYS_recvmsg => match self.source_address_fixup(thread, call) {
-                Some(both) => both,
-                None => return Ok(()),
-            },
             libc::SYS_accept | libc::SYS_accept4 => match self.simulated_listener(thread, call) {
                 Some(listener) => (AtExit::Accepted { listener, place: [second, third] }, Some((1, 0))),
                 None => return Ok(()),
@@ -56,20 +53,34 @@ impl Tracer {
 
     /// Lets a parked call run in the kernel, and returns its parked state.
     pub(super) fn let_run(&mut self, thread: ThreadId) -> io::Result<Option<Parked>> {
-        if let ThreadState::Parked(Parked { call, due, waiting: Waiting::Connection(connection), .. }) =
+        if let ThreadState::Parked(Parked { waiting: Waiting::Connection(_) | Waiting::Operation(_), .. }) =
             self.threads[thread].state
         {
-            // The kernel does not know about the simulated handshake. Only a signal ends this wait early.
-            self.stop_waiting_for(connection);
-            // With an address length of zero, the real `connect` has no effect.
-            self.pass_until_exit(thread, &call, AtExit::Interrupted { restarts: due.is_none() }, Some((2, 0)))?;
-            return Ok(self.make_ready(thread, Resume::Continue));
+            // The kernel does not know about these waits. Only a signal ends them early.
+            return self.interrupt(thread).map(|()| None);
         }
         if let ThreadState::Parked(Parked { call, due, .. }) = &self.threads[thread].state {
             let (call, due) = (*call, due.map(|due| due.node_time));
             self.enter(thread, &call, due)?;
         }
         Ok(self.make_ready(thread, Resume::Continue))
+    }
+
+    /// Ends a simulated `connect`, send or receive because of a signal.
+    fn interrupt(&mut self, thread: ThreadId) -> io::Result<()> {
+        let Some(Parked { call, due, waiting, .. }) = self.make_ready(thread, Resume::Continue) else { return Ok(()) };
+        if let Waiting::Connection(connection) = waiting {
+            self.stop_waiting_for(connection);
+        }
+        if let Waiting::Operation(operation) = waiting
+            && let result = operation.result(Errno::AGAIN)
+            && (result > 0 || operation.has(libc::MSG_DONTWAIT))
+        {
+            self.threads[thread].state = ThreadState::Ready(Resume::Return(result));
+            return Ok(());
+        }
+        // The kernel restarts only a call that it has run. With an invalid pointer, the call has no effect.
+        self.pass_until_exit(thread, &call, AtExit::Interrupted { restarts: due.is_none() }, Some((1, u64::MAX)))
     }
 
     /// Returns the argument change that replaces the virtual PID or process group ID in a wait call with the real one.
@@ -112,8 +123,11 @@ impl Tracer {
                 result = self.make_virtual(thread, place, result)?;
             }
             AtExit::Interrupted { restarts } => {
-                // Another thread may have accepted the signal.
-                let restarts = restarts && self.signals(thread).is_some_and(|signals| signals.wake(0, &mut 0));
+                if !self.signals(thread).is_some_and(|signals| signals.wake(0, &mut 0)) {
+                    // Another thread has accepted the signal, so this one goes on waiting.
+                    self.threads[thread].entered.expect("the thread is in a call").restart(tid)?;
+                    return Ok(Some(Resume::Continue));
+                }
                 result = -i64::from(if restarts { ERESTARTSYS } else { libc::EINTR });
             }
             AtExit::Mapped => {
@@ -124,10 +138,11 @@ impl Tracer {
                 self.on_opened(thread, family, result)?;
                 return Ok(Some(Resume::Continue));
             }
-            AtExit::Accepted { listener, place } if result >= 0 => self.on_accepted(thread, listener, place, result)?,
-            AtExit::Received { family, address, length, capacity } if result >= 0 => {
-                self.on_received(thread, family, [address, length], capacity)?;
+            AtExit::Renewing(socket) => {
+                self.on_renewing(thread, socket, result)?;
+                return Ok(Some(Resume::Continue));
             }
+            AtExit::Accepted { listener, place } if result >= 0 => self.on_accepted(thread, listener, place, result),
             AtExit::Awaited { info } => result = self.on_awaited(thread, info, result)?,
             AtExit::CorrectSiginfo { address, at } => {
                 let length = if at.is_signalfd() { usize::try_from(result).unwrap_or(0) } else { siginfo::SIZE };
@@ -144,7 +159,6 @@ impl Tracer {
             AtExit::Started(_)
             | AtExit::TranslatePid(_)
             | AtExit::Accepted { .. }
-            | AtExit::Received { .. }
             | AtExit::Connected { .. }
             | AtExit::Listening { .. }
             | AtExit::Nothing => {}

@@ -161,6 +161,14 @@ impl Tracer {
         system::send_signal(self.processes[process].pid, Some(tid), signal, &info.to_send(signal).0)
     }
 
+    /// Sends a thread the signal that its own system call causes.
+    pub(super) fn raise(&self, thread: ThreadId, signal: c_int) {
+        let Thread { node, process, virtual_tid, .. } = self.threads[thread];
+        let info = SignalInfo::by_process(libc::SI_USER, self.processes[process].virtual_pid);
+        // An error means that the thread has been killed.
+        self.kill_thread(node, virtual_tid, signal, info).ok();
+    }
+
     /// Handles `pause`, `rt_sigsuspend` and `rt_sigtimedwait`.
     pub(super) fn await_signal(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];

@@ -1,68 +1,31 @@
 //! Handles socket system calls. TCP and UDP sockets belong to the simulated network. Other sockets are real, so their
 //! peer runs outside virtual time unless it is on the same node.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 
-use rustix::fs::{OFlags, fcntl_getfl};
+use rustix::fs::{OFlags, fcntl_getfl, fstat};
 use rustix::io::Errno;
-use rustix::net::sockopt::{
-    Timeout, set_socket_send_buffer_size, socket_cookie, socket_error, socket_timeout, socket_type,
-};
-use rustix::net::{SocketAddrAny, getpeername, getsockname};
+use rustix::net::sockopt::{socket_cookie, socket_type};
+use rustix::net::{SocketAddrAny, SocketType, getpeername, getsockname};
 
-use super::memory::Memory;
+use super::messages::{fault, read_name, write_name};
 use super::process::{
     AtExit, Decision, OnTimeout, Parked, Process, ProcessId, Resume, Thread, ThreadId, ThreadState, Waiting,
     find_descriptor,
 };
-use super::registers::{ArgumentChange, Call};
+use super::registers::Call;
 use super::{NodeState, Tracer};
 use crate::kernel::descriptors::WakeReason;
 use crate::network::{
-    ConnectionId, Cookie, Family, MAX_ADDRESS_BYTES, SEND_BUFFER_BYTES, Socket, SocketLocation, decode_sender,
+    ConnectionId, Family, MAX_OPTION_BYTES, SEND_TIMEOUT, Socket, SocketEntry, SocketId, SocketLocation, Underlying,
+    is_left_to_kernel,
 };
 
 /// The mask that separates a socket's type from its flags.
 const SOCKET_TYPE_MASK: i32 = 15;
-/// `TCP_ESTABLISHED`, the first byte of `struct tcp_info`.
-const ESTABLISHED: u8 = 1;
-
-/// The `SOL_SOCKET` options that have no effect on a Unix socket, so that the tracer must store them.
-const STORED_OPTIONS: [i32; 2] = [libc::SO_REUSEPORT, libc::SO_LINGER];
-/// The option level for kernel TLS.
-const SOL_TLS: i32 = 282;
-/// The size of `struct mmsghdr` in bytes.
-const MMSGHDR_SIZE: u64 = 64;
-/// The maximum number of messages per call, and of buffers per message (`UIO_MAXIOV`).
-const MAX_MESSAGES: u64 = 1024;
-/// The maximum size of a UDP payload in bytes.
-const MAX_DATAGRAM_BYTES: usize = 65_507;
-
-/// An outgoing message in a tracee's memory: the pointer and length of its destination address and of each buffer.
-struct Message {
-    address: (u64, u64),
-    parts: Vec<(u64, u64)>,
-}
-
-/// Reads a `msghdr`.
-fn read_message(memory: &Memory, at: u64) -> io::Result<Message> {
-    let (parts, count) = (memory.read_u64(at.wrapping_add(16))?, memory.read_u64(at.wrapping_add(24))?);
-    let part = |index: u64| Ok((memory.read_u64(parts + index * 16)?, memory.read_u64(parts + index * 16 + 8)?));
-    let parts = (0..count.min(MAX_MESSAGES)).map(part).collect::<io::Result<_>>()?;
-    Ok(Message { address: (memory.read_u64(at)?, memory.read_u32(at + 8)?.into()), parts })
-}
-
-/// Returns the decision that makes a call fail with `error`.
-fn failed(error: Errno) -> Decision {
-    Decision::Return(-i64::from(error.raw_os_error()))
-}
-
-/// Returns the decision for a call that returns 0 on success.
-fn outcome(done: Result<(), Errno>) -> Decision {
-    done.map_or_else(failed, |()| Decision::Return(0))
-}
 
 /// Duplicates a program's socket, which may have moved to another file descriptor or process since it was last seen.
 fn find(processes: &[Process], nodes: &[NodeState], place: &SocketLocation) -> Option<OwnedFd> {
@@ -83,12 +46,15 @@ impl Tracer {
         for node in done.nodes {
             self.nodes[node].wake_reason.add(WakeReason::Activity);
         }
-        for (node, connection, result) in done.completed_connects {
+        for (socket, connection, outcome) in done.completed_connects {
             let waits = |thread: &ThreadId| {
                 matches!(&self.threads[*thread].state,
                     ThreadState::Parked(Parked { waiting: Waiting::Connection(other), .. }) if *other == connection)
             };
-            if let Some(thread) = self.threads_of(node).into_iter().find(waits) {
+            let threads = self.network.node_of(socket).map(|node| self.threads_of(node)).unwrap_or_default();
+            for thread in threads.into_iter().filter(waits).collect::<Vec<_>>() {
+                self.network.on_connect_reported(socket);
+                let result = outcome.map_or_else(|error| -i64::from(error.raw_os_error()), |()| 0);
                 self.make_ready(thread, Resume::Return(result));
             }
         }
@@ -108,72 +74,115 @@ impl Tracer {
         if self.untracked.is_empty() { self.exchange().map(drop) } else { Ok(()) }
     }
 
-    /// Handles the system calls that create, configure, connect or send on sockets.
+    /// Handles the system calls that create, configure or connect sockets.
     pub(super) fn socket_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         if call.number == libc::SYS_socket {
             return self.open_socket(thread, call);
         }
-        let process = self.threads[thread].process;
-        let [fd, second, third, ..] = call.arguments;
-        let fd = fd as i32;
-        let Some(socket) = self.processes[process].descriptor(fd)? else { return Ok(Decision::Pass) };
-        let Some((cookie, family, is_datagram)) = self.simulated(&socket) else {
+        let fd = call.arguments[0] as i32;
+        let Some(socket) = self.processes[self.threads[thread].process].descriptor(fd)? else {
+            return Ok(Decision::Pass);
+        };
+        let Some(id) = self.locate(thread, call, &socket) else {
             return Ok(match call.number {
                 libc::SYS_connect => Decision::PassUntilExit(AtExit::Connected { socket: fd }, None),
                 libc::SYS_listen => Decision::PassUntilExit(AtExit::Listening { socket: fd }, None),
                 _ => Decision::Pass,
             });
         };
-        match call.number {
-            libc::SYS_sendto | libc::SYS_sendmsg | libc::SYS_sendmmsg => {
-                self.send_call(thread, call, &socket, (cookie, family, is_datagram))
-            }
-            libc::SYS_connect if is_datagram => {
-                let to = self.read_argument(process, second, third)?;
-                let is_none = to.starts_with(&(libc::AF_UNSPEC as u16).to_ne_bytes());
-                let to = if is_none { Ok(None) } else { family.decode(&to).map(Some) };
-                let done = to.and_then(|to| self.network.connect_datagrams(cookie, &socket, to));
-                Ok(outcome(done))
-            }
-            libc::SYS_listen if is_datagram => Ok(failed(Errno::OPNOTSUPP)),
-            libc::SYS_connect => {
-                self.connect_call(thread, call, &socket, family, SocketLocation { process, fd, cookie })
-            }
-            libc::SYS_listen => Ok(outcome(self.network.listen(cookie, &socket, second as i32))),
-            libc::SYS_shutdown => {
-                if let Some(state) = self.network.socket(cookie) {
-                    state.has_shut_down |= second as i32 != libc::SHUT_RD;
-                }
-                Ok(Decision::Pass)
-            }
-            libc::SYS_bind => {
-                let address = family.decode(&self.read_argument(process, second, third)?);
-                Ok(outcome(address.and_then(|address| self.network.bind(cookie, &socket, address))))
-            }
-            libc::SYS_getsockname | libc::SYS_getpeername => {
-                let address = if call.number == libc::SYS_getsockname {
-                    self.network.local_address(cookie).ok_or(Errno::BADF)
-                } else {
-                    self.network.peer_address(cookie)
-                };
-                match address {
-                    Ok((family, address)) => {
-                        self.write_with_length(process, &family.encode(address), second, third)?;
-                        Ok(Decision::Return(0))
-                    }
-                    Err(error) => Ok(failed(error)),
-                }
-            }
-            _ => self.option_call(thread, call, &socket, cookie),
+        let state = self.network.socket(id);
+        if matches!(call.number, libc::SYS_connect | libc::SYS_listen)
+            && state.is_idle()
+            && state.underlying != Underlying::Usable
+        {
+            return self.renew_socket(thread, call, &socket, id);
         }
+        // On Linux, traffic within a machine has its effects by the time the call that causes it returns.
+        let is_local = !self.network.leaves_node(id);
+        if is_local {
+            self.exchange_at_once()?;
+        }
+        let decision = self.simulate_call(thread, call, &socket, id).unwrap_or_else(Decision::failure);
+        let sends = matches!(call.number, libc::SYS_connect | libc::SYS_shutdown);
+        if is_local && sends && matches!(decision, Decision::Return(_)) {
+            self.exchange_at_once()?;
+        }
+        Ok(decision)
     }
 
-    /// Returns a simulated socket's cookie, its family and whether it is a datagram socket. Returns `None` for any
-    /// other file descriptor.
-    pub(super) fn simulated(&self, socket: &OwnedFd) -> Option<(Cookie, Family, bool)> {
-        let cookie = socket_cookie(socket).ok()?;
-        let (family, is_datagram) = self.network.kind(cookie)?;
-        Some((cookie, family, is_datagram))
+    /// Carries out a call on a simulated socket, other than a send, a receive or an `accept`.
+    fn simulate_call(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        socket: &OwnedFd,
+        id: SocketId,
+    ) -> Result<Decision, Errno> {
+        let memory = &self.processes[self.threads[thread].process].memory;
+        let [_, second, third, value, length, _] = call.arguments;
+        let (option, Socket { family, local, .. }) = ((second as i32, third as i32), self.network.socket(id));
+        let (family, local) = (*family, *local);
+        match call.number {
+            libc::SYS_connect => return self.connect_call(thread, call, socket, id),
+            libc::SYS_listen => self.network.listen(id, socket, second as i32)?,
+            libc::SYS_shutdown => self.network.shutdown(id, socket, second as i32, self.now)?,
+            libc::SYS_bind => self.network.bind(id, socket, family.decode(&read_name(memory, second, third)?)?)?,
+            libc::SYS_getsockname => write_name(memory, &family.encode(local), second, third)?,
+            libc::SYS_getpeername => {
+                write_name(memory, &family.encode(self.network.peer(id).ok_or(Errno::NOTCONN)?), second, third)?;
+            }
+            libc::SYS_ioctl => {
+                let is_input = second as u32 == libc::FIONREAD as u32;
+                let count =
+                    if is_input { self.network.unread_bytes(id, socket) } else { self.network.undelivered_bytes(id) };
+                memory.write(third, &(count? as u32).to_ne_bytes()).map_err(fault)?;
+            }
+            libc::SYS_setsockopt if is_left_to_kernel(option) => return Ok(Decision::Pass),
+            libc::SYS_setsockopt => {
+                let length = usize::try_from(length as i32).map_err(|_| Errno::INVAL)?;
+                let mut bytes = vec![0; length.min(MAX_OPTION_BYTES)];
+                memory.read_into(value, &mut bytes).map_err(fault)?;
+                self.network.set_option(id, socket, option, &bytes)?;
+            }
+            _ => {
+                let capacity = memory.read_u32(length).map_err(fault)? as usize;
+                let Some(bytes) = self.network.option(id, socket, option)? else { return Ok(Decision::Pass) };
+                // For an option, the kernel reports the truncated length. For an address, it reports the full length.
+                write_name(memory, &bytes[..bytes.len().min(capacity)], value, length)?;
+            }
+        }
+        Ok(Decision::Return(0))
+    }
+
+    /// Returns the simulated socket for which a file descriptor stands, if any.
+    pub(super) fn simulated(&self, socket: &OwnedFd) -> Option<SocketId> {
+        self.network.by_cookie(socket_cookie(socket).ok()?)
+    }
+
+    /// Like [`Tracer::simulated`], for the first argument of a call. Also records where the program holds the socket.
+    pub(super) fn locate(&mut self, thread: ThreadId, call: &Call, socket: &OwnedFd) -> Option<SocketId> {
+        let id = self.simulated(socket)?;
+        let (process, fd) = (self.threads[thread].process, call.arguments[0] as i32);
+        self.network.place(id, SocketLocation { process, fd, cookie: self.network.cookie(id) });
+        Some(id)
+    }
+
+    /// Returns the simulated sockets that a node's processes have open, in order of creation.
+    #[expect(dead_code, reason = "`/proc/net` is not simulated yet")]
+    pub(super) fn socket_table(&self, node: usize) -> Vec<SocketEntry> {
+        let mut table = BTreeMap::new();
+        for process in self.nodes[node].processes.iter().map(|process| &self.processes[*process]) {
+            let files = std::fs::read_dir(format!("/proc/{}/fd", process.pid)).into_iter().flatten();
+            for fd in files.filter_map(|file| file.ok()?.file_name().to_str()?.parse().ok()) {
+                if let Ok(Some(socket)) = process.descriptor(fd)
+                    && let Some(id) = self.simulated(&socket)
+                    && let Ok(found) = fstat(&socket)
+                {
+                    table.insert(id, self.network.entry(id, found.st_ino));
+                }
+            }
+        }
+        table.into_values().collect()
     }
 
     /// Handles `socket` by opening a Unix socket in place of a TCP or UDP socket.
@@ -182,24 +191,83 @@ impl Tracer {
         let Some(family) = Family::of(domain) else { return Ok(Decision::Pass) };
         match (kind & SOCKET_TYPE_MASK, protocol) {
             (libc::SOCK_STREAM, 0 | libc::IPPROTO_TCP) | (libc::SOCK_DGRAM, 0 | libc::IPPROTO_UDP) => {}
-            (libc::SOCK_RAW, _) => return Ok(failed(Errno::PERM)),
-            _ => return Ok(failed(Errno::PROTONOSUPPORT)),
+            (libc::SOCK_RAW, _) => return Ok(Decision::failure(Errno::PERM)),
+            (libc::SOCK_STREAM | libc::SOCK_DGRAM, _) => return Ok(Decision::failure(Errno::PROTONOSUPPORT)),
+            _ => return Ok(Decision::failure(Errno::SOCKTNOSUPPORT)),
         }
-        let local = u64::from(libc::AF_UNIX.unsigned_abs());
-        call.replace(self.threads[thread].tid, libc::SYS_socket, [local, call.arguments[1], 0, 0, 0, 0])?;
+        self.substitute(thread, call, libc::SYS_socket, [libc::AF_UNIX, kind, 0], AtExit::Opened(family))
+    }
+
+    /// Makes a thread run another system call in place of `call`.
+    fn substitute(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        number: i64,
+        arguments: [i32; 3],
+        at_exit: AtExit,
+    ) -> io::Result<Decision> {
+        let [first, second, third] = arguments.map(|argument| argument.cast_unsigned().into());
+        call.replace(self.threads[thread].tid, number, [first, second, third, 0, 0, 0])?;
         self.threads[thread].replaced = Some(*call);
-        Ok(Decision::PassUntilExit(AtExit::Opened(family), None))
+        Ok(Decision::PassUntilExit(at_exit, None))
+    }
+
+    /// Duplicates the socket that a thread has just opened under the file descriptor `fd`.
+    fn opened(&self, thread: ThreadId, fd: i32) -> Option<(OwnedFd, SocketLocation)> {
+        let process = self.threads[thread].process;
+        let socket = self.duplicate_socket(process, fd)?;
+        let cookie = socket_cookie(&socket).ok()?;
+        Some((socket, SocketLocation { process, fd, cookie }))
     }
 
     /// Registers the Unix socket that was opened in place of an IP socket, and restores the caller's registers.
     pub(super) fn on_opened(&mut self, thread: ThreadId, family: Family, result: i64) -> io::Result<()> {
-        let Thread { tid, process, node, .. } = self.threads[thread];
-        if result >= 0
-            && let Some(socket) = self.processes[process].descriptor(result as i32)?
-        {
-            self.network.add(socket_cookie(&socket)?, Socket::new(node, family, socket_type(&socket)?));
+        let Thread { tid, node, .. } = self.threads[thread];
+        if let Some((socket, location)) = self.opened(thread, result as i32) {
+            let id = self.network.insert(Socket::new(node, family, socket_type(&socket)? == SocketType::DGRAM));
+            self.network.place(id, location);
         }
-        self.threads[thread].replaced.take().expect("`open_socket` saved the original call").skip(tid, result)
+        self.threads[thread].replaced.take().expect("`substitute` saved the original call").skip(tid, result)
+    }
+
+    /// Takes the next step in replacing a spent Unix socket: the thread opens a new one, moves it into place, and closes
+    /// the spare file descriptor. It repeats its own call after each step.
+    fn renew_socket(&mut self, thread: ThreadId, call: &Call, socket: &OwnedFd, id: SocketId) -> io::Result<Decision> {
+        let (fd, pid) = (call.arguments[0] as i32, self.processes[self.threads[thread].process].pid);
+        let (number, arguments) = match self.network.socket(id).underlying {
+            Underlying::Usable | Underlying::Spent => {
+                let flags = (fcntl_getfl(socket)? & OFlags::NONBLOCK).bits().cast_signed() | libc::SOCK_CLOEXEC;
+                (libc::SYS_socket, [libc::AF_UNIX, libc::SOCK_STREAM | flags, 0])
+            }
+            Underlying::Opened(spare) => {
+                let info = std::fs::read_to_string(format!("/proc/{pid}/fdinfo/{fd}")).unwrap_or_default();
+                let flags = info.lines().find_map(|line| i32::from_str_radix(line.strip_prefix("flags:\t")?, 8).ok());
+                (libc::SYS_dup3, [spare, fd, flags.unwrap_or(0) & libc::O_CLOEXEC])
+            }
+            Underlying::Replaced(spare) => (libc::SYS_close, [spare, 0, 0]),
+        };
+        self.substitute(thread, call, number, arguments, AtExit::Renewing(id))
+    }
+
+    /// Records the result of a step of [`Tracer::renew_socket`], and makes the thread repeat its own call.
+    pub(super) fn on_renewing(&mut self, thread: ThreadId, id: SocketId, result: i64) -> io::Result<()> {
+        let tid = self.threads[thread].tid;
+        let call = self.threads[thread].replaced.take().expect("`substitute` saved the original call");
+        if result < 0 {
+            return call.skip(tid, result);
+        }
+        let underlying = &mut self.network.socket_mut(id).underlying;
+        match *underlying {
+            Underlying::Usable | Underlying::Spent => *underlying = Underlying::Opened(result as i32),
+            Underlying::Opened(spare) => {
+                if let Some((socket, location)) = self.opened(thread, result as i32) {
+                    self.network.renew(id, &socket, location, spare);
+                }
+            }
+            Underlying::Replaced(_) => *underlying = Underlying::Usable,
+        }
+        call.restart(tid)
     }
 
     fn connect_call(
@@ -207,226 +275,62 @@ impl Tracer {
         thread: ThreadId,
         call: &Call,
         socket: &OwnedFd,
-        family: Family,
-        place: SocketLocation,
-    ) -> io::Result<Decision> {
+        id: SocketId,
+    ) -> Result<Decision, Errno> {
         let Thread { process, node, .. } = self.threads[thread];
-        let to = match family.decode(&self.read_argument(process, call.arguments[1], call.arguments[2])?) {
-            Ok(to) => to,
-            Err(error) => return Ok(failed(error)),
-        };
-        let blocks = !fcntl_getfl(socket)?.contains(OFlags::NONBLOCK);
-        match self.network.connect(place, socket, to, blocks, self.now) {
-            Ok(connection) => {
+        let name = read_name(&self.processes[process].memory, call.arguments[1], call.arguments[2])?;
+        let disconnects = Family::number_in(&name).ok_or(Errno::INVAL)? == libc::AF_UNSPEC;
+        let Socket { family, is_datagram, ref options, .. } = *self.network.socket(id);
+        let timeout = options.timeout(SEND_TIMEOUT);
+        if is_datagram && disconnects {
+            self.network.associate(id, None)?;
+        } else if is_datagram {
+            self.network.open_mailbox(id, socket)?;
+            self.network.associate(id, Some(family.decode_for_udp(&name)?))?;
+        } else if disconnects {
+            self.network.disconnect(id, socket, self.now);
+        } else {
+            let (to, blocks) = (family.decode(&name), !fcntl_getfl(socket)?.contains(OFlags::NONBLOCK));
+            let started = self.network.connect(id, socket, to, blocks, self.now);
+            match (started, to) {
+                (Err(Errno::NETUNREACH), Ok(to)) => self.on_unreachable(node, to),
+                (Err(Errno::MFILE), _) => {
+                    let what = "opened more connections than the file descriptor limit allows (ulimit -n)";
+                    self.nondeterminism.refused(&self.names[node], what);
+                }
+                _ => {}
+            }
+            if let Some(connection) = started? {
                 self.reset_backoff(thread);
-                let timeout = socket_timeout(socket, Timeout::Send).ok().flatten();
                 let due = timeout.map(|timeout| self.node_time(node) + timeout);
                 let on_timeout = OnTimeout::Return(-i64::from(libc::EINPROGRESS));
-                Ok(Decision::Park(Waiting::Connection(connection), due, on_timeout, None))
+                return Ok(Decision::Park(Waiting::Connection(connection), due, on_timeout, None));
             }
-            Err(Errno::NETUNREACH) => {
-                self.on_unreachable(node, to);
-                Ok(failed(Errno::NETUNREACH))
-            }
-            Err(Errno::MFILE) => {
-                let what = "opened more connections than the file descriptor limit allows (ulimit -n)";
-                self.nondeterminism.refused(&self.names[node], what);
-                Ok(failed(Errno::MFILE))
-            }
-            Err(error) => Ok(failed(error)),
         }
-    }
-
-    fn on_unreachable(&mut self, node: usize, to: SocketAddr) {
-        let what = format!("tried to reach {to}, but only the test's nodes are reachable");
-        self.nondeterminism.refused(&self.names[node], &what);
-    }
-
-    /// Handles `getsockopt` and `setsockopt`. Most `SOL_SOCKET` options go to the kernel; the others are only stored.
-    fn option_call(&mut self, thread: ThreadId, call: &Call, socket: &OwnedFd, cookie: Cookie) -> io::Result<Decision> {
-        let process = self.threads[thread].process;
-        let [_, level, name, address, length, _] = call.arguments;
-        let option = (level as i32, name as i32);
-        if option == (libc::IPPROTO_TCP, libc::TCP_ULP) || matches!(option.0, libc::IPPROTO_UDP | SOL_TLS) {
-            // A program would rely on segmentation offload or kernel TLS if these options appeared to work.
-            return Ok(failed(Errno::NOPROTOOPT));
-        }
-        let Some(state) = self.network.socket(cookie) else { return Ok(Decision::Pass) };
-        if call.number == libc::SYS_setsockopt {
-            if option.0 == libc::SOL_SOCKET && !STORED_OPTIONS.contains(&option.1) {
-                return Ok(Decision::Pass);
-            }
-            let value = self.read_argument(process, address, length)?;
-            if let Some(state) = self.network.socket(cookie) {
-                state.set_option(option, value);
-            }
-            return Ok(Decision::Return(0));
-        }
-        let value = match option {
-            (libc::SOL_SOCKET, libc::SO_ERROR) => match state.take_error() {
-                Some(error) => {
-                    // Clear the Unix socket's own pending error, which differs from the simulated one.
-                    socket_error(socket).ok();
-                    error.raw_os_error().to_ne_bytes().to_vec()
-                }
-                None => return Ok(Decision::Pass),
-            },
-            (libc::SOL_SOCKET, libc::SO_DOMAIN) => state.family().number().to_ne_bytes().to_vec(),
-            (libc::SOL_SOCKET, libc::SO_PROTOCOL) => {
-                let is_datagram = self.network.kind(cookie).is_some_and(|(_, is_datagram)| is_datagram);
-                let protocol = if is_datagram { libc::IPPROTO_UDP } else { libc::IPPROTO_TCP };
-                protocol.to_ne_bytes().to_vec()
-            }
-            (libc::SOL_SOCKET, name) if !STORED_OPTIONS.contains(&name) => return Ok(Decision::Pass),
-            (libc::IPPROTO_TCP, libc::TCP_INFO) => [&[ESTABLISHED][..], &[0; 103]].concat(),
-            (libc::SOL_SOCKET, libc::SO_LINGER) if state.option(option).is_none() => return Ok(Decision::Pass),
-            _ => state.option(option).map_or_else(|| vec![0; 4], <[u8]>::to_vec),
-        };
-        // For an option, the kernel reports the truncated length. For an address, it reports the full length.
-        let capacity = if length == 0 { 0 } else { self.processes[process].memory.read_u32(length)? };
-        let written = value.len().min(capacity as usize);
-        self.write_with_length(process, &value[..written], address, length)?;
         Ok(Decision::Return(0))
     }
 
-    /// Reads a socket address or option value from a tracee, truncated to `MAX_ADDRESS_BYTES` bytes.
-    fn read_argument(&self, process: ProcessId, address: u64, length: u64) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; (length as usize).min(MAX_ADDRESS_BYTES)];
-        self.processes[process].memory.read_into(address, &mut bytes)?;
-        Ok(bytes)
+    /// Notes that a node tried to reach a host outside the test.
+    pub(super) fn on_unreachable(&mut self, node: usize, to: SocketAddr) {
+        if !self.network.has_host(to.ip()) {
+            let what = format!("tried to reach {to}, but only the test's nodes are reachable");
+            self.nondeterminism.refused(&self.names[node], &what);
+        }
     }
 
-    /// Writes `value` to a tracee's buffer at `address`. `length` points to the buffer's size, which limits the write
-    /// and is then set to the full size of `value`.
-    fn write_with_length(&self, process: ProcessId, value: &[u8], address: u64, length: u64) -> io::Result<()> {
-        if address == 0 || length == 0 {
-            return Ok(());
-        }
-        let memory = &self.processes[process].memory;
-        let capacity = memory.read_u32(length)? as usize;
-        memory.write(address, &value[..capacity.min(value.len())])?;
-        memory.write(length, &u32::try_from(value.len()).expect("addresses and options are short").to_ne_bytes())
-    }
-
-    /// Returns the cookie of the socket passed to `accept`, if that socket is simulated.
-    pub(super) fn simulated_listener(&self, thread: ThreadId, call: &Call) -> Option<Cookie> {
-        let process = self.threads[thread].process;
-        let socket = self.processes[process].descriptor(call.arguments[0] as i32).ok().flatten()?;
-        Some(self.simulated(&socket)?.0)
-    }
-
-    /// Handles `sendto`, `sendmsg` and `sendmmsg`, which may carry a destination address.
-    fn send_call(
-        &mut self,
-        thread: ThreadId,
-        call: &Call,
-        socket: &OwnedFd,
-        (cookie, family, is_datagram): (Cookie, Family, bool),
-    ) -> io::Result<Decision> {
-        let process = self.threads[thread].process;
-        let [_, second, third, _, address, length] = call.arguments;
-        if !is_datagram {
-            // A connected TCP socket ignores the address but a Unix socket does not, so remove it.
-            let is_named = call.number == libc::SYS_sendto;
-            return Ok(if is_named { Decision::PassUntilExit(AtExit::Nothing, Some((4, 0))) } else { Decision::Pass });
-        }
-        let memory = &self.processes[process].memory;
-        let messages = match call.number {
-            libc::SYS_sendto => vec![Message { address: (address, length), parts: vec![(second, third)] }],
-            libc::SYS_sendmsg => vec![read_message(memory, second)?],
-            _ => {
-                let message = |index: u64| read_message(memory, second + index * MMSGHDR_SIZE);
-                (0..third.min(MAX_MESSAGES)).map(message).collect::<io::Result<_>>()?
-            }
-        };
-        // Messages without an address go to the connected peer, which needs no translation.
-        if messages.iter().any(|message| message.address.0 == 0) {
-            return Ok(Decision::Pass);
-        }
-        let (count, mut sent) = (messages.len(), 0);
-        for (index, Message { address, parts }) in (0_u64..).zip(messages) {
-            let mut bytes = Vec::new();
-            for (start, length) in parts {
-                let from = bytes.len();
-                bytes.resize(from + (length as usize).min(MAX_DATAGRAM_BYTES + 1), 0);
-                self.processes[process].memory.read_into(start, &mut bytes[from..])?;
-            }
-            sent = bytes.len();
-            let done = match family.decode(&self.read_argument(process, address.0, address.1)?) {
-                _ if sent > MAX_DATAGRAM_BYTES => Err(Errno::MSGSIZE),
-                Ok(to) => self.network.send_datagram(cookie, socket, to, bytes, self.now).inspect_err(|error| {
-                    if *error == Errno::NETUNREACH {
-                        self.on_unreachable(self.threads[thread].node, to);
-                    }
-                }),
-                Err(error) => Err(error),
-            };
-            if let Err(error) = done {
-                return Ok(if index == 0 { failed(error) } else { Decision::Return(index.cast_signed()) });
-            }
-            if call.number == libc::SYS_sendmmsg {
-                let length = u32::try_from(sent).expect("the datagram size was checked").to_ne_bytes();
-                self.processes[process].memory.write(second + index * MMSGHDR_SIZE + MMSGHDR_SIZE - 8, &length)?;
-            }
-        }
-        let result = if call.number == libc::SYS_sendmmsg { count } else { sent };
-        Ok(Decision::Return(i64::try_from(result).expect("the count and the size are bounded")))
-    }
-
-    /// Returns how to correct the source address that a receive call asks for, or `None` if nothing needs to be done at
-    /// the call's exit.
-    pub(super) fn source_address_fixup(&self, thread: ThreadId, call: &Call) -> Option<(AtExit, ArgumentChange)> {
-        let process = self.threads[thread].process;
-        let [fd, second, _, _, address, length] = call.arguments;
-        let memory = &self.processes[process].memory;
-        let (address, length) = match call.number {
-            libc::SYS_recvfrom => (address, length),
-            _ => (memory.read_u64(second).ok()?, second + 8),
-        };
-        if address == 0 || length == 0 {
-            return None;
-        }
-        let socket = self.processes[process].descriptor(fd as i32).ok().flatten()?;
-        let (_, family, is_datagram) = self.simulated(&socket)?;
-        if is_datagram {
-            return Some((AtExit::Received { family, address, length, capacity: memory.read_u32(length).ok()? }, None));
-        }
-        // TCP reports no source address, but the kernel would write the name of the tracer's Unix socket.
-        memory.write(length, &[0; 4]).ok()?;
-        (call.number == libc::SYS_recvfrom).then_some((AtExit::Nothing, Some((4, 0))))
-    }
-
-    /// Replaces the source address of a received datagram with the simulated one.
-    pub(super) fn on_received(
-        &self,
-        thread: ThreadId,
-        family: Family,
-        [address, length]: [u64; 2],
-        capacity: u32,
-    ) -> io::Result<()> {
-        let process = self.threads[thread].process;
-        let memory = &self.processes[process].memory;
-        let name = self.read_argument(process, address, memory.read_u32(length)?.min(capacity).into())?;
-        let Some(from) = decode_sender(&name) else { return Ok(()) };
-        memory.write(length, &capacity.to_ne_bytes())?;
-        self.write_with_length(process, &family.encode(from), address, length)
+    /// Returns the socket passed to `accept`, if it is simulated.
+    pub(super) fn simulated_listener(&self, thread: ThreadId, call: &Call) -> Option<SocketId> {
+        self.simulated(&self.duplicate_socket(self.threads[thread].process, call.arguments[0] as i32)?)
     }
 
     /// Registers an accepted connection, and writes the peer's simulated address to the tracee.
-    pub(super) fn on_accepted(
-        &mut self,
-        thread: ThreadId,
-        listener: Cookie,
-        [address, length]: [u64; 2],
-        result: i64,
-    ) -> io::Result<()> {
-        let process = self.threads[thread].process;
-        let fd = result as i32;
-        let Some(socket) = self.processes[process].descriptor(fd)? else { return Ok(()) };
-        set_socket_send_buffer_size(&socket, SEND_BUFFER_BYTES).ok();
-        let place = SocketLocation { process, fd, cookie: socket_cookie(&socket)? };
-        let Some((family, peer)) = self.network.accept(listener, place) else { return Ok(()) };
-        self.write_with_length(process, &family.encode(peer), address, length)
+    pub(super) fn on_accepted(&mut self, thread: ThreadId, listener: SocketId, [address, length]: [u64; 2], fd: i64) {
+        if let Some((socket, location)) = self.opened(thread, fd as i32)
+            && let Some(peer) = self.network.accept(listener, &socket, location)
+            && address != 0
+        {
+            write_name(&self.processes[location.process].memory, &peer, address, length).ok();
+        }
     }
 
     fn duplicate_socket(&self, process: ProcessId, fd: i32) -> Option<OwnedFd> {

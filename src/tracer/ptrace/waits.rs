@@ -152,10 +152,15 @@ impl Tracer {
         Some(self.node_time(self.threads[thread].node) + Duration::from_millis(milliseconds))
     }
 
-    /// Resumes a node's parked threads whose file descriptors are ready, and returns whether there were any.
+    /// Continues a node's parked calls whose file descriptors are ready, and returns whether there were any.
     pub(super) fn recheck_descriptors(&mut self, node: usize, wake_reason: WakeReason) -> io::Result<bool> {
-        let mut ready = Vec::new();
+        let (mut ready, mut any) = (Vec::new(), false);
         for thread in self.threads_of(node) {
+            if self.continue_operation(thread)? {
+                // The data that has moved may be the event for which an earlier thread waits.
+                self.nodes[node].wake_reason.add(WakeReason::Activity);
+                any = true;
+            }
             if let ThreadState::Parked(Parked { waiting: Waiting::Descriptors(wanted, kind), .. }) =
                 &self.threads[thread].state
                 && wake_reason.affects(*kind)
@@ -167,7 +172,7 @@ impl Tracer {
         for thread in &ready {
             self.run_readable(*thread)?;
         }
-        Ok(!ready.is_empty())
+        Ok(any || !ready.is_empty())
     }
 
     /// Handles `nanosleep` and `clock_nanosleep`.
@@ -199,6 +204,12 @@ pub(super) fn is_ready(wanted: &[(OwnedFd, PollFlags)]) -> io::Result<bool> {
     let mut entries: Vec<_> = wanted.iter().map(|(descriptor, flags)| PollFd::new(descriptor, *flags)).collect();
     let ready = rustix::io::retry_on_intr(|| poll(&mut entries, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })))?;
     Ok(ready > 0)
+}
+
+/// Returns whether a file has room for a write of `PIPE_BUF` bytes, or would fail it at once.
+pub(super) fn is_writable(file: &OwnedFd) -> bool {
+    let mut entries = [PollFd::new(file, PollFlags::OUT)];
+    rustix::io::retry_on_intr(|| poll(&mut entries, Some(&Timespec::default()))) != Ok(0)
 }
 
 /// Converts a `timeval` to a duration. Negative fields count as zero.

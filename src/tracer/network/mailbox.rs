@@ -1,0 +1,129 @@
+//! The queues of a UDP socket, and the control messages that accompany their datagrams.
+
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
+
+use libc::{IPPROTO_IP, IPPROTO_IPV6};
+
+use super::address::{Family, as_v6};
+use super::options::{DEFAULT_TTL, Options, RECEIVE_BUFFER, TIMESTAMP, TIMESTAMP_NS};
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+/// The capacity of a socket that has not set `SO_RCVBUF`. It is five times that of Linux, because a receiver cannot run
+/// during a sender's burst as it would on another CPU.
+const DEFAULT_CAPACITY: usize = 1 << 20;
+/// The bytes that a queued datagram counts in addition to its payload, about as in Linux.
+const OVERHEAD: usize = 832;
+/// The interface indices of the loopback and of the link to other nodes.
+const LOOPBACK_INDEX: i32 = 1;
+const LINK_INDEX: i32 = 2;
+
+/// A datagram in flight or in a queue.
+#[derive(Debug, Clone)]
+pub(crate) struct Datagram {
+    pub(crate) from: SocketAddr,
+    pub(crate) to: SocketAddr,
+    pub(crate) bytes: Vec<u8>,
+    /// The time of arrival at the destination.
+    pub(crate) at: Time,
+}
+
+/// A control message's level, type and data.
+pub(crate) type Control = (i32, i32, Vec<u8>);
+
+/// The datagrams that a socket has received, and those that its peers have refused (`IP_RECVERR`).
+#[derive(Debug, Default)]
+pub(super) struct Mailbox {
+    received: VecDeque<Datagram>,
+    refused: VecDeque<Datagram>,
+    /// The size of both queues, including the overhead.
+    bytes: usize,
+}
+
+impl Mailbox {
+    fn queue(&mut self, is_refused: bool) -> &mut VecDeque<Datagram> {
+        if is_refused { &mut self.refused } else { &mut self.received }
+    }
+
+    /// Queues a datagram, or drops it if the socket's buffer is full. Returns whether it was queued.
+    pub(super) fn push(&mut self, datagram: Datagram, is_refused: bool, options: &Options) -> bool {
+        let size = datagram.bytes.len() + OVERHEAD;
+        let fits = self.bytes == 0 || self.bytes + size <= options.number(RECEIVE_BUFFER).unwrap_or(DEFAULT_CAPACITY);
+        if fits {
+            self.bytes += size;
+            self.queue(is_refused).push_back(datagram);
+        }
+        fits
+    }
+
+    pub(super) fn pop(&mut self, is_refused: bool) -> Option<Datagram> {
+        let datagram = self.queue(is_refused).pop_front()?;
+        self.bytes -= datagram.bytes.len() + OVERHEAD;
+        Some(datagram)
+    }
+
+    /// Returns the oldest received datagram.
+    pub(super) fn next(&self) -> Option<&Datagram> {
+        self.received.front()
+    }
+
+    pub(super) fn has_refusals(&self) -> bool {
+        !self.refused.is_empty()
+    }
+}
+
+impl Datagram {
+    /// Returns the control messages that a socket with these options gets with the datagram. `wall_time` is the time of
+    /// its arrival since the Unix epoch.
+    pub(crate) fn controls(&self, options: &Options, wall_time: Duration) -> Vec<Control> {
+        let timestamp = |fraction: u32| [wall_time.as_secs(), fraction.into()].map(u64::to_ne_bytes).concat();
+        let index = if self.to.ip().is_loopback() { LOOPBACK_INDEX } else { LINK_INDEX }.to_ne_bytes();
+        let mut controls = Vec::new();
+        let mut add = |(level, name), kind, data: &dyn Fn() -> Vec<u8>| {
+            if options.is_on((level, name)) {
+                controls.push((level, kind, data()));
+            }
+        };
+        add(TIMESTAMP, libc::SCM_TIMESTAMP, &|| timestamp(wall_time.subsec_micros()));
+        add(TIMESTAMP_NS, libc::SCM_TIMESTAMPNS, &|| timestamp(wall_time.subsec_nanos()));
+        let destination = as_v6(self.to.ip()).octets();
+        add((IPPROTO_IPV6, libc::IPV6_RECVPKTINFO), libc::IPV6_PKTINFO, &|| [&destination[..], &index].concat());
+        let hops = || DEFAULT_TTL.to_ne_bytes().to_vec();
+        if let IpAddr::V4(ip) = self.to.ip() {
+            add((IPPROTO_IP, libc::IP_PKTINFO), libc::IP_PKTINFO, &|| [index, ip.octets(), ip.octets()].concat());
+            add((IPPROTO_IP, libc::IP_RECVTTL), libc::IP_TTL, &hops);
+            add((IPPROTO_IP, libc::IP_RECVTOS), libc::IP_TOS, &|| vec![0]);
+        } else {
+            add((IPPROTO_IPV6, libc::IPV6_RECVHOPLIMIT), libc::IPV6_HOPLIMIT, &hops);
+        }
+        controls
+    }
+
+    /// Returns the control message that reports the datagram's refusal: a `sock_extended_err` for the ICMP message
+    /// "port unreachable", followed by the address of the host that sent it.
+    pub(crate) fn refusal(&self, family: Family) -> Control {
+        let origin_type_and_code =
+            if self.to.is_ipv4() { [libc::SO_EE_ORIGIN_ICMP, 3, 3, 0] } else { [libc::SO_EE_ORIGIN_ICMP6, 1, 4, 0] };
+        let mut data = [libc::ECONNREFUSED.to_ne_bytes(), origin_type_and_code, [0; 4], [0; 4]].concat();
+        data.extend(family.encode(SocketAddr::new(self.to.ip(), 0)));
+        match family {
+            Family::V4 => (IPPROTO_IP, libc::IP_RECVERR, data),
+            Family::V6 => (IPPROTO_IPV6, libc::IPV6_RECVERR, data),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_mailbox_drops_datagrams_until_one_is_read() {
+        let address = "127.0.0.1:1".parse().expect("the address is valid");
+        let datagram = Datagram { from: address, to: address, bytes: vec![0; 1024 - OVERHEAD], at: Time::ZERO };
+        let (mut mailbox, options) = (Mailbox::default(), Options::default());
+        let queued = (0..2000).filter(|_| mailbox.push(datagram.clone(), false, &options)).count();
+        assert_eq!(queued, DEFAULT_CAPACITY / 1024);
+        assert!(mailbox.pop(false).is_some() && mailbox.push(datagram, false, &options));
+    }
+}
