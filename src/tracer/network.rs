@@ -38,7 +38,7 @@ use stream::{Segment, StreamEvent};
 pub(crate) use address::{Family, of_node as address_of_node};
 pub(crate) use mailbox::{Control, Datagram};
 pub(crate) use options::{LOW_WATER_MARK, MAX_OPTION_BYTES, RECEIVE_TIMEOUT, SEND_TIMEOUT, is_left_to_kernel};
-pub(crate) use socket::{ConnectionId, Cookie, Socket, SocketEntry, SocketId, SocketLocation, Underlying};
+pub(crate) use socket::{ConnectionId, Cookie, EntryState, Socket, SocketEntry, SocketId, SocketLocation, Underlying};
 
 /// Returns a new random delay on each call.
 pub type DelaySampler = Box<dyn FnMut() -> Duration>;

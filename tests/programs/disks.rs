@@ -9,7 +9,7 @@ use super::{program, run};
 const KILLS: &str = "-w unique-ids --node-count 1 --rate 20 --time-limit 30 --nemesis kill --nemesis-interval 3";
 
 /// The note on a run in which a power failure lost data.
-const DISCARDED: &str = "a simulated power failure discarded unsynced writes";
+const DISCARDED: &str = "simulated power failures undid unsynced changes";
 
 #[test]
 fn a_data_folder_survives_kills_and_is_removed_after_the_test() {
@@ -24,7 +24,7 @@ fn a_power_failure_loses_only_what_was_not_synced() {
     let Some((_folder, node)) = program("stored_ids.c") else { return };
     let run = |syncs: &str| run(&node, 1, &format!("{KILLS} --power-loss"), &[Path::new(syncs)]);
     let lost = run("never");
-    assert!(lost.status == 1 && lost.reports(&format!("{DISCARDED} to counter of n0")), "{}", lost.stdout);
+    assert!(lost.status == 1 && lost.reports(DISCARDED) && lost.reports("to counter"), "{}", lost.stdout);
     assert_eq!(run("never").history, lost.history);
     for synced in ["fdatasync", "O_SYNC"].map(run) {
         assert!(synced.status == 0 && !synced.reports(DISCARDED), "{}", synced.stdout);
@@ -57,4 +57,34 @@ fn a_power_failure_can_undo_exactly_the_changes_that_were_not_synced() {
     let others = ["removed old", "removed missing", "unnamed old", "unnamed missing"];
     let certain = ["patched new", "truncated zeros", "msynced new", "named old"];
     assert_eq!(seen, either.iter().flatten().map(String::as_str).chain(others).chain(certain).collect());
+}
+
+#[test]
+fn each_disk_fault_affects_its_calls_until_it_ends() {
+    let Some((folder, node)) = program("power.c") else { return };
+    for (fault, expected) in [
+        ("disk-error", "EIO EIO EIO"),
+        ("disk-full", "ENOSPC ok ok"),
+        ("fsync-error", "ok EIO ok"),
+        ("disk-stall", "ok ok ok late"),
+    ] {
+        let options = echo_with(folder.path(), &[("1s", &format!("{fault} n0")), ("4s", &format!("end-{fault}"))]);
+        let run = run(&node, 1, &format!("{options} --jitter none"), &["probe".as_ref()]);
+        let mut phases: Vec<_> = run.log.lines().collect();
+        phases.dedup();
+        assert_eq!(phases, ["ok ok ok", expected, "ok ok ok"], "{}", run.stdout);
+    }
+}
+
+#[test]
+fn data_whose_sync_failed_is_lost_in_a_power_failure_despite_a_later_sync() {
+    let Some((folder, node)) = program("power.c") else { return };
+    let steps = [("1s", "fsync-error n0"), ("2s", "end-fsync-error"), ("3s", "kill n0"), ("3.1s", "start")];
+    let run = run(&node, 1, &(echo_with(folder.path(), &steps) + " --power-loss"), &["retry".as_ref()]);
+    assert!(
+        run.log == "old\n" && run.reports("1 page of retried that a failed sync had not written"),
+        "{}{}",
+        run.stdout,
+        run.log
+    );
 }

@@ -1,5 +1,5 @@
-// An echo node that changes files in its folder, and after a restart logs what became of each change. If its argument
-// is "probe", it instead logs the outcome of a few calls on a file every 100 ms.
+// An echo node that changes files in its folder, and after a restart logs what became of each change. With the argument
+// "probe" or "retry", it runs the function of that name instead.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -52,6 +52,7 @@ static void report(void) {
 
 static const char *outcome(long result) { return result >= 0 ? "ok" : errno == EIO ? "EIO" : errno == ENOSPC ? "ENOSPC" : "other"; }
 
+// Logs the outcome of a few calls on a file every 100 ms.
 static void *probe(void *unused) {
     int file = open("probed", O_RDWR | O_CREAT | O_APPEND, 0600);
     for (char byte;; usleep(100000)) {
@@ -62,11 +63,21 @@ static void *probe(void *unused) {
     return unused;
 }
 
+// Repeats a sync until it succeeds, which does not mean that the data has reached the disk.
+static void *retry(void *unused) {
+    char text[4] = "";
+    if (read(open("retried", O_RDONLY), text, 3) == 3) return fprintf(stderr, "%s\n", text), unused;
+    int file = create("retried");
+    sync(), usleep(1500000), overwrite(file);
+    while (fsync(file)) usleep(100000);
+    return unused;
+}
+
 int main(int count, char **arguments) {
     pthread_t thread;
     MUST(!chdir(getenv("GLOOMERS_NODE_DIR")));
-    if (count > 1 && !strcmp(arguments[1], "probe")) {
-        MUST(!pthread_create(&thread, 0, probe, 0));
+    if (count > 1) {
+        MUST(!pthread_create(&thread, 0, strcmp(arguments[1], "probe") ? retry : probe, 0));
     } else if (access("named", F_OK)) {
         change();
     } else {

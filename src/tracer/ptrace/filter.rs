@@ -29,18 +29,21 @@ pub(super) enum Base {
     /// All writes are trapped, so that they can be recorded for power failures.
     Disk,
     /// All writes are trapped except for `write` to stdout, which is too frequent.
+    Pace,
+    /// Like `Pace`, but `write` to stderr is not trapped either, because it takes no virtual time.
     Plain,
 }
 
 /// Returns a filter. If `is_observed` is set, it also traps all remaining writes to stdout. If `shares_host` is set, it
 /// also traps the calls in [`Class::Shared`].
 pub(super) fn of(base: Base, is_observed: bool, shares_host: bool) -> &'static [sock_filter] {
-    static FILTERS: [OnceLock<Vec<sock_filter>>; 8] = [const { OnceLock::new() }; 8];
+    static FILTERS: [OnceLock<Vec<sock_filter>>; 12] = [const { OnceLock::new() }; 12];
     FILTERS[4 * base as usize + 2 * usize::from(is_observed) + usize::from(shares_host)].get_or_init(|| {
         let mut exceptions = shares_host.then(execve_rule).unwrap_or_default();
-        if matches!(base, Base::Plain) {
+        if !matches!(base, Base::Disk) {
+            let also = if matches!(base, Base::Plain) { 2 } else { 1 };
             exceptions.extend(is_observed.then(|| observed_rule(libc::SYS_write)).into_iter().flatten());
-            exceptions.extend(by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 1, 0)]));
+            exceptions.extend(by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 2, 0), is(also, 1, 0)]));
         }
         filter(&exceptions, shares_host)
     })
@@ -233,9 +236,11 @@ mod tests {
     }
 
     #[test]
-    fn the_disk_filter_traps_all_writes_and_the_plain_filter_all_but_stdout() {
+    fn only_writes_to_stdout_and_stderr_are_ever_left_untrapped() {
         let write = u32::try_from(libc::SYS_write).expect("the value is small");
-        for (base, expected) in [(Base::Disk, [true; 3]), (Base::Plain, [false, true, true])] {
+        for (base, expected) in
+            [(Base::Disk, [true; 3]), (Base::Pace, [false, true, true]), (Base::Plain, [false, false, true])]
+        {
             let filter = of(base, false, false);
             let action = |descriptor| run_filter(filter, registers::ARCHITECTURE, write, [descriptor, 0, 0, 0, 0, 0]);
             assert_eq!([1, 2, 3].map(|descriptor| action(descriptor) == libc::SECCOMP_RET_TRACE), expected);
@@ -244,7 +249,7 @@ mod tests {
 
     #[test]
     fn observing_traps_every_write_to_stdout_and_marks_the_added_stops() {
-        for base in [Base::Plain, Base::Disk] {
+        for base in [Base::Plain, Base::Pace, Base::Disk] {
             for (call, descriptor) in (0..500).flat_map(|call| [(call, 1), (call, 2)]) {
                 let [usual, observed] = [false, true].map(|is_observed| {
                     run_filter(of(base, is_observed, false), registers::ARCHITECTURE, call, [descriptor, 0, 0, 0, 0, 0])

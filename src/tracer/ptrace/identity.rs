@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use rustix::io::Errno;
 use rustix::net::netlink::SocketAddrNetlink;
 use rustix::net::sockopt::socket_cookie;
 use rustix::net::{RecvFlags, getsockname, recv};
@@ -11,7 +12,7 @@ use super::Tracer;
 use super::interfaces::{self, Interface};
 use super::process::{Decision, Thread, ThreadId};
 use super::registers::Call;
-use crate::network::address_of_node;
+use crate::network::{EntryState, Family, SocketEntry, address_of_node};
 
 /// The size of each field of `struct utsname`, including its terminating zero.
 const NAME_BYTES: usize = 65;
@@ -21,10 +22,6 @@ const VALUE_OFFSET: u64 = 16;
 /// The first line of a table of sockets in `/proc/net`.
 const SOCKET_HEADING: &str =
     "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n";
-
-fn failed(error: i32) -> Decision {
-    Decision::Return(-i64::from(error))
-}
 
 impl Tracer {
     /// Handles `uname`.
@@ -71,8 +68,28 @@ impl Tracer {
 
     /// Returns the table of a node's sockets of one protocol and IP version.
     fn socket_file(&self, node: usize, is_datagram: bool, is_v6: bool) -> String {
-        let _ = (node, is_datagram, is_v6, hex_address);
-        SOCKET_HEADING.to_owned()
+        let is_listed = |socket: &SocketEntry| {
+            let is_visible = socket.state != EntryState::Closed || is_datagram && socket.local.port() != 0;
+            is_visible && socket.is_datagram == is_datagram && (socket.family == Family::V6) == is_v6
+        };
+        let user = rustix::process::geteuid().as_raw();
+        let row = |(index, SocketEntry { family, local, peer, state, inode, .. })| {
+            let peer = peer.unwrap_or(SocketAddr::new(family.unspecified(), 0));
+            // The numbers of the states are those in `netinet/tcp.h`.
+            let state = match state {
+                EntryState::Established => 1,
+                EntryState::Connecting => 2,
+                EntryState::Closed => 7,
+                EntryState::Listening => 10,
+            };
+            let [local, peer] = [local, peer].map(|address| hex_address(address, is_v6));
+            let queues = "00000000:00000000 00:00000000 00000000";
+            format!(
+                "{index:4}: {local} {peer} {state:02X} {queues} {user:5} 0 {inode:<10} 1 0000000000000000 100 0 0 10 0\n"
+            )
+        };
+        let rows = self.socket_table(node).into_iter().filter(is_listed).enumerate().map(row);
+        [SOCKET_HEADING.to_owned()].into_iter().chain(rows).collect()
     }
 
     /// Handles the `ioctl` requests that concern network interfaces. Those that would change one fail.
@@ -102,7 +119,7 @@ impl Tracer {
         let name = name.split(|byte| *byte == 0).next().unwrap_or_default();
         let is_meant =
             |it: &&Interface| if request == libc::SIOCGIFNAME { it.index == index } else { it.name.as_bytes() == name };
-        let Some(interface) = all.iter().find(is_meant) else { return Ok(failed(libc::ENODEV)) };
+        let Some(interface) = all.iter().find(is_meant) else { return Ok(Decision::failure(Errno::NODEV)) };
         let value = match request {
             libc::SIOCGIFNAME | libc::SIOCGIFINDEX => interface.index.to_ne_bytes().to_vec(),
             libc::SIOCGIFFLAGS => (interface.flags as u16).to_ne_bytes().to_vec(),
@@ -112,7 +129,7 @@ impl Tracer {
             libc::SIOCGIFMTU => interface.mtu.to_ne_bytes().to_vec(),
             libc::SIOCGIFHWADDR => [&interface.kind.to_ne_bytes()[..], &interface.hardware].concat(),
             libc::SIOCGIFMETRIC | libc::SIOCGIFTXQLEN => Vec::new(),
-            _ => return Ok(failed(libc::EPERM)),
+            _ => return Ok(Decision::failure(Errno::PERM)),
         };
         memory.write(address, &named(interface, value))?;
         Ok(Decision::Return(0))
@@ -130,7 +147,8 @@ impl Tracer {
                 self.nodes[node].netlink.get_or_insert_default();
             }
             // Without this protocol, `ss` reads the sockets from /proc/net.
-            return Ok((is_netlink && third as i32 == libc::NETLINK_SOCK_DIAG).then(|| failed(libc::EPROTONOSUPPORT)));
+            return Ok((is_netlink && third as i32 == libc::NETLINK_SOCK_DIAG)
+                .then(|| Decision::failure(Errno::PROTONOSUPPORT)));
         }
         let Some(requests) = &mut self.nodes[node].netlink else { return Ok(None) };
         let (memory, socket) = (&self.processes[process].memory, self.processes[process].descriptor(first as i32)?);
@@ -150,7 +168,7 @@ impl Tracer {
         if matches!(call.number, libc::SYS_write | libc::SYS_sendto | libc::SYS_sendmsg) {
             let request = memory.read(buffer)?;
             if !interfaces::is_query(&request) {
-                return Ok(Some(failed(libc::EPERM)));
+                return Ok(Some(Decision::failure(Errno::PERM)));
             }
             requests.insert(cookie, request);
             return Ok(Some(Decision::Pass));

@@ -33,14 +33,18 @@ const DISABLED_DOTNET_FEATURES: [&str; 3] =
 
 impl Tracer {
     /// Returns a function that sets up a node's command so that its process stops before its first instruction, ready
-    /// for [`Tracer::start`]. Call this after [`Tracer::simulate_power_failures`], which needs more system
-    /// calls to be trapped.
+    /// for [`Tracer::start`]. Call this after [`Tracer::simulate_power_failures`] and [`Tracer::set_pace`], which need
+    /// more system calls to be trapped.
     ///
     /// # Errors
     ///
     /// Fails if the node's folders cannot be created.
     pub fn prepare(&self, node: usize) -> io::Result<impl Fn(&mut Command) + use<>> {
-        let base = if self.nodes[node].disk.cache.is_some() { Base::Disk } else { Base::Plain };
+        let base = match (self.nodes[node].disk.cache.is_some(), self.pace.is_some()) {
+            (true, _) => Base::Disk,
+            (false, true) => Base::Pace,
+            (false, false) => Base::Plain,
+        };
         let filter = filter::of(base, self.observer.is_some(), !self.sandbox.has_namespaces());
         let enter_sandbox = self.sandbox.prepare(node, self.nodes[node].ipc.as_ref())?;
         Ok(move |command: &mut Command| {

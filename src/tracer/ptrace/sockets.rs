@@ -168,7 +168,6 @@ impl Tracer {
     }
 
     /// Returns the simulated sockets that a node's processes have open, in order of creation.
-    #[expect(dead_code, reason = "`/proc/net` is not simulated yet")]
     pub(super) fn socket_table(&self, node: usize) -> Vec<SocketEntry> {
         let mut table = BTreeMap::new();
         for process in self.nodes[node].processes.iter().map(|process| &self.processes[*process]) {

@@ -15,7 +15,7 @@ use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
-use crate::cluster::{Cluster, Flooded, Halt, OutputTail, Skew, Status};
+use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{Fate, LineSplitter, SocketLinks, Stderr, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -59,6 +59,8 @@ pub struct TracedCluster {
     /// The total size of all lines delivered to the nodes or read from their stdout, in bytes.
     piped_bytes: u64,
     chunk: Vec<u8>,
+    /// A note on the first power failure that could not be applied to the real files.
+    power_error: Option<String>,
     probe: Option<SharedProbe>,
 }
 
@@ -131,6 +133,7 @@ impl TracedCluster {
             lines: (Time::ZERO, 0),
             piped_bytes: 0,
             chunk: vec![0; PIPE_CAPACITY],
+            power_error: None,
             probe: None,
         })
     }
@@ -394,6 +397,29 @@ impl Cluster for TracedCluster {
         self.tracer.simulate_power_failures();
     }
 
+    fn cut_power(&mut self, node: usize) -> Vec<String> {
+        self.tracer.cut_power(node).unwrap_or_else(|error| {
+            let name = &self.names[node];
+            self.power_error
+                .get_or_insert(format!("a power failure of {name} could not be simulated in full: {error}"));
+            Vec::new()
+        })
+    }
+
+    fn set_disk_fault(&mut self, node: usize, fault: Option<DiskFault>) {
+        let convert = |fault| match fault {
+            DiskFault::Error => tracer::DiskFault::Error,
+            DiskFault::Full => tracer::DiskFault::Full,
+            DiskFault::SyncError => tracer::DiskFault::SyncError,
+            DiskFault::Stall => tracer::DiskFault::Stall,
+        };
+        self.tracer.set_disk_fault(node, fault.map(convert));
+    }
+
+    fn has_seen_disk_error(&self, node: usize) -> bool {
+        self.tracer.has_seen_disk_error(node)
+    }
+
     fn delay(&mut self, delays: Delays) {
         self.delays = delays;
         self.tracer.set_stalls(self.delays.stalls());
@@ -470,7 +496,7 @@ impl Cluster for TracedCluster {
     fn remarks(&self) -> Vec<String> {
         let logs = self.names.iter().zip(&self.hosts);
         let mut remarks = incomplete_logs(logs.filter_map(|(name, host)| Some((name.as_str(), host.log.as_ref()?))));
-        remarks.extend(self.tracer.warnings());
+        remarks.extend(self.tracer.warnings().into_iter().chain(self.power_error.clone()));
         remarks
     }
 }
