@@ -2,21 +2,21 @@
 
 mod arguments;
 mod error;
+mod groups;
 mod help;
 mod read;
-mod shared;
 mod typo;
 
 use std::ffi::OsString;
 
 pub(super) use arguments::{JudgementArguments, TestArguments};
 pub(super) use error::{ArgumentError, ValueError};
+pub(super) use groups::{CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, SharedArguments};
 pub(super) use help::{heading, workloads};
 pub(super) use read::{
     check_builtin_arguments, clock_note, durability_error, faults, jitter, judgement, options as read, overrides,
     probability, workload_named,
 };
-pub(super) use shared::{CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, SharedArguments};
 pub use typo::Rejection;
 pub(super) use typo::{did_you_mean, parse, suggest_command};
 

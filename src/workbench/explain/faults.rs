@@ -1,4 +1,4 @@
-//! Reconstructs the partitions, outages, disk faults and clock jumps of a run from the nemesis operations in its history.
+//! Reconstructs the partitions, outages, disk faults and clock jumps of a run from its history.
 
 use serde::Serialize;
 

@@ -305,17 +305,14 @@ fn misdirected(
 /// Summarizes a node's faults, messages and operations.
 pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     let node = evidence.setting.nodes.iter().find(|node| *node == name)?;
-    let mut steps: Vec<_> = evidence
-        .faults()
-        .outages_of(node, i64::MIN, i64::MAX)
-        .map(|it| ExplanationStep::outage(evidence, it))
-        .collect();
+    let mut steps = hosts::steps(evidence, |other| other == node, i64::MIN..=i64::MAX);
+    let outages = evidence.faults().outages_of(node, i64::MIN, i64::MAX);
+    steps.extend(outages.map(|outage| ExplanationStep::outage(evidence, outage)));
     for cut in evidence.faults().partitions.iter().filter(|cut| {
         evidence.setting.nodes.iter().any(|other| cut.is_between(other, node) || cut.is_between(node, other))
     }) {
         steps.push(Remark::CutOff { cut: cut.clone() }.step().at(cut.from_us).on(node));
     }
-    steps.extend(hosts::steps(evidence, |other| other == node, i64::MIN..=i64::MAX));
     for mute in evidence.journal.mutes().iter().filter(|mute| &*mute.node == node.as_str()) {
         let at = evidence.us(mute.at);
         steps.push(Remark::Muted { time_us: at, reason: mute.reason.clone() }.step().at(at).on(node));

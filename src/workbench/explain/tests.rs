@@ -201,6 +201,26 @@ fn a_value_lost_in_a_kill_is_explained_with_the_kill() {
 }
 
 #[test]
+fn the_kill_that_lost_a_value_lists_what_its_power_failure_undid_and_follows_the_disk_fault() {
+    let mut run = Run::new(0.0);
+    run.broadcast(0, 4, 1_000);
+    run.op(1_500, "info", ":nemesis", "start-fsync-error", "{\"n0\" :failing, \"n1\" :failing}");
+    let undone = "{\"n0\" [\"3 writes to wal/1.log\" \"the renaming of a to b\"]}";
+    run.op(2_000, "info", ":nemesis", "kill", &format!("{{\"n0\" :killed}}, :undone {undone}"));
+    run.network.restart(0, Time::from_millis(3_000));
+    run.op(3_000, "info", ":nemesis", "start", "{\"n0\" :started}");
+    run.read(0, "[]", 21_000);
+    let explanations = run.explained(None);
+    let sentences: Vec<_> = explanations[0].steps.iter().map(|step| &*step.sentence).collect();
+    let expected = [
+        "n0's disk failed syncs with EIO until 3.00 s.",
+        "n0 was killed, then restarted at 3.00 s. The kill was a power failure, which undid 3 writes to wal/1.log and \
+         the renaming of a to b.",
+    ];
+    assert!(sentences.windows(2).any(|pair| pair == expected), "{sentences:#?}");
+}
+
+#[test]
 fn dropped_ignored_and_in_flight_messages_are_distinguished() {
     for (loss, is_muted, fate) in [(1.0, false, "lost"), (0.0, true, "ignored"), (0.0, false, "under-way")] {
         let mut run = Run::new(loss);

@@ -1,5 +1,5 @@
-//! The options that `gloomers test` and `gloomers swarm` share. In a test they replace the defaults, and in a swarm they
-//! replace the values that a seed generates.
+//! The options that `gloomers test` and `gloomers swarm` share. In a test they replace the defaults, and in a swarm
+//! they replace the values that a seed generates.
 
 use super::TestConfig;
 use crate::check::Availability;

@@ -3,8 +3,8 @@
 
 use clap::{ArgAction, Args, Parser};
 
+use super::groups::{CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments};
 use super::help::workloads;
-use super::shared::{CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments};
 
 /// The help heading for options that control output.
 const OUTPUT: &str = "Output";

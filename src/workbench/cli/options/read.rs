@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::arguments::{JudgementArguments, TestArguments};
-use super::shared::SharedArguments;
+use super::groups::SharedArguments;
 use super::{ArgumentError, Rejection, TestOptions, ValueError, did_you_mean};
 use crate::check::{Availability, txn};
 use crate::cluster::can_trace;
