@@ -275,8 +275,7 @@ fn blocking_calls_take_their_exact_duration_in_virtual_time() {
     let failed: Vec<_> = first.log.lines().filter(|line| line.starts_with("FAILED")).collect();
     assert!(failed.is_empty() && first.log.contains("all claims made"), "{failed:#?}\n{}", first.stdout);
     assert_eq!(first.status, 0, "{}", first.stdout);
-    // Only the write to a full pipe blocks outside the tracer's control. How often it blocks depends on real time.
-    assert!(first.reports("in a system call that is not simulated (write)"), "{}", first.stdout);
+    assert!(first.is_deterministic(), "{}", first.stdout);
     assert_eq!(
         run(&calls, 1, options, &[&echo]).log,
         first.log,

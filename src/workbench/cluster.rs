@@ -149,9 +149,6 @@ pub trait Cluster {
     /// Sets a node's wall clock back by this much. Its monotonic clock is unaffected. Ignored in real time.
     fn set_clock_back(&mut self, _node: usize, _back: Duration) {}
 
-    /// Announces, before any node starts, that the test may call [`Cluster::set_disk_fault`]. Ignored in real time.
-    fn expect_disk_faults(&mut self) {}
-
     /// Makes a node's disk fail in this way from now on, or work again with `None`. Ignored in real time.
     fn set_disk_fault(&mut self, _node: usize, _fault: Option<DiskFault>) {}
 

@@ -101,11 +101,6 @@ fn run_until_aborted(
     if config.power_loss {
         cluster.lose_power_at_kills();
     }
-    // The user can inject any fault at a breakpoint.
-    let first_stop = watch.first_stop();
-    if config.has_disk_faults() || first_stop.is_some() {
-        cluster.expect_disk_faults();
-    }
     let (sent, received) = watch.follows_messages();
     network.log(sent, received);
     let services = Services::new(stream(config.seed, 3));
@@ -118,7 +113,7 @@ fn run_until_aborted(
     let throughput = Throughput::requested(config.rate, config.time_limit, config.concurrency);
     let restart = PendingRestart::default();
     let scenario = ScenarioPlayer::new(config.scenario.clone());
-    let breakpoint = Breakpoint::new(first_stop);
+    let breakpoint = Breakpoint::new(router.watch.first_stop());
     let delays = delays(6);
     let mut test = Test {
         config,

@@ -163,7 +163,9 @@ fn final_reads_take_no_time_however_often_they_call_a_service() {
 
 #[test]
 fn a_cache_that_the_first_run_fills_does_not_change_the_second() {
-    let Some((folder, source)) = program("racy/registers_files.py") else { return };
+    let Some((_, source)) = program("racy/registers_files.py") else { return };
+    // A cache in /tmp would be private to each run.
+    let folder = tempfile::tempdir_in("/var/tmp").expect("create a temporary folder");
     for file in [source.with_file_name("threaded.py"), source] {
         fs::copy(&file, folder.path().join(file.file_name().expect("a file name"))).expect("copy the program");
     }

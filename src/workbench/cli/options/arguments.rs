@@ -47,7 +47,7 @@ pub(super) struct SubjectArguments {
     /// The workload to run (listed below) [default: lin-kv]
     #[arg(short, long, value_name = "NAME")]
     pub(super) workload: Option<String>,
-    /// The node executable, which runs in the system's temporary folder [default: the built-in node]
+    /// The node executable, which runs in a temporary folder [default: the built-in node]
     #[arg(long, value_name = "FILE")]
     pub(super) bin: Option<String>,
     /// Duration of the main phase in seconds [default: 60]

@@ -86,10 +86,6 @@ impl Cluster for Hosts {
         self.note(format!("back {node} {back:?}"));
     }
 
-    fn expect_disk_faults(&mut self) {
-        self.note("expect".to_owned());
-    }
-
     fn set_disk_fault(&mut self, node: usize, fault: Option<DiskFault>) {
         self.note(format!("disk {node} {fault:?}"));
         if fault.is_some() {
@@ -152,7 +148,7 @@ fn a_client_waits_for_the_client_timeout_and_a_late_reply_mutes_no_node() {
 fn a_node_that_exits_after_a_disk_error_is_restarted_when_the_fault_ends() {
     let (config, mut hosts) = (scripted(&[(1_000, "disk-full n0"), (3_000, "end-disk-full")]), Hosts::new());
     let outcome = outcome(&config, &mut hosts);
-    assert_eq!(hosts.calls(), [(0, "expect"), (1_000, "disk 0 Some(Full)"), (3_000, "disk 0 None")]);
+    assert_eq!(hosts.calls(), [(1_000, "disk 0 Some(Full)"), (3_000, "disk 0 None")]);
     let events = events(&outcome);
     assert!(matches!(events[..], [_, (1_000..1_100, "fail-stop"), (3_000, _), (3_000, "restart")]), "{events:?}");
     assert!(outcome.crashes.is_empty() && remarks(&outcome).contains("n0 at 1.0"), "{}", remarks(&outcome));
