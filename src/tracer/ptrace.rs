@@ -37,6 +37,7 @@ mod program;
 mod random_device;
 mod random_instructions;
 mod reads;
+mod redirects;
 mod registers;
 mod returns;
 mod sandbox;

@@ -43,9 +43,12 @@ typedef struct {
     bool is_open, is_udp, is_watched;
     // Whether the program chose the port, so that the socket keeps it until it is closed.
     bool keeps_port;
+    bool shares_port;
     // Whether the socket has listened or started a handshake, and whether it has become unconnected again since.
     bool is_used, is_spent;
     bool has_listened, has_connected;
+    // Listed: Linux repeats edge-triggered events after a TCP socket is shut down for writing.
+    bool is_edge_triggered, avoids_edges;
 } Slot;
 
 static Slot slots[SLOTS];
@@ -177,6 +180,7 @@ static void do_bind(Slot *slot) {
     // Listed: there is no TIME_WAIT.
     if (other->is_udp == slot->is_udp && holds_port(other) && (slot->is_udp || !has_ended_connection)) {
         address.v4.sin_port = name_of(other->fd).v4.sin_port;
+        slot->shares_port = other->shares_port = true;
     } else if (one_in(2)) {
         int finder = socket(slot->family, slot->is_udp ? SOCK_DGRAM : SOCK_STREAM, 0);
         Address anywhere = address_of(slot->family, slot->family == AF_INET ? "0.0.0.0" : "::", 0);
@@ -195,14 +199,17 @@ static void unwatch(Slot *slot) {
 
 // Listed: a TCP socket that becomes unconnected again reports other poll events, and then leaves its epoll sets.
 static void on_disconnected(Slot *slot) {
-    if (slot->is_udp || !slot->is_used) return;
+    if (slot->is_udp) return;
     unwatch(slot);
-    slot->is_spent = has_ended_connection = true;
+    slot->is_spent = slot->is_used;
+    has_ended_connection |= slot->has_connected;
 }
 
 static void do_listen(Slot *slot) {
     // Listed: kernels differ in whether a socket may change its role.
     if (slot->has_connected && (slot->is_spent || !slot->is_used)) return;
+    // Listed: there is no TIME_WAIT.
+    if (has_ended_connection && (slot->is_spent || slot->shares_port)) return;
     begin(slot, "listen");
     if (!show(listen(slot->fd, STEPS))) slot->is_used = slot->has_listened = true, slot->is_spent = false;
 }
@@ -243,7 +250,7 @@ static void do_close(Slot *slot) {
     begin(slot, "close");
     close(slot->fd);
     slot->is_open = false;
-    has_ended_connection |= !slot->is_udp;
+    has_ended_connection |= !slot->is_udp && slot->has_connected;
 }
 
 static void do_shutdown(Slot *slot) {
@@ -251,16 +258,22 @@ static void do_shutdown(Slot *slot) {
     bool listens = get(slot->fd, SOL_SOCKET, SO_ACCEPTCONN);
     // Listed: shutting down an unconnected TCP socket has no effect.
     if (!slot->is_udp && (!slot->is_used || slot->is_spent)) return;
+    slot->avoids_edges |= !slot->is_udp && how != SHUT_RD;
+    if (slot->avoids_edges && slot->is_edge_triggered) unwatch(slot);
     begin(slot, "shutdown");
     SAY(" %d", how);
     if (!show(shutdown(slot->fd, how)) && listens && how != SHUT_WR) on_disconnected(slot);
-    has_ended_connection |= !slot->is_udp;
+    has_ended_connection |= !slot->is_udp && slot->has_connected;
 }
 
 static void do_send(Slot *slot) {
     size_t size = ONE_OF(0, 1, 2, 7, 7, 40, 300, 2000);
-    // Listed: buffers have other sizes.
-    if (slot->is_udp && !has_sent_large && one_in(12)) has_sent_large = true, size = ONE_OF(65507, 65508, 65528, LARGE);
+    // Listed: buffers have other sizes, and only refusals are queued as errors.
+    bool queues_errors = get(slot->fd, IPPROTO_IP, IP_RECVERR) > 0 || get(slot->fd, IPPROTO_IPV6, IPV6_RECVERR) > 0;
+    if (slot->is_udp && !has_sent_large && !queues_errors && one_in(12)) {
+        has_sent_large = true;
+        size = ONE_OF(65507, 65508, 65528, LARGE);
+    }
     unsigned char *bytes = outgoing + below(256);
     struct iovec parts[] = {{bytes, size / 3}, {bytes + size / 3, size - size / 3}};
     int flags = maybe(3, MSG_NOSIGNAL), kind = below(6);
@@ -344,9 +357,12 @@ static void do_poll(Slot *slot) {
 }
 
 static void do_watch(Slot *slot) {
-    struct epoll_event event = {ONE_OF(EPOLLIN, EPOLLIN | EPOLLRDHUP, EPOLLIN | EPOLLOUT | EPOLLRDHUP), {.fd = slot - slots}};
+    struct epoll_event event = {.data.fd = slot - slots};
+    event.events = ONE_OF(EPOLLIN, EPOLLIN | EPOLLRDHUP, EPOLLIN | EPOLLOUT | EPOLLRDHUP);
     event.events |= ONE_OF(0, EPOLLET, EPOLLET, EPOLLONESHOT);
     if (slot->is_spent) return;
+    if (slot->avoids_edges) event.events &= ~EPOLLET;
+    slot->is_edge_triggered = event.events & EPOLLET;
     begin(slot, "epoll_ctl");
     SAY(" %x", event.events);
     show(epoll_ctl(queue, slot->is_watched ? EPOLL_CTL_MOD : EPOLL_CTL_ADD, slot->fd, &event));
@@ -416,6 +432,9 @@ static const Option OPTIONS[] = {
 
 static void do_option(Slot *slot) {
     const Option *option = &OPTIONS[below(LENGTH(OPTIONS))];
+    // Listed: packet information is complete even for datagrams that arrived before it was requested.
+    bool is_information = option->number == (option->level == IPPROTO_IP ? IP_PKTINFO : IPV6_RECVPKTINFO);
+    if (is_information && slot->is_udp && poll(&(struct pollfd){slot->fd, POLLIN}, 1, 0)) return;
     int fd = option->is_apart ? socket(slot->family, slot->is_udp ? SOCK_DGRAM : SOCK_STREAM, 0) : slot->fd;
     int value = ONE_OF(0, 1, 1, 1, 2, 100, 300, 40000, option->has_setting ? 1 : -1);
     bool is_set = false;

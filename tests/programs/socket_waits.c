@@ -9,6 +9,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/sendfile.h>
@@ -201,8 +202,8 @@ static void full_queues(void) {
     SAY(", a drained socket is writable: %d\n", epoll_wait(queue, &event, 1, 5000));
 }
 
-// The kernel runs these calls on the Unix socket that stands in for the IP socket.
-static void untrapped(void) {
+// Writes to a redirected stdout, and with sendfile, which the kernel runs on the Unix socket behind the IP socket.
+static void other_writes(void) {
     int ends[2], file = open("/proc/self/exe", O_RDONLY), output = dup(1);
     char bytes[8] = {0};
     tcp_pair(ends);
@@ -218,12 +219,18 @@ static void untrapped(void) {
     SAY("stdout and sendfile keep their order: %s\n", bytes);
 }
 
+static void pipeline(void) {
+    int status = system("head -c 1000000 /dev/zero | (sleep 0.03; tr x y) | wc -c | grep -q 1000000");
+    SAY("a pipeline's status: %d\n", status);
+}
+
 int main(int count, char **arguments) {
     for (long at = 0; at < SIZE; at += 999) block[at] = at % 251;
     signal(SIGPIPE, count_signal);
     writes("tcp", tcp_pair), writes("unix", unix_pair), writes("pipe", pipe);
     timeouts("tcp", tcp_pair), timeouts("unix", unix_pair);
-    reads(), threads(), full_queues(), untrapped();
+    reads(), threads(), full_queues();
+    pipeline(), other_writes();
     SAY("all facts told\n");
     if (count > 1) execv(arguments[1], arguments + 1);
     return 0;

@@ -33,6 +33,8 @@ impl Socket {
     /// disconnects with unread data.
     fn show_error(&self, socket: &OwnedFd) {
         if let (Some(endpoint), Some(name)) = (&self.endpoint, &self.name) {
+            // An earlier error would make the send fail.
+            socket_error(socket).ok();
             send(socket, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
             connect_unspec(endpoint).and_then(|()| connect(endpoint, name)).ok();
         }

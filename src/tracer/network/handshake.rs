@@ -100,7 +100,11 @@ impl Network {
 
     /// Returns a TCP socket to the idle state, and resets its connections.
     pub(crate) fn disconnect(&mut self, id: SocketId, socket: &OwnedFd, now: Time) {
-        match std::mem::replace(&mut self.socket_mut(id).state, SocketState::Idle) {
+        let former = std::mem::replace(&mut self.socket_mut(id).state, SocketState::Idle);
+        if !matches!(former, SocketState::Idle | SocketState::Closed) {
+            self.release_ephemeral_port(id);
+        }
+        match former {
             SocketState::Idle | SocketState::Associated(_) | SocketState::Closed => {}
             SocketState::Listening { queue, .. } => {
                 // Shutting down wakes the threads that wait for the socket, and keeps `accept` from blocking.
@@ -125,9 +129,8 @@ impl Network {
         self.make_idle(id);
     }
 
-    /// Forgets everything about a socket's former connection except its error.
+    /// Forgets everything about a socket's former connection except its error and its port.
     fn make_idle(&mut self, id: SocketId) {
-        self.release_ephemeral_port(id);
         let state = self.socket_mut(id);
         state.state = SocketState::Idle;
         state.local.set_ip(state.requested.ip());
@@ -234,6 +237,7 @@ impl Network {
         self.effects.completed_connects.push((id, connection, reply));
         if let Err(error) = reply {
             self.connections.remove(&connection);
+            self.release_ephemeral_port(id);
             return if waits { self.make_idle(id) } else { self.close(id, Some(error), Some(&socket)) };
         }
         let state = self.sockets.get_mut(&id).expect("the socket was found above");

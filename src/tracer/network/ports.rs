@@ -53,7 +53,9 @@ fn covers(socket: &Socket, ip: IpAddr) -> bool {
 /// Returns whether `socket` may not take a port that `other` holds.
 fn conflicts(socket: &Socket, other: &Socket) -> bool {
     let both = |option| socket.options.is_on(option) && other.options.is_on(option);
-    let overlaps = covers(socket, other.local.ip()) || covers(other, socket.local.ip());
+    // The IPv4 wildcard also overlaps an IPv6 socket that got a specific address by connecting.
+    let is_dual = socket.local.ip() == Ipv4Addr::UNSPECIFIED && !other.is_v6_only();
+    let overlaps = is_dual || covers(socket, other.local.ip()) || covers(other, socket.local.ip());
     let shares = both(REUSE_PORT) || both(REUSE_ADDRESS) && !other.is_listening();
     socket.node == other.node && overlaps && !shares
 }

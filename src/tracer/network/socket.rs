@@ -141,7 +141,7 @@ impl Socket {
         self.error.is_some()
     }
 
-    pub(super) fn is_v6_only(&self) -> bool {
+    pub(crate) fn is_v6_only(&self) -> bool {
         self.options.is_on(V6_ONLY)
     }
 

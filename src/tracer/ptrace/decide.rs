@@ -108,6 +108,7 @@ impl Tracer {
             libc::SYS_sync | libc::SYS_syncfs | libc::SYS_msync | libc::SYS_fsync | libc::SYS_fdatasync => {
                 return self.sync_call(thread, call);
             }
+            calls::SYS_dup2 | libc::SYS_dup3 => return self.redirect_call(thread, call),
             libc::SYS_fcntl => return self.fcntl_call(thread, call),
             calls::SYS_signalfd | libc::SYS_signalfd4 => {
                 self.nodes[node].reads_signals = true;

@@ -112,6 +112,7 @@ impl Tracer {
             let parent = &self.processes[parent];
             (process.clock_table, process.table) = (parent.clock_table, parent.table);
             (process.functions, process.breakpoints) = (parent.functions.clone(), parent.breakpoints.clone());
+            process.traps_stdout = parent.traps_stdout;
             process.watched.clone_from(&parent.watched);
             process.random_instructions.clone_from(&parent.random_instructions);
         }

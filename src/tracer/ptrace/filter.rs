@@ -6,7 +6,8 @@ use libc::sock_filter;
 
 use super::classes::{self, Class};
 use super::interfaces::INTERFACE_REQUESTS;
-use super::{pids, registers, system};
+use super::registers::{self, calls};
+use super::{pids, system};
 
 /// Offsets in `seccomp_data`.
 const NUMBER: u32 = 0;
@@ -28,9 +29,9 @@ pub(super) const OBSERVED_ONLY: u32 = 1;
 pub(super) enum Base {
     /// All writes are trapped, so that they can be recorded for power failures.
     Disk,
-    /// All writes are trapped except for `write` to stdout, which is too frequent.
+    /// All writes are trapped except for `write` to stdout, which is too frequent. Redirecting stdout is trapped.
     Pace,
-    /// Like `Pace`, but `write` to stderr is not trapped either, because it takes no virtual time.
+    /// Like `Pace`, but stderr is treated like stdout, because writing to it takes no virtual time.
     Plain,
 }
 
@@ -44,9 +45,18 @@ pub(super) fn of(base: Base, is_observed: bool, shares_host: bool) -> &'static [
             let also = if matches!(base, Base::Plain) { 2 } else { 1 };
             exceptions.extend(is_observed.then(|| observed_rule(libc::SYS_write)).into_iter().flatten());
             exceptions.extend(by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 2, 0), is(also, 1, 0)]));
+            for call in [calls::SYS_dup2, libc::SYS_dup3].into_iter().filter(|call| *call >= 0) {
+                exceptions.extend(by_arguments(call, &[load(argument(1)), is(1, 1, 0), is(also, 0, 1)]));
+            }
         }
         filter(&exceptions, shares_host)
     })
+}
+
+/// Returns a filter that traps `write` to stdout and stderr, to be installed on top of the first filter.
+pub(super) fn for_stdout() -> Vec<sock_filter> {
+    let rule = by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 1, 0), is(2, 0, 1)]);
+    [&[load(NUMBER)], &rule[..], &[end(libc::SECCOMP_RET_ALLOW)]].concat()
 }
 
 /// Traps a call for the observer if it writes to stdout. Other calls go on to the next rule.

@@ -285,7 +285,7 @@ impl Tracer {
         } else {
             self.network.socket_mut(id).end_of_data(&operation.file, operation.done > 0)
         };
-        if outcome.is_ok() || has_data {
+        if outcome.is_ok() || has_data || length == 0 {
             message.describe(memory, &[], &[], 0)?;
         }
         outcome

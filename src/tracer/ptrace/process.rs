@@ -44,6 +44,8 @@ pub(super) struct Process {
     pub(super) reads_over_budget: u32,
     /// The pending signals that an edge-triggered `epoll` has reported since the process last read its `signalfd`.
     pub(super) reported: u64,
+    /// Whether the process has the filter that traps `write` to stdout.
+    pub(super) traps_stdout: bool,
     pub(super) threads: Vec<ThreadId>,
     /// The functions of the executable, which are the candidates for `breakpoints`.
     pub(super) functions: Functions,
@@ -82,6 +84,7 @@ impl Process {
             table: [u64::MAX; 4],
             reads_over_budget: 0,
             reported: 0,
+            traps_stdout: false,
             threads: Vec::new(),
             functions: Functions::default(),
             breakpoints: Vec::new(),
@@ -201,6 +204,8 @@ pub(super) enum AtExit {
     Interrupted { restarts: bool },
     /// Finish the `mmap` that the tracer injected in place of another call.
     Mapped,
+    /// Make the thread repeat the call in whose place it has run another one.
+    Repeat,
     /// Only restore the changed argument.
     Nothing,
     /// Correct the signal information that the call wrote to `address`.

@@ -122,13 +122,13 @@ impl Tracer {
             AtExit::TranslatePid(place) if result >= 0 || matches!(place, PidLocation::Memory(_)) => {
                 result = self.make_virtual(thread, place, result)?;
             }
-            AtExit::Interrupted { restarts } => {
-                if !self.signals(thread).is_some_and(|signals| signals.wake(0, &mut 0)) {
-                    // Another thread has accepted the signal, so this one goes on waiting.
-                    self.threads[thread].entered.expect("the thread is in a call").restart(tid)?;
-                    return Ok(Some(Resume::Continue));
-                }
+            AtExit::Interrupted { restarts } if self.signals(thread).is_some_and(|signals| signals.wake(0, &mut 0)) => {
                 result = -i64::from(if restarts { ERESTARTSYS } else { libc::EINTR });
+            }
+            // If another thread has accepted the signal, an interrupted thread goes on waiting.
+            AtExit::Interrupted { .. } | AtExit::Repeat => {
+                self.threads[thread].entered.expect("the thread is in a call").restart(tid)?;
+                return Ok(Some(Resume::Continue));
             }
             AtExit::Mapped => {
                 self.on_mapped(thread, result)?;

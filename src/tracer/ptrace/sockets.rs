@@ -285,6 +285,9 @@ impl Tracer {
             self.network.associate(id, None)?;
         } else if is_datagram {
             self.network.open_mailbox(id, socket)?;
+            if Family::number_in(&name) == Some(libc::AF_INET) && self.network.socket(id).is_v6_only() {
+                return Err(Errno::AFNOSUPPORT);
+            }
             self.network.associate(id, Some(family.decode_for_udp(&name)?))?;
         } else if disconnects {
             self.network.disconnect(id, socket, self.now);

@@ -45,6 +45,7 @@ pub(in crate::ptrace) mod calls {
     pub(in crate::ptrace) const SYS_utime: c_long = -25;
     pub(in crate::ptrace) const SYS_utimes: c_long = -26;
     pub(in crate::ptrace) const SYS_futimesat: c_long = -27;
+    pub(in crate::ptrace) const SYS_dup2: c_long = -28;
     /// This call exists, but not every C library has a name for it.
     pub(in crate::ptrace) const SYS_renameat: c_long = 38;
 }

@@ -1,0 +1,38 @@
+//! Traps the writes of a process that redirects its stdout to a pipe or a socket, as the commands of a shell pipeline
+//! do. The usual filter lets `write` to stdout pass, so such a write could block in real time.
+
+use std::io;
+
+use rustix::fs::{FileType, fstat};
+
+use super::process::{AtExit, Decision, Thread, ThreadId};
+use super::registers::Call;
+use super::{Tracer, filter};
+
+impl Tracer {
+    /// Handles `dup2` or `dup3` onto stdout or stderr. If needed, the process first installs another filter, which its children
+    /// inherit, and then repeats the call.
+    pub(super) fn redirect_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let Thread { tid, process, node, .. } = self.threads[thread];
+        let process = &mut self.processes[process];
+        let file = process.descriptor(call.arguments[0] as i32)?.and_then(|file| fstat(file).ok());
+        let may_block = file.is_some_and(|file| {
+            matches!(FileType::from_raw_mode(file.st_mode), FileType::Fifo | FileType::Socket)
+                && !self.nodes[node].outputs.contains(&(file.st_dev, file.st_ino))
+        });
+        let (Some(program), true) = (process.clock_table.scratch(), may_block && !process.traps_stdout) else {
+            return Ok(Decision::Pass);
+        };
+        // A `sock_fprog` holds the number of instructions and their address.
+        let instructions = filter::for_stdout();
+        let mut bytes = [instructions.len() as u64, program + 16].map(u64::to_ne_bytes).concat();
+        for libc::sock_filter { code, jt, jf, k } in instructions {
+            bytes.extend([&code.to_ne_bytes()[..], &[jt, jf], &k.to_ne_bytes()].concat());
+        }
+        process.memory.write(program, &bytes)?;
+        process.traps_stdout = true;
+        let flags = libc::SECCOMP_FILTER_FLAG_TSYNC | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+        call.replace(tid, libc::SYS_seccomp, [libc::SECCOMP_SET_MODE_FILTER.into(), flags, program, 0, 0, 0])?;
+        Ok(Decision::PassUntilExit(AtExit::Repeat, None))
+    }
+}
