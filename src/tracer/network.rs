@@ -1,9 +1,9 @@
 //! The simulated network between the programs of a run: TCP and UDP in virtual time.
 //!
 //! Each TCP or UDP socket that a program opens is really a Unix socket whose other end belongs to the tracer. A run
-//! therefore uses no real ports, sends nothing off the machine, and does not depend on the kernel's timers or background
-//! work. The tracer keeps each socket's state and emulates the calls on it. The Unix socket is kept in a matching state,
-//! so that the kernel's `poll` and `epoll` report the right events.
+//! therefore uses no real ports, sends nothing off the machine, and does not depend on the kernel's timers or
+//! background work. The tracer keeps each socket's state and emulates the calls on it. The Unix socket is kept in a
+//! matching state, so that the kernel's `poll` and `epoll` report the right events.
 
 mod address;
 mod connection;

@@ -12,14 +12,14 @@ log=store/latest/node-logs/n0.log
 passed=0 failed=0
 
 run() { gloomers test --virtual-time --quiet --seed 1 --experiments 0 --init-timeout 60 --bin "$@"; }
-before_echo() { run "/programs/$1" -w echo --node-count 1 --time-limit 2 -- /programs/node_echo; }
+before_echo() { run "/programs/$1" -w echo --node-count 1 --time-limit 2 --jitter none -- /programs/node_echo; }
 broadcast() { run "$@" -w broadcast --node-count 3 --time-limit 5 --nemesis partition --nemesis-interval 2; }
 ids() { run /programs/stored_ids -w unique-ids --node-count 1 --nemesis kill --nemesis-interval 3 --power-loss -- "$1"; }
 
 calls_take_their_time() { before_echo calls && ! grep FAILED $log && grep 'all claims made' $log; }
 is_told_as_in_real_time() { "$1" 2>real && before_echo "$1" && diff real $log; }
 is_repeatable() { broadcast "/programs/$1" --check-determinism; }
-# Under emulation an interpreter computes for so long that the real clock interrupts it.
+# Under emulation, an interpreter may compute for so long that it is interrupted.
 is_valid() { broadcast "/programs/$1"; }
 nodes_connect() { run /programs/peers.py -w echo --node-count 2 --time-limit 5 --latency 10 && grep 'returns 0' $log; }
 only_synced_writes_last() { ids fdatasync && ids never | grep 'more than once'; }

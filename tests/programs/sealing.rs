@@ -8,7 +8,7 @@ use super::{Run, program, run, run_with};
 use crate::skip::skip;
 
 const ECHO: &str = "-w echo --node-count 1 --time-limit 1";
-const NO_NAMESPACES: &str = "This system does not grant namespaces";
+const NO_NAMESPACES: &str = "Namespaces are unavailable here";
 
 /// Runs `machine.py` in `folder`, on a system that forbids namespaces unless `allows_namespaces` is set.
 fn run_machine(folder: &Path, allows_namespaces: bool, options: &str, arguments: &[&Path]) -> Option<Run> {
@@ -46,7 +46,7 @@ fn the_files_of_a_run_are_its_own_and_are_kept_with_it() {
         let own = "/tmp/.gloomers/nodes/n0";
         let expected = format!("/tmp/.gloomers/work {own}\nexecuted\n{own} {own} own script socket\n");
         assert!(run.log.starts_with("input readable\n") && run.log.ends_with(&expected), "{}", run.log);
-        assert!(run.is_deterministic() && !run.reports("wrote to"), "{}", run.stdout);
+        assert!(run.is_deterministic() && !run.reports("n0 changed"), "{}", run.stdout);
 
         let kept = folder.path().join("store/echo/latest/files");
         let lines = |path: &str| fs::read_to_string(kept.join(path)).expect(path).lines().count();
@@ -88,13 +88,13 @@ fn each_node_has_its_own_system_v_ipc_or_the_result_says_that_it_has_not() {
 fn a_write_that_connects_two_runs_is_reported() {
     let outside = tempfile::tempdir_in("/var/tmp").expect("create a temporary folder");
     let inside = tempfile::tempdir_in("/tmp").expect("create a temporary folder");
-    for (folder, expected) in [(&outside, "which is not private to this test"), (&inside, "n0 wrote to")] {
+    for (folder, expected) in [(&outside, "is not private to this test"), (&inside, "n0 changed")] {
         let file = folder.path().join("state");
         fs::write(&file, "").expect("write the file");
         let Some(run) = run_machine(folder.path(), true, ECHO, &["write".as_ref(), &file]) else { return };
-        assert!(run.reports(&format!("{}, which", file.display())) && run.reports(expected), "{}", run.stdout);
+        assert!(run.reports(&format!("{} or opened it", file.display())) && run.reports(expected), "{}", run.stdout);
         let is_changed = fs::metadata(&file).expect("the file exists").len() > 0;
-        assert_eq!(is_changed, run.reports("which is not private to this test"), "{}", run.stdout);
+        assert_eq!(is_changed, run.reports("is not private to this test"), "{}", run.stdout);
     }
 }
 

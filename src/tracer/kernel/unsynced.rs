@@ -157,8 +157,9 @@ mod tests {
                     file.resize(file.len().max(end), 0);
                     file[start..end].fill(byte);
                 };
+                let length = file.len() as u64;
                 match kind {
-                    0 => unsynced.push(Write { start: start as u64, end: end as u64, overwritten, length: file.len() as u64 }),
+                    0 => unsynced.push(Write { start: start as u64, end: end as u64, overwritten, length }),
                     1 => {
                         unsynced.keep(start as u64, &vec![byte; count]);
                         write(&mut durable);

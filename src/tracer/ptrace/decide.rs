@@ -18,7 +18,6 @@ const P_PIDFD: u64 = 3;
 
 impl Tracer {
     /// Decides how to handle the system call that a thread is about to enter.
-    #[expect(clippy::too_many_lines, reason = "one dispatch table for all system calls")]
     pub(super) fn decide(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         if let Some(decision) = self.machine_call(thread, call)? {

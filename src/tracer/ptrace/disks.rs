@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::fcntl_getfl;
+use rustix::io::Errno;
 
 use super::contents::Contents;
 use super::disk::Cache;
@@ -77,17 +78,17 @@ impl Tracer {
     }
 
     /// Applies a node's disk fault to a call that changes its folder. Returns an error if the call must fail.
-    fn apply_fault(&mut self, node: usize, demand: Demand) -> Result<Option<FollowUp>, Decision> {
+    fn apply_fault(&mut self, node: usize, demand: Demand) -> Result<Option<FollowUp>, Errno> {
         let disk = &mut self.nodes[node].disk;
         let error = match disk.fault {
-            Some(DiskFault::Error) => libc::EIO,
-            Some(DiskFault::Full) if demand.grows => libc::ENOSPC,
-            Some(DiskFault::SyncError) if demand.syncs => libc::EIO,
+            Some(DiskFault::Error) => Errno::IO,
+            Some(DiskFault::Full) if demand.grows => Errno::NOSPC,
+            Some(DiskFault::SyncError) if demand.syncs => Errno::IO,
             Some(DiskFault::Stall) => return Ok(Some(FollowUp::Stall)),
             Some(DiskFault::Full | DiskFault::SyncError) | None => return Ok(None),
         };
         disk.has_failed = true;
-        Err(Decision::Return(-i64::from(error)))
+        Err(error)
     }
 
     fn contents(&mut self, node: usize) -> Option<&mut Contents> {
@@ -112,7 +113,7 @@ impl Tracer {
         let node = self.threads[thread].node;
         let fails = self.nodes[node].disk.fault == Some(DiskFault::Error)
             && self.open_file(thread, call.arguments[0])?.is_some_and(|open| open.name.is_some());
-        Ok(if fails { self.apply_fault(node, Demand::default()).err() } else { None })
+        Ok(if fails { self.apply_fault(node, Demand::default()).err().map(Decision::failure) } else { None })
     }
 
     /// Handles `fsync` and related calls. The real sync is skipped, because killing a node loses no data on the real
@@ -143,9 +144,9 @@ impl Tracer {
         self.sample_sync_delay(thread);
         match if is_on_disk { self.apply_fault(node, Demand { grows: false, syncs: true }) } else { Ok(None) } {
             Ok(follow_up) => drop(self.follow_up(thread, follow_up)),
-            Err(failure) => {
+            Err(error) => {
                 self.contents(node).zip(inode).map_or(Ok(()), |(contents, inode)| contents.on_failed_sync(inode))?;
-                return Ok(failure);
+                return Ok(Decision::failure(error));
             }
         }
         if let Some(Cache { contents, names, .. }) = &mut self.nodes[node].disk.cache {
@@ -188,7 +189,7 @@ impl Tracer {
         let range = start..buffers.iter().fold(start, |end, (_, length)| length.saturating_add(end));
         let follow_up = match self.apply_fault(node, Demand { grows: range.end > status.len(), syncs }) {
             Ok(follow_up) => follow_up,
-            Err(failure) => return Ok(failure),
+            Err(error) => return Ok(Decision::failure(error)),
         };
         let read = |&(address, length): &(u64, u64)| {
             let mut bytes = vec![0; length as usize];
@@ -218,7 +219,7 @@ impl Tracer {
         let grows = allocates && mode & libc::FALLOC_FL_PUNCH_HOLE == 0;
         let follow_up = match self.apply_fault(node, Demand { grows, syncs: false }) {
             Ok(follow_up) => follow_up,
-            Err(failure) => return Ok(failure),
+            Err(error) => return Ok(Decision::failure(error)),
         };
         if let Some(contents) = self.contents(node) {
             if !allocates {
@@ -254,7 +255,7 @@ impl Tracer {
         node: usize,
         private: &Path,
         length: u64,
-    ) -> Result<Option<FollowUp>, Decision> {
+    ) -> Result<Option<FollowUp>, Errno> {
         if !private.starts_with(self.sandbox.folder_of(node)) {
             return Ok(None);
         }
@@ -268,7 +269,7 @@ impl Tracer {
 
     /// Prepares for a call that changes a private folder. Returns an error if the call must fail. Such a call never
     /// stalls, because the kernel only changes its cache.
-    pub(super) fn prepare_name_change(&mut self, node: usize, change: Change) -> Result<Option<FollowUp>, Decision> {
+    pub(super) fn prepare_name_change(&mut self, node: usize, change: Change) -> Result<Option<FollowUp>, Errno> {
         let folder = self.sandbox.folder_of(node);
         if !change.paths().iter().any(|path| path.starts_with(&folder)) {
             return Ok(None);

@@ -86,7 +86,8 @@ fn by_arguments(call: libc::c_long, tests: &[sock_filter]) -> Vec<sock_filter> {
 
 /// Traps `ioctl` only for the requests that ask how much data a socket has queued, or that concern network interfaces.
 fn ioctl_rule() -> Vec<sock_filter> {
-    let [input, output] = [libc::FIONREAD, libc::TIOCOUTQ].map(|request| request as u32);
+    let [input, output] =
+        [libc::FIONREAD, libc::TIOCOUTQ].map(|request| u32::try_from(request).expect("requests have 32 bits"));
     let (first, last) = INTERFACE_REQUESTS.into_inner();
     let tests =
         [load(argument(1)), is(input, 3, 0), is(output, 2, 0), is_at_least(first, 0, 2), is_at_least(last + 1, 1, 0)];

@@ -84,9 +84,7 @@ impl Tracer {
             };
             let [local, peer] = [local, peer].map(|address| hex_address(address, is_v6));
             let queues = "00000000:00000000 00:00000000 00000000";
-            format!(
-                "{index:4}: {local} {peer} {state:02X} {queues} {user:5} 0 {inode:<10} 1 0000000000000000 100 0 0 10 0\n"
-            )
+            format!("{index:4}: {local} {peer} {state:02X} {queues} {user:5} 0 {inode:<10} 1 0 100 0 0 10 0\n")
         };
         let rows = self.socket_table(node).into_iter().filter(is_listed).enumerate().map(row);
         [SOCKET_HEADING.to_owned()].into_iter().chain(rows).collect()
@@ -122,7 +120,7 @@ impl Tracer {
         let Some(interface) = all.iter().find(is_meant) else { return Ok(Decision::failure(Errno::NODEV)) };
         let value = match request {
             libc::SIOCGIFNAME | libc::SIOCGIFINDEX => interface.index.to_ne_bytes().to_vec(),
-            libc::SIOCGIFFLAGS => (interface.flags as u16).to_ne_bytes().to_vec(),
+            libc::SIOCGIFFLAGS => (interface.flags.cast_unsigned() as u16).to_ne_bytes().to_vec(),
             libc::SIOCGIFADDR | libc::SIOCGIFDSTADDR => socket_address(interface.address),
             libc::SIOCGIFNETMASK => socket_address(interface.netmask()),
             libc::SIOCGIFBRDADDR => socket_address(interface.broadcast().unwrap_or(Ipv4Addr::UNSPECIFIED)),
@@ -177,7 +175,7 @@ impl Tracer {
         let Some(request) = requests.get(&cookie) else { return Ok(None) };
         let port = SocketAddrNetlink::try_from(getsockname(&socket)?)?.pid();
         let reply = interfaces::reply(node, request, port);
-        let length = reply.len().min(capacity as usize);
+        let length = reply.len().min(capacity.cast_unsigned() as usize);
         memory.write(buffer, &reply[..length])?;
         let (flags, sender, sender_length) = match call.number {
             libc::SYS_recvmsg => (third as i32, memory.read_u64(second)?, second + 8),

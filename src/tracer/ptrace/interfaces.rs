@@ -59,7 +59,9 @@ impl Interface {
     fn describe_addresses(&self) -> Vec<Vec<u8>> {
         let is_loopback = self.address.is_loopback();
         let scope = if is_loopback { libc::RT_SCOPE_HOST } else { libc::RT_SCOPE_UNIVERSE };
-        let head = |family: i32, prefix| [[family as u8, prefix, PERMANENT, scope], self.index.to_ne_bytes()].concat();
+        let head = |family: i32, prefix| {
+            [[family.cast_unsigned() as u8, prefix, PERMANENT, scope], self.index.to_ne_bytes()].concat()
+        };
         let v4 = [
             head(libc::AF_INET, self.prefix),
             attribute(libc::IFA_ADDRESS, &self.address.octets()),
@@ -116,8 +118,15 @@ pub(super) fn is_query(request: &Request) -> bool {
 pub(super) fn reply(node: usize, request: &Request, port: u32) -> Vec<u8> {
     let message = |kind: u16, flags: i32, payload: &[u8]| {
         let length = ((HEADER_BYTES + payload.len()) as u32).to_ne_bytes();
-        [&length, &kind.to_ne_bytes()[..], &(flags as u16).to_ne_bytes(), &request[8..12], &port.to_ne_bytes(), payload]
-            .concat()
+        [
+            &length,
+            &kind.to_ne_bytes()[..],
+            &(flags.cast_unsigned() as u16).to_ne_bytes(),
+            &request[8..12],
+            &port.to_ne_bytes(),
+            payload,
+        ]
+        .concat()
     };
     if i32::from(u16::from_ne_bytes([request[6], request[7]])) & libc::NLM_F_DUMP == 0 {
         let error = [&(-libc::EOPNOTSUPP).to_ne_bytes(), &request[..HEADER_BYTES]].concat();

@@ -7,6 +7,8 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
+use rustix::io::Errno;
+
 use super::Tracer;
 use super::file_calls::{FileCall, FollowUp};
 use super::names::Change;
@@ -49,9 +51,9 @@ impl Tracer {
             let Some((path, is_redirectable)) = self.absolute_path(thread, call, argument)? else {
                 return Ok(Decision::Pass);
             };
-            let replacement = if is_redirectable { self.replace_system_path(thread, &path, effect)? } else { None };
+            let replacement = if is_redirectable { self.replace_system_path(thread, &path, effect) } else { None };
             let real = match replacement {
-                Some(Replacement::Missing) => return Ok(Decision::Return(-i64::from(libc::ENOENT))),
+                Some(Replacement::Missing) => return Ok(Decision::failure(Errno::NOENT)),
                 Some(Replacement::Link(target)) => return self.return_link(thread, call, argument, &target),
                 Some(Replacement::Path(real)) => Some(real),
                 Some(Replacement::Contents(text)) => {
@@ -68,7 +70,7 @@ impl Tracer {
         if follow_up.is_none() {
             match self.prepare_effect(thread, call, effect, &paths)? {
                 Ok(prepared) => follow_up = prepared,
-                Err(decision) => return Ok(decision),
+                Err(error) => return Ok(Decision::failure(error)),
             }
         }
         self.run_file_call(thread, call, &replaced, call.arguments, follow_up)
@@ -101,14 +103,14 @@ impl Tracer {
         Ok(Some((normalize(&folder.join(&given)), !given.as_os_str().is_empty())))
     }
 
-    /// Returns what to do when a call with this effect returns, or a decision that keeps the call from running.
+    /// Returns what to do when a call with this effect returns, or the error with which the call must fail.
     fn prepare_effect(
         &mut self,
         thread: ThreadId,
         call: &Call,
         effect: Effect,
         paths: &[Resolved],
-    ) -> io::Result<Result<Option<FollowUp>, Decision>> {
+    ) -> io::Result<Result<Option<FollowUp>, Errno>> {
         let Thread { process, node, .. } = self.threads[thread];
         let (first, last) = (&paths[0], paths.last().expect("the call has a path"));
         let flags = match effect {
@@ -130,7 +132,7 @@ impl Tracer {
             return Ok(Ok(can_reach_other_runs(&last.path).then(|| FollowUp::ReportLeak(last.path.clone()))));
         };
         if !self.sandbox.is_written(&private) && self.sandbox.for_tracer(&private).is_file() {
-            return Ok(Ok(Some(FollowUp::ReportInherited(last.path.clone()))));
+            return Ok(Ok(can_reach_other_runs(&last.path).then(|| FollowUp::ReportInherited(last.path.clone()))));
         }
         let is_new = !exists(&self.sandbox.for_tracer(&private));
         let change = match effect {
@@ -176,7 +178,7 @@ impl Tracer {
         let Some(private) = real.and_then(|real| self.sandbox.private(node, &real)) else { return Ok(Decision::Pass) };
         let bytes = [self.sandbox.visible(node, &private).as_os_str().as_bytes(), &[0]].concat();
         if bytes.len() as u64 > call.arguments[1] {
-            return Ok(Decision::Return(-i64::from(libc::ERANGE)));
+            return Ok(Decision::failure(Errno::RANGE));
         }
         self.processes[process].memory.write(call.arguments[0], &bytes)?;
         Ok(Decision::Return(bytes.len().cast_signed() as i64))
@@ -211,7 +213,7 @@ impl Tracer {
         let Thread { process, tid, .. } = self.threads[thread];
         let process = &self.processes[process];
         if replaced.iter().any(|(_, bytes)| bytes.len() > SLOT_BYTES) {
-            return Ok(Decision::Return(-i64::from(libc::ENAMETOOLONG)));
+            return Ok(Decision::failure(Errno::NAMETOOLONG));
         }
         let scratch = process.clock_table.scratch().filter(|_| !replaced.is_empty());
         if let Some(scratch) = scratch {

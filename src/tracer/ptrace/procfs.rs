@@ -1,4 +1,5 @@
-//! Simulates the files that describe a machine: the processes in `/proc`, its sockets and load, and its names in `/etc`.
+//! Simulates the files that describe a machine: the processes in `/proc`, its sockets and load, and its names in
+//! `/etc`.
 //!
 //! A simulated file is generated each time it is opened. All other files under `/proc` are real.
 
@@ -42,29 +43,21 @@ pub(super) enum Replacement {
 
 impl Tracer {
     /// Returns the substitute for an absolute path, if the path is simulated.
-    pub(super) fn replace_system_path(
-        &mut self,
-        thread: ThreadId,
-        path: &Path,
-        effect: Effect,
-    ) -> io::Result<Option<Replacement>> {
+    pub(super) fn replace_system_path(&mut self, thread: ThreadId, path: &Path, effect: Effect) -> Option<Replacement> {
         let Thread { process, node, virtual_tid, .. } = self.threads[thread];
-        let Some(path) = path.to_str().filter(|path| path.starts_with("/proc/") || path.starts_with("/etc/host"))
-        else {
-            return Ok(None);
-        };
+        let path = path.to_str().filter(|path| path.starts_with("/proc/") || path.starts_with("/etc/host"))?;
         let opens = matches!(effect, Effect::Opens(_));
         if let Some(text) = opens.then(|| self.machine_file(node, path)).flatten() {
-            return Ok(Some(Replacement::Contents(text)));
+            return Some(Replacement::Contents(text));
         }
         let own = self.processes[process].virtual_pid;
         let parts: Vec<_> = path.split('/').skip(1).collect();
         let (pid, tid, rest) = match parts[..] {
             ["proc", "self"] if effect == Effect::ReadsLink => {
-                return Ok(Some(Replacement::Link(own.to_string().into())));
+                return Some(Replacement::Link(own.to_string().into()));
             }
             ["proc", "thread-self"] if effect == Effect::ReadsLink => {
-                return Ok(Some(Replacement::Link(format!("{own}/task/{virtual_tid}").into())));
+                return Some(Replacement::Link(format!("{own}/task/{virtual_tid}").into()));
             }
             ["proc", "thread-self", ref rest @ ..] => (Some(own), Some(virtual_tid), rest),
             ["proc", pid, ref rest @ ..] => {
@@ -74,20 +67,20 @@ impl Tracer {
                     _ => (pid, None, rest),
                 }
             }
-            _ => return Ok(None),
+            _ => return None,
         };
         // PID 1 is the parent of every node.
-        let Some(pid) = pid.filter(|pid| *pid != 1) else { return Ok(None) };
+        let pid = pid.filter(|pid| *pid != 1)?;
         let folder = match (self.real_id(node, pid), tid.map(|tid| self.real_id(node, tid))) {
             (Some(pid), None) => format!("/proc/{pid}"),
             (Some(pid), Some(Some(tid))) => format!("/proc/{pid}/task/{tid}"),
-            (None, _) | (_, Some(None)) => return Ok(Some(Replacement::Missing)),
+            (None, _) | (_, Some(None)) => return Some(Replacement::Missing),
         };
         let real: PathBuf = [folder.as_str()].iter().chain(rest).collect();
         let text = match (rest, self.process_by_virtual_pid(node, pid)) {
             (["net", name], _) if opens => self.network_file(node, name),
             ([name @ ("stat" | "status" | "statm")], Some(described)) if opens => {
-                let Ok(text) = fs::read(&real) else { return Ok(Some(Replacement::Missing)) };
+                let Ok(text) = fs::read(&real) else { return Some(Replacement::Missing) };
                 Some(self.process_file(described, tid, name, &String::from_utf8_lossy(&text)))
             }
             _ => None,
@@ -95,11 +88,11 @@ impl Tracer {
         if effect == Effect::ReadsLink
             && let Some(private) = fs::read_link(&real).ok().and_then(|target| self.sandbox.private(node, &target))
         {
-            return Ok(Some(Replacement::Link(self.sandbox.visible(node, &private))));
+            return Some(Replacement::Link(self.sandbox.visible(node, &private)));
         }
         // The kernel resolves `self` correctly, and allows a process more access through it.
         let is_translated = parts[1] != "self" && parts[1] != "thread-self" || rest.len() + 4 == parts.len();
-        Ok(text.map(Replacement::Contents).or_else(|| is_translated.then_some(Replacement::Path(real))))
+        text.map(Replacement::Contents).or_else(|| is_translated.then_some(Replacement::Path(real)))
     }
 
     /// Replaces the real IDs in a path such as `/proc/1/task/2`, which the kernel has reported, with virtual ones.

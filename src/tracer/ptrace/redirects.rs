@@ -10,8 +10,8 @@ use super::registers::Call;
 use super::{Tracer, filter};
 
 impl Tracer {
-    /// Handles `dup2` or `dup3` onto stdout or stderr. If needed, the process first installs another filter, which its children
-    /// inherit, and then repeats the call.
+    /// Handles `dup2` or `dup3` onto stdout or stderr. If needed, the process first installs another filter, which its
+    /// children inherit, and then repeats the call.
     pub(super) fn redirect_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { tid, process, node, .. } = self.threads[thread];
         let process = &mut self.processes[process];

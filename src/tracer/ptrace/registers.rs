@@ -63,8 +63,8 @@ impl Call {
         system::set_registers(tid, &registers)
     }
 
-    /// Rewinds the thread so that it makes this call again. The thread must be stopped at the entry of the call, or at the exit
-    /// of a substitute call.
+    /// Rewinds the thread so that it makes this call again. The thread must be stopped at the entry of the call, or at
+    /// the exit of a substitute call.
     pub(super) fn restart(&self, tid: pid_t) -> io::Result<()> {
         let mut registers = self.registers;
         registers[arch::INSTRUCTION_POINTER] -= arch::SYSTEM_CALL.len() as u64;

@@ -56,7 +56,7 @@ impl Sandbox {
         Ok(Self {
             tree_handle: File::open(&tree)?,
             tree,
-            namespaces: Namespaces::create(&folder).ok(),
+            namespaces: (!has_mounts_in_tmp()).then(|| Namespaces::create(&folder).ok()).flatten(),
             names: nodes.iter().map(|node| folders::file_name(node)).collect(),
             seals_memory: !program.starts_with(SHARED_MEMORY) && Path::new(SHARED_MEMORY).is_dir(),
             began,
@@ -156,6 +156,12 @@ impl Sandbox {
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         openat2(&self.tree_handle, Path::new(".").join(private), flags, Mode::empty(), ResolveFlags::BENEATH).ok()
     }
+}
+
+/// Returns whether a file system is mounted below `/tmp`. An overlay would hide its files.
+fn has_mounts_in_tmp() -> bool {
+    let mounts = fs::read("/proc/self/mounts").unwrap_or_default();
+    memchr::memmem::find(&mounts, b" /tmp/").is_some()
 }
 
 /// Returns whether a name exists, even if it is a dangling symbolic link.

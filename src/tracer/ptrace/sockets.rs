@@ -230,8 +230,8 @@ impl Tracer {
         self.threads[thread].replaced.take().expect("`substitute` saved the original call").skip(tid, result)
     }
 
-    /// Takes the next step in replacing a spent Unix socket: the thread opens a new one, moves it into place, and closes
-    /// the spare file descriptor. It repeats its own call after each step.
+    /// Takes the next step in replacing a spent Unix socket: the thread opens a new one, moves it into place, and
+    /// closes the spare file descriptor. It repeats its own call after each step.
     fn renew_socket(&mut self, thread: ThreadId, call: &Call, socket: &OwnedFd, id: SocketId) -> io::Result<Decision> {
         let (fd, pid) = (call.arguments[0] as i32, self.processes[self.threads[thread].process].pid);
         let (number, arguments) = match self.network.socket(id).underlying {

@@ -20,8 +20,8 @@ use gossip_gloomers_runtime::time::Duration;
 /// The CPU time after which a thread that makes no trapped system call is first examined, and preempted if it spins.
 /// The time until the next examination doubles.
 const SPIN_CPU: Duration = Duration::from_millis(100);
-/// The CPU time after which a thread is preempted even if it seems to make progress, because it may be counting while it
-/// spins. Once a run has had a preemption, it is inexact anyway, and [`SPIN_CPU`] applies instead.
+/// The CPU time after which a thread is preempted even if it seems to make progress, because it may be counting while
+/// it spins. Once a run has had a preemption, it is inexact anyway, and [`SPIN_CPU`] applies instead.
 const MAX_COMPUTATION: Duration = Duration::from_secs(4);
 /// The virtual time that passes on each preemption, because the thread may be waiting for the clock to advance.
 const SPIN_STEP: Duration = Duration::from_millis(10);
@@ -116,7 +116,10 @@ impl Nondeterminism {
     pub(super) fn leaked(&mut self, node: &str, path: &Path) {
         let path = path.display();
         self.unsealed.entry(Gap::Leak).or_insert_with(|| {
-            format!("{node} wrote to {path}, which is not private to this test, so one test can affect the next")
+            format!(
+                "{node} changed {path} or opened it for writing. That path is not private to this test, so one test \
+                 can affect the next"
+            )
         });
     }
 
@@ -124,7 +127,10 @@ impl Nondeterminism {
     pub(super) fn inherited(&mut self, node: &str, path: &Path) {
         let path = path.display();
         self.unsealed.entry(Gap::Inheritance).or_insert_with(|| {
-            format!("{node} wrote to its copy of {path}, which existed before this test and may have affected it")
+            format!(
+                "{node} changed its copy of {path} or opened it for writing. That file existed before this test, so \
+                 its old contents can affect the result"
+            )
         });
     }
 
@@ -132,7 +138,7 @@ impl Nondeterminism {
     pub(super) fn shares_ipc(&mut self, node: &str) {
         self.unsealed.entry(Gap::Ipc).or_insert_with(|| {
             format!(
-                "{node} used System V IPC. This system does not grant namespaces, so all nodes and tests share those \
+                "{node} used System V IPC. Namespaces are unavailable here, so all nodes and tests share those \
                  objects, and they outlive the test; `ipcs` lists them"
             )
         });

@@ -26,6 +26,8 @@ pub(super) struct FirstDifference {
     line: usize,
     /// An excerpt of the line from each run, or `None` if the file ends before that line.
     lines: [Option<String>; 2],
+    /// Whether the runs differ in nothing but their logs.
+    is_only_in_logs: bool,
 }
 
 /// Compares the messages, histories, results, causes and logs in two run folders. Messages are compared first because a
@@ -41,13 +43,22 @@ pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>
         }
     }
     files.extend(logs);
+    let mut differences = Vec::new();
     for file in files {
         let [first, second] = folders.map(|folder| read(&folder.join(&file)));
-        if let Some(difference) = first_difference(&file, &first?, &second?) {
-            return Ok(Some(difference));
-        }
+        differences.extend(first_difference(&file, &first?, &second?));
     }
-    Ok(None)
+    Ok(most_telling(differences))
+}
+
+/// Picks the first difference. If the runs already differ in the header of the messages, they diverged while the nodes
+/// were starting, and a log says more.
+fn most_telling(mut differences: Vec<FirstDifference>) -> Option<FirstDifference> {
+    let first = differences.first()?;
+    let first_log = differences.iter().position(|it| it.file.starts_with("node-logs/"));
+    let is_in_header = first.file == file::FILE_NAME && first.line == 1;
+    let picked = differences.swap_remove(first_log.filter(|_| is_in_header).unwrap_or(0));
+    Some(FirstDifference { is_only_in_logs: first_log == Some(0), ..picked })
 }
 
 /// Reads a file and decompresses it if necessary. A missing file is treated as empty.
@@ -79,14 +90,19 @@ fn first_difference(file: &str, first: &[u8], second: &[u8]) -> Option<FirstDiff
         let text = quote(&String::from_utf8_lossy(&bytes[from..to]));
         (begin < bytes.len()).then(|| format!("{left}{text}{right}"))
     };
-    Some(FirstDifference { file: file.to_owned(), line, lines: [excerpt(first), excerpt(second)] })
+    Some(FirstDifference {
+        file: file.to_owned(),
+        line,
+        lines: [excerpt(first), excerpt(second)],
+        is_only_in_logs: false,
+    })
 }
 
 /// Formats three lines: the location, then the excerpt from each run.
 impl fmt::Display for FirstDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { file, line, lines } = self;
-        write!(f, "{file}, line {line}")?;
+        let Self { file, line, lines, is_only_in_logs } = self;
+        write!(f, "{file}, line {line}{}", if *is_only_in_logs { ", but has the same history" } else { "" })?;
         for (run, line) in ["run 1", "run 2"].into_iter().zip(lines) {
             write!(f, "\n    {run}   {}", line.as_deref().unwrap_or("(end of file)"))?;
         }
@@ -116,6 +132,21 @@ mod tests {
         assert_eq!(compared("a\nb\n", "a\nb\nc\n").as_deref(), Some(shown));
         let shown = "log, line 1\n    run 1   \n    run 2   b";
         assert_eq!(compared("\na", "b\na").as_deref(), Some(shown));
+    }
+
+    #[test]
+    fn a_log_is_shown_if_nothing_else_differs_or_the_runs_diverged_at_startup() {
+        let (messages, log) = (file::FILE_NAME, "node-logs/n0.log");
+        for (files, expected) in [
+            (&[(log, "")][..], "node-logs/n0.log, line 1, but has the same history\n"),
+            (&[(messages, ""), (log, "")], "node-logs/n0.log, line 1\n"),
+            (&[(messages, "header\n"), (log, "")], "messages.jsonl.zst, line 2\n"),
+        ] {
+            let differ =
+                |(file, same): &(&str, &str)| first_difference(file, same.as_bytes(), format!("{same}x").as_bytes());
+            let shown = most_telling(files.iter().filter_map(differ).collect()).expect("a difference").to_string();
+            assert!(shown.starts_with(expected), "{shown}");
+        }
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //!
 //! The run's mount namespace has an overlay on `/tmp`: the host's files stay readable, and all changes go to a folder
 //! of the run. Each node gets a copy of that namespace. An ordinary user also needs a user namespace, in which the user
-//! keeps the same IDs. The code that runs between fork and exec only makes system calls; it neither allocates nor locks.
+//! keeps the same IDs. The code that runs between fork and exec only makes system calls; it neither allocates nor
+//! locks.
 
 use std::ffi::{CStr, CString};
 use std::fs::File;
