@@ -47,7 +47,7 @@ typedef struct {
     // Whether the socket has listened or started a handshake, and whether it has become unconnected again since.
     bool is_used, is_spent;
     bool has_listened, has_connected;
-    // Listed: Linux repeats edge-triggered events after a TCP socket is shut down for writing.
+    // Listed: Linux repeats edge-triggered events after a socket is shut down for writing.
     bool is_edge_triggered, avoids_edges;
 } Slot;
 
@@ -218,6 +218,13 @@ static void do_connect(Slot *slot, Address to) {
     // Listed: kernels differ in whether a socket may change its role, and a TCP socket cannot connect to itself.
     if (slot->has_listened && slot->is_spent) return;
     if (!slot->is_udp && !slot->has_listened && name_of(slot->fd).v4.sin_port == to.v4.sin_port) return;
+    // Listed: kernels differ in their choice among UDP sockets with the same port and the same peer.
+    for (Slot *other = slots; slot->is_udp && slot->shares_port && other < slots + SLOTS; other++) {
+        Address peer = {.length = sizeof peer.v6};
+        if (other != slot && other->is_open && other->shares_port && !getpeername(other->fd, &peer.any, &peer.length) &&
+            peer.v4.sin_port == to.v4.sin_port)
+            return;
+    }
     begin(slot, "connect");
     show_address(&to, slot->is_udp);
     if (!show(connect(slot->fd, &to.any, to.length)) || errno == EINPROGRESS) {
@@ -230,6 +237,11 @@ static void do_connect(Slot *slot, Address to) {
 }
 
 static void do_disconnect(Slot *slot) {
+    // Listed: an IPv6 socket receives over both versions of IP again after it has had an IPv4 peer.
+    Address peer = {.length = sizeof peer.v6};
+    if (slot->is_udp && slot->family == AF_INET6 && !getpeername(slot->fd, &peer.any, &peer.length) &&
+        IN6_IS_ADDR_V4MAPPED(&peer.v6.sin6_addr))
+        return;
     begin(slot, "disconnect");
     show(connect(slot->fd, &(struct sockaddr){AF_UNSPEC}, sizeof(struct sockaddr)));
     on_disconnected(slot);
@@ -258,7 +270,7 @@ static void do_shutdown(Slot *slot) {
     bool listens = get(slot->fd, SOL_SOCKET, SO_ACCEPTCONN);
     // Listed: shutting down an unconnected TCP socket has no effect.
     if (!slot->is_udp && (!slot->is_used || slot->is_spent)) return;
-    slot->avoids_edges |= !slot->is_udp && how != SHUT_RD;
+    slot->avoids_edges |= how != SHUT_RD;
     if (slot->avoids_edges && slot->is_edge_triggered) unwatch(slot);
     begin(slot, "shutdown");
     SAY(" %d", how);

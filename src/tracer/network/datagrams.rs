@@ -56,7 +56,8 @@ impl Socket {
             return Err(error);
         }
         let datagram = if peeks { self.mailbox.next().cloned() } else { self.mailbox.pop(false) };
-        if datagram.is_some() && self.mailbox.next().is_none() {
+        // A socket that is shut down for reading stays readable.
+        if datagram.is_some() && self.mailbox.next().is_none() && !self.is_read_shut {
             self.remove_token(socket);
         }
         datagram.ok_or(Errno::AGAIN)

@@ -89,6 +89,8 @@ impl Network {
         let how = match (self.sockets[&id].is_read_shut, self.sockets[&id].is_write_shut) {
             (true, true) => Shutdown::Both,
             (true, false) => Shutdown::Read,
+            // The Unix socket must stay able to send, because that is how it gets an error for `POLLERR`.
+            (false, _) if self.sockets[&id].is_datagram => return result,
             (false, _) => Shutdown::Write,
         };
         shutdown(socket, how).and(result)
