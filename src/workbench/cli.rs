@@ -264,7 +264,7 @@ fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
     let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
     for number in 0..options.test_count {
         options.config.seed = first.wrapping_add(number);
-        let (status, store) = run_test(&options, &interrupts, output)?;
+        let (status, store, _) = run_test(&options, &interrupts, output)?;
         let repeated = store.filter(|_| options.check_determinism && status != INTERRUPTED);
         let status = match repeated {
             Some(first) => check_determinism(&options, &interrupts, &first, status, output)?,
@@ -287,14 +287,17 @@ fn check_determinism(
     output: &mut Output<'_>,
 ) -> io::Result<u8> {
     let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
-    let (status_again, second) = run_test(options, interrupts, &mut again)?;
+    let (status_again, second, is_inexact) = run_test(options, interrupts, &mut again)?;
     let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
     let activity = Activity::begin("comparing the two runs");
     let difference = determinism::compare([first.folder(), second.folder()])?;
     drop(activity);
     let message = match &difference {
         None => "a second run was identical, byte for byte".to_owned(),
-        Some(difference) => format!("a second run ({}) differs in {difference}", second.folder().display()),
+        Some(difference) => {
+            let remark = if is_inexact { ", which depended on real time," } else { "" };
+            format!("a second run ({}){remark} differs in {difference}", second.folder().display())
+        }
     };
     // With --json, stdout contains only results.
     let out: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.writer };
@@ -306,12 +309,13 @@ fn check_determinism(
     Ok(if difference.is_some() { NONDETERMINISTIC } else { status })
 }
 
-/// Runs a test and prints its report. Returns the exit status, and the run folder if the test was started.
+/// Runs a test and prints its report. Returns the exit status, the run folder if the test was started, and whether
+/// the run is known to have depended on real time.
 fn run_test(
     options: &TestOptions,
     interrupts: &SignalHandlers,
     output: &mut Output<'_>,
-) -> io::Result<(u8, Option<RunFolder>)> {
+) -> io::Result<(u8, Option<RunFolder>, bool)> {
     let TestOptions { config, report, .. } = options;
     if !report.json {
         let color = if config.subject == NodeSource::Builtin { Color::Yellow } else { Color::Plain };
@@ -321,10 +325,12 @@ fn run_test(
     }
     if let Err(why) = config.executable() {
         report_aborted(options, &why.to_string(), output)?;
-        return Ok((BROKEN, None));
+        return Ok((BROKEN, None, false));
     }
     let mut store = create_store(output, config);
-    let status = match run_in_folder(options, &store, interrupts) {
+    let ran = run_in_folder(options, &store, interrupts);
+    let is_inexact = ran.as_ref().is_ok_and(|outcome| !outcome.extended.is_exact);
+    let status = match ran {
         Ok(outcome) => {
             let find = |failed: &FailedTest<'_>| experiments::cause(options, interrupts, failed);
             let status = finish(outcome, config, report, &mut store, (output.writer, output.screen), &find)?.status;
@@ -356,7 +362,7 @@ fn run_test(
             BROKEN
         }
     };
-    Ok((status, Some(store)))
+    Ok((status, Some(store), is_inexact))
 }
 
 /// Prints the first line of a result, which names the program under test. Prints nothing if the program is unknown.

@@ -135,6 +135,7 @@ impl Tracer {
             woken: None,
             at_exit: None,
             file_call: None,
+            has_stray_stop: false,
             entered: None,
             delay: None,
             replaced: None,

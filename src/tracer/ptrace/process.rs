@@ -155,6 +155,8 @@ pub(super) struct Thread {
     pub(super) at_exit: Option<(AtExit, ArgumentChange)>,
     /// The current system call, if it concerns files and needs attention when it returns.
     pub(super) file_call: Option<FileCall>,
+    /// Whether a `SIGSTOP` with which the tracer wanted to examine the thread is still pending.
+    pub(super) has_stray_stop: bool,
     /// How long to hold the thread when the current system call returns.
     pub(super) delay: Option<Duration>,
     /// The system call at whose entry the thread last stopped.

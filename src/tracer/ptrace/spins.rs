@@ -37,7 +37,7 @@ pub(super) enum Activity {
 
 impl Tracer {
     /// Stops a running thread, without examining it unless `examines` is set.
-    pub(super) fn examine(&self, thread: ThreadId, examines: bool) -> io::Result<Activity> {
+    pub(super) fn examine(&mut self, thread: ThreadId, examines: bool) -> io::Result<Activity> {
         let Thread { tid, process, .. } = self.threads[thread];
         let process = &self.processes[process];
         system::signal_thread(process.pid, tid, libc::SIGSTOP).or_else(ignore_no_such_thread)?;
@@ -50,7 +50,11 @@ impl Tracer {
                     Call::of(tid)?.restart(tid)?;
                     system::resume(tid, Until::NextEvent, 0)?;
                 }
-                other => return Ok(other.map_or(Activity::Gone, Activity::Stopped)),
+                other => {
+                    // After a breakpoint, the thread may be single-stepped, and the signal then has to preempt it.
+                    self.threads[thread].has_stray_stop = other != Some(STEPPED);
+                    return Ok(other.map_or(Activity::Gone, Activity::Stopped));
+                }
             }
         }
         let (mut cycles, mut before) = (Cycles::default(), Call::none(tid)?);

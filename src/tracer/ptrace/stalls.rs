@@ -184,6 +184,18 @@ impl Tracer {
     /// Waits for a running thread to stop, and returns its wait status. Returns `None` if the thread is no longer
     /// running, for example because it blocked in an untrapped call.
     pub(super) fn wait_for(&mut self, thread: ThreadId) -> io::Result<Option<i32>> {
+        let expects_stray_stop = self.threads[thread].has_stray_stop;
+        let status = self.watch_until_stop(thread)?;
+        if !expects_stray_stop || status != Some(INTERRUPTED) {
+            return Ok(status);
+        }
+        self.threads[thread].has_stray_stop = false;
+        self.resume(thread, Resume::Continue)?;
+        self.watch_until_stop(thread)
+    }
+
+    /// Implements [`Tracer::wait_for`], but also returns a stop that is left over from an examination.
+    fn watch_until_stop(&mut self, thread: ThreadId) -> io::Result<Option<i32>> {
         let Thread { tid, process, .. } = self.threads[thread];
         let (mut since, mut asleep, mut device, mut next_examination) = (None, 0, None, SPIN_CPU);
         loop {
@@ -233,7 +245,11 @@ impl Tracer {
             match self.examine(thread, computed < patience)? {
                 Activity::Stopped(status) => return Ok(Some(status)),
                 Activity::Gone => {}
-                Activity::Computes if computed < patience => self.resume(thread, Resume::Continue)?,
+                Activity::Computes if computed < patience => {
+                    // The single steps have used CPU time too, which is not part of the computation.
+                    since = state_and_cpu_time(pid, tid).map(|(_, used)| used.saturating_sub(computed));
+                    self.resume(thread, Resume::Continue)?;
+                }
                 Activity::Spins | Activity::Computes => {
                     // The preemption itself counts as one step.
                     let steps = (next_examination.as_millis() / SPIN_CPU.as_millis()) as u32 - 1;

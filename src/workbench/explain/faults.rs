@@ -20,6 +20,11 @@ pub struct PartitionSpan {
 }
 
 impl PartitionSpan {
+    /// Returns whether the partition separates no nodes, which can happen in a small cluster.
+    pub fn is_empty(&self) -> bool {
+        self.refused.iter().all(|(_, senders)| senders.is_empty())
+    }
+
     /// Returns whether the partition drops messages from `src` to `dest`.
     #[must_use]
     pub fn is_between(&self, src: &str, dest: &str) -> bool {

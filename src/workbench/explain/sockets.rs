@@ -19,7 +19,9 @@ pub(super) fn add_context(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSt
     };
     let faults = evidence.faults();
     let partitions = faults.partitions.iter().filter(|it| it.from_us <= to && it.to_us.is_none_or(|end| end >= from));
-    let partitions = partitions.map(|cut| Remark::Partition { cut: cut.clone() }.step().at(cut.from_us));
+    let partitions = partitions
+        .filter(|cut| !cut.is_empty())
+        .map(|cut| Remark::Partition { cut: cut.clone() }.step().at(cut.from_us));
     let outages = evidence.setting.nodes.iter().flat_map(|node| faults.outages_of(node, from, to));
     let is_new = |new: &ExplanationStep| {
         !steps.iter().any(|old| (&old.claim, old.time_us, &old.node) == (&new.claim, new.time_us, &new.node))
