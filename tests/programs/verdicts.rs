@@ -130,7 +130,8 @@ fn the_commands_of_two_hundred_failing_seeds_fail_with_the_same_signature() {
     let mut replayed = 0;
     for (workload, name) in [
         ("echo", "echo_crashes"),
-        ("echo", "echo_silent"),
+        // A node may drop a few replies, unless availability is required.
+        ("echo --availability total", "echo_silent"),
         ("unique-ids", "ids_from_zero"),
         ("broadcast", "broadcast_once"),
         ("broadcast", "broadcast_deadlock"),
