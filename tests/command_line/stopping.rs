@@ -108,17 +108,18 @@ fn a_report_that_outlasts_the_grace_period_is_abandoned_but_the_history_is_kept(
 fn no_node_or_temporary_folder_outlives_a_forced_exit() {
     for line in ["test -w echo --node-count 1 --init-timeout 1000", "swarm -w echo --node-count 1 --seeds 1"] {
         let folder = folder();
-        let pid_file = folder.path().join("pid");
-        // In virtual time `$$` is not the real process ID, and the loop keeps the tracer busy.
-        let lines = format!("read pid rest </proc/self/stat; echo $pid >{}; while :; do :; done", pid_file.display());
-        script(&folder.path().join("node"), &lines);
+        // The node is recognized by its last argument. The loop keeps the tracer busy.
+        let marker = format!("{}/spinning", folder.path().display());
+        script(&folder.path().join("node"), &format!("exec sh -c 'while :; do :; done' {marker}"));
+        let is_running = || {
+            let processes = std::fs::read_dir("/proc").expect("list the processes").flatten();
+            let mut commands = processes.filter_map(|it| std::fs::read_to_string(it.path().join("cmdline")).ok());
+            commands.any(|command| command.contains(&marker))
+        };
         let running = Running::start(folder.path(), "0", &format!("{line} --bin ./node"));
-        let pid = poll_until("the node", || std::fs::read_to_string(&pid_file).ok().filter(|pid| pid.ends_with('\n')));
+        poll_until("the node", || is_running().then_some(()));
         assert_eq!(running.stop(Signal::INT), Some(130), "{line}");
-        let is_gone = |stat: std::io::Result<String>| !stat.is_ok_and(|stat| !stat.contains(") Z "));
-        poll_until("the node to exit", || {
-            is_gone(std::fs::read_to_string(format!("/proc/{}/stat", pid.trim()))).then_some(())
-        });
+        poll_until("the node to exit", || (!is_running()).then_some(()));
         let mut names =
             std::fs::read_dir(folder.path()).expect("a folder").map(|file| file.expect("a file").file_name());
         assert!(!names.any(|name| name.to_string_lossy().starts_with("gloomers-")), "{line}");

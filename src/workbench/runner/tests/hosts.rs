@@ -168,11 +168,7 @@ fn a_restart_or_the_final_recovery_ends_a_disk_fault() {
         TestConfig { rules, ..scripted(&[(1_000, "disk-error n0"), (2_000, "start"), (3_000, "disk-error n1")]) };
     let mut hosts = Hosts::new();
     let outcome = outcome(&config, &mut hosts);
-    assert!(
-        matches!(hosts.calls()[..], [_, _, (2_000, "disk 0 None"), _, (8_000.., "disk 1 None")]),
-        "{:?}",
-        hosts.calls
-    );
+    assert!(matches!(hosts.calls()[..], [_, (2_000, "disk 0 None"), _, (8_000.., "disk 1 None")]), "{:?}", hosts.calls);
     assert_eq!(judge(&outcome, &config, SearchBudget::Steps).verdict(), Verdict::True);
 }
 
