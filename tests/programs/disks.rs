@@ -88,3 +88,16 @@ fn data_whose_sync_failed_is_lost_in_a_power_failure_despite_a_later_sync() {
         run.log
     );
 }
+
+#[test]
+fn our_durable_nodes_lose_nothing_under_disk_faults_and_power_failures() {
+    if !super::can_trace() {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let options = "--durable --power-loss --nemesis kill,disk-error,disk-full,fsync-error,disk-stall --node-count 3 \
+                   --time-limit 8 --rate 10 --nemesis-interval 1 --processors 1 --seeds 4 --jobs 1";
+    let output =
+        shell(folder.path(), &format!("gloomers swarm -w kafka --bin '{}' {options}", env!("CARGO_BIN_EXE_kafka")));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
