@@ -192,10 +192,10 @@ fn with_report_output(survives_closed_pipe: bool, command: impl FnOnce(&mut Outp
 }
 
 fn node(NodeArguments { workload, arguments }: NodeArguments) -> ExitCode {
-    if let Ok(kind) = WorkloadKind::named(&workload) {
-        return kind.node().run_with(&mut arguments.into_iter());
+    if let Some(node) = WorkloadKind::named(&workload).ok().and_then(WorkloadKind::node) {
+        return node.run_with(&mut arguments.into_iter());
     }
-    let known = WorkloadKind::ALL.map(WorkloadKind::name);
+    let known = WorkloadKind::MAELSTROM.map(WorkloadKind::name);
     let (names, hint) = (known.join(", "), did_you_mean(&workload, &known));
     warn(format_args!("There is no built-in node for {workload:?}. The workloads are {names}{hint}"));
     ExitCode::from(BAD_ARGUMENTS)
@@ -323,7 +323,7 @@ fn run_test(
         writeln!(output.writer, "{:<LABEL_WIDTH$}{}", "seed", config.seed)?;
         output.writer.flush()?;
     }
-    if let Err(why) = config.executable() {
+    if let Err(why) = config.resolved() {
         report_aborted(options, &why.to_string(), output)?;
         return Ok((BROKEN, None, false));
     }

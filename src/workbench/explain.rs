@@ -401,7 +401,7 @@ impl Question {
                 let data = evidence.setting.workload.descriptor().data;
                 let only = |journey: Option<Explanation>| journey.into_iter().collect::<Vec<_>>();
                 let explanations = match (data, key) {
-                    (Data::Nothing, _) => return Err(QuestionError::NoValues),
+                    (Data::Nothing | Data::Opaque, _) => return Err(QuestionError::NoValues),
                     (Data::Set, None) => sets::journey(evidence, value),
                     (Data::Ids, None) => only(ids::journey(evidence, value)),
                     (Data::Counter, None) => only(counters::journey(evidence, value)),
@@ -508,6 +508,7 @@ impl ExplainedAnomalies {
             Data::Logs => logs::cases(evidence, report.downcast_ref()?),
             Data::Registers => registers::cases(evidence, report.downcast_ref()?),
             Data::Lists | Data::Versions => transactions::cases(evidence, report.downcast_ref()?),
+            Data::Opaque => return None,
         })
     }
 

@@ -19,6 +19,7 @@ mod observer;
 mod operation_errors;
 mod outcome;
 mod overrides;
+mod programs;
 mod recorder;
 mod remark;
 mod request_log;
@@ -57,7 +58,8 @@ pub use lateness::Lateness;
 pub use observer::{Phase, Unwatched, Watch};
 pub use operation_errors::OperationErrors;
 pub use outcome::{Crash, ExtendedResults, Outcome, TestError};
-pub use overrides::{Concurrency, DELIVERIES, Overrides, SHAPES};
+pub use overrides::{Concurrency, DELIVERIES, Overrides, SHAPES, file_name};
+pub use programs::{ClientProgram, Server};
 pub use remark::{OverlapRemedy, Remark};
 pub use request_log::{RequestLog, RequestRecord, RequestResult};
 pub use staleness::StaleReader;
@@ -88,7 +90,7 @@ fn run_until_aborted(
     cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
 ) -> Result<Outcome, TestError> {
-    let mut workload = config.workload.begin(&config.workload_options());
+    let mut workload = config.clients();
     workload
         .fits(config.nodes.len(), config.concurrency)
         .map_err(|error| TestError::InvalidConfig(error.to_string()))?;
@@ -138,8 +140,8 @@ fn run_until_aborted(
     test.start()?;
     test.set_up()?;
     let outcome = test.run_operations()?;
-    for node in 0..config.nodes.len() {
-        cluster.kill(node);
+    for host in 0..config.hosts().len() {
+        cluster.kill(host);
     }
     Ok(outcome)
 }
@@ -244,7 +246,7 @@ impl Test<'_> {
         }
         self.router.watch.on_phase(Phase::Recovering);
         self.recover()?;
-        if matches!(self.config.subject, NodeSource::Program(_)) {
+        if self.config.has_programs() {
             // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
             // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
             // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.

@@ -22,6 +22,7 @@
 
 mod faults;
 mod report;
+mod workload;
 
 use std::any::{type_name, type_name_of_val};
 use std::fmt;
@@ -44,10 +45,10 @@ pub use crate::network::jitter::Jitter;
 pub use crate::network::{Counts, Delivery, Muted, Shape, Stderr, Traffic};
 pub use crate::runner::{Phase, TestError, Unwatched, Watch};
 pub use crate::services::Services;
-pub use crate::workload::WorkloadKind as Workload;
 pub use crate::workload::topology::Topology;
 pub use faults::{Fault, HostFault};
 pub use report::Report;
+pub use workload::WorkloadKind as Workload;
 
 /// The former name of [`TestError`].
 #[deprecated(note = "renamed to `TestError`")]
@@ -180,7 +181,7 @@ impl Simulation {
     #[cfg(feature = "command")]
     #[must_use]
     pub const fn workload(&self) -> Workload {
-        self.config.workload
+        Workload::of(self.config.workload)
     }
 
     fn with_call(mut self, call: fmt::Arguments<'_>) -> Self {
@@ -398,7 +399,7 @@ impl Simulation {
 
     /// Builds and validates the configuration.
     fn config(&self, workload: Workload) -> Result<TestConfig, TestError> {
-        let mut config = TestConfig { workload, ..self.config.clone() };
+        let mut config = TestConfig { workload: workload.kind(), ..self.config.clone() };
         config.concurrency = self.threads.unwrap_or(config.nodes.len());
         config.latency.mean_ms = u64::try_from(self.latency.as_millis()).unwrap_or(u64::MAX);
         let whole = self.latency.subsec_nanos().is_multiple_of(1_000_000);
@@ -444,7 +445,7 @@ mod tests {
     #[test]
     fn the_convergence_probe_changes_neither_history_nor_counts() {
         let config = TestConfig {
-            workload: Workload::TxnRwRegister,
+            workload: Workload::TxnRwRegister.kind(),
             nodes: TestConfig::numbered_nodes(3),
             concurrency: 3,
             rate: 100.0,

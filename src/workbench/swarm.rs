@@ -14,7 +14,7 @@ use std::ops::RangeInclusive;
 
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
-use crate::runner::{NodeSource, Overrides};
+use crate::runner::{NodeSource, Overrides, file_name};
 use crate::workers::{IsCanceled, parallel_map};
 use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Duration;
@@ -123,8 +123,10 @@ impl Swarm {
             option(name, value);
         }
         option("--check-timeout", self.check_timeout.map(|timeout| timeout.as_secs_f64().to_string()));
-        // Use only the file name, because the program may be in a different folder on each machine.
-        option("--bin", self.subject.program().and_then(|bin| Some(bin.file_name()?.display().to_string())));
+        option("--bin", self.subject.program().and_then(file_name));
+        if let NodeSource::Server(server) = &self.subject {
+            server.options().for_each(|(name, value)| option(&format!("--{name}"), Some(value)));
+        }
         option("--", (!arguments.is_empty()).then(|| arguments.join(" ")));
         options
     }

@@ -6,6 +6,7 @@ mod broadcast;
 pub mod client;
 mod convergence_probe;
 mod counter;
+mod custom;
 mod descriptor;
 mod echo;
 mod g_set;
@@ -15,6 +16,7 @@ mod micro_ops;
 pub mod roles;
 pub mod shape;
 pub mod topology;
+mod turns;
 mod txn;
 mod unique_ids;
 
@@ -29,6 +31,7 @@ use topology::Topology;
 
 pub use convergence_probe::ConvergenceProbe;
 pub use descriptor::{Agreement, Data, Descriptor, LossOnKill, SwarmRules, UnknownWorkload, WorkloadKind};
+pub use turns::Turns;
 
 /// An operation for a client thread to perform.
 #[derive(Debug, Clone, PartialEq)]

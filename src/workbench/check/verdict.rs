@@ -115,13 +115,21 @@ pub struct Paragraph {
     pub title: String,
     /// The lines after the title.
     pub details: Vec<String>,
+    /// The indices of the operations that show the anomaly. Reports list these operations in the order of time.
+    pub ops: Vec<u64>,
 }
 
 impl Paragraph {
     /// Creates an unlabeled paragraph, using the first line as its title.
     pub(super) fn new(anomaly: &'static str, lines: impl IntoIterator<Item = String>) -> Self {
         let mut lines = lines.into_iter();
-        Self { anomaly, label: None, title: lines.next().unwrap_or_default(), details: lines.collect() }
+        Self {
+            anomaly,
+            label: None,
+            title: lines.next().unwrap_or_default(),
+            details: lines.collect(),
+            ops: Vec::new(),
+        }
     }
 
     /// Creates a one-sentence paragraph labeled with the name of the anomaly.

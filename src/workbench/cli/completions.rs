@@ -36,7 +36,7 @@ pub(super) fn completions(arguments: &CompletionsArguments, output: &mut Output<
 /// validates it later with a better error message.
 fn with_values(argument: Arg) -> Arg {
     let values = match argument.get_id().as_str() {
-        "workload" => WorkloadKind::ALL.map(WorkloadKind::name).to_vec(),
+        "workload" => WorkloadKind::names(),
         "nemesis" => Fault::ALL.map(Fault::name).to_vec(),
         "topology" => Topology::ALL.map(|(name, _)| name).to_vec(),
         "latency_dist" => vec!["constant", "uniform", "exponential"],

@@ -11,7 +11,9 @@ use std::ffi::OsString;
 
 pub(super) use arguments::{JudgementArguments, TestArguments};
 pub(super) use error::{ArgumentError, ValueError};
-pub(super) use groups::{CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, SharedArguments};
+pub(super) use groups::{
+    CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, ProgramArguments, SharedArguments,
+};
 pub(super) use help::{heading, workloads};
 pub(super) use read::{
     check_builtin_arguments, clock_note, durability_error, faults, jitter, judgement, options as read, overrides,
@@ -79,6 +81,11 @@ impl Simulation {
         let words = std::iter::once("--virtual-time").chain(line.split_whitespace());
         let options = TestOptions::parse(words.map(Into::into));
         let mut config = options.map_err(|rejection| TestError::InvalidConfig(rejection.to_string()))?.config;
+        if config.client.is_some() {
+            return Err(TestError::InvalidConfig(
+                "the test kit does not support --client; use gloomers test".to_owned(),
+            ));
+        }
         // Unlike the command, the test kit gives killed nodes a disk only on request.
         config.durable &= config.has_disk_faults() || line.split_whitespace().any(|word| word.starts_with("--durable"));
         Ok(Self::configured(config, format!("Simulation::command({line:?})?")))

@@ -70,11 +70,11 @@ pub(super) fn test(folder: &Path) -> Result<TestConfig, RunError> {
         }
     })?;
     let config = match TestOptions::parse(arguments.into_iter().map(OsString::from)) {
-        Ok(options) if options.config.virtual_time && options.config.subject.program().is_some() => options.config,
+        Ok(options) if options.config.virtual_time && options.config.has_programs() => options.config,
         Err(Rejection::Errors(errors)) => return Err(RunError::UnusableTest(errors.join("; "))),
         Ok(_) | Err(Rejection::Help(_) | Rejection::NoCommand(_)) => return Err(RunError::NotReplayable),
     };
-    config.executable().map_err(|error| RunError::UnusableTest(error.to_string()))?;
+    config.resolved().map_err(|error| RunError::UnusableTest(error.to_string()))?;
     Ok(config)
 }
 

@@ -12,9 +12,9 @@ use std::thread;
 use clap::{Arg, ArgAction, Args, Subcommand, value_parser};
 
 use super::options::{
-    ArgumentError, CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, Rejection, SharedArguments,
-    ValueError, check_builtin_arguments, clock_note, durability_error, faults, jitter, overrides, probability,
-    workload_named,
+    ArgumentError, CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, ProgramArguments, Rejection,
+    SharedArguments, ValueError, check_builtin_arguments, clock_note, durability_error, faults, jitter, overrides,
+    probability, workload_named,
 };
 use super::output::warn;
 use super::{Output, reject};
@@ -25,6 +25,7 @@ use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
 use crate::runner::{HostResources, MAX_NODES, NodeSource, TestConfig, TestError};
 use crate::swarm::{DEFAULT_SEEDS, FailedCase, Seeds, Shard, Swarm, SwarmPhase, SwarmReport, print_command_on_panic};
+use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::time::Duration;
 use progress::SwarmProgress;
 
@@ -51,11 +52,10 @@ pub(super) struct SwarmArguments {
     #[command(subcommand)]
     command: Option<SwarmCommand>,
     /// The workload to run, as in `gloomers test`
-    #[arg(short, long, value_name = "NAME", required = true)]
+    #[arg(short, long, value_name = "NAME", required_unless_present = "client")]
     workload: Option<String>,
-    /// The node executable; requires Linux [default: the built-in node]
-    #[arg(long, value_name = "FILE")]
-    bin: Option<String>,
+    #[command(flatten)]
+    programs: ProgramArguments,
     /// Number of nodes in each test, or a range such as 3-5 [default: random, 2 to 10 and occasionally 25]
     #[arg(long, value_name = "N")]
     node_count: Option<String>,
@@ -86,7 +86,7 @@ pub(super) struct SwarmArguments {
     #[arg(long)]
     durable: bool,
     /// Treat each kill as a power failure: a program may lose writes to its data folder that it has not synced
-    #[arg(long, requires = "bin")]
+    #[arg(long)]
     power_loss: bool,
     /// Number of CPUs that a program sees; with two or more, running threads are also preempted [default: random, 1 or
     /// 4]
@@ -205,7 +205,7 @@ fn read(arguments: SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let jitter = value("jitter", arguments.jitter.as_deref(), jitter)?;
     let SwarmArguments {
         workload,
-        bin,
+        programs,
         node_count,
         time_limit,
         nemesis,
@@ -221,14 +221,18 @@ fn read(arguments: SwarmArguments) -> Result<SwarmPlan, Rejection> {
     } = arguments;
     let SeedArguments { seeds, first_seed, corpus, time_budget, until_failure, shard, jobs } = selection;
     let (quiet, power_loss, arguments) = (arguments.quiet, arguments.power_loss, arguments.arguments);
-    let workload = workload_named(&workload.expect("clap requires --workload")).map_err(Rejection::error)?;
-    if bin.is_some() {
+    let workload = workload.as_deref().map_or(Ok(WorkloadKind::Custom), workload_named).map_err(Rejection::error)?;
+    let (subject, has_client) = (programs.nodes(), programs.client().is_some());
+    let is_built_in = subject == NodeSource::Builtin;
+    if !is_built_in || has_client {
         can_trace().map_err(Rejection::error)?;
-    } else {
-        check_builtin_arguments(workload, &arguments).map_err(Rejection::error)?;
     }
-    if let Some(why) = durability_error(workload).filter(|_| durable && bin.is_none()) {
-        return Err(Rejection::error(why));
+    if is_built_in {
+        check_builtin_arguments(workload, &arguments).map_err(Rejection::error)?;
+        let power_error = power_loss.then(|| "--power-loss needs --bin or --server".to_owned());
+        if let Some(why) = durability_error(workload).filter(|_| durable).or(power_error) {
+            return Err(Rejection::error(why));
+        }
     }
     let jobs = jobs.map_or_else(|| thread::available_parallelism().map_or(1, usize::from), usize::from);
     let time_limit = time_limit.map(u64::from);
@@ -246,11 +250,14 @@ fn read(arguments: SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let known = known.map_err(Rejection::error)?;
     let count = seeds.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
     let seeds = Seeds { first: first_seed, count, corpus: known, shard };
-    let subject = NodeSource::from_bin(bin.as_ref());
-    let durable = durable || bin.is_none() && faults.iter().flatten().any(|fault| fault.is_of_disks());
+    // With a client program, the judge cannot tell which operations a killed node was allowed to lose.
+    let needs_disks =
+        faults.iter().flatten().any(|fault| fault.is_of_disks()) || has_client && workload.has_durable_node();
+    let durable = durable || is_built_in && needs_disks;
     let swarm = Swarm { subject, arguments, seeds, jobs, time_limit, nodes, faults, ..Swarm::of(workload) };
     let swarm = Swarm { loss, duplication, jitter, durable, power_loss, processors, ..swarm };
-    let groups = SharedArguments { load: &load, network: &network, timing: &timing, checks: &checks };
+    let groups =
+        SharedArguments { programs: &programs, load: &load, network: &network, timing: &timing, checks: &checks };
     let (overrides, check_timeout) =
         overrides(groups, |overrides| Swarm { overrides: overrides.clone(), ..swarm.clone() }.problems())?;
     let swarm = Swarm { overrides, check_timeout, ..swarm };
@@ -296,7 +303,7 @@ pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::R
     if let Some(note) = clock_note(&TestConfig { nemesis, ..plan.swarm.config(0) }) {
         warn(format_args!("{note}"));
     }
-    if plan.swarm.subject == NodeSource::Builtin {
+    if !plan.swarm.config(0).has_programs() {
         print_command_on_panic();
     } else if let Err(error) = try_program(&plan.swarm) {
         output.print(error)?;
@@ -319,7 +326,10 @@ fn try_program(swarm: &Swarm) -> Result<(), StartError> {
     block_sigchld();
     let config = swarm.config(swarm.seeds.first);
     let mut cluster = config.cluster(&HostResources::default())?;
-    cluster.start(0).map_err(|source| StartError::Spawn { program: config.describe_nodes(), source })
+    // The first host is a node, and the last one is a client if the test has a client program.
+    let hosts = [0, config.hosts().len() - 1];
+    let started = hosts.into_iter().try_for_each(|host| cluster.start(host));
+    started.map_err(|source| StartError::Spawn { program: config.describe_nodes(), source })
 }
 
 fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
@@ -379,7 +389,6 @@ mod tests {
     use super::*;
     use crate::cli::options::parse;
     use crate::nemesis::Fault;
-    use crate::workload::WorkloadKind;
 
     /// Wraps the swarm arguments so that they can be parsed as a standalone command.
     #[derive(Debug, clap::Parser)]
@@ -458,8 +467,10 @@ mod tests {
         let line = "-w txn-list-append --concurrency 3n --rate 7 --init-timeout 30 --client-timeout 0.5 --latency 3 \
                     --latency-dist uniform --delivery free --topology line --nemesis-interval 6 --warm-up 30.5 \
                     --availability 0.5 --consistency-models serializable --key-count 2 --max-txn-length 3 \
-                    --max-writes-per-key 9 --strict --excuse-faults --check-progress --check-timeout 4";
-        let (swarm, plain) = (swarm(line).expect("valid input"), swarm("-w txn-list-append").expect("valid input"));
+                    --max-writes-per-key 9 --strict --excuse-faults --check-progress --check-timeout 4 \
+                    --client c --client-arg a --checker k --assertions";
+        let (swarm, plain) =
+            (swarm(line).expect("valid input"), swarm("-w txn-list-append --client c").expect("valid input"));
         assert!(swarm.overrides.texts().iter().all(|(_, value)| value.is_some()));
         assert_eq!(swarm.check_timeout, Some(Duration::from_secs(4)));
         for seed in 0..20 {

@@ -37,6 +37,18 @@ pub struct Launch {
     pub durable: bool,
     /// The folder that receives the other files that the nodes have written in virtual time; `None` to discard them.
     pub files: Option<PathBuf>,
+    /// The program that the clients' hosts run instead of the nodes' program.
+    pub client: Option<ClientLaunch>,
+}
+
+/// The settings for starting a client program.
+#[derive(Debug)]
+pub struct ClientLaunch {
+    /// The names of the hosts that run the program.
+    pub hosts: Vec<String>,
+    /// The executable, as returned by [`executable`].
+    pub program: PathBuf,
+    pub arguments: Vec<String>,
 }
 
 impl Launch {
@@ -50,6 +62,7 @@ impl Launch {
             folders: Folders::temporary(),
             durable: false,
             files: None,
+            client: None,
         }
     }
 
@@ -59,25 +72,36 @@ impl Launch {
         let folder = self.folders.of(name);
         // Ignore errors: most nodes never use the folder, and those that do will report the problem themselves.
         std::fs::create_dir_all(&folder).ok();
-        spawn(&self.program, |command| self.prepare(&folder, command.current_dir(std::env::temp_dir())))
+        spawn(self.program_of(name), |command| self.prepare(name, &folder, command.current_dir(std::env::temp_dir())))
     }
 
     /// Like [`spawn`](Self::spawn), for a node that knows its data folder as `folder`. `prepare` must set the
     /// working directory, and may add hooks that run in the child process before `exec`.
     pub(in crate::cluster) fn spawn_prepared(
         &self,
+        name: &str,
         folder: &Path,
         prepare: impl Fn(&mut Command),
     ) -> io::Result<(process::Child, ExecMode)> {
-        spawn_prepared(&self.program, |command| {
-            self.prepare(folder, command);
+        spawn_prepared(self.program_of(name), |command| {
+            self.prepare(name, folder, command);
             prepare(command);
         })
     }
 
-    fn prepare(&self, folder: &Path, command: &mut Command) {
-        command.args(&self.arguments);
-        if self.durable {
+    /// Returns the client program if the host with this name runs it.
+    fn client_on(&self, name: &str) -> Option<&ClientLaunch> {
+        self.client.as_ref().filter(|client| client.hosts.iter().any(|host| host == name))
+    }
+
+    fn program_of(&self, name: &str) -> &Path {
+        self.client_on(name).map_or(&self.program, |client| &client.program)
+    }
+
+    fn prepare(&self, name: &str, folder: &Path, command: &mut Command) {
+        let client = self.client_on(name);
+        command.args(client.map_or(&self.arguments, |client| &client.arguments));
+        if self.durable && client.is_none() {
             command.arg("--data-dir").arg(folder);
         }
         command

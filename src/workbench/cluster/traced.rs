@@ -262,7 +262,8 @@ impl Cluster for TracedCluster {
             }
             trace(command.envs(environment.iter().cloned()));
         };
-        let (mut process, by) = self.launch.spawn_prepared(&folder, prepare).map_err(explain_refusal)?;
+        let (mut process, by) =
+            self.launch.spawn_prepared(&self.names[node], &folder, prepare).map_err(explain_refusal)?;
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];
         host.by = by;

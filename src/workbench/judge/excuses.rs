@@ -101,7 +101,7 @@ fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results:
 /// Maelstrom mutes a node that replies to a client after the client has timed out. A paused program cannot know about
 /// the timeout, and a node with a disk may be paused while it persists its reply.
 fn is_muted_by_faults(outcome: &Outcome, config: &TestConfig) -> bool {
-    let may_reply_late = config.subject.program().is_some() || config.durable;
+    let may_reply_late = config.has_programs() || config.durable;
     let was_delayed = outcome.requests.fault_free.had_faults() || config.latency.mean_ms > 0;
     may_reply_late && was_delayed && outcome.extended.muted.first().is_some_and(|muted| muted.late_reply)
 }

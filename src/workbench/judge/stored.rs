@@ -195,7 +195,7 @@ fn coverage_gap(data: Data, history: &History, options: &CheckerOptions, results
         return None;
     }
     let observes = |op: &Op| match data {
-        Data::Nothing | Data::Ids => true,
+        Data::Nothing | Data::Ids | Data::Opaque => true,
         Data::Set | Data::Counter => op.f == "read",
         Data::Registers => op.f != "write",
         Data::Logs | Data::Lists | Data::Versions => {
@@ -225,7 +225,7 @@ fn coverage_gap(data: Data, history: &History, options: &CheckerOptions, results
             let models = &options.consistency_models;
             (!models.is_empty() && models.iter().all(is_unchecked)).then_some(CoverageGap::NoModel)
         }
-        Data::Nothing | Data::Ids | Data::Set | Data::Logs => None,
+        Data::Nothing | Data::Ids | Data::Set | Data::Logs | Data::Opaque => None,
     }
 }
 
@@ -267,7 +267,7 @@ fn notes(data: Data, history: &History, options: &CheckerOptions, results: &Resu
         }
         Data::Versions => notes.push(Note::InitialValueAsNil(initial.clone())),
         Data::Logs if ops().all(|op| op.extra(commits::LISTED).is_none()) => notes.push(Note::NoCommittedOffsets),
-        Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs | Data::Lists => {}
+        Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs | Data::Lists | Data::Opaque => {}
     }
     notes
 }

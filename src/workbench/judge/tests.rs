@@ -71,7 +71,7 @@ fn config(workload: WorkloadKind, rules: Rules) -> TestConfig {
 }
 
 fn breaking(config: TestConfig, how: Breakdown, is_hit: fn(&str) -> bool) -> TestConfig {
-    let program = *config.workload.node();
+    let program = *config.workload.node().expect("a built-in node");
     let subject = NodeSource::engines(move |count, seed, _| {
         Ok(SimulatedCluster::with_factory(count, seed, move |_, incarnation, seed| {
             let engine = program.engine(
@@ -100,7 +100,7 @@ fn failed(assessment: &Assessment) -> Vec<Check> {
 
 #[test]
 fn a_cluster_that_stops_working_fails_the_swarm_rules_in_every_workload() {
-    for workload in WorkloadKind::ALL {
+    for workload in WorkloadKind::MAELSTROM {
         let healthy = assessed(&config(workload, SWARM));
         assert_eq!(healthy.verdict, Verdict::True, "{workload:?}: {:?}", healthy.checks);
         // Error codes 22 (precondition-failed) and 30 (txn-conflict) are those that correct nodes send most often.
@@ -133,7 +133,7 @@ fn without_strict_a_stall_adds_a_caveat_to_maelstroms_verdict() {
 
 #[test]
 fn a_stall_is_found_even_if_the_test_ends_soon_afterwards_during_a_partition() {
-    for workload in WorkloadKind::ALL {
+    for workload in WorkloadKind::MAELSTROM {
         let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, Rules::default()) };
         let has_stalled = |config| assessed(&config).warnings.iter().any(|warning| warning.check == Check::Progress);
         assert!(has_stalled(breaking(config.clone(), Breakdown::Replies { code: 13 }, |_| true)), "{workload:?}");
@@ -169,7 +169,7 @@ fn the_fault_free_period_leaves_the_history_of_a_workload_with_final_reads_uncha
         let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, rules) };
         execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs").history
     };
-    for workload in WorkloadKind::ALL {
+    for workload in WorkloadKind::MAELSTROM {
         let (plain, longer) = (history(workload, Rules::default()), history(workload, SWARM));
         assert!(longer.ops().starts_with(plain.ops()), "{workload:?}");
         assert_eq!(longer == plain, workload.descriptor().data.has_final_state(), "{workload:?}");

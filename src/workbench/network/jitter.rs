@@ -306,7 +306,9 @@ mod tests {
             seed,
             ..TestConfig::default()
         };
-        let mut nodes = engines(*config.workload.node(), config.nodes.len(), seed, &[], false).expect("no arguments");
+        let mut nodes =
+            engines(*config.workload.node().expect("a built-in node"), config.nodes.len(), seed, &[], false)
+                .expect("no arguments");
         run(&config, &mut nodes, &mut Unwatched).expect("the test runs").journal
     }
 

@@ -49,7 +49,7 @@ static RECORDED: LazyLock<Vec<Recorded>> = LazyLock::new(|| {
 #[test]
 fn every_workload_has_a_recorded_run_and_six_have_an_invalid_one() {
     let runs: Vec<_> = RECORDED.iter().map(|recorded| &recorded.run).collect();
-    for workload in WorkloadKind::ALL.map(WorkloadKind::name) {
+    for workload in WorkloadKind::MAELSTROM.map(WorkloadKind::name) {
         assert!(runs.iter().any(|run| run.workload() == workload), "{workload}");
     }
     for workload in ["unique-ids", "broadcast", "g-counter", "kafka", "txn-list-append", "txn-rw-register"] {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::store::RunFolder;
 use crate::format::Version;
-use crate::runner::{NodeSource, TestConfig};
+use crate::runner::TestConfig;
 use crate::scenario::Scenario;
 use crate::text_file;
 
@@ -20,15 +20,17 @@ pub const SCENARIO: &str = "scenario.toml";
 struct StoredTest {
     #[serde(default)]
     version: Version<1>,
-    /// The arguments of `gloomers test`, without `--scenario`. The path of the program is absolute.
+    /// The arguments of `gloomers test`, without `--scenario`. The paths of the programs are absolute.
     arguments: Vec<String>,
 }
 
 /// Stores the options of a test that ran a program in virtual time. Other tests have no processes to replay.
 pub fn write(config: &TestConfig, store: &mut RunFolder) {
-    let Some(program) = config.subject.program().filter(|_| config.virtual_time) else { return };
-    let subject = NodeSource::Program(config.executable().unwrap_or_else(|_| program.to_owned()));
-    let arguments = TestConfig { subject, scenario: Scenario::default(), ..config.clone() }.to_arguments(None);
+    if !config.virtual_time || !config.has_programs() {
+        return;
+    }
+    let resolved = config.resolved().unwrap_or_else(|_| config.clone());
+    let arguments = TestConfig { scenario: Scenario::default(), ..resolved }.to_arguments(None);
     store.write(FILE_NAME, |file| Ok(serde_json::to_writer(file, &StoredTest { version: Version, arguments })?));
     if !config.scenario.steps().is_empty() && !store.path(SCENARIO).exists() {
         store.write(SCENARIO, |file| file.write_all(config.scenario.to_toml().as_bytes()));

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::TestConfig;
 use super::overrides::{DELIVERIES, SHAPES, availability_text, name_in, seconds};
+use super::{NodeSource, TestConfig};
 use crate::check::txn;
 use crate::nemesis::Fault;
 use crate::network::{Delivery, Shape};
@@ -52,7 +52,7 @@ impl TestConfig {
         words.option("max-txn-length", changed(&self.max_txn_length, &default.max_txn_length, u64::to_string));
         let max_writes = changed(&self.max_writes_per_key, &default.max_writes_per_key, u64::to_string);
         words.option("max-writes-per-key", max_writes);
-        words.option("bin", self.subject.program().map(|path| path.display().to_string()));
+        self.add_programs(&mut words);
         words.flag("durable", self.durable);
         words.flag("durable=false", !self.durable && self.has_disks_by_default());
         words.flag("power-loss", self.power_loss);
@@ -63,6 +63,19 @@ impl TestConfig {
             words.extend_from_slice(&self.arguments);
         }
         words
+    }
+
+    fn add_programs(&self, words: &mut Arguments) {
+        words.option("bin", self.subject.program().map(|path| path.display().to_string()));
+        if let NodeSource::Server(server) = &self.subject {
+            server.options().for_each(|(name, value)| words.option(name, Some(value)));
+        }
+        if let Some(client) = &self.client {
+            words.option("client", Some(client.path.display().to_string()));
+            client.arguments.iter().for_each(|argument| words.option("client-arg", Some(argument.clone())));
+        }
+        words.option("checker", self.checker.as_ref().map(|path| path.display().to_string()));
+        words.flag("assertions", self.assertions);
     }
 
     fn add_nodes(&self, words: &mut Arguments) {

@@ -5,8 +5,9 @@
 
 use std::collections::HashSet;
 use std::ops::Range;
+use std::path::PathBuf;
 
-use super::NodeSource;
+use super::{ClientProgram, NodeSource};
 use crate::check::{Availability, txn};
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
@@ -42,6 +43,7 @@ const CLIENT_TIMEOUTS: Range<Duration> = Duration::from_millis(1)..MAX_DURATION;
 ///
 /// [`problems`]: Self::problems
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent option")]
 pub struct TestConfig {
     /// The workload to run.
     pub workload: WorkloadKind,
@@ -51,7 +53,13 @@ pub struct TestConfig {
     pub nodes: Vec<String>,
     /// The command-line arguments passed to each node.
     pub arguments: Vec<String>,
-    /// The number of client threads.
+    /// The program that performs the operations; `None` for the workload's built-in clients.
+    pub client: Option<ClientProgram>,
+    /// A program that checks the history, in addition to the workload's checker.
+    pub checker: Option<PathBuf>,
+    /// Whether to read the assertions that the programs make with an Antithesis SDK.
+    pub assertions: bool,
+    /// The number of client threads. With a client program, each is a process on a host of its own.
     pub concurrency: usize,
     /// The target number of operations per second, across all clients.
     pub rate: f64,
@@ -125,6 +133,9 @@ impl Default for TestConfig {
             subject: NodeSource::Builtin,
             nodes: (1..=5).map(|number| format!("n{number}")).collect(),
             arguments: Vec::new(),
+            client: None,
+            checker: None,
+            assertions: false,
             concurrency: 5,
             rate: 5.0,
             time_limit: Duration::from_secs(60),
@@ -225,7 +236,7 @@ impl TestConfig {
     /// and without disks the built-in nodes would then lose acknowledged writes. A disk fault needs a disk.
     pub fn has_disks_by_default(&self) -> bool {
         let needs_disks = self.nemesis.contains(&Fault::Kill) || self.has_disk_faults();
-        self.subject == NodeSource::Builtin && needs_disks && self.workload.node().stores()
+        self.subject == NodeSource::Builtin && needs_disks && self.workload.has_durable_node()
     }
 
     /// Returns the kinds of fault that the nemesis or the scenario may inject. A kind may appear more than once.
@@ -287,7 +298,7 @@ impl TestConfig {
 
     /// Returns a message for each invalid node name and each conflict between options.
     fn conflicts(&self) -> Vec<String> {
-        let mut conflicts = Vec::new();
+        let mut conflicts = self.program_conflicts();
         let mut seen = HashSet::new();
         for id in &self.nodes {
             if let Some(problem) = name_problem(id) {
@@ -329,7 +340,7 @@ impl TestConfig {
             && self.subject == NodeSource::Builtin
         {
             let (fault, workload) = (fault.name(), self.workload.name());
-            if !self.workload.node().stores() {
+            if !self.workload.has_durable_node() {
                 conflicts
                     .push(format!("The {fault} fault needs a disk, but the built-in {workload} node stores nothing"));
             } else if !self.durable {
@@ -355,7 +366,7 @@ impl TestConfig {
     pub fn workload_problems(&self) -> Vec<ConfigProblem> {
         let Latency { shape, mean_ms } = self.latency;
         let no_latency = (mean_ms == 0 && shape != Shape::Constant).then_some(ConfigProblem::NoLatency);
-        let fits = self.workload.begin(&self.workload_options()).fits(self.nodes.len(), self.concurrency);
+        let fits = self.clients().fits(self.nodes.len(), self.concurrency);
         no_latency.into_iter().chain(fits.err().map(|error| ConfigProblem::Conflict(error.to_string()))).collect()
     }
 }

@@ -1,7 +1,9 @@
 //! The options that `gloomers test` and `gloomers swarm` share. In a test they replace the defaults, and in a swarm
 //! they replace the values that a seed generates.
 
-use super::TestConfig;
+use std::path::{Path, PathBuf};
+
+use super::{ClientProgram, TestConfig};
 use crate::check::Availability;
 use crate::network::{Delivery, Shape};
 use crate::workload::topology::Topology;
@@ -26,6 +28,9 @@ pub enum Concurrency {
 /// The shared options that the user gave. Each field replaces the field of [`TestConfig`] with the same name.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Overrides {
+    pub client: Option<ClientProgram>,
+    pub checker: Option<PathBuf>,
+    pub assertions: bool,
     pub concurrency: Option<Concurrency>,
     pub rate: Option<f64>,
     pub init_timeout: Option<Duration>,
@@ -48,6 +53,9 @@ pub struct Overrides {
 impl Overrides {
     /// Applies the options to a test whose nodes are already chosen. The caller must then validate the test.
     pub fn apply(&self, config: &mut TestConfig) {
+        config.client = self.client.clone().or(config.client.take());
+        config.checker = self.checker.clone().or(config.checker.take());
+        config.assertions |= self.assertions;
         config.concurrency = match self.concurrency {
             None => config.concurrency,
             Some(Concurrency::Total(threads)) => threads,
@@ -78,6 +86,7 @@ impl Overrides {
             Concurrency::Total(threads) => threads.to_string(),
             Concurrency::PerNode(each) => format!("{each}n"),
         });
+        let client = self.client.as_ref();
         vec![
             ("--concurrency", concurrency),
             ("--rate", self.rate.map(|rate| rate.to_string())),
@@ -94,8 +103,17 @@ impl Overrides {
             ("--key-count", number(self.key_count)),
             ("--max-txn-length", number(self.max_txn_length)),
             ("--max-writes-per-key", number(self.max_writes_per_key)),
+            ("--client", client.and_then(|client| file_name(&client.path))),
+            ("--client-arg", client.map(|client| client.arguments.join(" ")).filter(|text| !text.is_empty())),
+            ("--checker", self.checker.as_deref().and_then(file_name)),
+            ("--assertions", self.assertions.then(String::new)),
         ]
     }
+}
+
+/// Returns a program's name without its folder, which may be different on each machine that runs a part of a swarm.
+pub fn file_name(program: &Path) -> Option<String> {
+    Some(program.file_name()?.display().to_string())
 }
 
 /// Returns the first name that a table of choices has for a value.

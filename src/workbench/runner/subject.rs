@@ -4,12 +4,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{TestConfig, TestError};
+use super::{Server, TestConfig, TestError};
 use crate::cluster::builtin::engines;
 use crate::cluster::probe::SharedProbe;
 #[cfg(feature = "command")]
 use crate::cluster::processes::{Processes, SignalHandlers};
-use crate::cluster::program::{Folders, Launch, executable};
+use crate::cluster::program::{ClientLaunch, Folders, Launch, executable};
 use crate::cluster::simulated::SimulatedCluster;
 use crate::cluster::traced::TracedCluster;
 use crate::cluster::{Cluster, Halt, can_trace};
@@ -23,6 +23,8 @@ pub enum NodeSource {
     Builtin,
     /// An executable, with its path as the user gave it.
     Program(PathBuf),
+    /// A server that only client programs can talk to.
+    Server(Server),
     /// In-process nodes supplied by the test kit or by a test. These cannot be selected on the command line.
     Engines(ClusterFactory),
 }
@@ -53,11 +55,6 @@ impl NodeSource {
         create: impl Fn(usize, u64, &[String]) -> Result<SimulatedCluster, String> + Send + Sync + 'static,
     ) -> Self {
         Self::Engines(ClusterFactory(Arc::new(create)))
-    }
-
-    /// Returns the program given by `--bin`, or the built-in node if the option is absent.
-    pub fn from_bin(bin: Option<&String>) -> Self {
-        bin.map_or(Self::Builtin, |bin| Self::Program(bin.into()))
     }
 
     /// Returns the path of the executable if the nodes are an external program.
@@ -92,17 +89,22 @@ pub enum SignalHandlers {}
 impl TestConfig {
     /// Describes the nodes for a report: the program's path, or for example `built-in echo node (no --bin)`.
     pub fn describe_nodes(&self) -> String {
-        match &self.subject {
+        let nodes = match &self.subject {
             NodeSource::Builtin => format!("built-in {} node (no --bin)", self.workload.name()),
             NodeSource::Program(path) => path.display().to_string(),
+            NodeSource::Server(server) => server.command.clone(),
             NodeSource::Engines(_) => "in-process nodes".to_owned(),
+        };
+        match &self.client {
+            Some(client) => format!("{nodes}, with the client {}", client.path.display()),
+            None => nodes,
         }
     }
 
     /// Returns the jitter to use if the user does not choose one. Programs need jitter: without it their operations
     /// take no virtual time, so they never overlap and no race can occur.
     pub const fn default_jitter(&self) -> Jitter {
-        if self.virtual_time && matches!(self.subject, NodeSource::Program(_)) { Jitter::Quiet } else { Jitter::None }
+        if self.virtual_time && self.has_programs() { Jitter::Quiet } else { Jitter::None }
     }
 
     /// Builds the cluster for this test without starting any node. Dropping the cluster kills its processes.
@@ -110,20 +112,20 @@ impl TestConfig {
     /// # Errors
     /// Fails if the program cannot be executed or traced, or if the nodes reject their arguments.
     pub fn cluster<'a>(&self, host: &HostResources<'a>) -> Result<Box<dyn Cluster + 'a>, TestError> {
-        if self.virtual_time && self.subject.program().is_none() {
+        if self.virtual_time && !self.has_programs() {
             return Ok(Box::new(self.simulated_cluster()?));
         }
         let launch = self.launch(host)?;
         if self.virtual_time {
             can_trace().map_err(|error| TestError::InvalidConfig(error.to_string()))?;
-            let cluster = TracedCluster::new(launch, self.nodes.clone(), self.seed).map_err(Halt::Io)?;
+            let cluster = TracedCluster::new(launch, self.hosts(), self.seed).map_err(Halt::Io)?;
             return Ok(Box::new(cluster.probed_by(host.probe.clone())));
         }
         let interrupts = host.interrupts.expect("a test in real time has signal handlers");
         #[cfg(not(feature = "command"))]
         match *interrupts {}
         #[cfg(feature = "command")]
-        Ok(Box::new(Processes::new(launch, self.nodes.clone(), interrupts).map_err(Halt::Io)?))
+        Ok(Box::new(Processes::new(launch, self.hosts(), interrupts).map_err(Halt::Io)?))
     }
 
     /// Builds a cluster of in-process nodes.
@@ -133,28 +135,58 @@ impl TestConfig {
     pub fn simulated_cluster(&self) -> Result<SimulatedCluster, TestError> {
         let Self { seed, arguments, .. } = self;
         let cluster = match &self.subject {
-            NodeSource::Builtin => engines(*self.workload.node(), self.nodes.len(), *seed, arguments, self.durable),
+            NodeSource::Builtin => {
+                let node = self.workload.node().expect("a valid test of built-in nodes has a workload with one");
+                engines(*node, self.nodes.len(), *seed, arguments, self.durable)
+            }
             NodeSource::Engines(ClusterFactory(create)) => create(self.nodes.len(), *seed, arguments),
-            NodeSource::Program(_) => Err("an external program cannot run in-process; use Simulation::run".to_owned()),
+            NodeSource::Program(_) | NodeSource::Server(_) => {
+                Err("an external program cannot run in-process; use Simulation::run".to_owned())
+            }
         };
         cluster.map_err(TestError::InvalidConfig)
     }
 
-    /// Returns the path of the nodes' executable. The built-in nodes are a subcommand of the current executable.
+    /// Returns the path of the nodes' executable. The built-in nodes, and the node that runs a server, are subcommands
+    /// of the current executable.
     ///
     /// # Errors
     /// Fails if the file cannot be executed.
     pub fn executable(&self) -> Result<PathBuf, TestError> {
-        let path = match self.subject.program() {
-            Some(bin) => executable(bin).map_err(|why| format!("{} cannot be executed: {why}", bin.display())),
-            None => std::env::current_exe().map_err(|why| format!("the built-in node cannot be executed: {why}")),
-        };
-        path.map_err(TestError::InvalidConfig)
+        let own = |why| TestError::InvalidConfig(format!("the built-in node cannot be executed: {why}"));
+        self.subject.program().map_or_else(|| std::env::current_exe().map_err(own), resolve)
+    }
+
+    /// Returns the same test with absolute paths, so that it can run from any folder.
+    ///
+    /// # Errors
+    /// Fails if one of the test's programs cannot be executed.
+    pub fn resolved(&self) -> Result<Self, TestError> {
+        let mut config = self.clone();
+        match &mut config.subject {
+            NodeSource::Program(path) => *path = resolve(path)?,
+            NodeSource::Server(server) => *server = server.anchored(),
+            NodeSource::Builtin | NodeSource::Engines(_) => {}
+        }
+        for path in config.client.iter_mut().map(|client| &mut client.path).chain(&mut config.checker) {
+            *path = resolve(path)?;
+        }
+        Ok(config)
     }
 
     fn launch(&self, host: &HostResources<'_>) -> Result<Launch, TestError> {
-        let subcommand = ["node", self.workload.name()].into_iter().filter(|_| self.subject == NodeSource::Builtin);
-        let arguments = subcommand.map(str::to_owned).chain(self.arguments.iter().cloned()).collect();
+        let Self { subject, client, .. } = self.resolved()?;
+        let mut arguments = match &subject {
+            NodeSource::Builtin => vec!["node".to_owned(), self.workload.name().to_owned()],
+            NodeSource::Server(server) => {
+                let options = server.options().map(|(name, value)| format!("--{name}={value}"));
+                std::iter::once("run-server".to_owned()).chain(options).collect()
+            }
+            NodeSource::Program(_) | NodeSource::Engines(_) => Vec::new(),
+        };
+        arguments.extend_from_slice(&self.arguments);
+        let client =
+            client.map(|it| ClientLaunch { hosts: self.client_hosts(), program: it.path, arguments: it.arguments });
         let folders = match host.data.as_ref().filter(|_| self.durable) {
             // The path must be absolute, because nodes run in another working directory.
             Some(data) => Folders::Kept(std::path::absolute(data).unwrap_or_else(|_| data.clone())),
@@ -167,7 +199,14 @@ impl TestConfig {
             log_stderr,
             folders,
             durable: self.durable,
+            client,
             ..Launch::new(self.executable()?, arguments)
         })
     }
+}
+
+/// Returns the absolute path of a program, or the reason why it cannot be executed.
+fn resolve(program: &Path) -> Result<PathBuf, TestError> {
+    executable(program)
+        .map_err(|why| TestError::InvalidConfig(format!("{} cannot be executed: {why}", program.display())))
 }

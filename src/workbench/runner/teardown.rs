@@ -33,8 +33,7 @@ impl Test<'_> {
         self.router.watch.on_phase(Phase::Ending);
         let crashes = self.crashes();
         let is_exact = self.config.virtual_time && self.router.cluster.is_exact();
-        let mut remarks =
-            Vec::from_iter((is_exact && self.config.subject.program().is_some()).then_some(Remark::Exact));
+        let mut remarks = Vec::from_iter((is_exact && self.config.has_programs()).then_some(Remark::Exact));
         let Router { cluster, network, .. } = &self.router;
         let reported = cluster.remarks().into_iter().chain(network.traces()).chain(network.spoofing_remarks());
         remarks.extend(reported.map(Remark::Reported));

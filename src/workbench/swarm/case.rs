@@ -111,7 +111,7 @@ pub(super) fn shrink_case(
         COMMAND.replace(variant.command(None));
         original.try_variant(variant, max_work, is_canceled, |_, failure| failure)
     };
-    let max_tries = if config.subject.program().is_some() { MAX_TRIES_FOR_PROGRAMS } else { MAX_TRIES };
+    let max_tries = if config.has_programs() { MAX_TRIES_FOR_PROGRAMS } else { MAX_TRIES };
     // Use one thread, because the swarm already shrinks several failures in parallel.
     let mut trials = Trials::new(&try_variant, Limits { runs: max_tries - TRIES_FOR_FAULTS, work: None, threads: 1 });
     // Shrink the set of faults first, so that the report can name the relevant ones even if time runs out later.

@@ -45,8 +45,7 @@ impl Swarm {
     #[must_use]
     pub fn config(&self, seed: u64) -> TestConfig {
         let rng = &mut stream(seed, STREAM);
-        let &SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } =
-            &self.workload.descriptor().swarm;
+        let SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } = self.rules();
         let is_large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
         let nodes = if is_large { LARGE_CLUSTER } else { rng.random_range(2..=max_nodes) };
         let nodes = self.cluster_size(nodes);
@@ -58,6 +57,7 @@ impl Swarm {
             workload: self.workload,
             subject: self.subject.clone(),
             arguments: self.arguments.clone(),
+            client: self.overrides.client.clone(),
             nodes: TestConfig::numbered_nodes(nodes),
             concurrency: threads * nodes,
             latency: Latency { shape, mean_ms },
@@ -78,12 +78,18 @@ impl Swarm {
         };
         config.jitter = self.jitter.or(one_of(&JITTERS, rng)).unwrap_or(config.default_jitter());
         let processors = one_of(&PROCESSORS, rng);
-        config.processors = self.processors.unwrap_or(if self.subject.program().is_some() { processors } else { 1 });
+        config.processors = self.processors.unwrap_or(if config.has_programs() { processors } else { 1 });
         let is_named = |fault: &Fault| self.faults.as_ref().is_some_and(|named| named.contains(fault));
         let others = Fault::ALL.into_iter().filter(|fault| !Fault::STANDARD.contains(fault));
         config.nemesis.extend(others.filter(|_| rng.random()).filter(is_named));
         self.apply_overrides(&mut config);
         config
+    }
+
+    fn rules(&self) -> SwarmRules {
+        let rules = self.workload.descriptor().swarm;
+        let for_client_programs = SwarmRules { model: rules.model, ..SwarmRules::FOR_CLIENT_PROGRAMS };
+        if self.overrides.client.is_some() { for_client_programs } else { rules }
     }
 
     /// Maps a random cluster size into the range that `--node-count` allows.
@@ -116,7 +122,7 @@ impl Swarm {
     /// Returns the reasons why some seed would generate an invalid test. It validates the longest and busiest test of
     /// each cluster size.
     pub fn problems(&self) -> Vec<ConfigProblem> {
-        let rules = &self.workload.descriptor().swarm;
+        let rules = self.rules();
         let sizes = (2..=rules.max_nodes).chain(rules.large_clusters.then_some(LARGE_CLUSTER));
         let problems = sizes.map(|size| self.cluster_size(size)).map(|nodes| {
             let mut config = TestConfig {
@@ -152,7 +158,7 @@ mod tests {
 
     #[test]
     fn every_seed_generates_a_valid_configuration() {
-        for workload in WorkloadKind::ALL {
+        for workload in WorkloadKind::MAELSTROM {
             for config in (0..100).map(|seed| Swarm::of(workload).config(seed)) {
                 assert!(config.problems().is_empty() && config.workload_problems().is_empty(), "{config:?}");
             }

@@ -37,7 +37,7 @@ fn run_swarm(line: &str) -> (u8, String) {
 
 #[test]
 fn the_nodes_of_every_workload_pass_a_few_seeds() {
-    for workload in WorkloadKind::ALL {
+    for workload in WorkloadKind::MAELSTROM {
         let report = report(&swarm(workload, 8, 2));
         assert!(report.failures.is_empty(), "{report}");
         assert!(report.operations > 0);
@@ -46,7 +46,7 @@ fn the_nodes_of_every_workload_pass_a_few_seeds() {
 
 #[test]
 fn with_disks_nothing_acknowledged_is_lost_when_nodes_are_killed() {
-    for workload in WorkloadKind::ALL.into_iter().filter(|workload| workload.node().stores()) {
+    for workload in WorkloadKind::MAELSTROM.into_iter().filter(|workload| workload.has_durable_node()) {
         let faults = Some(vec![Fault::Partition, Fault::Kill]);
         let swarm = Swarm { durable: true, faults, ..swarm(workload, 12, 2) };
         let report = report(&swarm);

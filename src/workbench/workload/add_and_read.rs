@@ -141,7 +141,7 @@ mod tests {
     /// Returns the values that are added within 30,000 operations.
     fn added(workload: WorkloadKind) -> Vec<i64> {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (mut workload, threads) = (workload.begin(&TestConfig::default().workload_options()), Threads::new(1));
+        let (mut workload, threads) = (TestConfig { workload, ..TestConfig::default() }.clients(), Threads::new(1));
         let ops = (0..30_000).filter_map(|_| workload.next(&threads, Time::ZERO, &mut rng));
         ops.filter_map(|(_, invocation)| invocation.value.as_int()).collect()
     }
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn every_thread_performs_one_final_read() {
-        let mut counter = WorkloadKind::PnCounter.begin(&TestConfig::default().workload_options());
+        let mut counter = TestConfig { workload: WorkloadKind::PnCounter, ..TestConfig::default() }.clients();
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut next = || counter.next_final(&Threads::new(3), Duration::ZERO, &mut rng);
         let mut seen: Vec<usize> = (0..3)

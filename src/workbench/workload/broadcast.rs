@@ -11,7 +11,7 @@ use gossip_gloomers_runtime::nodes::program;
 pub(super) const BROADCAST: Descriptor = Descriptor {
     name: "broadcast",
     about: "challenge 3: spread each value to all nodes",
-    begin: |options| Box::new(AddAndRead::new(MESSAGES, Some(options.topology))),
+    begin: Some(|options| Box::new(AddAndRead::new(MESSAGES, Some(options.topology)))),
     operations: ":broadcast with a value and :read of a list",
     owns: |op| op.f == "broadcast" || is_read(op, is_list_or_nil),
     check: |history, options| keyed_sets::check(history, &options.sent),
@@ -21,7 +21,7 @@ pub(super) const BROADCAST: Descriptor = Descriptor {
         ("broadcast", &[("message", Role::Values)]),
         ("read_ok", &[("messages", Role::Values)]),
     ],
-    node: &program::BROADCAST,
+    node: Some(&program::BROADCAST),
     swarm: SwarmRules {
         large_clusters: true,
         loss: LossOnKill::Values,

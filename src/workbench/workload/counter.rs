@@ -15,7 +15,7 @@ use gossip_gloomers_runtime::nodes::program;
 pub(super) const G_COUNTER: Descriptor = Descriptor {
     name: "g-counter",
     about: "challenge 4: a counter that only grows",
-    begin: |_| Box::new(AddAndRead::new(INCREMENTS, None)),
+    begin: Some(|_| Box::new(AddAndRead::new(INCREMENTS, None))),
     operations: ":add with a non-negative integer and :read of an integer",
     owns: |op| {
         let is_increment = is_integer(&op.value) && op.value.as_int().is_none_or(|delta| delta >= 0);
@@ -24,20 +24,20 @@ pub(super) const G_COUNTER: Descriptor = Descriptor {
     check,
     data: Data::Counter,
     bodies: BODIES,
-    node: &program::G_COUNTER,
+    node: Some(&program::G_COUNTER),
     swarm: SwarmRules { max_nodes: 5, duplication: false, ..SwarmRules::DEFAULT },
 };
 
 pub(super) const PN_COUNTER: Descriptor = Descriptor {
     name: "pn-counter",
     about: "a counter that can increase and decrease",
-    begin: |_| Box::new(AddAndRead::new(DELTAS, None)),
+    begin: Some(|_| Box::new(AddAndRead::new(DELTAS, None))),
     operations: ":add with an integer and :read of an integer",
     owns: |op| op.f == "add" && is_integer(&op.value) || is_read(op, is_integer),
     check,
     data: Data::Counter,
     bodies: BODIES,
-    node: &program::PN_COUNTER,
+    node: Some(&program::PN_COUNTER),
     swarm: SwarmRules { loss: LossOnKill::Values, final_reads: Agreement::Equal, ..SwarmRules::DEFAULT },
 };
 

@@ -3,7 +3,7 @@
 //! The rest of the workbench does not distinguish between workloads. It uses the descriptor of the workload under test.
 
 use super::roles::Body;
-use super::{Workload, WorkloadOptions, broadcast, counter, echo, g_set, kafka, lin_kv, txn, unique_ids};
+use super::{Workload, WorkloadOptions, broadcast, counter, custom, echo, g_set, kafka, lin_kv, txn, unique_ids};
 use crate::check::{Caveat, CheckError, CheckReport, CheckerOptions};
 use crate::history::{History, Op};
 use crate::nemesis::Fault;
@@ -12,6 +12,9 @@ use gossip_gloomers_runtime::nodes::program::Program;
 /// A checker's report, or the reason why the checker could not decide.
 pub type Checked = Result<Box<dyn CheckReport>, CheckError>;
 
+/// Creates a workload's built-in clients.
+pub type CreateClients = fn(&WorkloadOptions) -> Box<dyn Workload>;
+
 /// Everything that the rest of the workbench needs to know about a workload.
 #[derive(Debug)]
 pub struct Descriptor {
@@ -19,8 +22,8 @@ pub struct Descriptor {
     pub name: &'static str,
     /// A short description for the help text.
     pub about: &'static str,
-    /// Creates the workload's clients.
-    pub begin: fn(&WorkloadOptions) -> Box<dyn Workload>,
+    /// Creates the built-in clients. Without them, a test needs `--client`.
+    pub begin: Option<CreateClients>,
     /// A description of the operations in the workload's histories, for error messages.
     pub operations: &'static str,
     /// Returns whether a client operation belongs to this workload.
@@ -31,8 +34,8 @@ pub struct Descriptor {
     pub data: Data,
     /// The roles of the fields in the workload's requests and replies.
     pub bodies: &'static [Body],
-    /// The built-in node, which is tested if `--bin` is not given.
-    pub node: &'static Program,
+    /// The built-in node, which is tested if neither `--bin` nor `--server` is given.
+    pub node: Option<&'static Program>,
     /// The rules for swarms of this workload.
     pub swarm: SwarmRules,
 }
@@ -56,12 +59,14 @@ pub enum Data {
     Lists,
     /// Registers that transactions write to. Each value is written only once per key.
     Versions,
+    /// Data that only the user's own programs understand.
+    Opaque,
 }
 
 impl Data {
     /// Returns whether the checker looks for anomalies that need concurrent operations, such as a lost update.
     pub const fn needs_overlap(self) -> bool {
-        !matches!(self, Self::Nothing | Self::Set)
+        !matches!(self, Self::Nothing | Self::Set | Self::Opaque)
     }
 
     /// Returns whether a correct cluster may serve clients only from its leader, while the other nodes refuse every
@@ -78,7 +83,7 @@ impl Data {
 }
 
 /// The configurations that a swarm may generate for a workload, and the guarantees that it expects from the nodes.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub struct SwarmRules {
     /// The maximum number of nodes in a regular cluster.
     pub max_nodes: usize,
@@ -110,6 +115,10 @@ impl SwarmRules {
         loss: LossOnKill::Nothing,
         final_reads: Agreement::None,
     };
+
+    /// The rules for any test with a client program. Clusters are small, because every node and every client is a
+    /// process.
+    pub const FOR_CLIENT_PROGRAMS: Self = Self { max_nodes: 5, ..Self::DEFAULT };
 }
 
 /// The data loss that is excused after a node is killed, although the checks would normally report it.
@@ -136,14 +145,13 @@ pub enum Agreement {
     Complete,
 }
 
-/// The error for an unknown workload name. Its message is the same as Maelstrom's.
+/// The error for an unknown workload name. Its message has the same form as Maelstrom's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("Failed to validate \"--workload {0}\": Must be one of {known}", known = WorkloadKind::names())]
+#[error("Failed to validate \"--workload {0}\": Must be one of {known}", known = WorkloadKind::names().join(", "))]
 pub struct UnknownWorkload(String);
 
 /// Identifies a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum WorkloadKind {
     /// Challenge 1: echo.
     Echo,
@@ -165,11 +173,13 @@ pub enum WorkloadKind {
     TxnListAppend,
     /// Challenge 6: transactions on registers.
     TxnRwRegister,
+    /// Any operations of a client program, which a checker program or assertions judge.
+    Custom,
 }
 
 impl WorkloadKind {
-    /// All workloads, sorted by name.
-    pub const ALL: [Self; 10] = [
+    /// Maelstrom's workloads, sorted by name. Only these have built-in clients and nodes.
+    pub const MAELSTROM: [Self; 10] = [
         Self::Broadcast,
         Self::Echo,
         Self::GCounter,
@@ -181,6 +191,16 @@ impl WorkloadKind {
         Self::TxnRwRegister,
         Self::UniqueIds,
     ];
+
+    /// Returns all workloads: Maelstrom's, followed by those that need a client program.
+    pub fn all() -> impl Iterator<Item = Self> + Clone {
+        Self::MAELSTROM.into_iter().chain([Self::Custom])
+    }
+
+    /// Returns the names of all workloads.
+    pub fn names() -> Vec<&'static str> {
+        Self::all().map(Self::name).collect()
+    }
 
     /// Returns the workload's descriptor.
     pub(crate) const fn descriptor(self) -> &'static Descriptor {
@@ -195,16 +215,13 @@ impl WorkloadKind {
             Self::LinKv => &lin_kv::LIN_KV,
             Self::TxnListAppend => &txn::TXN_LIST_APPEND,
             Self::TxnRwRegister => &txn::TXN_RW_REGISTER,
+            Self::Custom => &custom::CUSTOM,
         }
     }
 
     /// Looks up a workload by its name on the command line.
     pub(crate) fn named(name: &str) -> Result<Self, UnknownWorkload> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| UnknownWorkload(name.to_owned()))
-    }
-
-    fn names() -> String {
-        Self::ALL.map(Self::name).join(", ")
+        Self::all().find(|kind| kind.name() == name).ok_or_else(|| UnknownWorkload(name.to_owned()))
     }
 
     /// Returns the workload's name on the command line.
@@ -213,14 +230,14 @@ impl WorkloadKind {
         self.descriptor().name
     }
 
-    /// Returns the built-in node, which is tested if `--bin` is not given.
-    pub(crate) fn node(self) -> &'static Program {
+    /// Returns the built-in node, if the workload has one.
+    pub(crate) fn node(self) -> Option<&'static Program> {
         self.descriptor().node
     }
 
-    /// Creates the workload's clients.
-    pub(crate) fn begin(self, options: &WorkloadOptions) -> Box<dyn Workload> {
-        (self.descriptor().begin)(options)
+    /// Returns whether the workload has a built-in node that can keep its state on a disk.
+    pub(crate) fn has_durable_node(self) -> bool {
+        self.node().is_some_and(Program::stores)
     }
 
     /// Returns a caveat if the user has requested consistency models that this workload does not check.
@@ -228,7 +245,7 @@ impl WorkloadKind {
         match self.descriptor().data {
             Data::Lists | Data::Versions => None,
             Data::Registers => (models != ["linearizable"]).then_some(Caveat::OnlyLinearizability),
-            Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs => {
+            Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs | Data::Opaque => {
                 Some(Caveat::UnusedModels(self.name()))
             }
         }

@@ -16,13 +16,13 @@ use gossip_gloomers_runtime::time::Time;
 pub(super) const ECHO: Descriptor = Descriptor {
     name: "echo",
     about: "challenge 1: reply with the request's payload",
-    begin: |_| Box::new(Echo),
+    begin: Some(|_| Box::new(Echo)),
     operations: ":echo",
     owns: |op| op.f == "echo",
     check: |history, _| Ok(Box::new(echo::check(history))),
     data: Data::Nothing,
     bodies: &[("echo", &[("echo", Role::Values)]), ("echo_ok", &[("echo", Role::Values)])],
-    node: &program::ECHO,
+    node: Some(&program::ECHO),
     // The checker requires a reply to every request, which a killed or paused node cannot give.
     swarm: SwarmRules { faults: &[Fault::Partition, Fault::Slow, Fault::Skew], ..SwarmRules::DEFAULT },
 };

@@ -11,13 +11,13 @@ use gossip_gloomers_runtime::nodes::program;
 pub(super) const G_SET: Descriptor = Descriptor {
     name: "g-set",
     about: "a set that only grows",
-    begin: |_| Box::new(AddAndRead::new(ELEMENTS, None)),
+    begin: Some(|_| Box::new(AddAndRead::new(ELEMENTS, None))),
     operations: ":add with an element and :read of a list",
     owns: |op| op.f == "add" || is_read(op, is_list_or_nil),
     check: |history, options| keyed_sets::check(history, &options.sent),
     data: Data::Set,
     bodies: &[("add", &[("element", Role::Values)]), ("read_ok", &[("value", Role::Values)])],
-    node: &program::G_SET,
+    node: Some(&program::G_SET),
     swarm: SwarmRules {
         large_clusters: true,
         loss: LossOnKill::Values,

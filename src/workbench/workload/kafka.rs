@@ -33,7 +33,7 @@ use probes::{CommittedProbe, LogProbe};
 pub(super) const KAFKA: Descriptor = Descriptor {
     name: "kafka",
     about: "challenge 5: append to logs and poll them",
-    begin: |options| Box::new(Kafka::new(options)),
+    begin: Some(|options| Box::new(Kafka::new(options))),
     operations: ":send, :poll and :txn with lists of [:send key message] and [:poll messages], :assign and :crash",
     owns: |op| match &*op.f {
         "send" | "poll" | "txn" => each(&op.value, is_step),
@@ -50,7 +50,7 @@ pub(super) const KAFKA: Descriptor = Descriptor {
         ("list_committed_offsets", &[("keys", Role::Key)]),
         ("list_committed_offsets_ok", &[("offsets", OFFSETS)]),
     ],
-    node: &program::KAFKA,
+    node: Some(&program::KAFKA),
     swarm: SwarmRules { max_nodes: 5, threads: 2, loss: LossOnKill::Values, ..SwarmRules::DEFAULT },
 };
 

@@ -33,7 +33,7 @@ const LATENCY_FACTOR: u32 = 10;
 pub(super) const LIN_KV: Descriptor = Descriptor {
     name: "lin-kv",
     about: "registers with compare-and-set; needs --concurrency 2n or 4n",
-    begin: |options| Box::new(LinKv::new(options)),
+    begin: Some(|options| Box::new(LinKv::new(options))),
     operations: ":read [key value], :write [key value] and :cas [key [from to]]",
     owns: |op| {
         let is_pair = |value: &Value| count(value) == Some(2);
@@ -48,7 +48,7 @@ pub(super) const LIN_KV: Descriptor = Descriptor {
         ("write", &[("key", Role::Key), ("value", Role::Values)]),
         ("cas", &[("key", Role::Key), ("from", Role::Values), ("to", Role::Values)]),
     ],
-    node: &program::LIN_KV,
+    node: Some(&program::LIN_KV),
     swarm: SwarmRules { max_nodes: 5, threads: 2, loss: LossOnKill::Everything, ..SwarmRules::DEFAULT },
 };
 

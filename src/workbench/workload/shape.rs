@@ -59,8 +59,8 @@ fn admit(workload: WorkloadKind, history: &History) -> Result<(), WrongWorkload>
         return Err(WrongWorkload::Empty);
     }
     let Some(op) = foreign(workload) else { return Ok(()) };
-    let others: Vec<_> =
-        WorkloadKind::ALL.into_iter().filter(|kind| foreign(*kind).is_none()).map(WorkloadKind::name).collect();
+    let others = WorkloadKind::all().filter(|kind| *kind != WorkloadKind::Custom && foreign(*kind).is_none());
+    let others: Vec<_> = others.map(WorkloadKind::name).collect();
     let others = if others.is_empty() { String::new() } else { format!("; try -w {}", others.join(" or -w ")) };
     let &Descriptor { name: workload, operations: known, .. } = workload.descriptor();
     let text =
@@ -73,7 +73,7 @@ fn completed(workload: WorkloadKind, history: History) -> History {
     let adapted = match workload.descriptor().data {
         Data::Registers => with_key(&history),
         Data::Lists | Data::Versions => with_invocations(&history),
-        Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs => None,
+        Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs | Data::Opaque => None,
     };
     adapted.unwrap_or(history)
 }

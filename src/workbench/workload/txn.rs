@@ -22,26 +22,26 @@ use gossip_gloomers_runtime::time::Time;
 pub(super) const TXN_LIST_APPEND: Descriptor = Descriptor {
     name: "txn-list-append",
     about: "transactions that append to lists and read them",
-    begin: |options| Box::new(Txn::new(WriteKind::Append, options)),
+    begin: Some(|options| Box::new(Txn::new(WriteKind::Append, options))),
     operations: ":txn with a list of [:r key elements] and [:append key element]",
     owns: |op| shape::is_txn(op, "append", is_list_or_nil),
     check: |history, options| Ok(Box::new(txn::check_append(history, &options.consistency_models, &options.budget)?)),
     data: Data::Lists,
     bodies: BODIES,
-    node: &program::LIST_APPEND,
+    node: Some(&program::LIST_APPEND),
     swarm: SwarmRules { max_nodes: 5, loss: LossOnKill::Everything, ..SwarmRules::DEFAULT },
 };
 
 pub(super) const TXN_RW_REGISTER: Descriptor = Descriptor {
     name: "txn-rw-register",
     about: "challenge 6: transactions that read and write registers",
-    begin: |options| Box::new(Txn::new(WriteKind::Register, options)),
+    begin: Some(|options| Box::new(Txn::new(WriteKind::Register, options))),
     operations: ":txn with a list of [:r key value] and [:w key value]",
     owns: |op| shape::is_txn(op, "w", is_anything),
     check: |history, options| Ok(Box::new(txn::check_register(history, &options.consistency_models, &options.budget)?)),
     data: Data::Versions,
     bodies: BODIES,
-    node: &program::TXN,
+    node: Some(&program::TXN),
     swarm: SwarmRules { max_nodes: 5, model: Some("read-committed"), loss: LossOnKill::Order, ..SwarmRules::DEFAULT },
 };
 

@@ -14,13 +14,13 @@ use gossip_gloomers_runtime::time::Time;
 pub(super) const UNIQUE_IDS: Descriptor = Descriptor {
     name: "unique-ids",
     about: "challenge 2: generate globally unique IDs",
-    begin: |_| Box::new(UniqueIds),
+    begin: Some(|_| Box::new(UniqueIds)),
     operations: ":generate",
     owns: |op| op.f == "generate",
     check: |history, _| Ok(Box::new(unique_ids::check(history)?)),
     data: Data::Ids,
     bodies: &[("generate_ok", &[("id", Role::Values)])],
-    node: &program::UNIQUE_IDS,
+    node: Some(&program::UNIQUE_IDS),
     swarm: SwarmRules { large_clusters: true, ..SwarmRules::DEFAULT },
 };
 

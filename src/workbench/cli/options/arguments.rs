@@ -3,16 +3,17 @@
 
 use clap::{ArgAction, Args, Parser};
 
-use super::groups::{CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments};
+use super::groups::{CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, ProgramArguments};
 use super::help::workloads;
 
 /// The help heading for options that control output.
 const OUTPUT: &str = "Output";
 
-const AFTER_HELP: &str = "Options that Maelstrom does not have: --init-timeout, --client-timeout, --warm-up, --seed, \
-    --scenario, --until, --interactive, --delivery, --loss, --duplication, --jitter, --processors, --durable, \
-    --power-loss, --virtual-time, --experiments, --check-determinism, --strict, --excuse-faults, --check-progress, \
-    --quiet, --verbose, --json, --junit, --markdown, --check-timeout.\n\n\
+const AFTER_HELP: &str = "Options that Maelstrom does not have: --server, --ready, --peer, --client, --client-arg, \
+    --checker, --assertions, --init-timeout, --client-timeout, --warm-up, --seed, --scenario, --until, --interactive, \
+    --delivery, --loss, --duplication, --jitter, --processors, --durable, --power-loss, --virtual-time, --experiments, \
+    --check-determinism, --strict, --excuse-faults, --check-progress, --quiet, --verbose, --json, --junit, --markdown, \
+    --check-timeout.\n\n\
     Exit status: 0 if every test was valid, 1 if a test was invalid, 2 if a test was undecided or stopped early, 3 if \
     --check-determinism found a difference, 254 for invalid arguments, 255 if a test was aborted, 130 after Ctrl-C.";
 
@@ -44,12 +45,11 @@ pub(in crate::cli) struct TestArguments {
 /// The program under test and the client workload.
 #[derive(Debug, Args)]
 pub(super) struct SubjectArguments {
-    /// The workload to run (listed below) [default: lin-kv]
+    /// The workload to run (listed below) [default: lin-kv, or custom with --client]
     #[arg(short, long, value_name = "NAME")]
     pub(super) workload: Option<String>,
-    /// The node executable, which runs in a temporary folder [default: the built-in node]
-    #[arg(long, value_name = "FILE")]
-    pub(super) bin: Option<String>,
+    #[command(flatten)]
+    pub(super) programs: ProgramArguments,
     /// Duration of the main phase in seconds [default: 60]
     #[arg(long, value_name = "S")]
     pub(super) time_limit: Option<String>,

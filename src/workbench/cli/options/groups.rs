@@ -3,6 +3,49 @@
 
 use clap::Args;
 
+use crate::runner::{ClientProgram, NodeSource, Server};
+
+/// The programs under test, and the programs that test them.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ProgramArguments {
+    /// The node executable, which runs in a temporary folder [default: the built-in node]
+    #[arg(long, value_name = "FILE")]
+    pub(super) bin: Option<String>,
+    /// A shell command that runs a server on each node, in place of --bin; it can use $NODE, $INDEX and $PEERS
+    #[arg(long, value_name = "COMMAND", conflicts_with = "bin", requires = "ready")]
+    pub(super) server: Option<String>,
+    /// A TCP port that the server opens once it is ready, or a shell command that then succeeds
+    #[arg(long, value_name = "PORT|COMMAND", requires = "server")]
+    pub(super) ready: Option<String>,
+    /// How each node appears in the comma-separated list $PEERS, such as '$NODE:2380' [default: $NODE]
+    #[arg(long, value_name = "TEMPLATE", requires = "server")]
+    pub(super) peer: Option<String>,
+    /// A program that performs and reports the operations, on hosts of its own [default: the built-in clients]
+    #[arg(long, value_name = "PROGRAM")]
+    pub(super) client: Option<String>,
+    /// An argument for the client program; may be repeated
+    #[arg(long, value_name = "ARGUMENT", requires = "client", allow_hyphen_values = true)]
+    pub(super) client_arg: Vec<String>,
+    /// Read the assertions that nodes and clients make with an Antithesis SDK, and fail the test if one is violated
+    #[arg(long)]
+    pub(super) assertions: bool,
+}
+
+impl ProgramArguments {
+    /// Returns the nodes that the arguments select.
+    pub(in crate::cli) fn nodes(&self) -> NodeSource {
+        match (&self.bin, self.server.clone().zip(self.ready.clone())) {
+            (Some(bin), _) => NodeSource::Program(bin.into()),
+            (None, Some((command, ready))) => NodeSource::Server(Server { command, ready, peer: self.peer.clone() }),
+            (None, None) => NodeSource::Builtin,
+        }
+    }
+
+    pub(in crate::cli) fn client(&self) -> Option<ClientProgram> {
+        self.client.as_ref().map(|path| ClientProgram { path: path.into(), arguments: self.client_arg.clone() })
+    }
+}
+
 /// The requests that the clients send.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct LoadArguments {
@@ -66,6 +109,9 @@ pub(in crate::cli) struct CheckerArguments {
     /// Comma-separated consistency models to check [default: strict-serializable]
     #[arg(long, value_name = "M")]
     pub(in crate::cli) consistency_models: Vec<String>,
+    /// A program that checks the history too; it reads the operations on stdin and prints its verdict
+    #[arg(long, value_name = "PROGRAM")]
+    pub(in crate::cli) checker: Option<String>,
     /// Seconds to search for a valid order of operations before the verdict becomes unknown [default: 60]
     #[arg(long, value_name = "S")]
     pub(in crate::cli) check_timeout: Option<String>,
@@ -77,6 +123,7 @@ pub(in crate::cli) struct CheckerArguments {
 /// All shared groups of one command line.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::cli) struct SharedArguments<'a> {
+    pub(in crate::cli) programs: &'a ProgramArguments,
     pub(in crate::cli) load: &'a LoadArguments,
     pub(in crate::cli) network: &'a NetworkArguments,
     pub(in crate::cli) timing: &'a NemesisArguments,

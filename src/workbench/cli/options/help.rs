@@ -32,6 +32,6 @@ pub(in crate::cli) fn workloads(after: &str) -> StyledStr {
         let (name, about) = (kind.name(), kind.descriptor().about);
         format!("\n  {LITERAL}{name}{LITERAL:#}{:1$}{about}", "", 17 - name.len())
     };
-    let list = WorkloadKind::ALL.map(line).concat();
+    let list: String = WorkloadKind::all().map(line).collect();
     format!("{}{list}\n\n{after}", heading("Workloads")).trim_end().to_owned().into()
 }

@@ -147,11 +147,14 @@ fn split_list(list: &str) -> impl Iterator<Item = &str> {
 
 /// Reads the options that `test` and `swarm` share. Returns them together with the value of `--check-timeout`.
 fn read_shared<'a>(arguments: SharedArguments<'a>, reader: &mut OptionReader<'a>) -> (Overrides, Option<Duration>) {
-    let SharedArguments { load, network, timing, checks } = arguments;
+    let SharedArguments { programs, load, network, timing, checks } = arguments;
     let integer = |text: &str| text.parse().ok();
     let topologies = format!("one of {}", Topology::ALL.map(|(name, _)| name).join(", "));
     let shapes = "constant, uniform, or exponential";
     let overrides = Overrides {
+        client: programs.client(),
+        checker: checks.checker.as_ref().map(Into::into),
+        assertions: programs.assertions,
         concurrency: reader.optional_number("concurrency", load.concurrency.as_ref(), concurrency),
         rate: reader.optional_number("rate", load.rate.as_ref(), number),
         init_timeout: reader.optional_number("init-timeout", network.init_timeout.as_ref(), duration),
@@ -207,7 +210,7 @@ fn read_disks(arguments: &TestArguments, config: &mut TestConfig) -> Option<Stri
 /// Returns a note if the built-in nodes may restart with an earlier wall clock and no disk, which they do not support.
 pub(in crate::cli) fn clock_note(config: &TestConfig) -> Option<String> {
     let has = |wanted| config.planned_faults().any(|fault| fault == wanted);
-    let is_unsupported = config.subject == NodeSource::Builtin && !config.durable && config.workload.node().stores();
+    let is_unsupported = config.subject == NodeSource::Builtin && !config.durable && config.workload.has_durable_node();
     let note =
         "without --durable, a built-in node that restarts after its clock was set back may be ignored by its peers";
     (is_unsupported && has(Fault::Kill) && has(Fault::ClockBack)).then(|| note.to_owned())
@@ -218,10 +221,12 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let TestArguments { subject, cluster, time, output, .. } = arguments;
     let mut reader = OptionReader::default();
     let mut config = TestConfig { virtual_time: time.virtual_time, ..TestConfig::default() };
-    let workload = subject.workload.as_deref().map_or(Ok(config.workload), workload_named);
+    config.client = subject.programs.client();
+    let default = if config.client.is_some() { WorkloadKind::Custom } else { config.workload };
+    let workload = subject.workload.as_deref().map_or(Ok(default), workload_named);
     let workload = workload.map_err(|error| reader.errors.push(error.to_string())).ok();
     config.workload = workload.unwrap_or(config.workload);
-    config.subject = NodeSource::from_bin(subject.bin.as_ref());
+    config.subject = subject.programs.nodes();
     config.rules = rules(arguments);
     config.arguments.clone_from(&arguments.arguments);
     let nodes = reader.nodes(arguments);
@@ -231,9 +236,10 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let count = config.nodes.len();
     // The default concurrency is doubled if the workload needs more threads, but only if -w was given, so that a bare
     // `gloomers test` remains an error, as in Maelstrom.
-    let fits = |threads| config.workload.begin(&config.workload_options()).fits(count, threads).is_ok();
+    let fits = |threads| config.clients().fits(count, threads).is_ok();
     config.concurrency = if subject.workload.is_none() || fits(count) { count } else { 2 * count };
     let shared = SharedArguments {
+        programs: &subject.programs,
         load: &subject.load,
         network: &cluster.network,
         timing: &arguments.faults.timing,
@@ -261,14 +267,14 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let problems: Vec<_> = config.problems().into_iter().map(|problem| reader.describe(problem)).collect();
     reader.errors.extend(problems);
     if let Some(workload) = workload {
-        reader.errors.extend(node_problem(workload, arguments));
-        let wants_disks = cluster.durable == Some(true) && subject.bin.is_none();
+        reader.errors.extend(node_problem(&config));
+        let wants_disks = cluster.durable == Some(true) && config.subject == NodeSource::Builtin;
         reader.errors.extend(wants_disks.then(|| durability_error(workload)).flatten());
     }
     if time.check_determinism && !time.virtual_time {
         reader.errors.push("--check-determinism requires --virtual-time: real-time runs always differ".to_owned());
     }
-    let unnamed = subject.workload.is_none();
+    let unnamed = subject.workload.is_none() && config.client.is_none();
     let unnamed = unnamed.then(|| format!("no -w was given, so the workload is {}", config.workload.name()));
     // The workload's own requirements can be checked only once all other options are valid.
     if reader.errors.is_empty() {
@@ -312,15 +318,15 @@ const fn rules(TestArguments { judgement, rules, .. }: &TestArguments) -> Rules 
 
 /// Reads the options for the machine that is simulated in virtual time.
 fn read_machine<'a>(arguments: &'a TestArguments, config: &mut TestConfig, reader: &mut OptionReader<'a>) {
-    let TestArguments { time, subject, .. } = arguments;
+    let time = &arguments.time;
     config.jitter = config.default_jitter();
     reader.set(&mut config.jitter, "jitter", time.jitter.as_ref(), jitter);
     reader.number(&mut config.processors, "processors", time.processors.as_ref(), |text| text.parse().ok());
-    if config.processors != 1 && subject.bin.is_none() {
+    if config.processors != 1 && !config.has_programs() {
         reader.notes.push("--processors has no effect on built-in nodes, which are single-threaded".to_owned());
     }
     config.power_loss = arguments.faults.power_loss;
-    if config.power_loss && subject.bin.is_none() {
+    if config.power_loss && !config.has_programs() {
         let note = "--power-loss has no effect on built-in nodes, for which every kill is already a power failure";
         reader.notes.push(note.to_owned());
     }
@@ -361,12 +367,15 @@ fn read_stepping<'a>(
 
 /// Returns an error if this machine cannot run the program in virtual time, or if the built-in node rejects its
 /// arguments.
-fn node_problem(workload: WorkloadKind, arguments: &TestArguments) -> Option<String> {
-    match (&arguments.subject.bin, arguments.time.virtual_time) {
-        (Some(_), true) => can_trace().err().map(|error| error.to_string()),
-        (Some(_), false) => None,
-        (None, _) => check_builtin_arguments(workload, &arguments.arguments).err().map(|error| error.to_string()),
+fn node_problem(config: &TestConfig) -> Option<String> {
+    if config.virtual_time
+        && config.has_programs()
+        && let Err(error) = can_trace()
+    {
+        return Some(error.to_string());
     }
+    let error = check_builtin_arguments(config.workload, &config.arguments).err();
+    error.filter(|_| config.subject == NodeSource::Builtin).map(|error| error.to_string())
 }
 
 /// Checks the arguments for a workload's built-in node. A workload or a program given without `-w` or `--bin` ends up
@@ -375,7 +384,8 @@ pub(in crate::cli) fn check_builtin_arguments(
     workload: WorkloadKind,
     arguments: &[String],
 ) -> Result<(), ArgumentError> {
-    workload.node().check(arguments).map_err(|error| {
+    let Some(node) = workload.node() else { return Ok(()) };
+    node.check(arguments).map_err(|error| {
         let forgotten = arguments.first().and_then(|first| {
             let is_program = || Path::new(first).is_file().then_some("--bin");
             let option = WorkloadKind::named(first).ok().map(|_| "-w").or_else(is_program)?;
@@ -460,10 +470,10 @@ fn duration(text: &str) -> Option<Duration> {
 /// Returns the error for `--durable` if the workload's built-in node does not persist any state.
 pub(in crate::cli) fn durability_error(workload: WorkloadKind) -> Option<String> {
     let name = workload.name();
-    let stores = |kind: &WorkloadKind| kind.node().stores();
-    let others: Vec<_> = WorkloadKind::ALL.into_iter().filter(stores).map(WorkloadKind::name).collect();
+    let stores = |kind: &WorkloadKind| kind.has_durable_node();
+    let others: Vec<_> = WorkloadKind::MAELSTROM.into_iter().filter(stores).map(WorkloadKind::name).collect();
     let why = format!("--durable: the built-in {name} node has no persistent state; use one of {}", others.join(", "));
-    (!stores(&workload)).then_some(why)
+    (workload.node().is_some() && !stores(&workload)).then_some(why)
 }
 
 /// Parses a comma-separated list of faults and removes duplicates.
@@ -495,6 +505,6 @@ fn consistency_models(text: &str) -> Result<Vec<String>, ValueError> {
 
 /// Looks up a workload by name. The error suggests a similar name.
 pub(in crate::cli) fn workload_named(name: &str) -> Result<WorkloadKind, ArgumentError> {
-    let hint = || did_you_mean(name, &WorkloadKind::ALL.map(WorkloadKind::name));
+    let hint = || did_you_mean(name, &WorkloadKind::names());
     WorkloadKind::named(name).map_err(|error| ArgumentError::UnknownWorkload { error, hint: hint() })
 }

@@ -42,7 +42,7 @@ fn read_back(config: &TestConfig) -> TestConfig {
 
 prop_compose! {
     fn cluster()(
-        workload in select(&WorkloadKind::ALL[..]),
+        workload in select(&WorkloadKind::MAELSTROM[..]),
         program in proptest::option::of((select(&AWKWARD[..]), subsequence(&AWKWARD[..], 0..3))),
         nodes in prop_oneof![
             (1_usize..6).prop_map(TestConfig::numbered_nodes),
@@ -99,7 +99,7 @@ prop_compose! {
         (virtual_time, jitter, processors) in (prop::bool::weighted(0.8), select(&Jitter::ALL[..]), 1_u32..3),
     ) -> TestConfig {
         let scenario = if has_scenario { "[[step]]\nat = \"1.5s\"\ndo = \"heal\"\n" } else { "" };
-        let can_store = cluster.subject != NodeSource::Builtin || cluster.workload.node().stores();
+        let can_store = cluster.subject != NodeSource::Builtin || cluster.workload.has_durable_node();
         let is_possible = |fault: &Fault| (virtual_time || !fault.is_virtual()) && (can_store || !fault.is_of_disks());
         let nemesis: Vec<_> = nemesis.into_iter().filter(is_possible).collect();
         let nemesis_interval = if nemesis.is_empty() { cluster.nemesis_interval } else { Duration::from_nanos(gap) };
@@ -136,7 +136,7 @@ proptest! {
 
 #[test]
 fn the_command_for_a_swarm_seed_parses_back_to_the_same_test() {
-    for workload in WorkloadKind::ALL {
+    for workload in WorkloadKind::MAELSTROM {
         for config in (0..10).map(|seed| Swarm::of(workload).config(seed)) {
             let read = read_back(&config);
             // The nemesis interval is not printed when there are no faults.

@@ -65,7 +65,7 @@ fn the_slow_and_skew_faults_require_virtual_time() {
 fn concurrency_can_be_a_multiple_of_the_node_count() {
     assert_eq!(valid_config("-w echo --node-count 3 --concurrency 4n").concurrency, 12);
     assert_eq!(valid_config("-w echo --node-count 3 --concurrency 4").concurrency, 4);
-    for workload in WorkloadKind::ALL {
+    for workload in WorkloadKind::MAELSTROM {
         let expected = if workload == WorkloadKind::LinKv { 6 } else { 3 };
         assert_eq!(
             valid_config(&format!("-w {} --node-count 3", workload.name())).concurrency,
@@ -192,7 +192,8 @@ fn all_errors_are_reported_at_once() {
 fn a_command_line_creates_a_simulation_or_reports_all_errors() {
     let failure = Simulation::command("-w echo --rate x --latency x").map(drop).expect_err("two errors").to_string();
     assert!(failure.contains("\"--rate x\"") && failure.contains("\"--latency x\""), "{failure}");
-    assert_eq!(Simulation::command("-w kafka").map(|simulation| simulation.workload()).ok(), Some(WorkloadKind::Kafka));
+    assert_eq!(Simulation::command("-w kafka").map(|simulation| simulation.workload().name()).ok(), Some("kafka"));
+    assert!(Simulation::command("-w kafka --client c").is_err());
 }
 
 #[test]
@@ -314,7 +315,7 @@ fn help_is_not_an_error() {
     let Err(Rejection::Help(text)) = parse("--help") else { panic!("no help") };
     let text = text.to_string();
     assert!(text.contains("--latency-dist"), "{text}");
-    for kind in WorkloadKind::ALL {
+    for kind in WorkloadKind::MAELSTROM {
         let line = text.lines().find(|line| line.trim_start().starts_with(kind.name()));
         assert!(line.is_some_and(|line| line.ends_with(kind.descriptor().about)), "{}: {text}", kind.name());
     }
@@ -342,7 +343,7 @@ fn models_are_split_at_commas_with_or_without_spaces() {
 
 #[test]
 fn an_unknown_model_is_rejected_for_every_workload() {
-    for workload in WorkloadKind::ALL {
+    for workload in WorkloadKind::MAELSTROM {
         let line = ["-w", workload.name(), "--concurrency", "10", "--consistency-models", "serialisable"];
         let Err(Rejection::Errors(errors)) = TestOptions::parse(line.map(OsString::from)) else {
             panic!("{workload:?}")

@@ -174,7 +174,7 @@ impl StateMachine for SkipsSyncs {
 
 /// Asserts that some seed fails for durable nodes that skip syncs, and that the correct nodes pass that seed.
 fn assert_skipping_is_found(workload: WorkloadKind) {
-    let program = *workload.node();
+    let program = *workload.node().expect("a built-in node");
     let nodes = move |count: usize, seed: u64, _: &[String]| {
         Ok(SimulatedCluster::with_disks(count, seed, move |StartParams { incarnation, seed, stored, .. }| {
             Box::new(SkipsSyncs { engine: engine(program, incarnation, seed, stored), wake_ups: 0 })
