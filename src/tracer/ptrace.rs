@@ -56,7 +56,7 @@ mod work;
 
 pub use nodes::{Status, explain_refusal};
 pub use pace::Pace;
-pub use system::block_sigchld;
+pub use system::{block_sigchld, unblock_sigchld_on_spawn};
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};

@@ -4,6 +4,9 @@
 //! checks the history even after a crash, and `gloomers check` calls [`judge_stored`]. No other code decides what
 //! counts as a failure, so a configuration gets the same verdict whichever command runs it.
 
+mod added;
+#[cfg(feature = "command")]
+mod checker;
 mod checks;
 mod discount;
 mod evidence;
@@ -20,6 +23,7 @@ use crate::check::{CheckerOptions, SearchBudget, Verdict, sent_values};
 use crate::edn::Value;
 use crate::runner::{Outcome, TestConfig, TestError};
 
+pub use added::{AddedFindings, AddedReport, anomaly_name};
 pub use checks::{Check, CheckOutcome};
 pub use discount::Layout;
 pub use excuses::check_after_kills;
@@ -45,7 +49,8 @@ pub struct Assessment {
     pub checks: Vec<CheckOutcome>,
     /// The strict checks that failed but do not affect the verdict, because `--strict` is off.
     pub warnings: Vec<CheckOutcome>,
-    /// The verdict. It equals Maelstrom's unless the test has additional [rules](crate::runner::Rules).
+    /// The verdict. It equals Maelstrom's unless the test has [added checks](Check::ADDED) or additional
+    /// [rules](crate::runner::Rules).
     pub verdict: Verdict,
 }
 
@@ -74,7 +79,10 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let mut extended = outcome.extended.clone();
     extended.remarks.extend(evidence::missing_overlap(outcome, config));
     extended.remarks.extend(evidence::unchecked(&*excused.report, config));
+    let mut added = Vec::new();
+    added.extend(results::checker_report(config.checker.as_deref(), history, &options.budget));
     let results = Results {
+        added,
         extended: Some(extended),
         strict_workload: excused.strict_report,
         ..Results::with_report(excused.report, history, &options, Some(&outcome.counts))

@@ -9,6 +9,7 @@ mod case;
 mod generate;
 mod report;
 mod seeds;
+mod undecided;
 
 use std::ops::RangeInclusive;
 

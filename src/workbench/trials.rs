@@ -84,6 +84,10 @@ pub fn run_and_judge_within(
     });
     let is_over_budget = || max_work.is_some_and(|max_work| work.get() > max_work);
     let judgement = (!is_over_budget()).then(|| judge(&outcome, config, budget));
+    // The cancellation may have interrupted a checker program, and its verdict is then meaningless.
+    if config.checker.is_some() && is_canceled() {
+        return Err(Unfinished::Canceled);
+    }
     let judgement = judgement.filter(|_| !is_over_budget()).ok_or(Unfinished::OverBudget)?;
     outcome.work = work.get();
     Ok(JudgedRun { outcome, judgement })

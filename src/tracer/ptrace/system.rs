@@ -313,6 +313,17 @@ pub fn block_sigchld() {
     block_signal(libc::SIGCHLD, true);
 }
 
+/// Keeps an untraced command from inheriting the effect of [`block_sigchld`]. With the signal blocked, some programs
+/// wait forever for their own children.
+pub fn unblock_sigchld_on_spawn(command: &mut Command) {
+    let unblock = || {
+        block_signal(libc::SIGCHLD, false);
+        Ok(())
+    };
+    // SAFETY: between fork and exec the closure makes one system call; it neither allocates nor locks.
+    unsafe { command.pre_exec(unblock) };
+}
+
 /// Returns the `siginfo_t` of the signal that is about to be delivered to a stopped thread.
 pub(super) fn signal_info(tid: pid_t) -> io::Result<[u8; 128]> {
     let mut info = [0_u8; 128];

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// Determines when a checker gives up. Checkers never read a clock, so any deadline comes from the caller.
 #[derive(Clone, Default)]
@@ -11,6 +12,8 @@ pub enum SearchBudget {
     Steps,
     /// Give up when this function, which is polled periodically, returns true. Memory limits still apply.
     Until(Rc<dyn Fn() -> bool>),
+    /// Like `Until`, for a function that returns true after this much real time.
+    Timed(Duration, Rc<dyn Fn() -> bool>),
 }
 
 impl SearchBudget {
@@ -24,15 +27,21 @@ impl SearchBudget {
     pub fn is_exhausted(&self) -> bool {
         match self {
             Self::Steps => false,
-            Self::Until(is_over) => is_over(),
+            Self::Until(is_over) | Self::Timed(_, is_over) => is_over(),
         }
+    }
+
+    /// Returns the limit on real time, if the budget is one.
+    #[must_use]
+    pub const fn time_limit(&self) -> Option<Duration> {
+        if let Self::Timed(limit, _) = self { Some(*limit) } else { None }
     }
 
     /// Returns the step limit for a search whose default limit is `bound`. A deadline replaces the step limit.
     pub(super) const fn steps(&self, bound: u64) -> u64 {
         match self {
             Self::Steps => bound,
-            Self::Until(_) => u64::MAX,
+            Self::Until(_) | Self::Timed(..) => u64::MAX,
         }
     }
 }
@@ -42,6 +51,7 @@ impl fmt::Debug for SearchBudget {
         f.write_str(match self {
             Self::Steps => "Steps",
             Self::Until(_) => "Until",
+            Self::Timed(..) => "Timed",
         })
     }
 }

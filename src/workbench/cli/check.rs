@@ -13,6 +13,7 @@ use crate::check::{self, Verdict};
 use crate::cli::options::{
     ArgumentError, JudgementArguments, Rejection, ValueError, judgement, workload_named, workloads,
 };
+use crate::cluster::program::executable;
 use crate::edn::{self, Value};
 use crate::explain::Evidence;
 use crate::history::{History, decoded, open};
@@ -52,9 +53,9 @@ pub(super) struct CheckArguments {
     /// A history file (EDN, JSON or history.txt, optionally compressed), a folder that contains one, or - for stdin
     #[arg(required = true)]
     history: Vec<PathBuf>,
-    /// The workload that produced the history (listed below)
-    #[arg(short, long, value_name = "NAME")]
-    workload: String,
+    /// The workload that produced the history (listed below) [default with --checker: custom]
+    #[arg(short, long, value_name = "NAME", required_unless_present = "checker")]
+    workload: Option<String>,
     /// The value of every register before its first write, in EDN or JSON [default: nil]
     #[arg(long, value_name = "V")]
     initial_value: Option<String>,
@@ -117,22 +118,28 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
 impl CheckPlan {
     /// Validates the arguments, or returns all errors.
     fn new(arguments: &CheckArguments) -> Result<Self, Vec<String>> {
-        let (judgement, workload) = (judgement(&arguments.judgement), workload_named(&arguments.workload));
+        let judgement = judgement(&arguments.judgement);
+        let workload = arguments.workload.as_deref().map_or(Ok(WorkloadKind::Custom), workload_named);
+        let checker = arguments.judgement.checks.checker.as_ref().map(PathBuf::from);
         let initial = arguments.initial_value.as_deref().map_or(Ok(Value::Nil), initial_value);
         let is_stdin_repeated = arguments.history.iter().filter(|path| *path == Path::new(STDIN)).count() > 1;
         let repeated =
             is_stdin_repeated.then(|| format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
-        match (judgement, workload, initial, repeated) {
-            (Ok((availability, consistency_models, report)), Ok(workload), Ok(initial_value), None) => {
+        let unusable = checker_problem(checker.as_deref(), workload.as_ref().ok().copied());
+        let problems: Vec<_> = repeated.into_iter().chain(unusable).collect();
+        match (judgement, workload, initial) {
+            (Ok((availability, consistency_models, report)), Ok(workload), Ok(initial_value))
+                if problems.is_empty() =>
+            {
                 let options =
                     check::CheckerOptions { availability, consistency_models, initial_value, ..Default::default() };
-                let rules =
-                    StoredRules { is_strict: arguments.judgement.checks.strict, ignores_stats: arguments.no_stats };
+                let is_strict = arguments.judgement.checks.strict;
+                let rules = StoredRules { is_strict, ignores_stats: arguments.no_stats, checker };
                 Ok(Self { workload, unused: unused_options(arguments, workload, &options), options, rules, report })
             }
-            (judgement, workload, initial, repeated) => {
+            (judgement, workload, initial) => {
                 let invalid = workload.err().into_iter().chain(initial.err());
-                let others = invalid.map(|error| error.to_string()).chain(repeated);
+                let others = invalid.map(|error| error.to_string()).chain(problems);
                 Err(judgement.err().into_iter().flatten().chain(others).collect())
             }
         }
@@ -167,7 +174,7 @@ impl CheckPlan {
         let options =
             check::CheckerOptions { budget: time_limit(self.report.check_timeout), sent, ..self.options.clone() };
         let activity = activity.then("checking the history");
-        let mut judged = judge_stored(self.workload, &history, &options, counts.as_ref(), self.rules);
+        let mut judged = judge_stored(self.workload, &history, &options, counts.as_ref(), &self.rules);
         judged.notes.extend_from_slice(&self.unused);
 
         let (assessment, edn) = (&judged.assessment, judged.to_edn(&name));
@@ -179,18 +186,18 @@ impl CheckPlan {
         if let Some((setting, _)) = &messages {
             print_tested(&one_line(&setting.tested), output.writer)?;
         }
-        let report = &*assessment.results.workload;
+        let results = &assessment.results;
         let activity = Activity::begin("explaining the result");
         let explained = match evidence.zip(file.as_deref()) {
             _ if assessment.verdict == Verdict::True => Vec::new(),
             Some((evidence, file)) => {
                 let folder = folder_of(file);
-                let counts_extended = self.rules.is_strict || !report.requested_violations().is_empty();
-                let mut findings = Findings::of(&evidence, Some(report), counts_extended);
+                let counts_extended = self.rules.is_strict || !results.workload.requested_violations().is_empty();
+                let mut findings = Findings::of(&evidence, Some(results), counts_extended);
                 findings.add_locations(&evidence, &Locations::stored(folder));
                 findings.short_report(folder)
             }
-            None => Findings::of_history(report).full_report(),
+            None => Findings::of_history(results).full_report(),
         };
         drop(activity);
         let facts = SummaryContext {
@@ -227,12 +234,25 @@ impl CheckPlan {
             return closing(&judged.assessment, None, screen);
         }
         let uses_registers = self.workload.descriptor().data == Data::Registers;
-        let passes = if uses_registers { "is linearizable" } else { "passes the workload's checker" };
+        let passes = match (self.rules.checker.is_some(), uses_registers) {
+            (true, _) => "passes the checkers",
+            (false, true) => "is linearizable",
+            (false, false) => "passes the workload's checker",
+        };
         let message = format!(
             "The history {passes}, but it fails Maelstrom's statistics rule that every kind of operation must succeed \
              at least once. Pass --no-stats to disable that rule."
         );
         format!("{}{}", warning_lines(&judged.assessment, screen), screen.wrap(&message, 0))
+    }
+}
+
+/// Returns the reason why the checker program cannot be used, or why the workload needs one.
+fn checker_problem(checker: Option<&Path>, workload: Option<WorkloadKind>) -> Option<String> {
+    match checker {
+        Some(path) => executable(path).err().map(|why| format!("{} cannot be executed: {why}", path.display())),
+        None => (workload == Some(WorkloadKind::Custom))
+            .then(|| "-w custom checks nothing by itself; give a program with --checker".to_owned()),
     }
 }
 
@@ -248,12 +268,11 @@ fn initial_value(text: &str) -> Result<Value, ArgumentError> {
 /// Returns a note for each given option that the workload does not use.
 fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &check::CheckerOptions) -> Vec<Note> {
     let (data, given) = (workload.descriptor().data, &arguments.judgement);
+    let has_time_limit =
+        given.checks.checker.is_some() || matches!(data, Data::Registers | Data::Lists | Data::Versions);
     let unused = [
         ("--initial-value", arguments.initial_value.is_some() && !matches!(data, Data::Registers | Data::Versions)),
-        (
-            "--check-timeout",
-            given.checks.check_timeout.is_some() && !matches!(data, Data::Registers | Data::Lists | Data::Versions),
-        ),
+        ("--check-timeout", given.checks.check_timeout.is_some() && !has_time_limit),
         ("--strict", given.checks.strict && matches!(data, Data::Nothing | Data::Ids)),
     ];
     let unused =

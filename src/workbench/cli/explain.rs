@@ -14,7 +14,7 @@ use crate::check::CheckerOptions;
 use crate::edn::Value;
 use crate::explain::{Evidence, Explanation, Question};
 use crate::json;
-use crate::judge::{Layout, check_after_kills};
+use crate::judge::{AddedFindings, Layout, check_after_kills};
 use crate::locate::Locations;
 use crate::locate::unreached::{self, UnreachedError};
 use crate::quote::one_line;
@@ -172,7 +172,7 @@ fn explained(arguments: &ExplainArguments, run: &Path) -> Result<(String, Findin
     Ok((tested, findings))
 }
 
-/// Checks the history again, and explains all anomalies of the run in `folder`.
+/// Checks the history again, and explains all anomalies of the run in `folder`. A checker program is not run again.
 fn all_findings(evidence: &Evidence<'_>, folder: &Path) -> Findings {
     let Evidence { setting, history, .. } = evidence;
     let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
@@ -180,8 +180,9 @@ fn all_findings(evidence: &Evidence<'_>, folder: &Path) -> Findings {
         CheckerOptions { consistency_models, budget: time_limit(CHECK_TIMEOUT), sent, ..CheckerOptions::default() };
     let layout = setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
     let report = check_after_kills(setting.workload, history, &options, layout).report;
-    let mut findings = Findings::all(evidence, Some(&*report));
-    findings.add_failed_checks(evidence, stored_run::failed_checks(folder));
+    let results = stored_run::results(folder);
+    let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(&results));
+    findings.add_failed_checks(evidence, stored_run::failed_checks(&results));
     findings
 }
 

@@ -78,10 +78,14 @@ pub(super) fn test(folder: &Path) -> Result<TestConfig, RunError> {
     Ok(config)
 }
 
-/// Returns a reason for each check that did not pass, according to the results of the run in `folder`.
-pub(super) fn failed_checks(folder: &Path) -> Vec<String> {
-    let results = std::fs::read(folder.join("results.json")).ok();
-    let results: Json = results.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+/// Returns the results of the run in `folder`, or null if they cannot be read.
+pub(super) fn results(folder: &Path) -> Json {
+    let text = std::fs::read(folder.join("results.json")).ok();
+    text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+}
+
+/// Returns a reason for each check that did not pass, according to a run's [`results`].
+pub(super) fn failed_checks(results: &Json) -> Vec<String> {
     let checks = results.as_object().into_iter().flatten().filter(|(name, _)| *name != "gloomers");
     let failed = checks.filter(|(_, check)| check.get("valid").is_some_and(|valid| valid != true));
     let strict = results["gloomers"]["strict-findings"].as_array().into_iter().flatten();

@@ -6,6 +6,7 @@
 #![expect(clippy::disallowed_methods, reason = "this module provides the real clock to the test")]
 
 mod child;
+pub mod filter;
 pub mod interrupts;
 mod reaper;
 

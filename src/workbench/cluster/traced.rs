@@ -23,7 +23,7 @@ use gossip_gloomers_tracer::{self as tracer, Tracer, explain_refusal, folders};
 use mio::unix::pipe::{Receiver, Sender};
 
 #[cfg(feature = "command")]
-pub use gossip_gloomers_tracer::block_sigchld;
+pub use gossip_gloomers_tracer::{block_sigchld, unblock_sigchld_on_spawn};
 
 /// Whether programs can be traced on this platform.
 pub const IS_POSSIBLE: bool = true;

@@ -35,6 +35,10 @@ impl TracedCluster {
 #[cfg(feature = "command")]
 pub fn block_sigchld() {}
 
+/// Does nothing, because the signal is never blocked.
+#[cfg(feature = "command")]
+pub fn unblock_sigchld_on_spawn(_: &mut std::process::Command) {}
+
 impl Cluster for TracedCluster {
     fn now(&self) -> Time {
         match *self {}

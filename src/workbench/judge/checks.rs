@@ -11,8 +11,8 @@ use crate::runner::{Convergence, Divergence, ExtendedResults};
 /// The anomaly name used when the replicas could not be compared, for example because a node did not reply.
 const NOT_COMPARED: &str = "not-compared";
 
-/// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by two checks for
-/// stored histories. The rest are [strict](Self::is_strict).
+/// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
+/// [added checks](Self::ADDED) and two checks for stored histories. The rest are [strict](Self::is_strict).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
     /// Plots, which are always valid.
@@ -29,6 +29,8 @@ pub enum Check {
     Net,
     /// [`Results::workload`]
     Workload,
+    /// The program that `--checker` names.
+    Checker,
     /// Whether a stored history is free of [`CheckReport::requested_violations`].
     Reads,
     /// Whether a stored history gave the checker anything to check.
@@ -54,6 +56,9 @@ pub enum Check {
 }
 
 impl Check {
+    /// The checks that options add to a test; see [`Results::added`].
+    pub const ADDED: [Self; 1] = [Self::Checker];
+
     /// Returns the name used in results and reports.
     pub const fn name(self) -> &'static str {
         match self {
@@ -64,6 +69,7 @@ impl Check {
             Self::Availability => "availability",
             Self::Net => "net",
             Self::Workload => "workload",
+            Self::Checker => "checker",
             Self::Reads => "reads",
             Self::Coverage => "coverage",
             Self::Gloomers => "gloomers",
@@ -80,8 +86,11 @@ impl Check {
 
     /// Returns whether the check affects the verdict only with `--strict`.
     pub const fn is_strict(self) -> bool {
-        use Check::{Availability, Coverage, Exceptions, Net, Perf, Reads, Stats, Timeline, Workload};
-        !matches!(self, Perf | Timeline | Exceptions | Stats | Availability | Net | Workload | Reads | Coverage)
+        use Check::{Availability, Checker, Coverage, Exceptions, Net, Perf, Reads, Stats, Timeline, Workload};
+        !matches!(
+            self,
+            Perf | Timeline | Exceptions | Stats | Availability | Net | Workload | Checker | Reads | Coverage
+        )
     }
 
     /// Returns whether failing this check adds a caveat to a valid verdict, even without `--strict`.
@@ -96,7 +105,7 @@ impl Check {
             Self::Completed => 0,
             Self::Muted => 1,
             Self::Races => 2,
-            Self::Workload => 3,
+            Self::Workload | Self::Checker => 3,
             Self::Progress => 4,
             Self::Reads | Self::Gloomers => 5,
             Self::Converged => 6,
@@ -151,6 +160,7 @@ impl CheckOutcome {
             | Check::Availability
             | Check::Net
             | Check::Workload
+            | Check::Checker
             | Check::Reads
             | Check::Coverage
             | Check::Gloomers
@@ -180,12 +190,13 @@ pub(super) const fn violation(anomaly: &'static str, sentence: String) -> Violat
 /// Returns the outcome of every check that depends only on the results, including the strict checks.
 pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
     let mut outcomes: Vec<_> = results.reports().map(|(check, report)| of_report(check, report, results)).collect();
+    outcomes.extend(results.added.iter().map(|added| of_report(added.check, &*added.report, results)));
     outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload)));
     outcomes.extend(results.extended.iter().flat_map(of_run));
     outcomes
 }
 
-/// Returns the outcome of one of Maelstrom's checks.
+/// Returns the outcome of one of Maelstrom's checks, or of an added check.
 fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> CheckOutcome {
     let look_at = if matches!(check, Check::Stats | Check::Availability | Check::Exceptions) {
         ["history.txt", "report.html", "node-logs"]

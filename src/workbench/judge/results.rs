@@ -1,13 +1,16 @@
 //! The results of a run: every checker's report, plus the measurements that Maelstrom does not take.
 
 use std::any::Any;
+use std::path::Path;
 
-use super::Check;
+#[cfg(feature = "command")]
+use super::checker::{self, CheckerReport};
+use super::{AddedReport, Check};
 use crate::check::availability::{self, AvailabilityReport};
 use crate::check::exceptions::{self, ExceptionsReport};
 use crate::check::net::{self, NetReport};
 use crate::check::stats::{self, StatsReport};
-use crate::check::{CheckError, CheckReport, CheckerOptions, Verdict};
+use crate::check::{CheckError, CheckReport, CheckerOptions, SearchBudget, Verdict};
 use crate::cluster::crash_output::DataRace;
 use crate::edn::Value;
 use crate::history::History;
@@ -31,6 +34,8 @@ pub struct Results {
     pub workload: Box<dyn CheckReport>,
     /// The report to use for the strict checks, if it differs from [`Results::workload`].
     pub strict_workload: Option<Box<dyn CheckReport>>,
+    /// The reports of the checks that options added to the test.
+    pub added: Vec<AddedReport>,
     /// The measurements that Maelstrom does not report; `None` for a stored history.
     pub extended: Option<ExtendedResults>,
 }
@@ -38,6 +43,17 @@ pub struct Results {
 /// Runs the workload's checker. If the checker cannot reach a verdict, its error serves as the report.
 pub(super) fn report(workload: WorkloadKind, history: &History, options: &CheckerOptions) -> Box<dyn CheckReport> {
     workload.check(history, options).unwrap_or_else(|problem| Box::new(problem))
+}
+
+/// Runs the checker program, if there is one.
+#[cfg(feature = "command")]
+pub(super) fn checker_report(program: Option<&Path>, history: &History, budget: &SearchBudget) -> Option<AddedReport> {
+    program.map(|program| checker::check(program, history, budget))
+}
+
+#[cfg(not(feature = "command"))]
+pub(super) fn checker_report(program: Option<&Path>, _: &History, _: &SearchBudget) -> Option<AddedReport> {
+    program.map(|_| unreachable!("only a command line can name a checker program"))
 }
 
 impl Results {
@@ -55,6 +71,7 @@ impl Results {
             net: counts.map(|counts| net::check(counts, history.invocation_count())),
             workload,
             strict_workload: None,
+            added: Vec::new(),
             extended: None,
         }
     }
@@ -69,7 +86,13 @@ impl Results {
         self.workload_as()
     }
 
-    /// Returns the report of each check that is not [strict](Check::is_strict).
+    /// Returns whether a checker program was run and gave no usable answer.
+    #[cfg(feature = "command")]
+    pub fn has_broken_checker(&self) -> bool {
+        self.added.iter().filter_map(|it| (&*it.report as &dyn Any).downcast_ref()).any(CheckerReport::is_broken)
+    }
+
+    /// Returns the report of each of Maelstrom's checks.
     pub fn reports(&self) -> impl Iterator<Item = (Check, &dyn CheckReport)> {
         let plots = [(Check::Perf, &Plots::Perf), (Check::Timeline, &Plots::Timeline)];
         let plots = plots.map(|(check, plots)| (check, plots as &dyn CheckReport));
@@ -87,11 +110,16 @@ impl Results {
         self.reports().map(|(_, report)| report.verdict()).fold(Verdict::True, Verdict::merge)
     }
 
+    /// Returns the entry of each report in the results map.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&'static str, Value)> {
+        let added = self.added.iter().map(|added| (added.check.name(), added.to_edn()));
+        self.reports().map(|(check, report)| (check.name(), report.to_edn())).chain(added)
+    }
+
     /// Returns the full results map, with the `judged` entries under `:gloomers` and `verdict` as `:valid?`.
     pub(super) fn to_edn(&self, judged: Vec<(&'static str, Value)>, verdict: Verdict) -> Value {
-        let parts = self.reports().map(|(check, report)| (check.name(), report.to_edn()));
         let extended = self.extended.as_ref().map(|extended| (Check::Gloomers.name(), extended.to_edn(judged)));
-        Value::record(parts.chain(extended).chain([("valid?", verdict.to_value())]))
+        Value::record(self.entries().chain(extended).chain([("valid?", verdict.to_value())]))
     }
 }
 

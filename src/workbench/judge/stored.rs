@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::path::PathBuf;
 
 use super::checks::violation;
 use super::{Assessment, Check, CheckOutcome, Results, checks, results};
@@ -41,12 +42,14 @@ const KNOWN_FIELDS: [&str; 10] = [
 const MAX_FIELDS_NAMED: usize = 8;
 
 /// The rules for judging a stored history, in addition to the checkers' [`CheckerOptions`].
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct StoredRules {
     /// Whether the strict checks affect the verdict.
     pub is_strict: bool,
     /// Whether Maelstrom's statistics rule is turned off.
     pub ignores_stats: bool,
+    /// A program that checks the history too.
+    pub checker: Option<PathBuf>,
 }
 
 /// The judgement of a stored history.
@@ -104,16 +107,20 @@ pub fn judge_stored(
     history: &History,
     options: &CheckerOptions,
     counts: Option<&Counts>,
-    rules: StoredRules,
+    rules: &StoredRules,
 ) -> StoredJudgement {
-    let results = Results::with_report(results::report(workload, history, options), history, options, counts);
+    let mut results = Results::with_report(results::report(workload, history, options), history, options, counts);
+    results.added.extend(results::checker_report(rules.checker.as_deref(), history, &options.budget));
     let mut notes = notes(workload.descriptor().data, history, options, &results);
+    // A checker program gets every field.
+    notes.retain(|note| rules.checker.is_none() || !matches!(note, Note::UnusedFields(_)));
     let mut checks = checks::of_results(&results);
     count_requested_violations(&mut checks, &results);
 
     let is_vacuous = |it: &CheckOutcome| it.check == Check::Workload && it.anomalies == [Anomaly::EmptyGraph.name()];
-    let checks_reads =
-        |check| matches!(check, Check::Workload | Check::Reads) || rules.is_strict && check == Check::Gloomers;
+    let checks_reads = |check| {
+        matches!(check, Check::Workload | Check::Checker | Check::Reads) || rules.is_strict && check == Check::Gloomers
+    };
     let is_refuted = checks.iter().any(|it| it.verdict == Verdict::False && checks_reads(it.check) && !is_vacuous(it));
     let has_checked_guarantees = results.workload_as::<TxnReport>().is_some_and(|it| it.has_checked_guarantees);
     let coverage_gap = coverage_gap(workload.descriptor().data, history, options, &results)
@@ -154,8 +161,7 @@ impl StoredJudgement {
             ("warnings", findings(&mut warnings.iter())),
             ("remarks", Value::lines(self.notes.iter().map(ToString::to_string).collect())),
         ]);
-        let parts = results.reports().map(|(check, report)| (check.name(), report.to_edn()));
-        Value::record(parts.chain([(Check::Gloomers.name(), judged), ("valid?", verdict.to_value())]))
+        Value::record(results.entries().chain([(Check::Gloomers.name(), judged), ("valid?", verdict.to_value())]))
     }
 }
 

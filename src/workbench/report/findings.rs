@@ -6,6 +6,7 @@ use std::path::Path;
 use crate::check::CheckReport;
 use crate::explain::words::counted;
 use crate::explain::{Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Topic, cost, failed_check};
+use crate::judge::{AddedFindings, Results};
 use crate::locate::Locations;
 use crate::quote::shell_word;
 
@@ -38,10 +39,11 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// Explains a history and its messages. `report` is the workload checker's report, if the checker ran.
-    pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, is_strict: bool) -> Self {
+    /// Explains a history and its messages. `results` are the checkers' reports, if the history was checked.
+    pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, is_strict: bool) -> Self {
+        let added = AddedFindings::of(results.map_or(&[], |results| &results.added));
         let ExplainedAnomalies { explanations, omitted: left, decisive, strict, .. } =
-            ExplainedAnomalies::of(evidence, report);
+            explain_with_added(evidence, results.map(|results| &*results.workload), added);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
         // After a crash or a flood, every other finding may be a consequence.
         let crashed = explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Flood)).count();
@@ -50,9 +52,9 @@ impl Findings {
     }
 
     /// Returns every available explanation, even for a valid run.
-    pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
+    pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
         let ExplainedAnomalies { mut explanations, omitted: left, has_workload_anomalies: have_values, .. } =
-            ExplainedAnomalies::of(evidence, report);
+            explain_with_added(evidence, report, added);
         if !have_values && evidence.journal.crashes().is_empty() {
             explanations.extend(cost(evidence));
         }
@@ -60,8 +62,10 @@ impl Findings {
     }
 
     /// Explains a history for which no message journal is available.
-    pub fn of_history(report: &dyn CheckReport) -> Self {
-        report.paragraphs().into_iter().map(Explanation::from_paragraph).collect::<Vec<_>>().into()
+    pub fn of_history(results: &Results) -> Self {
+        let AddedFindings { paragraphs, omitted } = AddedFindings::of(&results.added);
+        let paragraphs = results.workload.paragraphs().into_iter().chain(paragraphs);
+        Self { omitted, ..paragraphs.map(Explanation::from_paragraph).collect::<Vec<_>>().into() }
     }
 
     /// Returns the IDs of the messages that are most likely involved in the failure.
@@ -160,6 +164,22 @@ impl Findings {
         }
         lines
     }
+}
+
+/// Explains a run. The findings of the added checks decide the verdict, so they follow the workload's decisive
+/// anomalies and precede the operations that merely did not succeed.
+fn explain_with_added(
+    evidence: &Evidence<'_>,
+    report: Option<&dyn CheckReport>,
+    AddedFindings { paragraphs, omitted }: AddedFindings,
+) -> ExplainedAnomalies {
+    let mut all = ExplainedAnomalies::of(evidence, report);
+    let position = all.explanations.iter().take(all.decisive).take_while(|it| it.topic != Topic::NoSuccess).count();
+    all.decisive += paragraphs.len();
+    all.omitted += omitted;
+    all.has_workload_anomalies |= !paragraphs.is_empty();
+    all.explanations.splice(position..position, paragraphs.into_iter().map(Explanation::from_paragraph));
+    all
 }
 
 /// Returns the position of the cause among other explanations.

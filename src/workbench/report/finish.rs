@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Instant;
 
 use thiserror::Error;
@@ -172,7 +173,7 @@ pub fn finish(
     let mut findings = if has_passed {
         Findings::default()
     } else {
-        Findings::of(&evidence, judgement.assessment().map(|it| &*it.results.workload), config.rules.is_strict)
+        Findings::of(&evidence, judgement.assessment().map(|it| &it.results), config.rules.is_strict)
     };
     let was_stopped = outcome.aborted_by.as_ref().is_some_and(TestError::is_requested);
     if let Some(assessment) = judgement.assessment().filter(|_| !was_stopped && outcome.aborted_by.is_none()) {
@@ -477,7 +478,7 @@ const fn status_of_error(failure: &TestError) -> u8 {
 #[expect(clippy::disallowed_methods, reason = "no state machine is running, and the checkers read no clock themselves")]
 pub fn time_limit(limit: Duration) -> SearchBudget {
     let start = Instant::now();
-    SearchBudget::until(move || start.elapsed() >= limit)
+    SearchBudget::Timed(limit, Rc::new(move || start.elapsed() >= limit))
 }
 
 /// Reports a test that has no verdict in the requested formats: JSON, `JUnit` XML and Markdown. `why` is the reason,

@@ -148,7 +148,7 @@ fn our_verdicts_and_statistics_equal_those_of_maelstrom() {
 fn gloomers_check_agrees_with_maelstrom_and_recognizes_all_fields_of_every_recording() {
     for Recorded { run, history, .. } in RECORDED.iter() {
         let history = shape::prepared(kind(run), history.clone()).expect("a history of its workload");
-        let judged = judge_stored(kind(run), &history, &options(run), None, StoredRules::default());
+        let judged = judge_stored(kind(run), &history, &options(run), None, &StoredRules::default());
         assert_eq!(judged.assessment.verdict, Verdict::from(!run.is_invalid()), "{}", run.name());
         assert!(!judged.notes.iter().any(|note| matches!(note, Note::UnusedFields(_))), "{:?}", judged.notes);
     }

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::io::Write as _;
 
+use super::undecided::UndecidedCase;
 use crate::check::{SearchBudget, Verdict};
 use crate::history::OpKind;
 use crate::judge::Failure;
@@ -33,6 +34,8 @@ pub struct CaseOutcome {
     pub failure: Option<Failure>,
     /// Whether the verdict is unknown.
     pub is_undecided: bool,
+    /// The reason for an unknown verdict, if it is due to the checker program.
+    pub undecided_by_checker: Option<UndecidedCase>,
     /// Whether the run depended on the real clock, so that the same seed may produce a different run.
     pub is_inexact: bool,
     /// The number of operations that clients invoked.
@@ -91,6 +94,7 @@ pub fn run_case(
     Some(CaseOutcome {
         failure: judgement.failure(),
         is_undecided: judgement.verdict() == Verdict::Unknown,
+        undecided_by_checker: judgement.assessment().and_then(|it| UndecidedCase::of(config, it)),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
         operations: outcome.history.invocation_count(),
         succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::case::{CaseOutcome, ShrunkFailure};
 use super::seeds::UNLIMITED;
+use super::undecided::UndecidedCase;
 use super::{Seeds, Swarm};
 use crate::check::Verdict;
 use crate::format::Version;
@@ -40,7 +41,7 @@ pub struct SwarmCase {
 }
 
 impl SwarmCase {
-    fn of(config: &TestConfig) -> Self {
+    pub(super) fn of(config: &TestConfig) -> Self {
         Self { seed: config.seed, command: config.command(None) }
     }
 }
@@ -192,6 +193,9 @@ pub struct SwarmReport {
     pub succeeded: Option<usize>,
     /// The number of tests whose verdict is unknown.
     pub undecided: usize,
+    /// One of the tests that the checker program left undecided.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undecided_by_checker: Option<UndecidedCase>,
     /// The number of tests that depended on the real clock and may not replay exactly.
     pub inexact: usize,
     /// The failures, sorted by seed.
@@ -237,6 +241,9 @@ impl SwarmReport {
             operations: outcomes.iter().map(|(_, outcome)| outcome.operations).sum(),
             succeeded: Some(outcomes.iter().map(|(_, outcome)| outcome.succeeded).sum()),
             undecided: outcomes.iter().filter(|(_, outcome)| outcome.is_undecided).count(),
+            undecided_by_checker: UndecidedCase::first(
+                outcomes.iter().filter_map(|(_, it)| it.undecided_by_checker.clone()),
+            ),
             inexact: outcomes.iter().filter(|(_, outcome)| outcome.is_inexact).count(),
             failures: Vec::new(),
             stalest: Vec::new(),
@@ -292,6 +299,8 @@ impl SwarmReport {
         self.operations += other.operations;
         self.succeeded = self.succeeded.zip(other.succeeded).map(|(ours, theirs)| ours + theirs);
         self.undecided += other.undecided;
+        let undecided = self.undecided_by_checker.take().into_iter().chain(other.undecided_by_checker);
+        self.undecided_by_checker = UndecidedCase::first(undecided);
         self.inexact += other.inexact;
         self.failures.extend(other.failures);
         self.stalest.extend(other.stalest);
@@ -311,13 +320,14 @@ impl SwarmReport {
         all.into_iter().filter(|shard| !self.done_shards.contains(shard)).collect()
     }
 
-    /// Returns the overall verdict: false if any test failed, otherwise unknown if a shard is incomplete or every test
-    /// was undecided.
+    /// Returns the overall verdict: false if any test failed, otherwise unknown if a shard is incomplete, every test
+    /// was undecided, or the checker program failed.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
+        let is_broken = self.undecided_by_checker.as_ref().is_some_and(|it| it.is_broken);
         if !self.failures.is_empty() {
             Verdict::False
-        } else if !self.incomplete_shards().is_empty() || self.undecided == self.tests && self.tests > 0 {
+        } else if is_broken || !self.incomplete_shards().is_empty() || self.undecided == self.tests && self.tests > 0 {
             Verdict::Unknown
         } else {
             Verdict::True
@@ -345,6 +355,7 @@ impl SwarmReport {
         if failures.len() > MAX_PRINTED {
             writeln!(text, "\nand {} more", failures.len() - MAX_PRINTED).expect(INFALLIBLE);
         }
+        text.extend(self.undecided_by_checker.iter().map(UndecidedCase::to_markdown));
         text
     }
 
@@ -359,9 +370,7 @@ impl SwarmReport {
         });
         let undecided = (self.undecided > 0).then(|| junit::Case {
             name: format!("undecided seeds ({})", self.undecided),
-            result: CaseResult::Skipped(
-                "too few operations succeeded between faults, or the checker's search took too long".to_owned(),
-            ),
+            result: UndecidedCase::junit_result(self.undecided_by_checker.as_ref()),
         });
         let incomplete = self.incomplete().map(|what| junit::Case {
             name: "all seeds".to_owned(),
@@ -450,6 +459,10 @@ impl fmt::Display for SwarmReport {
         if self.undecided > 0 {
             write_row(f, "undecided", self.undecided)?;
         }
+        if let Some(UndecidedCase { case, reason, .. }) = &self.undecided_by_checker {
+            write_row(f, &format!("  seed {}", case.seed), reason)?;
+            write_command(f, &case.command)?;
+        }
         if self.inexact > 0 {
             let reason = "depended on the real clock and may not replay exactly";
             write_row(f, "not exact", format_args!("{} {reason}", counted(self.inexact, "test")))?;
@@ -487,6 +500,7 @@ mod tests {
             operations: 5,
             succeeded: None,
             undecided: 1,
+            undecided_by_checker: None,
             inexact: 0,
             failures: failing.into_iter().map(failed).collect(),
             stalest: vec![Measured { case: case(number), value: 7 }],

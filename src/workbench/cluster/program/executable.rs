@@ -167,7 +167,10 @@ pub(super) fn spawn(program: &Path, prepare: impl Fn(&mut Command)) -> io::Resul
 
 /// Like [`spawn`], for a command with a hook that runs in the child process. Such a command is started through the C
 /// library, which would pass every unrecognized file to the shell, so the format is checked in advance.
-pub(super) fn spawn_prepared(program: &Path, prepare: impl Fn(&mut Command)) -> io::Result<(Child, ExecMode)> {
+pub(in crate::cluster) fn spawn_prepared(
+    program: &Path,
+    prepare: impl Fn(&mut Command),
+) -> io::Result<(Child, ExecMode)> {
     let by = ExecMode::of(program)?;
     let mut command = by.command(program);
     prepare(&mut command);

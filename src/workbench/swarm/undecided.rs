@@ -1,0 +1,61 @@
+//! The tests of a swarm that a checker program left undecided.
+
+use serde::{Deserialize, Serialize};
+
+use super::report::SwarmCase;
+use crate::check::Verdict;
+use crate::judge::{Assessment, Check};
+use crate::report::junit::{CaseResult, FailureDetails};
+use crate::report::markdown;
+use crate::runner::TestConfig;
+
+/// A test on which the checker program failed, or answered "unknown".
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UndecidedCase {
+    #[serde(flatten)]
+    pub case: SwarmCase,
+    pub reason: String,
+    /// Whether the program gave no usable answer. It may have crashed on the very history that shows a bug, so the
+    /// swarm does not pass.
+    pub is_broken: bool,
+}
+
+impl UndecidedCase {
+    /// Describes a test if its verdict and that of its checker program are unknown.
+    pub(super) fn of(config: &TestConfig, assessment: &Assessment) -> Option<Self> {
+        let outcome = assessment.not_passed().find(|outcome| outcome.check == Check::Checker)?;
+        (assessment.verdict == Verdict::Unknown).then(|| Self {
+            case: SwarmCase::of(config),
+            reason: outcome.why.clone(),
+            is_broken: assessment.results.has_broken_checker(),
+        })
+    }
+
+    /// Picks the test that a report shows: the lowest seed, preferably one on which the program failed.
+    pub(super) fn first(cases: impl Iterator<Item = Self>) -> Option<Self> {
+        cases.min_by_key(|it| (!it.is_broken, it.case.seed))
+    }
+
+    /// Formats the seed, the reason and the command as Markdown.
+    pub(super) fn to_markdown(&self) -> String {
+        format!("\n{}\n\n{}", markdown::escape(&self.describe()), markdown::code("console", &self.case.command))
+    }
+
+    /// Returns the result of the `JUnit` case that stands for all undecided tests.
+    pub(super) fn junit_result(first: Option<&Self>) -> CaseResult {
+        match first {
+            Some(first) if first.is_broken => CaseResult::Undecided(FailureDetails {
+                message: first.describe(),
+                text: format!("{}\n{}", first.describe(), first.case.command),
+            }),
+            Some(first) => CaseResult::Skipped(first.describe()),
+            None => CaseResult::Skipped(
+                "too few operations succeeded between faults, or the checker's search took too long".to_owned(),
+            ),
+        }
+    }
+
+    fn describe(&self) -> String {
+        format!("Seed {} is undecided: {}", self.case.seed, self.reason)
+    }
+}
