@@ -3,6 +3,7 @@
 mod action;
 pub(crate) mod cause;
 mod check;
+mod checker;
 mod earlier;
 mod faults;
 mod layout;

@@ -63,6 +63,14 @@ fn poll_until<T>(event: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     polls.find_map(|_| poll()).unwrap_or_else(|| panic!("timed out waiting for {event}"))
 }
 
+/// Waits until the process with this ID has exited. An orphan may remain as a zombie.
+#[cfg(target_os = "linux")]
+pub(super) fn await_exit(pid: &str) {
+    let status = format!("/proc/{}/status", pid.trim());
+    let is_running = || std::fs::read_to_string(&status).is_ok_and(|status| !status.contains("(zombie)"));
+    poll_until("a process to exit", || (!is_running()).then_some(()));
+}
+
 fn folder() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary folder")
 }
@@ -134,6 +142,21 @@ fn a_flood_is_recognized_before_it_reaches_the_limit_on_messages() {
     let line = "test -w echo --node-count 1 --virtual-time --jitter none --seed 1 --quiet --bin ./node";
     let (status, text) = gloomers(folder.path(), &line.split(' ').collect::<Vec<_>>());
     assert!(status == Some(255) && mentions(&text, "they sent each other at least"), "{text}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_checker_program_is_interrupted_together_with_its_children() {
+    for line in ["test --virtual-time", "swarm --seeds 1"] {
+        let folder = folder();
+        script(&folder.path().join("checker"), "sleep 600 & echo $! >new; mv new child; wait");
+        let line = format!("{line} -w echo --node-count 1 --time-limit 1 --check-timeout 600 --checker checker");
+        // The grace period is long, so the swarm has to stop the checker by itself.
+        let running = Running::start(folder.path(), "1000", &line);
+        let child = poll_until("the checker", || std::fs::read_to_string(folder.path().join("child")).ok());
+        assert_eq!(running.stop(Signal::INT), Some(130), "{line}");
+        await_exit(&child);
+    }
 }
 
 #[test]

@@ -222,6 +222,28 @@ fn a_node_cannot_forge_the_output_of_a_swarm() {
 }
 
 #[test]
+fn a_checker_program_cannot_forge_output() {
+    let fixture = Fixture { folder: tempfile::tempdir().expect("a temporary folder"), node: String::new() };
+    let folder = fixture.folder.path();
+    super::script(&folder.join("checker"), "printf %s \"$HOSTILE\" >&2; cat answer");
+    let finding = |anomaly| serde_json::json!({"valid": false, "findings": [{"anomaly": anomaly, "message": HOSTILE}]});
+    let options = "-w echo --node-count 1 --time-limit 1 --checker checker --markdown summary.md --junit junit.xml";
+    for (answer, expected) in [(finding("a").to_string(), 1), (finding(HOSTILE).to_string(), 2), (HOSTILE.into(), 2)] {
+        fs::write(folder.join("answer"), answer).expect("the file is writable");
+        for line in ["test --virtual-time --seed 1 --experiments 0 --verbose", "swarm --seeds 1 --nemesis none"] {
+            let (status, text) = fixture.run(&format!("{line} {options}"), &[]);
+            assert!(status == expected && text.contains("FORGED"), "{line}: {status}\n{text}");
+            fixture.assert_reports_are_inert();
+        }
+        assert!(fixture.run("explain", &[]).1.contains("<h1>[x]"));
+        for line in ["check store/latest --checker checker --json", "explain --json"] {
+            serde_json::from_str::<serde_json::Value>(&fixture.run(line, &[]).1).expect("JSON");
+        }
+        assert!(!fixture.read("store/latest/report.html").contains("<h1>[x]"));
+    }
+}
+
+#[test]
 fn a_node_cannot_forge_the_tables_of_challenges() {
     let Some(fixture) = Fixture::new() else { return };
     let programs = fixture.folder.path().join(HOSTILE);
