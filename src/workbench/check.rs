@@ -33,6 +33,7 @@ macro_rules! anomalies {
 }
 
 pub mod availability;
+pub mod bank;
 mod budget;
 mod caveat;
 pub mod counter;
@@ -47,6 +48,7 @@ pub mod keyed;
 pub mod keyed_sets;
 pub mod linearizable;
 pub mod net;
+pub mod queue;
 pub mod set_full;
 pub mod stats;
 pub mod txn;
@@ -66,19 +68,22 @@ use crate::history::{Op, Unpaired};
 use crate::json;
 use crate::quote::quote;
 
+/// The number of cases of one anomaly that the mutex, queue and bank checkers explain. More would repeat the first.
+const MAX_EXAMPLES: usize = 3;
+
 /// Settings shared by all checkers.
 #[derive(Debug, Clone, Default)]
 pub struct CheckerOptions {
     /// The fraction of operations that must succeed, or `None` for no requirement.
     pub availability: Option<Availability>,
-    /// Names of the consistency models that transactions must satisfy; empty means Maelstrom's default.
+    /// Names of the consistency models that the history must satisfy; empty means Maelstrom's default.
     pub consistency_models: Vec<String>,
     /// The budget for searches that can take exponential time.
     pub budget: SearchBudget,
     /// Values sent in requests that the history does not record (see [`sent_values`]). Reading such a value is not an
     /// anomaly.
     pub sent: Vec<Value>,
-    /// The value that every lin-kv register holds before its first write.
+    /// The value that every lin-kv register holds before its first write, or the total of a bank.
     pub initial_value: Value,
 }
 
@@ -195,6 +200,12 @@ pub(crate) mod tests {
     /// Returns the lines of all paragraphs in a report.
     pub(super) fn lines_of(report: &impl super::CheckReport) -> Vec<String> {
         report.paragraphs().iter().flat_map(super::Paragraph::lines).collect()
+    }
+
+    /// Returns a report's verdict, followed by its reasons.
+    pub(super) fn summary(report: &impl super::CheckReport) -> String {
+        let reasons: Vec<_> = report.violations().into_iter().map(|violation| violation.sentence).collect();
+        format!("{}: {}", report.verdict().word(), reasons.join("; "))
     }
 
     fn parts(line: &str) -> [&str; 4] {

@@ -2,6 +2,7 @@
 //! (protocol §2.4, §2.6, §10).
 
 mod add_and_read;
+mod bank;
 mod broadcast;
 pub mod client;
 mod convergence_probe;
@@ -13,6 +14,8 @@ mod g_set;
 mod kafka;
 mod lin_kv;
 mod micro_ops;
+mod mutex;
+mod queue;
 pub mod roles;
 pub mod shape;
 pub mod topology;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::queue::EXACTLY_ONCE;
 use super::verdict::brief_list;
 
 /// A part of a requested property that was not checked.
@@ -17,6 +18,14 @@ pub enum Caveat {
     CounterRange,
     /// Reads of these keys do not identify a unique writer, so the visibility guarantees were not checked for them.
     AmbiguousKeys(Vec<String>),
+    /// A consistency model was requested that is not among the listed models of the named workload.
+    OtherModels(&'static str, &'static [&'static str]),
+    /// This many missing messages do not count as lost, because indeterminate dequeues may have taken them.
+    MaybeDequeued(usize),
+    /// This many undelivered messages do not count as lost, because they were acknowledged after the final drain began.
+    EnqueuedAfterDrain(usize),
+    /// This many messages were duplicated, which the queue's consistency model allows.
+    AllowedDuplicates(usize),
 }
 
 /// The part of a consistency model that is not checked.
@@ -58,6 +67,24 @@ impl fmt::Display for Caveat {
                 "nil or a repeated value was written to these keys, so their reads were not checked for missed or \
                  reordered writes: {}",
                 brief_list(keys, ", ")
+            ),
+            Self::OtherModels(workload, models) => {
+                write!(f, "the {workload} workload ignores all --consistency-models except {}", models.join(" and "))
+            }
+            Self::MaybeDequeued(count) => write!(
+                f,
+                "no operation returned {count} of the acknowledged messages; that does not count as loss, because as \
+                 many dequeues have an unknown outcome"
+            ),
+            Self::EnqueuedAfterDrain(count) => write!(
+                f,
+                "{count} of the messages may still be in the queue, because no successful drain began after their \
+                 enqueue"
+            ),
+            Self::AllowedDuplicates(count) => write!(
+                f,
+                "the queue duplicated {count} of the messages, which is a failure only with --consistency-models \
+                 {EXACTLY_ONCE}"
             ),
             Self::CounterRange => f.write_str(
                 "the adds have too many possible sums, so some reads were only checked against the minimum and \

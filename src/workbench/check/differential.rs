@@ -4,10 +4,13 @@
 //! shares no code with its checker. By default, a few hundred histories are generated per workload; set `SEEDS=100000`
 //! for more. A failure prints the seed and the history, and `FIRST_SEED=N SEEDS=1` reproduces it.
 
+mod banks;
 mod commits;
 mod counters;
 mod generate;
+mod locks;
 mod logs;
+mod queues;
 pub(super) mod registers;
 mod requests;
 mod sets;

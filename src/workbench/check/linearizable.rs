@@ -8,6 +8,7 @@ mod calls;
 mod export;
 mod failed_call;
 mod model;
+pub mod mutex;
 mod search;
 mod vanished;
 mod violation;

@@ -25,6 +25,15 @@ impl Verdict {
         self.max(other)
     }
 
+    /// Returns the verdict of a checker. An anomaly makes a history invalid even if a part of it could not be checked.
+    pub(super) const fn of_findings(has_anomaly: bool, has_gap: bool) -> Self {
+        match (has_anomaly, has_gap) {
+            (true, _) => Self::False,
+            (false, true) => Self::Unknown,
+            (false, false) => Self::True,
+        }
+    }
+
     /// Reads the verdict from the `:valid?` key of a results map. A missing key means unknown.
     #[must_use]
     pub fn of(result: &Value) -> Self {
@@ -137,6 +146,14 @@ impl Paragraph {
         Self { label: Some(anomaly.to_owned()), ..Self::new(anomaly, [sentence]) }
     }
 
+    /// Sets the operations that show the anomaly.
+    pub(super) fn with_ops(self, ops: impl IntoIterator<Item = u64>) -> Self {
+        let mut ops: Vec<_> = ops.into_iter().collect();
+        ops.sort_unstable();
+        ops.dedup();
+        Self { ops, ..self }
+    }
+
     /// Returns the paragraph's lines as they appear in the results.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
@@ -164,6 +181,11 @@ const MAX_VALUE_CHARS: usize = 60;
 const MAX_LIST_CHARS: usize = 160;
 
 impl Violation {
+    /// Creates the reason for an unknown verdict on a history that gives no evidence about `property`.
+    pub(super) fn unchecked(property: &str, reason: &str) -> Self {
+        Self { anomaly: "not-checked", count: 1, sentence: format!("{property} was not checked, because {reason}") }
+    }
+
     /// Creates a violation such as "2 values were lost: 3, 7", listing the first few `values`. Returns `None` if
     /// `count` is zero.
     pub(super) fn listed<'a>(

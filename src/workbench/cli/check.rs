@@ -56,7 +56,7 @@ pub(super) struct CheckArguments {
     /// The workload that produced the history (listed below) [default with --checker: custom]
     #[arg(short, long, value_name = "NAME", required_unless_present = "checker")]
     workload: Option<String>,
-    /// The value of every register before its first write, in EDN or JSON [default: nil]
+    /// The value of every register before its first write, in EDN or JSON, or the total of a bank [default: nil]
     #[arg(long, value_name = "V")]
     initial_value: Option<String>,
     /// Disable Maelstrom's rule that every kind of operation must succeed at least once
@@ -268,10 +268,9 @@ fn initial_value(text: &str) -> Result<Value, ArgumentError> {
 /// Returns a note for each given option that the workload does not use.
 fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &check::CheckerOptions) -> Vec<Note> {
     let (data, given) = (workload.descriptor().data, &arguments.judgement);
-    let has_time_limit =
-        given.checks.checker.is_some() || matches!(data, Data::Registers | Data::Lists | Data::Versions);
+    let has_time_limit = given.checks.checker.is_some() || workload.searches();
     let unused = [
-        ("--initial-value", arguments.initial_value.is_some() && !matches!(data, Data::Registers | Data::Versions)),
+        ("--initial-value", arguments.initial_value.is_some() && !workload.uses_initial_value()),
         ("--check-timeout", given.checks.check_timeout.is_some() && !has_time_limit),
         ("--strict", given.checks.strict && matches!(data, Data::Nothing | Data::Ids)),
     ];

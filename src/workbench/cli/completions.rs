@@ -6,7 +6,6 @@ use clap::{Arg, Args, CommandFactory as _, ValueHint};
 use clap_complete::Shell;
 
 use super::{Gloomers, Output};
-use crate::check::txn;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::report::finish::VALID;
@@ -43,7 +42,7 @@ fn with_values(argument: Arg) -> Arg {
         "delivery" => vec!["held", "free"],
         "jitter" => Jitter::ALL.map(Jitter::name).to_vec(),
         "availability" => vec!["total"],
-        "consistency_models" => txn::model_names(),
+        "consistency_models" => WorkloadKind::model_names(),
         _ => {
             let hint = match argument.get_value_names().and_then(|names| names.first()).map(clap::builder::Str::as_str)
             {

@@ -290,7 +290,7 @@ impl TestConfig {
         ];
         let wrong = values.into_iter().filter(|(_, good)| !good);
         let mut problems: Vec<_> = wrong.map(|(name, _)| ConfigProblem::Value(name, must(name))).collect();
-        let models = txn::check_models(&self.consistency_models);
+        let models = WorkloadKind::check_models(Some(self.workload), &self.consistency_models);
         problems.extend(models.err().map(|problem| ConfigProblem::Models(problem.to_string())));
         problems.extend(self.conflicts().into_iter().map(ConfigProblem::Conflict));
         problems

@@ -3,8 +3,11 @@
 //! The rest of the workbench does not distinguish between workloads. It uses the descriptor of the workload under test.
 
 use super::roles::Body;
-use super::{Workload, WorkloadOptions, broadcast, counter, custom, echo, g_set, kafka, lin_kv, txn, unique_ids};
-use crate::check::{Caveat, CheckError, CheckReport, CheckerOptions};
+use super::{
+    Workload, WorkloadOptions, bank, broadcast, counter, custom, echo, g_set, kafka, lin_kv, mutex, queue, txn,
+    unique_ids,
+};
+use crate::check::{self, Caveat, CheckError, CheckReport, CheckerOptions};
 use crate::history::{History, Op};
 use crate::nemesis::Fault;
 use gossip_gloomers_runtime::nodes::program::Program;
@@ -59,7 +62,7 @@ pub enum Data {
     Lists,
     /// Registers that transactions write to. Each value is written only once per key.
     Versions,
-    /// Data that only the user's own programs understand.
+    /// Data that only the user's own programs can find in messages. Explanations come from the history alone.
     Opaque,
 }
 
@@ -173,6 +176,12 @@ pub enum WorkloadKind {
     TxnListAppend,
     /// Challenge 6: transactions on registers.
     TxnRwRegister,
+    /// Accounts with a constant total.
+    Bank,
+    /// Locks.
+    Mutex,
+    /// A queue of messages.
+    Queue,
     /// Any operations of a client program, which a checker program or assertions judge.
     Custom,
 }
@@ -194,7 +203,7 @@ impl WorkloadKind {
 
     /// Returns all workloads: Maelstrom's, followed by those that need a client program.
     pub fn all() -> impl Iterator<Item = Self> + Clone {
-        Self::MAELSTROM.into_iter().chain([Self::Custom])
+        Self::MAELSTROM.into_iter().chain([Self::Bank, Self::Mutex, Self::Queue, Self::Custom])
     }
 
     /// Returns the names of all workloads.
@@ -215,6 +224,9 @@ impl WorkloadKind {
             Self::LinKv => &lin_kv::LIN_KV,
             Self::TxnListAppend => &txn::TXN_LIST_APPEND,
             Self::TxnRwRegister => &txn::TXN_RW_REGISTER,
+            Self::Bank => &bank::BANK,
+            Self::Mutex => &mutex::MUTEX,
+            Self::Queue => &queue::QUEUE,
             Self::Custom => &custom::CUSTOM,
         }
     }
@@ -240,8 +252,56 @@ impl WorkloadKind {
         self.node().is_some_and(Program::stores)
     }
 
+    /// Returns the consistency models that only this workload has.
+    const fn own_models(self) -> &'static [&'static str] {
+        match self {
+            Self::Bank => &[check::bank::NEGATIVE_BALANCES],
+            Self::Queue => &check::queue::MODELS,
+            _ => &[],
+        }
+    }
+
+    /// Returns the names of the consistency models of all workloads.
+    pub(crate) fn model_names() -> Vec<&'static str> {
+        check::txn::model_names().into_iter().chain(Self::all().flat_map(Self::own_models).copied()).collect()
+    }
+
+    /// Validates the names of consistency models. The models of transactions are accepted for every workload, as in
+    /// Maelstrom. The other models are accepted only for `workload`, or for any workload if that is `None`.
+    ///
+    /// # Errors
+    /// Fails if a name is unknown or belongs to another workload.
+    pub(crate) fn check_models(workload: Option<Self>, names: &[String]) -> Result<(), CheckError> {
+        let mut of_transactions = Vec::new();
+        for name in names {
+            match Self::all().find(|kind| kind.own_models().contains(&name.as_str())) {
+                Some(owner) if workload.is_some_and(|workload| workload != owner) => {
+                    return Err(CheckError::Invalid(format!("{name} applies only to the {} workload", owner.name())));
+                }
+                Some(_) => {}
+                None => of_transactions.push(name.clone()),
+            }
+        }
+        check::txn::check_models(&of_transactions)
+    }
+
+    /// Returns whether the checker uses [`CheckerOptions::initial_value`].
+    pub(crate) fn uses_initial_value(self) -> bool {
+        self == Self::Bank || matches!(self.descriptor().data, Data::Registers | Data::Versions)
+    }
+
+    /// Returns whether the checker runs a search that [`CheckerOptions::budget`] limits.
+    pub(crate) fn searches(self) -> bool {
+        self == Self::Mutex || matches!(self.descriptor().data, Data::Registers | Data::Lists | Data::Versions)
+    }
+
     /// Returns a caveat if the user has requested consistency models that this workload does not check.
     pub(crate) fn unused_models(self, models: &[String]) -> Option<Caveat> {
+        let own = self.own_models();
+        if !own.is_empty() {
+            let has_other = models.iter().any(|model| !own.contains(&model.as_str()));
+            return has_other.then_some(Caveat::OtherModels(self.name(), own));
+        }
         match self.descriptor().data {
             Data::Lists | Data::Versions => None,
             Data::Registers => (models != ["linearizable"]).then_some(Caveat::OnlyLinearizability),

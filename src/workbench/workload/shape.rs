@@ -158,7 +158,7 @@ mod tests {
     }
 
     /// A sample history for each workload.
-    const SAMPLES: [(WorkloadKind, &[&str]); 10] = [
+    const SAMPLES: [(WorkloadKind, &[&str]); 13] = [
         (WorkloadKind::Echo, &["0 invoke echo 1", "0 ok echo {:echo 1}"]),
         (WorkloadKind::UniqueIds, &["0 invoke generate nil", "0 ok generate 1"]),
         (WorkloadKind::Broadcast, &["0 invoke broadcast 1", "0 ok broadcast 1", "0 invoke read nil", "0 ok read [1]"]),
@@ -175,6 +175,9 @@ mod tests {
             &["0 invoke txn [[:append 1 1] [:r 1 nil]]", "0 ok txn [[:append 1 1] [:r 1 [1]]]"],
         ),
         (WorkloadKind::TxnRwRegister, &["0 invoke txn [[:w 1 1] [:r 1 nil]]", "0 ok txn [[:w 1 1] [:r 1 1]]"]),
+        (WorkloadKind::Bank, &["0 invoke transfer {:from 0, :to 1, :amount 2}", "1 ok read {0 1, 1 nil}"]),
+        (WorkloadKind::Mutex, &["0 invoke acquire nil", "0 ok acquire {:token 7}", "0 invoke release [1 nil]"]),
+        (WorkloadKind::Queue, &["0 invoke enqueue 1", "1 ok dequeue nil", "2 info drain nil", "3 ok drain []"]),
     ];
 
     #[test]
@@ -185,6 +188,24 @@ mod tests {
                 let both = own == WorkloadKind::GCounter && other == WorkloadKind::PnCounter;
                 assert_eq!(admit(other, &history(lines)).is_ok(), own == other || both, "{own:?} as {other:?}");
             }
+        }
+    }
+
+    #[test]
+    fn malformed_values_of_locks_queues_and_banks_are_rejected() {
+        let cases = [
+            (WorkloadKind::Mutex, "0 invoke acquire {:lock 1}"),
+            (WorkloadKind::Mutex, "0 invoke release [1]"),
+            (WorkloadKind::Queue, "0 invoke enqueue nil"),
+            (WorkloadKind::Queue, "0 ok drain nil"),
+            (WorkloadKind::Bank, "0 invoke transfer {:from 0, :amount 1}"),
+            (WorkloadKind::Bank, "0 invoke transfer {:from 0, :to 1, :amount 0.5}"),
+            (WorkloadKind::Bank, "0 ok read nil"),
+            (WorkloadKind::Bank, "0 ok read [[0 5] [1 5]]"),
+            (WorkloadKind::Bank, "0 ok read {0 \"5\"}"),
+        ];
+        for (workload, line) in cases {
+            assert!(admit(workload, &history(&[line])).is_err(), "{line}");
         }
     }
 

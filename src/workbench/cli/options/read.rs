@@ -497,8 +497,8 @@ pub(in crate::cli) fn faults(text: &str) -> Result<Vec<Fault>, ValueError> {
 /// §4.6). An unknown name is rejected here because the test could not reach a verdict.
 fn consistency_models(text: &str) -> Result<Vec<String>, ValueError> {
     let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
-    let Err(problem) = txn::check_models(&names) else { return Ok(names) };
-    let known = txn::model_names();
+    let Err(problem) = WorkloadKind::check_models(None, &names) else { return Ok(names) };
+    let known = WorkloadKind::model_names();
     let unknown = names.iter().find(|name| !known.contains(&name.as_str())).map_or(text, String::as_str);
     Err(ValueError::parser(format_args!("{problem}{}", did_you_mean(unknown, &known))))
 }

@@ -1,0 +1,22 @@
+//! The bank workload, in which client programs transfer money between accounts and read all balances.
+
+use super::shape::is_read;
+use super::{Data, Descriptor, SwarmRules};
+use crate::check::bank;
+use crate::history::OpKind;
+
+pub(super) const BANK: Descriptor = Descriptor {
+    name: "bank",
+    about: "accounts whose total never changes; needs --client",
+    begin: None,
+    operations: ":transfer with a map of from, to and an integer amount, and :read of a map or list of integer balances",
+    owns: |op| {
+        let is_transfer = op.f == "transfer" && (op.kind != OpKind::Invoke || bank::transfer(&op.value).is_some());
+        is_transfer || is_read(op, bank::is_balances)
+    },
+    check: |history, options| Ok(Box::new(bank::check(history, &options.initial_value, &options.consistency_models)?)),
+    data: Data::Opaque,
+    bodies: &[],
+    node: None,
+    swarm: SwarmRules::FOR_CLIENT_PROGRAMS,
+};
